@@ -7,6 +7,7 @@
 //! argument.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
+#![allow(clippy::disallowed_methods, reason = "a program starts its own tasks as usual")]
 
 mod common;
 

@@ -12,9 +12,11 @@ use std::{error::Error, thread, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use carillon_mesh::quic::{Channel, Credentials, EndpointKeys, EndpointSettings, Link, PeerEndpoint};
+use carillon_proto::message::Message;
 use carillon_proto::peer::{
     Ack, Hello, PublishRef, VERSION, VERSION_OLDEST, Welcome, encode_frame, encode_publish,
 };
+use carillon_system::Tasks;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Runtime;
 
@@ -45,7 +47,7 @@ fn main() -> Fallible<()> {
 fn endpoint() -> Fallible<PeerEndpoint> {
     let credentials = Credentials::from_secret(b"a secret of this measurement only", false)?;
     let local = ([127, 0, 0, 1], 0).into();
-    Ok(PeerEndpoint::bind(local, &credentials, &EndpointKeys::random()?, TIMES)?)
+    Ok(PeerEndpoint::bind(local, &credentials, &EndpointKeys::random()?, TIMES, &Tasks::default())?)
 }
 
 /// A single-threaded runtime, like that of a shard.
@@ -78,7 +80,7 @@ fn measure(batch: u64, rounds: u64) -> Fallible<Duration> {
             links.push((link, channel));
         }
         let mut encoded = BytesMut::new();
-        let message = PublishRef { channel: b"channel", payload: &PAYLOAD, ..PublishRef::default() };
+        let message = PublishRef { message: Message::new(b"channel", &PAYLOAD), ..PublishRef::default() };
         (0..batch).for_each(|_| encode_publish(&message, &mut encoded));
         let encoded = encoded.freeze();
         // The first tenth is not measured: flow-control windows open, and memory is used for the first time.

@@ -193,6 +193,11 @@ async fn another_node_serves_clients_through_the_one_in_their_process() {
     let long = "x".repeat(1_000_000);
     assert_eq!(client.publish("c", long.clone()).await.expect("publishes"), 1);
     assert_eq!(message(&mut subscription).await.payload, long);
+    // Its connection once ended after 5 s, although a reply was outstanding.
+    let before = client.request(["client", "id"]).await.expect("answers");
+    let waiting = client.request(["xread", "block", "7000", "streams", "events", "0"]);
+    waiting.await.expect("the connection lasts until the reply");
+    assert_eq!(client.request(["client", "id"]).await.expect("answers"), before);
     // The client is to return, because its own node serves.
     let Event::Interrupted(_) = next(&mut subscription).await else { panic!("the connection ends") };
     for node in [own, other] {

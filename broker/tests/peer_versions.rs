@@ -11,9 +11,11 @@ use carillon_broker::{Broker, config::Settings};
 use carillon_mesh::quic::{Credentials, EndpointKeys, EndpointSettings, Link, PeerEndpoint, PeerError};
 use carillon_proto::peer::{
     Hello, Names, NamesPart, PeerRequest, QueryRequest, Reply, StreamHead, VERSION, VERSION_OLDEST,
-    query_request, reply, request, stream_head,
+    VERSION_WITH_KEYS, query_request, reply, request, stream_head,
 };
+use carillon_system::Tasks;
 use prost::Message as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Timeout for the node's start.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -42,7 +44,7 @@ fn peer_endpoint(secret: &Path) -> PeerEndpoint {
     let times = EndpointSettings { idle: Duration::from_secs(2), keep_alive: Duration::from_millis(500) };
     let keys = EndpointKeys::random().expect("random numbers");
     let local = "127.0.0.1:0".parse().expect("an address");
-    PeerEndpoint::bind(local, &credentials, &keys, times).expect("a free port")
+    PeerEndpoint::bind(local, &credentials, &keys, times, &Tasks::default()).expect("a free port")
 }
 
 /// The first frame of a node with these versions.
@@ -115,6 +117,28 @@ async fn the_next_protocol_version_is_compatible_and_later_ones_are_rejected() {
             other => panic!("versions {oldest} to {newest}: {other:?}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_node_with_older_rules_for_keys_is_rejected_after_a_change() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let secret = folder.path().join("secret");
+    std::fs::write(&secret, "a secret that only this test's nodes know\n").expect("writes the secret");
+    let (broker, addr) = start_node(folder.path(), &secret).await;
+    broker.ready().await.expect("is a cluster of one");
+    let (endpoint, older) = (peer_endpoint(&secret), hello(VERSION_OLDEST, VERSION_WITH_KEYS));
+    dial(&endpoint, addr, &older).await.expect("welcome");
+
+    let mut client =
+        tokio::net::TcpStream::connect(broker.client_addr().expect("a port")).await.expect("it serves");
+    client.write_all(b"set a b\r\n").await.expect("is taken");
+    assert_eq!(client.read_u8().await.expect("a reply"), b'+');
+    let refused = dial(&endpoint, addr, &older).await;
+    assert!(
+        matches!(&refused, Err(PeerError::Refused(refusal)) if refusal.text.ends_with("upgrade it")),
+        "{refused:?}"
+    );
+    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "5\n");
 }
 
 /// Older versions do not support parts, and get all names in one answer.

@@ -266,7 +266,7 @@ impl Client {
         if let Some(connection) = self.connected() {
             return Ok(connection);
         }
-        let _turn = self.inner.dialling.lock().await;
+        let _dialling = self.inner.dialling.lock().await;
         if let Some(connection) = self.connected() {
             return Ok(connection);
         }

@@ -1,5 +1,7 @@
 //! Subscribing, and the stream of messages.
 
+use std::pin::Pin;
+
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
@@ -20,6 +22,9 @@ pub struct Subscriber {
     messages: QueueReceiver,
     connection: Connection,
 }
+
+/// The server's answer to a change of subscriptions that was sent.
+pub(crate) type Confirmation = Pin<Box<dyn Future<Output = Result<(), RequestError>> + Send + Sync>>;
 
 impl Connection {
     /// Subscribes to channels. Returns when the server has confirmed all of them.
@@ -61,38 +66,49 @@ impl Connection {
         (Subscriber { messages, connection: self.clone() }, sender)
     }
 
-    /// Subscribes to names and waits for the confirmation. `queue` belongs to a new subscriber.
-    pub(crate) async fn add_names(
+    /// Sends a subscription to names. `queue` belongs to a new subscriber.
+    pub(crate) async fn add_names<N: AsRef<[u8]>>(
         &self,
         kind: SubscriptionKind,
-        names: Vec<Bytes>,
+        names: impl IntoIterator<Item = N>,
         queue: Option<QueueSender>,
-    ) -> Result<(), RequestError> {
-        order_subscription(self, kind, names, queue).await
+    ) -> Result<Confirmation, RequestError> {
+        let (names, bytes) = command(kind.subscribe(), names)?;
+        let (done, confirmed) = oneshot::channel();
+        self.order(Order::Subscribe { bytes, kind, names, done, queue }).await?;
+        Ok(self.confirmation(confirmed))
     }
 
-    /// Subscribes with message numbers. `words` is the whole command, `names` are the names in it.
+    /// Sends a subscription with message numbers. `words` is the whole command, `names` are the names in it.
     pub(crate) async fn add_numbered(
         &self,
         words: &[Bytes],
         names: Vec<(SubscriptionKind, Bytes)>,
         queue: Option<QueueSender>,
-    ) -> Result<(), RequestError> {
+    ) -> Result<Confirmation, RequestError> {
         let (reply, value) = oneshot::channel();
         self.order(Order::Numbered { bytes: encode(words), names, reply, queue }).await?;
-        value.await.unwrap_or_else(|_| Err(self.lost().into())).map(drop)
+        Ok(self.confirmation(value))
     }
 
-    /// Unsubscribes from names and waits for the confirmation.
+    /// Sends an unsubscription from names.
     pub(crate) async fn drop_names(
         &self,
         kind: SubscriptionKind,
         names: Vec<Bytes>,
-    ) -> Result<(), RequestError> {
+    ) -> Result<Confirmation, RequestError> {
         let (names, bytes) = command(kind.unsubscribe(), names)?;
         let (done, confirmed) = oneshot::channel();
         self.order(Order::Unsubscribe { bytes, kind, names, done }).await?;
-        confirmed.await.unwrap_or_else(|_| Err(self.lost().into()))
+        Ok(self.confirmation(confirmed))
+    }
+
+    fn confirmation<T: Send + 'static>(
+        &self,
+        reply: oneshot::Receiver<Result<T, RequestError>>,
+    ) -> Confirmation {
+        let connection = self.clone();
+        Box::pin(async move { reply.await.unwrap_or_else(|_| Err(connection.lost().into())).map(drop) })
     }
 
     /// Subscribes to names of any kind. Otherwise like [`subscribe`](Self::subscribe).
@@ -102,7 +118,7 @@ impl Connection {
         names: impl IntoIterator<Item = N>,
     ) -> Result<Subscriber, RequestError> {
         let (sender, messages) = queue(self.settings().unread_bytes_max);
-        order_subscription(self, kind, names, Some(sender)).await?;
+        self.add_names(kind, names, Some(sender)).await?.await?;
         Ok(Subscriber { messages, connection: self.clone() })
     }
 }
@@ -149,7 +165,7 @@ impl Subscriber {
         kind: SubscriptionKind,
         names: impl IntoIterator<Item = N>,
     ) -> Result<(), RequestError> {
-        order_subscription(&self.connection, kind, names, None).await
+        self.connection.add_names(kind, names, None).await?.await
     }
 
     /// Unsubscribes from names. Otherwise like [`add`](Self::add).
@@ -159,25 +175,13 @@ impl Subscriber {
         names: impl IntoIterator<Item = N>,
     ) -> Result<(), RequestError> {
         let names = names.into_iter().map(|name| Bytes::copy_from_slice(name.as_ref())).collect();
-        self.connection.drop_names(kind, names).await
+        self.connection.drop_names(kind, names).await?.await
     }
 
     /// Its connection.
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
-}
-
-async fn order_subscription<N: AsRef<[u8]>>(
-    connection: &Connection,
-    kind: SubscriptionKind,
-    names: impl IntoIterator<Item = N>,
-    queue: Option<QueueSender>,
-) -> Result<(), RequestError> {
-    let (names, bytes) = command(kind.subscribe(), names)?;
-    let (done, confirmed) = oneshot::channel();
-    connection.order(Order::Subscribe { bytes, kind, names, done, queue }).await?;
-    confirmed.await.unwrap_or_else(|_| Err(connection.lost().into()))
 }
 
 fn command<N: AsRef<[u8]>>(

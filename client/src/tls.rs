@@ -1,11 +1,12 @@
 //! Authorities and certificates for TLS.
 
 use std::{
-    io,
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use carillon_proto::text;
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
     crypto::ring,
@@ -77,7 +78,7 @@ impl Tls {
     /// A file cannot be read or has other content, or the key does not belong to the certificate.
     pub fn with_certificate(ca_file: &Path, cert_file: &Path, key_file: &Path) -> Result<Self, TlsFileError> {
         let chain = certificates(cert_file)?;
-        let key = PrivateKeyDer::from_pem_file(key_file).map_err(|error| wrong(key_file, &error))?;
+        let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?).map_err(|error| wrong(key_file, &error))?;
         Self::new(authorities(ca_file)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
     }
 
@@ -113,12 +114,16 @@ fn authorities(path: &Path) -> Result<RootCertStore, TlsFileError> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
-    let read = CertificateDer::pem_file_iter(path).map_err(|error| wrong(path, &error))?;
-    let certificates: Vec<_> = read.collect::<Result<_, _>>().map_err(|error| wrong(path, &error))?;
+    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(path)?).collect();
+    let certificates = read.map_err(|error| wrong(path, &error))?;
     if certificates.is_empty() {
         return Err(wrong(path, &"there is no certificate in it"));
     }
     Ok(certificates)
+}
+
+fn pem(path: &Path) -> Result<Vec<u8>, TlsFileError> {
+    fs::read(path).map(|file| text::pem(&file)).map_err(|error| wrong(path, &error))
 }
 
 fn wrong(path: &Path, problem: &impl ToString) -> TlsFileError {

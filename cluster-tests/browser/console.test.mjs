@@ -90,6 +90,8 @@ test('the console of any node shows the whole cluster and its dead nodes', { ski
   assert.equal(await page.locator('#picture line.link:not(.bad)').count(), 3, 'links');
   assert.equal(await page.locator('#picture text.small', { hasText: 'ms' }).count(), 3, 'round trips');
   await page.locator('#events li', { hasText: 'is the leader, term' }).first().waitFor();
+  const labels = await page.locator('#chart text').allTextContents();
+  for (const label of ['messages/s', '0', '120 s ago', 'now']) assert.ok(labels.includes(label), `no ${label} in ${labels}`);
   // A client's name is shown as text, whatever it contains.
   await page.locator('#clients td', { hasText: `<b>at-${first.name}</b>` }).waitFor();
   assert.equal(await page.locator('#clients b').count(), 0);
@@ -112,10 +114,16 @@ test('the console of any node shows the whole cluster and its dead nodes', { ski
   await page.locator('#summary.bad', { hasText: '2 of 3 nodes in the view' }).waitFor();
   assert.equal((await cells(page, `#nodes tr[data-node="${victim.name}"]`))[1], 'does not answer');
   assert.equal(await page.locator('#picture line.bad').count(), 2);
-  await page.locator('#events li', { hasText: `−${victim.name}` }).first().waitFor();
+  await page.locator('#events li', { hasText: `${victim.name} left` }).first().waitFor();
   await page.locator('#events li', { hasText: `lost the link to ${victim.name}` }).first().waitFor();
   await page.screenshot({ path: `${ARTIFACTS}console-dead-node.png`, fullPage: true });
   assert.deepEqual([...complaints, ...dark.complaints], []);
+
+  // The page loses its own node.
+  await cluster.nodes[1].kill();
+  await page.locator('main.stale').waitFor();
+  assert.deepEqual(await page.locator('#nodes td:nth-child(2)').allTextContents(), ['unknown', 'unknown', 'unknown']);
+  await page.screenshot({ path: `${ARTIFACTS}console-stale.png`, fullPage: true });
 });
 
 test('the console asks for the token if there is one, and shows why clients were disconnected', { skip }, async (t) => {
@@ -143,6 +151,7 @@ test('the console asks for the token if there is one, and shows why clients were
     if (attempt === 'wrong') await page.locator('#login:not([hidden])').waitFor();
   }
   await page.locator('#summary', { hasText: 'one node, serving' }).waitFor();
+  await page.locator('#names td', { hasText: 'No client has subscribed' }).waitFor();
   const browserLike = connect(ports[0], '127.0.0.1');
   browserLike.on('error', () => {});
   browserLike.write('POST / HTTP/1.1\r\n\r\n');

@@ -89,8 +89,12 @@ class Application {
   /** Starts a server, waits until it and all others see each other, and lets it broadcast numbers. */
   async start(index, port) {
     const { stage } = this;
+    // For a moment, the bridge still counts a server that has stopped.
+    await this.#countedAt(port);
     const server = await SocketIoServer.start(stage.client.id, stage.mode, port, stage.prefix);
     stage.servers.push(server);
+    // It counts the servers behind the bridge before they count it. Each of them must answer.
+    await server.ask('fetchSockets');
     const listener = await stage.connect(`client-${index}`, server);
     await stage.allServersCounted(PATIENCE);
     for (const other of stage.servers) {
@@ -100,6 +104,15 @@ class Application {
     const event = unique('tick');
     this.#events[index] = { server, listener, event, heardBy: [...stage.listeners] };
     await server.ask('startTicking', { event, everyMs: TICK_INTERVAL_MS });
+  }
+
+  /** Waits until a broker counts exactly the running servers. */
+  async #countedAt(port) {
+    const { mode, prefix, servers } = this.stage;
+    const question = mode === 'classic' ? ['NUMSUB', `${prefix}-request#/#`] : ['SHARDNUMSUB', `${prefix}#/#`];
+    const broker = await RespConnection.open(port);
+    const isCounted = async () => (await broker.command('PUBSUB', ...question))[1] === servers.length;
+    await eventually(`the broker counts ${servers.length} servers`, isCounted, PATIENCE).finally(() => broker.close());
   }
 
   /** Stops the broadcasts of a server, checks what arrived at the others, and ends it. */

@@ -2,6 +2,7 @@
 // are unchanged. All of them are on the same node, which is killed, then on one that is drained, and then all nodes are restarted
 // one after the other.
 
+import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { brokerName } from './lib/broker.mjs';
 import { discoveringClients } from './lib/clients.mjs';
@@ -61,6 +62,25 @@ describe('Sentinel and Cluster clients', { skip: brokerName === 'redis' && 'redi
   for (const client of discoveringClients) {
     test(`${client.id}: a message arrives`, async () => {
       plains.set(client, await Plain.start(client, portFor(client), `plain-${client.id}`));
+    });
+  }
+
+  for (const module of ['redis5', 'redis6']) {
+    test(`${module}: a client that asks for a replica reads from it`, { timeout: PATIENCE.timeoutMs }, async (context) => {
+      const { createSentinel } = await import(module);
+      const client = createSentinel({ name: 'mymaster', sentinelRootNodes: [{ host: '127.0.0.1', port: sentinels.port }], replicaPoolSize: 1 });
+      context.after(() => client.destroy());
+      await client.connect();
+      await client.set(module, 'value');
+      assert.equal(await client.get(module), 'value');
+    });
+  }
+  for (const module of ['ioredis', 'ioredis6']) {
+    test(`${module}: a client that asks for a replica connects without the ready check`, { timeout: PATIENCE.timeoutMs }, async (context) => {
+      const { default: Redis } = await import(module);
+      const client = new Redis({ name: 'mymaster', sentinels: [{ host: '127.0.0.1', port: sentinels.port }], role: 'slave', enableReadyCheck: false });
+      context.after(() => client.disconnect());
+      assert.equal(await client.get('none'), null);
     });
   }
 

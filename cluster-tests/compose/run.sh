@@ -19,6 +19,8 @@ if [[ ${1:-} != inside ]]; then
   need podman podman
   need buildah buildah
   need crun crun
+  # netavark runs it, and its package does not depend on it.
+  need iptables iptables
   [[ -x /usr/lib/podman/netavark ]] || need /usr/lib/podman/netavark netavark
   [[ -x /usr/lib/podman/aardvark-dns ]] || need /usr/lib/podman/aardvark-dns aardvark-dns
   tools=$repository/target/compose-tools/1.6.0
@@ -100,7 +102,7 @@ buildah bud --format docker --isolation chroot --tag localhost/carillon-chat "$W
 mkdir "$WORK/deploy"
 cp "$deploy/compose.yaml" "$WORK/deploy"
 openssl rand -hex 32 > "$WORK/deploy/cluster-secret"
-compose() { podman-compose --file "$WORK/deploy/compose.yaml" "$@"; }
+compose() { timeout 180 podman-compose --file "$WORK/deploy/compose.yaml" "$@"; }
 carillon() { podman exec "carillon_$1_1" /usr/local/bin/carillon "${@:2}"; }
 in_view() { [[ $(carillon "$1" nodes --json | grep -o '"in_view":true,"lag"' | wc -l) == "$2" ]]; } 2> /dev/null
 
@@ -108,6 +110,9 @@ in_view() { [[ $(carillon "$1" nodes --json | grep -o '"in_view":true,"lag"' | w
 compose up --detach --no-build > "$WORK/up.log" 2>&1 || { cat "$WORK/up.log"; fail 'compose up'; }
 until_so 'three nodes are in the view' in_view node-a 3
 for name in node-a node-b node-c; do podman healthcheck run "carillon_${name}_1" > /dev/null || fail "$name is not healthy"; done
+for port in 16379 16380 16381; do
+  until_so "port $port is published" "$CARILLON_BIN" pub --server "127.0.0.1:$port" news hello > /dev/null
+done
 coproc people { node ../tests/kube/talk.mjs "$repository/cluster-tests/compat/node_modules" http://127.0.0.1:3000 http://127.0.0.1:3001; }
 talk() {
   local told

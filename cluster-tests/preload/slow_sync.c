@@ -1,6 +1,6 @@
 /*
  * Makes a disk slow: every fsync, fdatasync and sync_file_range of the process first waits for the number of milliseconds in the
- * file that SLOW_SYNC_FILE names. The file is read each time, so the delay can change while the process runs. Without the
+ * file that SLOW_SYNC_FILE names. The file is read again and again, so the delay can change during a sync. Without the
  * variable or the file there is no delay.
  *
  *   cc -shared -fPIC -O2 -o slow_sync.so slow_sync.c -ldl
@@ -13,21 +13,26 @@
 #include <time.h>
 #include <unistd.h>
 
-/* A longer delay is a mistake in the file: a test must end. */
-#define DELAY_MS_MAX 60000
+/* How soon a waiting sync notices another delay. */
+#define STEP_MS 250
 
-static void wait_first(void) {
+static long delay_ms(void) {
   const char *path = getenv("SLOW_SYNC_FILE");
-  if (!path) return;
+  if (!path) return 0;
   int file = open(path, O_RDONLY | O_CLOEXEC);
-  if (file < 0) return;
+  if (file < 0) return 0;
   char text[16] = {0};
   ssize_t len = read(file, text, sizeof text - 1);
   close(file);
-  long delay_ms = len > 0 ? strtol(text, NULL, 10) : 0;
-  if (delay_ms <= 0 || delay_ms > DELAY_MS_MAX) return;
-  struct timespec left = {.tv_sec = delay_ms / 1000, .tv_nsec = delay_ms % 1000 * 1000000};
-  while (nanosleep(&left, &left) != 0) {
+  return len > 0 ? strtol(text, NULL, 10) : 0;
+}
+
+static void wait_first(void) {
+  for (long waited = 0, step; (step = delay_ms() - waited) > 0; waited += step) {
+    if (step > STEP_MS) step = STEP_MS;
+    struct timespec left = {.tv_nsec = step * 1000000};
+    while (nanosleep(&left, &left) != 0) {
+    }
   }
 }
 

@@ -48,12 +48,12 @@ impl Server {
 
     /// Starts `carillon serve` at the most detailed log level, with its log in a pipe that only the caller
     /// reads.
-    pub fn carillon_with_log_pipe() -> (Self, ChildStderr) {
+    pub fn carillon_with_log_pipe(flags: &[&str]) -> (Self, ChildStderr) {
         let binary = carillon_binary();
         let mut server = Self::start(|addr, admin| {
             let mut command = Command::new(&binary);
             command.args(["serve", "--log-level", "debug", "--admin-addr", &admin.to_string()]);
-            command.args(["--client-addr", &addr.to_string()]).stderr(Stdio::piped());
+            command.args(["--client-addr", &addr.to_string()]).args(flags).stderr(Stdio::piped());
             command
         })
         .answering();

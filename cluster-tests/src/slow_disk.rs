@@ -24,6 +24,9 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
+    /// A delay that lasts until a shorter one is set.
+    pub const HUNG: Duration = Duration::from_secs(3600);
+
     /// A disk without delay, in its own folder. Needs a C compiler.
     pub fn fast() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");

@@ -38,7 +38,11 @@ impl Wire {
 
     /// Connects to a server that may be gone.
     pub fn try_connect(addr: SocketAddr) -> io::Result<Self> {
-        let socket = TcpStream::connect(addr)?;
+        Self::on(TcpStream::connect(addr)?)
+    }
+
+    /// Uses either end of a connection.
+    pub fn on(socket: TcpStream) -> io::Result<Self> {
         socket.set_read_timeout(Some(REPLY_TIME_MAX))?;
         socket.set_nodelay(true)?;
         Ok(Self { socket, received: Vec::new() })

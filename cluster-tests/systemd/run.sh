@@ -3,6 +3,7 @@
 # away, in separate namespaces. Needs root.
 #
 #   CARILLON_BIN=PATH ./run.sh
+#   CARILLON_DEB=PATH ./run.sh     installs the Debian package instead
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 # shellcheck source=cluster-tests/namespaces.sh
@@ -13,6 +14,7 @@ if [[ ${1:-} != inside ]]; then
   . ../need.sh
   need_namespaces 'the unit'
   need systemd-nspawn systemd-container
+  need ip iproute2
   need dbus-daemon dbus
   in_namespaces bash "$PWD/run.sh" inside < /dev/null
   exit
@@ -30,9 +32,13 @@ tree=/mnt/tree
 # None of the services that this machine starts, and not this machine's id.
 rm -rf "$tree"/etc/systemd/system/*.wants
 : > "$tree/etc/machine-id"
-install -D "$CARILLON_BIN" "$tree/usr/local/bin/carillon"
-install -m 644 ../../deploy/systemd/carillon.service "$tree/etc/systemd/system"
-install -D -m 644 ../../deploy/carillon.toml "$tree/etc/carillon/carillon.toml"
+if [[ -n ${CARILLON_DEB:-} ]]; then
+  install -m 644 "$CARILLON_DEB" "$tree/carillon.deb"
+else
+  install -D "$CARILLON_BIN" "$tree/usr/local/bin/carillon"
+  install -m 644 ../../deploy/systemd/carillon.service "$tree/etc/systemd/system"
+  install -D -m 644 ../../deploy/carillon.toml "$tree/etc/carillon/carillon.toml"
+fi
 install -m 755 try.sh "$tree/usr/local/bin/try"
 cat > "$tree/etc/systemd/system/try.service" << 'UNIT'
 [Unit]
@@ -41,13 +47,13 @@ After=sysinit.target dbus.socket
 Requires=sysinit.target dbus.socket
 [Service]
 Type=oneshot
-TimeoutStartSec=60
+TimeoutStartSec=150
 StandardOutput=append:/var/log/try.log
 StandardError=append:/var/log/try.log
 ExecStart=/usr/local/bin/try
 ExecStopPost=/bin/systemctl poweroff --force --force
 UNIT
-timeout --kill-after 5 90 systemd-nspawn --directory="$tree" --boot --private-network --register=no --keep-unit \
+timeout --kill-after 5 180 systemd-nspawn --directory="$tree" --boot --private-network --register=no --keep-unit \
   --kill-signal=SIGKILL --console=read-only systemd.unit=try.service > /mnt/boot.log 2>&1 || true
 cat "$tree/var/log/try.log"
 if ! grep -q '^the unit: all is well$' "$tree/var/log/try.log"; then

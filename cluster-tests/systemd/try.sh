@@ -7,6 +7,11 @@ trap 'echo "line $LINENO: failed"; systemctl status carillon --no-pager || true;
 property() { systemctl show --property "$1" --value carillon; }
 until_so() { for _ in {1..100}; do "$@" && return; sleep 0.1; done; echo "not within ten seconds: $*"; false; }
 
+if [[ -f /carillon.deb ]]; then
+  dpkg --no-triggers --install /carillon.deb
+  [[ $(property ActiveState) == inactive ]]
+fi
+
 # systemd considers the service started when the node has notified it.
 systemctl start carillon
 carillon status | grep -q '^condition *serving'
@@ -42,10 +47,35 @@ systemctl stop carillon
 [[ $(property Result) == success ]]
 [[ $(property ExecMainStatus) == 0 ]]
 
+# It is restarted until its address exists. By default systemd gives up after five starts.
+late=/etc/systemd/system/carillon.service.d/late.conf
+printf '[Service]\nEnvironment=CARILLON_CLIENT_ADDR=192.0.2.7:6379\nRestartSec=100ms\nRestartMaxDelaySec=200ms\n' > "$late"
+systemctl daemon-reload
+systemctl start --no-block carillon
+has_failed_often() { (($(property NRestarts) > 7)); }
+until_so has_failed_often
+ip address add 192.0.2.7/32 dev lo
+until_so systemctl is-active --quiet carillon
+systemctl stop carillon
+rm "$late"
+systemctl daemon-reload
+
 # After an error that a restart cannot fix, it is not restarted.
 echo 'no-such-setting = 1' >> /etc/carillon/carillon.toml
 if systemctl start carillon; then false; fi
 [[ $(property ExecMainStatus) == 64 && $(property NRestarts) == 0 ]]
 sleep 2
 [[ $(property ActiveState) == failed ]]
+
+# An upgrade leaves the node running. A removal stops it and keeps its data.
+if [[ -f /carillon.deb ]]; then
+  sed -i '/^no-such-setting/d' /etc/carillon/carillon.toml
+  systemctl enable --now carillon
+  pid=$(property MainPID)
+  dpkg --no-triggers --install /carillon.deb
+  [[ $(property MainPID) == "$pid" ]]
+  grep -q '^client-idle-s = 600' /etc/carillon/carillon.toml
+  dpkg --no-triggers --purge carillon
+  [[ ! -e /proc/$pid && ! -L /etc/systemd/system/multi-user.target.wants/carillon.service && -d /var/lib/private/carillon/data ]]
+fi
 echo 'the unit: all is well'

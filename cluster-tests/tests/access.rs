@@ -3,7 +3,7 @@
 
 use std::{fs, net::Shutdown, time::Duration};
 
-use carillon_cluster_tests::{Server, SmallDisk, Wire, command, eventually};
+use carillon_cluster_tests::{Ports, Running, Server, SmallDisk, Wire, command, eventually};
 use carillon_proto::resp::Value;
 
 /// The replies to requests (words separated by spaces, requests by `;`), without what differs between
@@ -54,11 +54,37 @@ fn as_in_7_2(answer: &str, user: &str) -> String {
     let parts: Vec<_> = answer.split('$').map(|part| bulk(part).unwrap_or_else(|| part.to_owned())).collect();
     parts
         .join("$")
+        .replace("the HELLO AUTH <user>", "the HELLO <proto> AUTH <user>")
         .replace(
             "this user has no permissions to access one of the channels used as arguments",
             "No permissions to access a channel",
         )
         .replace("this user has no permissions", &format!("User {user} has no permissions"))
+}
+
+/// `-@search` ended the start of a node.
+#[test]
+fn users_of_redis_8_are_accepted_with_a_warning() {
+    let (folder, mut ports) = (tempfile::tempdir().expect("a temporary folder"), Ports::take());
+    let [file, data] = ["users.acl", "data"].map(|name| folder.path().join(name).display().to_string());
+    let line = "user app on nopass ~* &* +@all -@search -ft.search -client|nosuch -hset -flushall";
+    std::fs::write(&file, line).expect("a file");
+    let (addr, admin) = (ports.next_addr(), ports.next_addr().to_string());
+    let flags = ["--acl-file", &file, "--data-dir", &data, "--admin-addr", &admin];
+    let mut running = Running::start(&[&["serve", "--client-addr", &addr.to_string()], &flags[..]].concat());
+    running.errors_until(&["have no effect", "-@search", "-ft.search", "-client|nosuch", "count=3"]);
+    running.errors_until(&["ready for clients"]);
+    let mut wire = Wire::connect(addr);
+    expect_ok(&mut wire, "acl setuser app +@json +vadd");
+    running.errors_until(&["have no effect", "+@json", "+vadd", "count=2"]);
+    let Value::Array(users) = ask(&mut wire, "acl list") else { panic!("a list") };
+    assert_eq!(users[0], bulk(&format!("{line} +@json +vadd")));
+    expect_ok(&mut wire, "auth app x");
+    expect_ok(&mut wire, "set a b");
+    assert_eq!(
+        ask(&mut wire, "flushall"),
+        error("NOPERM User app has no permissions to run the 'flushall' command")
+    );
 }
 
 #[test]
@@ -68,8 +94,8 @@ fn users_are_created_and_listed_as_in_redis() {
         "acl;acl nosuch;acl whoami;acl whoami x;acl users;acl list;acl getuser default;acl getuser nosuch",
         "acl setuser;acl setuser a;acl setuser a:b on;acl setuser z sanitize-payload;acl list;acl users",
         "acl setuser a on >one >two >one nopass >three;acl getuser a;acl setuser a <three <three",
-        "acl setuser a #abc;acl setuser a !abc;acl setuser a <nope;acl setuser a zzz;acl setuser a +nosuch",
-        "acl setuser a +@nosuch;acl setuser a -nosuch;acl setuser a +client|nosuch;acl setuser a +client|",
+        "acl setuser a #abc;acl setuser a !abc;acl setuser a <nope;acl setuser a zzz",
+        "acl setuser a +client|",
         "acl setuser a +client|id|x;acl setuser a -select|0;acl setuser a -client|;acl setuser a +;acl setuser a -",
         "acl setuser a +|x;acl setuser a +@;acl setuser a %X~y;acl setuser a %~y;acl setuser a ~;acl setuser a &",
         "acl setuser a reset;acl getuser a;acl setuser a ~* ~x;acl setuser a &* &x;acl setuser a resetkeys ~x %R~x %W~y %rw~z",
@@ -136,7 +162,11 @@ fn unauthenticated_clients_get_the_replies_of_redis() {
         "auth default sesame;acl whoami;multi;ping;reset;ping;reset x;quit",
         "post / x",
     ] {
-        assert_eq!(conversation(&carillon, text), conversation(&redis, text), "{text}");
+        assert_eq!(
+            conversation(&carillon, text),
+            as_in_7_2(&conversation(&redis, text), "default"),
+            "{text}"
+        );
     }
     let mut wires = [&redis, &carillon].map(|server| Wire::connect(server.addr));
     for wire in &mut wires {

@@ -113,3 +113,21 @@ fn consoles_that_are_not_read_are_disconnected() {
     let next = eventually(PATIENCE, || (open().1 == "HTTP/1.1 200").then_some(()));
     assert!(next.is_some(), "the places are taken for ever");
 }
+
+#[test]
+fn metrics_have_the_format_that_the_collector_accepts() {
+    let server = Server::carillon(&[]);
+    let admin = server.admin;
+    for (accept, is_plain) in [
+        ("*/*", false),
+        ("application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.4,*/*;q=0.1", false),
+        ("text/plain;version=0.0.4;q=0.3,*/*;q=0.1", true),
+        ("application/openmetrics-text; q=0, Text/Plain", true),
+    ] {
+        let answer =
+            ask(admin, &format!("GET /metrics HTTP/1.0\r\nHost: {admin}\r\nAccept: {accept}\r\n\r\n"));
+        assert_eq!(answer.contains("content-type: text/plain; version=0.0.4"), is_plain, "{accept}");
+        assert_eq!(answer.contains("# TYPE carillon_keys_evicted_total counter\n"), is_plain, "{accept}");
+        assert_eq!(answer.ends_with("# EOF\n"), !is_plain, "{accept}");
+    }
+}

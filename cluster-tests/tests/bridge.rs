@@ -221,6 +221,29 @@ fn messages_of_shard_channels_cross() {
     assert_eq!(bridge.lost(), "");
 }
 
+/// A new server of the sharded adapter counts the servers behind the bridge at once, and asks them.
+#[test]
+fn answers_reach_a_server_that_has_just_started() {
+    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    let _bridge = Bridge::active(&redis, &carillon);
+    let mut old = Wire::connect(redis.addr);
+    old.ask(&["ssubscribe", "socket.io#/#"]);
+    let is_counted = || (subscribers(&carillon, "shardnumsub", "socket.io#/#") == 1).then_some(());
+    eventually(PATIENCE, is_counted).expect("the bridge subscribes");
+    let [mut answering, mut asking] = [&redis, &carillon].map(|server| Wire::connect(server.addr));
+    for uid in 0..10 {
+        let own = format!("socket.io#/#{uid:016x}#");
+        let mut new = Wire::connect(carillon.addr);
+        new.ask(&["ssubscribe", &own]);
+        let request = format!(r#"{{"type":7,"data":{{"requestId":"1"}},"uid":"{uid:016x}","nsp":"/"}}"#);
+        asking.ask(&["spublish", "socket.io#/#", &request]);
+        old.receive();
+        assert_eq!(answering.ask(&["spublish", &own, "answer"]), Value::Integer(1), "the bridge listens");
+        let Value::Array(message) = new.receive() else { panic!("a message") };
+        assert_eq!(message[2], Value::Bulk(b"answer".to_vec()));
+    }
+}
+
 #[test]
 fn a_bridge_without_access_says_so_and_ends() {
     let (redis, carillon) = (Server::redis_with(&["--requirepass", "secret"]), Server::carillon(&[]));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use carillon_kube_imitation::{
     manifest::Manifests,
-    render::{Kustomize, helm, helm_refused, helm_refuses},
+    render::{Kustomize, helm, helm_parent, helm_refused, helm_refuses},
 };
 use serde_json::{Value, json};
 
@@ -68,9 +68,12 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
     let kustomize = Kustomize::default();
     let given = secrets(&kustomize);
     let args = [&["--set", &given], args].concat();
-    let (ours, charts) = (by_name(render(&kustomize)), by_name(helm("carillon", &args)));
+    let (mut ours, charts) = (by_name(render(&kustomize)), by_name(helm("carillon", &args)));
     assert_eq!(ours.keys().collect::<Vec<_>>(), charts.keys().collect::<Vec<_>>());
-    for (name, object) in &ours {
+    for (name, object) in &mut ours {
+        let labels = &mut object["metadata"]["labels"];
+        labels["app.kubernetes.io/managed-by"] = "Helm".into();
+        labels["helm.sh/chart"] = concat!("carillon-", env!("CARGO_PKG_VERSION")).into();
         let show = |object: &Value| serde_json::to_string_pretty(object).expect("JSON");
         assert_eq!(show(object), show(&charts[name]), "{name:?} of kustomize, and of the chart");
     }
@@ -113,9 +116,13 @@ fn the_overlays_in_the_readme_render() {
     let rendered = overlays.iter().map(|text| by_name(kustomize.own(&complete(text))));
     let [named, combined, chat] = &rendered.collect::<Vec<_>>()[..] else { panic!("three: {overlays:?}") };
     let find = |objects: &Objects, kind: &str| objects[&(kind.to_owned(), "carillon".to_owned())].clone();
-    let set = find(named, "StatefulSet");
-    assert_eq!(set["spec"]["template"]["spec"]["containers"][0]["image"], "registry.example/carillon:0.1.0");
-    assert_eq!(set["metadata"]["namespace"], "app");
+    for set in [named, combined].map(|objects| find(objects, "StatefulSet")) {
+        assert_eq!(
+            set["spec"]["template"]["spec"]["containers"][0]["image"],
+            "registry.example/carillon:0.1.0"
+        );
+        assert_eq!(set["metadata"]["namespace"], "app");
+    }
     assert_eq!(find(combined, "StatefulSet")["spec"]["replicas"], 5);
     assert_eq!(find(combined, "Certificate")["spec"]["issuerRef"]["name"], "internal");
     assert_eq!(find(combined, "ServiceMonitor")["metadata"]["labels"]["release"], "prometheus");
@@ -226,6 +233,29 @@ fn the_charts_names_are_valid_service_names() {
 }
 
 #[test]
+fn the_chart_is_a_conditional_dependency_with_its_own_names() {
+    let dependencies = ["a", "b"].map(|alias| {
+        json!({"name": "carillon", "version": "*", "alias": alias, "condition": format!("{alias}.enabled")})
+    });
+    let parent =
+        json!({"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": dependencies});
+    for (values, expected) in [
+        ("a.enabled=true,b.enabled=false", &["shop"][..]),
+        ("a.nameOverride=carillon,b.fullnameOverride=bells", &["bells", "shop-carillon"]),
+    ] {
+        let objects = helm_parent("shop", &parent.to_string(), &["--set", values]);
+        let (count, objects) = (objects.len(), by_name(objects));
+        assert_eq!(objects.len(), count, "names collide with {values}");
+        let sets = || objects.iter().filter(|((kind, _), _)| kind == "StatefulSet");
+        assert_eq!(sets().map(|((_, name), _)| name).collect::<Vec<_>>(), expected);
+        for ((_, name), set) in sets() {
+            let selector = json!({"app.kubernetes.io/name": "carillon", "app.kubernetes.io/instance": name});
+            assert_eq!(set["spec"]["selector"]["matchLabels"], selector);
+        }
+    }
+}
+
+#[test]
 fn the_chart_sets_dashboard_ids_and_listen_addresses() {
     let set = "monitoring.enabled=true,listen=[::],podSecurityContext.runAsUser=null";
     let objects = by_name(helm("bells", &["--set", set]));
@@ -243,6 +273,8 @@ fn the_chart_rejects_invalid_values() {
         ("replicas=0", "minimum"),
         ("replica=3", "additional properties 'replica' not allowed"),
         ("drainMs=30000", "terminationGracePeriodSeconds must be at least"),
+        ("fullnameOverride=Bells", "does not match pattern"),
+        ("nameOverride=a-name-that-is-too-long-after-that-of-the-release", "more than 50 characters"),
         ("replicas=2", "replicas is below expect"),
         ("secret.clusterSecret=short", "does not match pattern"),
         ("settings.shard=2", "additional properties 'shard' not allowed"),

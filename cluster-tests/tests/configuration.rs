@@ -265,7 +265,8 @@ fn help_man_page_and_completions_contain_every_setting() {
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{args:?}");
         // Roff escapes hyphens, and fish writes flags differently.
         let text = ended.output.replace("\\-", "-").replace("-l ", "--");
-        let has_variables = !args.contains(&"completions");
+        // The overview only names the flags.
+        let has_variables = !args.contains(&"completions") && args != ["--help"];
         for name in names() {
             assert!(text.contains(&format!("--{name}")), "{args:?} has no {name}");
             let variable = format!("CARILLON_{}", name.to_uppercase().replace('-', "_"));

@@ -6,7 +6,8 @@
 
 use std::net::Shutdown;
 
-use carillon_cluster_tests::{Server, Wire, command};
+use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually};
+use carillon_proto::resp::Value;
 
 /// Sends encoded requests, and returns all replies until the connection ends.
 fn conversation(server: &Server, requests: &[Vec<u8>]) -> String {
@@ -61,8 +62,8 @@ fn commands_get_the_replies_of_redis() {
         "memory usage k samples x;memory usage k nosuch;memory purge;memory nosuch;memory usage",
         "wait 0 0;wait x 0;ping",
         "wait 0 x;wait 0 -1;wait 0;client tracking off;client tracking nosuch;client tracking",
-        "command info dbsize keys scan wait client|tracking script|load script|exists",
-        "command info slowlog|get slowlog|len latency|latest latency|reset memory|usage memory|purge module|list script|kill",
+        "command info dbsize keys client|tracking script|load script|exists",
+        "command info slowlog|get slowlog|len latency|latest memory|usage memory|purge module|list script|kill",
         "config set maxmemory 100mb;config get maxmemory;config set maxmemory abc;config set maxmemory-policy nosuch",
         "config set maxmemory-policy allkeys-lru maxmemory 0;config get maxmemory-policy;config set appendonly maybe",
         "config set save abc;config set appendfsync nosuch;config set stop-writes-on-bgsave-error no",
@@ -72,7 +73,11 @@ fn commands_get_the_replies_of_redis() {
         "command getkeys publish a b;command getkeys nosuch x;command getkeys watch a b;command list foo",
         "command info publish nosuch client|id subscribe watch;command docs nosuch;command list filterby module x",
         "cluster slots;cluster nosuch;cluster;cluster keyslot;readonly;readwrite;asking;readonly x",
-        "command info readonly readwrite asking cluster|slots cluster|replicas cluster|help cluster|keyslot",
+        "command info readonly readwrite asking cluster|replicas cluster|help cluster|keyslot",
+        "command getkeys eval x 2 a b c;command getkeys evalsha_ro x 0;command getkeys eval x 3 a;command getkeys eval x y",
+        "command getkeys eval x;command getkeys xread a b c;command getkeys xinfo stream s;command getkeys xinfo x y",
+        "command getkeys rename a b;command getkeys spublish a b;command getkeys client id",
+        "client trackinginfo;client getredir;client unblock 99999;client unblock x;client unblock 1 x;client unblock 1 error x",
         "shutdown foo;shutdown abort;shutdown nosave save",
         "pubsub numsub;pubsub numsub a b;pubsub channels a b;pubsub shardnumsub;pubsub shardnumsub z;pubsub numpat",
         "info nosuch",
@@ -84,8 +89,61 @@ fn commands_get_the_replies_of_redis() {
     }
 }
 
+/// The fields of COMMAND INFO that Redis 7.2 has changed: the commands, the position of the field, and its words.
+const CHANGED_IN_7_2: &[(&str, usize, &str)] = &[
+    (
+        "acl|deluser acl|save acl|setuser client|setname config|resetstat",
+        7,
+        "request_policy:all_nodes response_policy:all_succeeded",
+    ),
+    ("cluster|shards cluster|slots", 2, "loading stale"),
+    ("command|getkeys", 1, "-3"),
+    ("latency|reset", 7, "request_policy:all_nodes response_policy:agg_sum"),
+    ("msetnx", 7, ""),
+    ("randomkey", 7, "request_policy:all_shards response_policy:special nondeterministic_output"),
+    ("scan", 7, "nondeterministic_output request_policy:special response_policy:special"),
+    ("wait", 2, ""),
+];
+
+/// The words of a field, without Redis's notes for people.
+fn words_of(field: &Value) -> String {
+    match field {
+        Value::Array(parts) => {
+            let skipped = if parts.first() == Some(&Value::Bulk("notes".into())) { 2 } else { 0 };
+            parts[skipped..].iter().map(words_of).collect::<Vec<_>>().join(" ")
+        }
+        Value::Bulk(text) => text.escape_ascii().to_string(),
+        Value::Simple(text) => text.clone(),
+        Value::Integer(number) => number.to_string(),
+        other => panic!("{other:?} in COMMAND INFO"),
+    }
+}
+
+#[test]
+fn every_row_of_command_info_is_that_of_redis() {
+    let servers = [Server::redis(), Server::carillon(&[])];
+    let mut wires = servers.each_ref().map(|server| Wire::connect(server.addr));
+    for spec in carillon_proto::command::all() {
+        let [mut expected, found] = wires.each_mut().map(|wire| {
+            let Value::Array(rows) = wire.ask(&["command", "info", spec.name]) else { panic!("rows") };
+            let Value::Array(fields) = &rows[0] else { return Vec::new() };
+            // The last field has the subcommands, which have rows of their own.
+            fields[..9].iter().map(words_of).collect()
+        });
+        if expected.is_empty() && spec.since == "7.2.0" {
+            continue;
+        }
+        for (names, at, words) in CHANGED_IN_7_2 {
+            if names.split(' ').any(|name| name == spec.name) {
+                expected[*at] = (*words).into();
+            }
+        }
+        assert_eq!(found, expected);
+    }
+}
+
 /// The commands themselves are compared in `keys.rs`; here they pass through connections, transactions and WATCH.
-const ABOUT_KEYS: [&str; 16] = [
+const ABOUT_KEYS: [&str; 20] = [
     "set a b;get a;set a c nx;set a c get;type a;del a nosuch;get a;exists a a;get;set a;dbsize",
     "set a b ex 100;expire a 200;persist a;ttl a;getdel a;getdel a;setnx a 1;setnx a 2;getex a persist;unlink a;set a 1 ex 100;rename a b;ttl b;mget a b;rename a b;rename b",
     "multi;set a b;get a;del a;exec;multi;get a;xadd a 5-1 f v;nosuch;exec;multi;get a;exec",
@@ -100,8 +158,12 @@ const ABOUT_KEYS: [&str; 16] = [
     "client reply off;set a 9;xadd s 9 f v;client reply on;get a;client reply skip;set a 8;get a;scan 0 match a*;keys a*",
     "select 1;set a one;dbsize;select 0;get a;set a zero;xadd s 1 f v;select 1;get a;xlen s;keys *;scan 0;type s;flushdb;get a;select 0;get a",
     "watch a;select 2;set a 1;multi;get a;select 0;get a;exec;select 2;watch a;select 0;set a 1;multi;get a;exec;flushall;select 2;dbsize",
-    "command info get exists xrange xread xlen keys scan dbsize flushall expire ttl type xinfo|groups",
+    "command info get exists xrange xread xlen keys dbsize flushall expire ttl type xinfo|groups",
     "command getkeys get a;command getkeys del a b;command getkeys xread count 1 streams a b 0 0;command getkeys set a b;memory usage nosuch",
+    "flushall;randomkey;incr n;randomkey;pexpiretime n;pexpireat n 4102444800600;incr n;append n 0;pexpiretime n;expiretime n;pexpiretime x",
+    "copy n m db 3;select 3;randomkey;get m;pexpiretime m;getset m 0.1;ttl m;incrbyfloat m 0.2;watch m;append m 1;multi;incr n;exec",
+    "mset a 1 b text;setrange c 50 x;xadd s 1 f v;object encoding a;object encoding b;object encoding c;object encoding s;object encoding x",
+    "object;object nosuch a;object encoding;multi;incr a;object encoding a;incr b;strlen c;exec;command getkeys mset a 1 b 2;flushall",
 ];
 
 #[test]
@@ -121,6 +183,24 @@ fn requests_about_keys_get_the_replies_of_redis_on_a_connection() {
     }
 }
 
+#[test]
+fn client_unblock_ends_a_waiting_xread() {
+    let error = Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into());
+    for server in [Server::redis(), Server::carillon(&["--shards", "2"])] {
+        let (mut reader, mut operator) = (Wire::connect(server.addr), Wire::connect(server.addr));
+        let id = words_of(&reader.ask(&["client", "id"]));
+        for (how, expected) in [("timeout", &Value::Null), ("error", &error)] {
+            let mut unblock =
+                || (operator.ask(&["client", "unblock", &id, how]) == Value::Integer(1)).then_some(());
+            assert_eq!(reader.ask(&["xread", "block", "1", "streams", "s", "$"]), Value::Null);
+            assert_eq!(unblock(), None, "it waits no more");
+            reader.send(&command(&["xread", "block", "0", "streams", "s", "$"]));
+            eventually(PATIENCE, unblock).expect("it waits");
+            assert_eq!(reader.receive(), *expected);
+        }
+    }
+}
+
 /// The rights of users with key patterns.
 #[test]
 fn key_patterns_allow_the_same_as_in_redis() {
@@ -132,7 +212,8 @@ fn key_patterns_allow_the_same_as_in_redis() {
         let text = format!(
             "{users} {name} x;get a1;get b1;get c1;get d1;set a1 x;set b1 x;set c1 x;set c1 x get;set a1 x get;del a1 b1;exists b1 c1;\
             getdel c1;getex b1;ttl c1;type d1;xread streams sa 0;xread streams sa sb 0 0;xadd sa * f;xadd sb 9 f v;keys nosuch;\
-            multi;get a1;get d1;exec;watch d1;expire b1 5;acl whoami"
+            multi;get a1;get d1;exec;watch d1;expire b1 5;\
+            mset a1 x c1 x;mset a1 x b1 x;incr c1;append c1 x;strlen c1;copy b1 c1;copy c1 a1;rename a1 b1;rename c1 a1;rename a1 c1;acl whoami"
         );
         let requests = words(&text);
         // Redis 7.2 has another text.
@@ -155,7 +236,7 @@ fn resp3_replies_are_those_of_redis() {
         "client reply off;subscribe a;publish a x;client reply on;publish b x",
         "multi;subscribe a;publish b x;exec;config get maxmemory;role;command info publish client|id ssubscribe",
         "keys *;scan 0;slowlog get;latency latest;latency histogram nosuch;latency doctor;memory usage k;memory doctor",
-        "info nosuch;client list id 9999;command docs nosuch",
+        "info nosuch;client list id 9999;command docs nosuch;client trackinginfo;client getredir",
     ] {
         // The greeting contains version and id, which differ: it is read beforehand.
         let answer = |server: &Server| {
@@ -264,6 +345,12 @@ fn scripts_get_the_replies_of_redis() {
         ("return redis.call('set', 'a')", &["0"]),
         ("return redis.call('keys', 'nosuch*')", &["0"]),
         ("return redis.call('del', 'a', 'b')", &["0"]),
+        (
+            "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 60) end return {n, redis.call('ttl', KEYS[1])}",
+            &["1", "hits"],
+        ),
+        ("redis.call('set', 'last', ARGV[1]) return redis.call('publish', 'news', ARGV[1])", &["0", "x"]),
+        ("return redis.call('spublish', 'news', redis.call('get', 'last'))", &["0"]),
         ("return 1", &["x"]),
         ("return 1", &["-1"]),
         ("return 1", &["2", "a"]),
@@ -349,8 +436,7 @@ fn patterns_match_like_in_redis() {
         let len = 1 + random(6);
         let pattern: String = (0..len).map(|_| char::from(b"ab*?[]^-\\"[random(9)])).collect();
         let [expected, actual] = wires.each_mut().map(|wire| {
-            let carillon_proto::resp::Value::Array(found) = wire.ask(&["pubsub", "channels", &pattern])
-            else {
+            let Value::Array(found) = wire.ask(&["pubsub", "channels", &pattern]) else {
                 panic!("PUBSUB CHANNELS answers with an array");
             };
             let mut found: Vec<String> = found.iter().map(|name| format!("{name:?}")).collect();

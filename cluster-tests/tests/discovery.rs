@@ -120,15 +120,20 @@ impl Drop for Sentinel {
 #[test]
 fn sentinel_clients_get_the_replies_of_a_redis_sentinel() {
     let redis = Server::redis();
+    let _replica =
+        Server::redis_with(&["--replicaof", &redis.addr.ip().to_string(), &redis.addr.port().to_string()]);
+    let has_replica = || conversation(redis.addr, &[], "info replication").contains("slave0:").then_some(());
+    eventually(PATIENCE, has_replica).expect("the replica connects");
     let reference = Sentinel::start(redis.addr);
     let mut ports = Ports::take();
     let sentinel = ports.next_addr();
     let carillon = Server::carillon(&["--sentinel-addr", &sentinel.to_string()]);
     for requests in [
-        "ping;ping x;sentinel get-master-addr-by-name mymaster;sentinel sentinels mymaster;sentinel replicas mymaster",
+        "ping;ping x;sentinel get-master-addr-by-name mymaster;sentinel sentinels mymaster",
         "sentinel;sentinel nosuch;sentinel master;sentinel masters x;get a;config get *;time;ssubscribe x;role",
         "client setname x;client getname;acl whoami;command count x;hello 4;select 0;multi",
         "subscribe +switch-master;psubscribe * +sdown;ping;ping x;unsubscribe;punsubscribe;punsubscribe;ping",
+        "info nosuch;sentinel help x",
         "subscribe a a b;unsubscribe c;unsubscribe a b;unsubscribe",
     ] {
         for protocol in ["", "hello 3;"] {
@@ -141,6 +146,10 @@ fn sentinel_clients_get_the_replies_of_a_redis_sentinel() {
             assert_eq!(answer(sentinel, carillon.addr.port()), expected, "{requests}");
         }
     }
+    for addr in [reference.addr, sentinel] {
+        let help = conversation(addr, &[], "sentinel help");
+        assert!(help.contains("|+SENTINEL <subcommand>") && help.contains("|+MASTERS|"), "{help}");
+    }
     // Clients read fields by name. Times and counters differ.
     let names = |addr| {
         let Value::Array(fields) = Wire::connect(addr).ask(&["sentinel", "master", "mymaster"]) else {
@@ -149,6 +158,16 @@ fn sentinel_clients_get_the_replies_of_a_redis_sentinel() {
         fields.into_iter().step_by(2).collect::<Vec<_>>()
     };
     assert_eq!(names(sentinel), names(reference.addr));
+    let of_replica = |addr| {
+        let Value::Array(replicas) = Wire::connect(addr).ask(&["sentinel", "replicas", "mymaster"]) else {
+            panic!("a list")
+        };
+        let [Value::Array(fields)] = &replicas[..] else { return None };
+        Some(fields.iter().step_by(2).cloned().collect::<Vec<_>>())
+    };
+    let expected =
+        eventually(PATIENCE, || of_replica(reference.addr)).expect("the Sentinel finds the replica");
+    assert_eq!(of_replica(sentinel), Some(expected));
 }
 
 #[test]

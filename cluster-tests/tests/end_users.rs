@@ -86,7 +86,7 @@ fn a_session_or_an_entry_above_the_limit_is_evicted_at_once() {
         assert!(matches!(added, Value::Bulk(_)), "{added:?}");
         assert_eq!(client.ask(&["xlen", "stream"]), Value::Integer(0));
     }
-    assert!(matches!(client.ask(&["append", "session", "x"]), Value::Error(_)));
+    assert!(matches!(client.ask(&["append", "session", &"x".repeat(17 << 20)]), Value::Error(_)));
     assert!(server.metric("carillon_keys_evicted_total{what=\"strings\"}") >= 2.0);
 }
 
@@ -148,7 +148,7 @@ fn a_subscriber_that_stops_reading_for_a_while_loses_nothing() {
 fn busy_publishers_do_not_disconnect_subscribers_on_other_threads() {
     let server = Server::carillon(&["--shards", "2"]);
     let addr = server.addr.to_string();
-    let load = "--publishers 25 --subscribers 25 --pipeline 500 --size 8KiB --seconds 1 --warmup 0";
+    let load = "--publishers 25 --subscribers 25 --pipeline 500 --size 8KiB --seconds 3 --warmup 0";
     let ended =
         run(&[&["bench", "--server", &addr], &load.split(' ').collect::<Vec<_>>()[..]].concat(), &[], b"");
     assert_eq!(ended.code, Some(0), "{ended:?}");

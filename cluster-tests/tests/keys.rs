@@ -4,13 +4,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use carillon_cluster_tests::{Server, Wire, command, seed};
 use carillon_keys::{KeyLimits, Keyspace};
-use carillon_proto::resp::{Encoder, Protocol, RequestDecoder};
+use carillon_proto::resp::{Encoder, Protocol, RequestDecoder, Value};
 
 const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 1 << 30, string_bytes_max: 1 << 30, streams_max: 1 << 20 };
 
 /// Rounds for each version of the protocol, each with new keys.
-const ROUNDS: usize = 200;
+const ROUNDS: usize = 300;
 
 /// Requests in a round.
 const REQUESTS: usize = 300;
@@ -76,6 +76,11 @@ fn expand(random: &mut fastrand::Rng, word: &str) -> Vec<String> {
             "|||maxlen <number>|MAXLEN = 3|minid <id>|minid = <id>|maxlen ~ 1000|maxlen ~ 1000 limit <number>|limit 5|maxlen 5 limit 3|maxlen 2 minid 3|maxlen -1|maxlen x",
         ),
         "<number>" => choose(random, "0|1|2|3|5|7|-1|x|100"),
+        "<step>" => choose(random, "1|-7|50|007|+1|1.5|9223372036854775807|-9223372036854775808"),
+        "<float>" => choose(random, "1|-2.5|.125|3.0e2|+25E-2|-0|4.|inf|nan|1e|."),
+        "<offset>" => choose(random, "0|1|3|100|-1|-2|-50|-100|x"),
+        "<part>" => vec!["42".repeat(random.usize(..3))],
+        "<copy>" => choose(random, "||replace|db 1|db 0 replace|db 16|db x|db|nosuch"),
         "<count>" => choose(random, "||count <number>|count|nosuch"),
         "<expire>" => choose(
             random,
@@ -100,7 +105,11 @@ const GRAMMAR: &str = "xadd <key> <trim> <id> <fields>|xadd <key> <trim> <id> f 
     expire <key> 1000 <if>|expire <key> <number>|pexpire <key> 5000000 <if>|expireat <key> 4102444800 <when>|\
     pexpireat <key> 4102444900000 <when>|pexpireat <key> 1|\
     ttl <key>|persist <key>|xadd s|get|flushall nosuch|xinfo groups <key>|xinfo stream <key>|\
-    xinfo stream <key> full|xinfo stream <key> full count <number>";
+    xinfo stream <key> full|xinfo stream <key> full count <number>|\
+    set <key> <step>|incr <key>|decr <key>|incrby <key> <step>|decrby <key> <step>|incrbyfloat float <float>|incrbyfloat <key> x|\
+    append <key> <part>|strlen <key>|getset <key> <number>|mset <key> 1 <key> v|mset <key> 1 <key>|msetnx <key> 1 <key> 2|msetnx s 1 t|\
+    setrange <key> <number> <part>|getrange <key> <offset> <offset>|substr <key> <offset> <offset>|renamenx <key> <key>|\
+    copy <key> <key> <copy>|touch <key> <key>|expiretime <key>";
 
 /// A reply without the sizes of Redis's tree, of which our streams have none.
 fn comparable(reply: &[u8]) -> String {
@@ -118,7 +127,7 @@ fn comparable(reply: &[u8]) -> String {
 fn agree(words: &[String], theirs: &str, ours: &str) -> bool {
     let seconds = |reply: &str| reply.strip_prefix(':')?.strip_suffix("\\r\\n")?.parse::<i64>().ok();
     let is_within_a_second = || Some(seconds(theirs)?.abs_diff(seconds(ours)?) <= 1);
-    theirs == ours || (words[0] == "ttl" && is_within_a_second() == Some(true))
+    theirs == ours || (matches!(&*words[0], "ttl" | "expiretime") && is_within_a_second() == Some(true))
 }
 
 /// Sends the same requests to both. Returns the first ones with different replies, and the requests before.
@@ -162,4 +171,26 @@ fn random_requests_about_keys_get_the_replies_of_redis() {
         differences.len(),
         differences[..differences.len().min(12)].join("\n")
     );
+}
+
+/// It stopped at INCR.
+#[test]
+fn redis_benchmark_runs_its_tests_of_strings() {
+    let server = Server::carillon(&[]);
+    let mut benchmark = std::process::Command::new("redis-benchmark");
+    benchmark.args(["-h", &server.addr.ip().to_string(), "-p", &server.addr.port().to_string()]);
+    let output = benchmark.args(["-q", "-n", "1000", "-t", "ping,set,get,incr,mset"]).output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+    let mut wire = Wire::connect(server.addr);
+    assert_eq!(wire.ask(&["get", "counter:__rand_int__"]), Value::Bulk("1000".into()));
+}
+
+#[test]
+fn randomkey_returns_different_keys() {
+    let server = Server::carillon(&[]);
+    let mut wire = Wire::connect(server.addr);
+    (0..50).for_each(|number| drop(wire.ask(&["set", &number.to_string(), "v"])));
+    wire.send(&command(&["randomkey"]).repeat(100));
+    let found: std::collections::BTreeSet<_> = (0..100).map(|_| format!("{:?}", wire.receive())).collect();
+    assert!(found.len() > 15, "{found:?}");
 }

@@ -81,6 +81,33 @@ fn scripts_publish_as_their_client_does() {
     }
 }
 
+#[test]
+fn a_script_with_keys_publishes_within_rights_and_limits() {
+    let script = "redis.call('incr', 'runs') for i = 1, ARGV[2] do redis.call(ARGV[1], 'a', i) end redis.call('publish', 'a', 'end')";
+    let server = Server::carillon(&["--shards", "2"]);
+    let (mut client, mut subscriber) = (Wire::connect(server.addr), Wire::connect(server.addr));
+    subscriber.ask(&["subscribe", "a"]);
+    for (rule, name, expected) in [
+        ("-publish", "publish", "NOPERM"),
+        ("resetchannels", "publish", "NOPERM"),
+        ("-spublish", "spublish", "ERR 'spublish' is not supported in this script"),
+        ("on", "publish", "ERR a script that uses keys may publish 1024 messages"),
+    ] {
+        client.ask(&["acl", "setuser", "eve", "on", "nopass", "~*", "&*", "+@all", rule]);
+        client.ask(&["auth", "eve", "x"]);
+        let reply = client.ask(&["eval", script, "0", name, "2000"]);
+        assert!(matches!(&reply, Value::Error(text) if text.starts_with(expected)), "{rule}: {reply:?}");
+    }
+    assert_eq!(client.ask(&["get", "runs"]), Value::Bulk("2".into()));
+    // As in Redis, an error undoes nothing. A client that leaves does not stop its messages either.
+    client.send(&command(&["eval", script, "0", "publish", "0"]));
+    drop(client);
+    for payload in (1..=1024).map(|number| number.to_string()).chain(["end".to_owned()]) {
+        let message = ["message", "a", &payload].map(|text| Value::Bulk(text.into()));
+        assert_eq!(subscriber.receive(), Value::Array(message.into()));
+    }
+}
+
 /// PUBLISH commands that are still on their way to other shards while EXEC is answered, and messages that
 /// arrive meanwhile.
 #[test]

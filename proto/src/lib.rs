@@ -8,7 +8,9 @@
 
 pub mod command;
 pub mod limits;
+pub mod message;
 pub mod peer;
 pub mod pipe;
 pub mod position;
 pub mod resp;
+pub mod text;

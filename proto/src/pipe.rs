@@ -7,7 +7,10 @@
 use std::{
     collections::VecDeque,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, Waker},
 };
 
@@ -125,6 +128,8 @@ struct Lanes {
     to_node: Mutex<Lane<Bytes>>,
     to_client: Mutex<Lane<Piece>>,
     end: Mutex<Option<&'static str>>,
+    /// The node has sent the replies to all requests. Changed with the lock of `to_node`.
+    is_answered: AtomicBool,
 }
 
 /// Changes one direction, then wakes the waiting side. It does so without the lock, which that side may need
@@ -183,6 +188,7 @@ impl ClientEnd {
                     return Poll::Pending;
                 }
                 Poll::Ready(lane.room().map(|_| {
+                    self.0.is_answered.store(false, Ordering::Release);
                     let bytes = take();
                     let len = bytes.len();
                     lane.bytes += len;
@@ -207,6 +213,11 @@ impl ClientEnd {
                 Poll::Ready(std::mem::take(&mut lane.bytes))
             },
         )
+    }
+
+    /// Whether the client has received the replies to all its requests. The node reports that about once a second.
+    pub fn is_answered(&self) -> bool {
+        self.0.is_answered.load(Ordering::Acquire) && locked(&self.0.to_client).waiting.is_empty()
     }
 
     /// Why the node has closed the connection, in a word.
@@ -285,6 +296,12 @@ impl NodeEnd {
                 Ok(added)
             },
         )
+    }
+
+    /// Reports that the node has sent the replies to all requests that it has read.
+    pub fn set_answered(&self) {
+        let requests = locked(&self.0.to_node);
+        self.0.is_answered.store(requests.waiting.is_empty(), Ordering::Release);
     }
 
     /// Sets the reason before the connection is closed. Only the first call has an effect.

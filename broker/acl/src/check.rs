@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use carillon_proto::command::{Channels, CommandSpec, Flags};
+use carillon_proto::command::{Channels, CommandSpec, Flags, Keys};
 
 use super::{Selector, User};
 
@@ -64,9 +64,14 @@ impl User {
         Err(reason)
     }
 
-    /// Whether this user may run all these commands on any key.
-    pub fn may_use_all_keys(&self, commands: &[&CommandSpec]) -> bool {
-        let allows = |selector: &Selector| commands.iter().all(|spec| selector.commands.contains(spec.id));
+    /// Whether this user may run all these commands on any key and channel.
+    pub fn may_run_anywhere(&self, commands: &[&CommandSpec]) -> bool {
+        let allows = |selector: &Selector| {
+            commands.iter().all(|spec| {
+                selector.commands.contains(spec.id)
+                    && (selector.all_channels || spec.channels == Channels::Nothing)
+            })
+        };
         self.selectors.iter().any(|selector| selector.all_keys && allows(selector))
     }
 
@@ -105,9 +110,12 @@ impl Selector {
                 return Err(Denied::Command);
             }
         }
-        if !self.all_keys {
-            let (reads, writes) = spec.keys.needs(len, arg);
-            let is_denied = |at: &usize| !self.keys.iter().any(|keys| keys.allows(arg(*at), reads, writes));
+        // The KEYS of a script that only publishes are channels. Other scripts need the right to all keys.
+        if !self.all_keys && !spec.keys.is_empty() && !matches!(spec.keys, Keys::OfScript(_)) {
+            let is_denied = |at: &usize| {
+                let (reads, writes) = spec.keys.access(*at).needs(len, arg);
+                !self.keys.iter().any(|keys| keys.allows(arg(*at), reads, writes))
+            };
             if let Some(at) = spec.keys.positions(len, arg).find(is_denied) {
                 return Err(Denied::Key(at));
             }

@@ -1,25 +1,15 @@
 //! Parsing that all rules have in common.
 
-use carillon_proto::command;
-
 use super::PasswordHash;
 
-/// The names of commands and categories that a rule may contain.
+/// How a rule is checked against the table of commands. Unknown commands and categories are always stored without effect, so that operators
+/// can copy the users of any Redis, with its modules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// For rules from operators: names in the table, and commands that only Redis has. The latter are stored
-    /// without effect, so that operators can copy the users of a Redis.
+    /// For rules from operators: a form that no Redis accepts is an error, such as `-select|0`.
     Table,
-    /// For stored rules: any name, because a newer version may have stored them. Unknown names have no
-    /// effect.
+    /// For stored rules: such a rule has no effect. A version with another table has accepted it, and all must store the same.
     Any,
-}
-
-impl Known {
-    /// Whether a rule may contain this name, which is not in the table.
-    pub(super) fn allows(self, name: &[u8]) -> bool {
-        self == Self::Any || command::is_absent(name)
-    }
 }
 
 /// Why a rule is rejected, with Redis's texts.
@@ -28,7 +18,7 @@ pub enum RuleError {
     /// Not a valid rule.
     #[error("Syntax error")]
     Syntax,
-    /// An unknown command or category.
+    /// Not the name of a command or a category.
     #[error("Unknown command or category name in ACL")]
     UnknownName,
     /// A key pattern after `~*`.

@@ -133,24 +133,12 @@ impl Selector {
         match rule {
             [b'~' | b'%', ..] => self.add_keys(rule),
             [b'&', pattern @ ..] => self.add_channels(pattern),
-            [sign @ (b'+' | b'-'), b'@', category @ ..] => {
-                let is_allowed = *sign == b'+';
-                match Categories::named(category) {
-                    Some(category) => self.set_category(category, is_allowed),
-                    None if known == Known::Any => {}
-                    None => return Err(RuleError::UnknownName),
+            [sign @ (b'+' | b'-'), name @ ..] => {
+                let is_set = self.set(name, *sign == b'+');
+                if known == Known::Table {
+                    is_set?;
                 }
-                self.note(&rule[1..], is_allowed);
-                Ok(())
-            }
-            [b'+', name @ ..] => self.allow(name, known),
-            [b'-', name @ ..] => {
-                match command::find_full(name) {
-                    Some(spec) => self.set_command(spec, false),
-                    None if known.allows(name) => {}
-                    None => return Err(RuleError::UnknownName),
-                }
-                self.note(name, false);
+                self.note(name, *sign == b'+');
                 Ok(())
             }
             _ => Err(RuleError::Syntax),
@@ -198,37 +186,44 @@ impl Selector {
         Ok(())
     }
 
-    /// Allows a command, a subcommand, or a command with a first argument.
-    fn allow(&mut self, name: &[u8], known: Known) -> Result<(), RuleError> {
-        let Some(bar) = name.iter().rposition(|byte| *byte == b'|') else {
-            match command::find(name) {
-                Some(spec) => self.set_command(spec, true),
-                None if known.allows(name) => {}
-                None => return Err(RuleError::UnknownName),
-            }
-            self.note(name, true);
+    /// Allows or denies a category, a command or a subcommand, or allows a command with a first argument.
+    fn set(&mut self, name: &[u8], is_allowed: bool) -> Result<(), RuleError> {
+        if let Some(category) = name.strip_prefix(b"@").and_then(Categories::named) {
+            self.set_category(category, is_allowed);
             return Ok(());
-        };
-        let (of, last) = (&name[..bar], &name[bar + 1..]);
-        match command::find_full(of) {
-            Some(spec) if spec.name.contains('|') => return Err(RuleError::FirstArgOfSubcommand),
-            Some(_) if last.is_empty() => return Err(RuleError::Syntax),
-            Some(spec) if !spec.subcommands.is_empty() => match spec.subcommand(last) {
-                Some(spec) => self.set_command(spec, true),
-                None if known.allows(name) => {}
-                None => return Err(RuleError::UnknownName),
-            },
-            Some(spec) => {
-                let first_arg = (spec.id, Box::from(last.to_ascii_lowercase()));
+        }
+        if let Some(spec) = command::find_full(name) {
+            self.set_command(spec, is_allowed);
+            return Ok(());
+        }
+        let bar = name.iter().rposition(|byte| *byte == b'|');
+        match bar.and_then(|bar| Some((command::find_full(&name[..bar])?, &name[bar + 1..]))) {
+            None if matches!(name, [] | [b'@'] | [b'|', ..]) => Err(RuleError::UnknownName),
+            None => Ok(()),
+            Some((spec, [_, ..])) if !spec.subcommands.is_empty() => Ok(()),
+            Some(_) if !is_allowed => Err(RuleError::UnknownName),
+            Some((spec, _)) if spec.name.contains('|') => Err(RuleError::FirstArgOfSubcommand),
+            Some((_, [])) => Err(RuleError::Syntax),
+            Some((spec, first)) => {
+                let first_arg = (spec.id, Box::from(first.to_ascii_lowercase()));
                 if !self.first_args.contains(&first_arg) {
                     self.first_args.push(first_arg);
                 }
+                Ok(())
             }
-            None if known.allows(name) => {}
-            None => return Err(RuleError::UnknownName),
         }
-        self.note(name, true);
-        Ok(())
+    }
+
+    /// The rules with a name that is neither in the table nor known as a command of Redis.
+    pub(super) fn unknown_rules(&self) -> impl Iterator<Item = &[u8]> {
+        let is_known = |name: &[u8]| {
+            let first = name.split(|byte| *byte == b'|').next().and_then(command::find);
+            name.strip_prefix(b"@").and_then(Categories::named).is_some()
+                || first.is_some_and(|spec| spec.subcommands.is_empty())
+                || command::find_full(name).is_some()
+                || command::is_absent(name)
+        };
+        self.rules.iter().map(|rule| &**rule).filter(move |rule| !is_known(&rule[1..]))
     }
 
     fn set_category(&mut self, category: Categories, is_allowed: bool) {

@@ -81,7 +81,7 @@ pub enum ChangeError {
 
 /// A stored user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Kept {
+struct StoredUser {
     /// The table's revision at which the user was created.
     created: u64,
     rules: String,
@@ -93,7 +93,7 @@ struct Kept {
 pub struct UserTable {
     /// The number of changes.
     pub revision: u64,
-    users: BTreeMap<String, Kept>,
+    users: BTreeMap<String, StoredUser>,
     /// The latest numbered changes with their results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent: Vec<(u64, Changed)>,
@@ -107,7 +107,7 @@ impl UserTable {
         let kept = users.into_iter().map(|user| {
             let name = to_text(&user.name);
             let created = self.users.get(&name).map_or(revision, |kept| kept.created);
-            (name, Kept { created, rules: to_text(&user.describe()) })
+            (name, StoredUser { created, rules: to_text(&user.describe()) })
         });
         Self { revision, users: kept.collect(), recent: Vec::new() }
     }
@@ -144,7 +144,7 @@ impl UserTable {
                 if rules.len() > USER_BYTES_MAX {
                     return Err(ChangeError::TooManyRules(name.clone()));
                 }
-                self.users.insert(name.clone(), Kept { created, rules });
+                self.users.insert(name.clone(), StoredUser { created, rules });
             }
             Change::Delete { names } => {
                 removed = names.iter().filter(|name| self.users.remove(*name).is_some()).count() as u64;

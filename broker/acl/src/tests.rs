@@ -144,8 +144,8 @@ fn each_key_needs_a_pattern_with_all_rights_of_the_command() {
         assert_eq!(check(&bob, request), expected, "{request}");
     }
     let del = command::find(b"del").expect("in the table");
-    assert!(!bob.may_use_all_keys(&[del]) && user("+del allkeys").may_use_all_keys(&[del]));
-    assert!(!user("+get allkeys").may_use_all_keys(&[del]));
+    assert!(!bob.may_run_anywhere(&[del]) && user("+del allkeys").may_run_anywhere(&[del]));
+    assert!(!user("+get allkeys").may_run_anywhere(&[del]));
 }
 
 #[test]
@@ -200,16 +200,26 @@ fn rules_may_name_commands_that_only_redis_has() {
     assert_eq!(users[0].describe().escape_ascii().to_string(), described.escape_ascii().to_string());
 }
 
+/// Version 1f8025e accepted such rules about commands that it did not have. Its users must not lose their rights.
+#[test]
+fn stored_rules_are_valid_with_any_table_of_commands() {
+    for rule in ["+incr|", "-incr|a", "+object|encoding|a", "+client|id|a"] {
+        let mut bob = User::new(b"bob");
+        assert_eq!(bob.apply(rule.as_bytes(), Known::Any), Ok(()));
+        assert_eq!(bob.own_selector().describe_commands(), format!("-@all {rule}").into_bytes());
+    }
+}
+
 #[test]
 fn invalid_rules_are_rejected_with_redis_errors() {
     assert_eq!(error(&["zzz"]), RuleError::Syntax);
-    assert_eq!(error(&["+nosuch"]), RuleError::UnknownName);
+    assert_eq!(error(&["+"]), RuleError::UnknownName);
     assert_eq!(error(&["-client|"]), RuleError::UnknownName);
     assert_eq!(error(&["+client|"]), RuleError::Syntax);
-    assert_eq!(error(&["+client|nosuch"]), RuleError::UnknownName);
+    assert_eq!(error(&["+|x"]), RuleError::UnknownName);
     assert_eq!(error(&["+client|id|x"]), RuleError::FirstArgOfSubcommand);
     assert_eq!(error(&["-select|0"]), RuleError::UnknownName);
-    assert_eq!(error(&["+@nosuch"]), RuleError::UnknownName);
+    assert_eq!(error(&["+@"]), RuleError::UnknownName);
     assert_eq!(error(&["#ABC"]), RuleError::BadHash);
     assert_eq!(error(&["~*", "~a"]), RuleError::KeysAfterAll);
     assert_eq!(error(&["&*", "&a"]), RuleError::ChannelsAfterAll);

@@ -1,8 +1,11 @@
 //! All users of a node.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use super::User;
+use super::{Selector, User};
 
 /// The initial user of a connection.
 pub const DEFAULT: &[u8] = b"default";
@@ -42,6 +45,11 @@ impl Users {
     /// All users, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
+    }
+
+    /// The rules about unknown commands and categories. They may be misspelled.
+    pub fn unknown_rules(&self) -> BTreeSet<&[u8]> {
+        self.iter().flat_map(|user| &user.selectors).flat_map(Selector::unknown_rules).collect()
     }
 
     /// The user with this name, if the password is correct.

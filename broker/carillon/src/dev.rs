@@ -1,58 +1,84 @@
-//! `carillon dev`: a whole cluster in one process, for development and demonstrations.
+//! `carillon dev`: a whole cluster in one process, for development.
 
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
 };
 
 use carillon_broker::{Broker, Log, RunError, config::Settings};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    task::JoinSet,
-};
+use tokio::task::JoinSet;
 
-use crate::cli::DevSettings;
+use crate::{Greeting, cli::DevSettings, stop_signal::stop_signal};
 
-/// Runs the nodes until a signal, or until one of them ends. `defaults` are the settings of `carillon serve`
+/// New nodes usually vote within a second. After this time the addresses are printed in any case.
+const VOTERS_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Between two counts of the voters.
+const VOTERS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Runs the nodes until a signal, or until all of them have ended. `defaults` are the settings of `carillon serve`
 /// without flags.
-pub fn run(settings: &DevSettings, defaults: &Settings, log: &Log) -> Result<(), RunError> {
+pub fn run(
+    settings: &DevSettings,
+    defaults: &Settings,
+    log: &Log,
+    greeting: Greeting,
+) -> Result<(), RunError> {
     fs::create_dir_all(&settings.data_dir)?;
     let secret = secret_file(&settings.data_dir.join("secret"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let (mut terminate, mut interrupt) =
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-        let mut nodes = Vec::new();
+        let stop = stop_signal()?;
+        let (mut nodes, mut ends) = (Vec::new(), JoinSet::new());
         for index in 0..settings.nodes {
-            nodes.push(Broker::start_with(node(settings, defaults, &secret, index), log.clone()).await?);
-        }
-        let mut ends = JoinSet::new();
-        let (stop, stopped) = tokio::sync::watch::channel(false);
-        for node in nodes {
-            let mut stopped = stopped.clone();
+            let settings = node(settings, defaults, &secret, index);
+            let name = settings.name.clone();
+            let node = Arc::new(Broker::start_with(settings, log.clone()).await?);
+            nodes.push(Arc::clone(&node));
             ends.spawn(async move {
-                tokio::select! {
-                    ended = node.ended() => return ended,
-                    _ = stopped.wait_for(|is_stopped| *is_stopped) => {}
-                }
-                node.shutdown().await
+                node.ended().await.inspect_err(|error| tracing::error!(name, %error, "a node has failed"))
             });
         }
-        // If one node ends, the others stop, too.
-        let first = tokio::select! {
-            first = ends.join_next() => first,
-            _ = terminate.recv() => None,
-            _ = interrupt.recv() => None,
-        };
-        stop.send_replace(true);
-        let mut results = Vec::from_iter(first);
-        while let Some(ended) = ends.join_next().await {
-            results.push(ended);
-        }
-        results.into_iter().try_for_each(|ended| ended.unwrap_or(Err(RunError::Ended)))
+        let mut beside = JoinSet::new();
+        beside.spawn(greet(nodes.clone(), greeting));
+        beside.spawn(async move {
+            stop.await;
+            nodes.iter().for_each(|node| node.stop());
+        });
+        ends.join_all().await.into_iter().collect()
     })
+}
+
+/// Prints the addresses when all nodes accept clients.
+async fn greet(nodes: Vec<Arc<Broker>>, greeting: Greeting) {
+    for node in &nodes {
+        if node.ready().await.is_err() {
+            return;
+        }
+    }
+    // A new cluster survives the loss of a node only when three nodes vote.
+    if nodes.len() >= 3 {
+        let _ = tokio::time::timeout(VOTERS_TIME_MAX, three_vote(&nodes[0])).await;
+    }
+    let clients: Vec<SocketAddr> =
+        nodes.iter().filter_map(|node| node.client_addr().or(node.tls_addr())).collect();
+    greeting.print(&clients, nodes[0].admin_addr());
+}
+
+async fn three_vote(node: &Broker) {
+    loop {
+        let status = node.status().await;
+        if status["members"].as_array().into_iter().flatten().filter(|member| member["voter"] == true).count()
+            >= 3
+        {
+            return;
+        }
+        tokio::time::sleep(VOTERS_INTERVAL).await;
+    }
 }
 
 /// The settings of a node.
@@ -71,7 +97,7 @@ fn node(settings: &DevSettings, defaults: &Settings, secret: &Path, index: u16) 
 }
 
 /// Creates the secret if necessary, in a file that only its owner can read.
-fn secret_file(path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn secret_file(path: &Path) -> io::Result<PathBuf> {
     if !path.exists() {
         let secret = format!("{:032x}{:032x}\n", rand::random::<u128>(), rand::random::<u128>());
         let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);

@@ -2,7 +2,11 @@
 //! node itself is `carillon-broker`.
 
 pub mod cli;
+pub mod demo;
 mod dev;
+mod greeting;
 pub mod log;
+mod stop_signal;
 
 pub use dev::run as dev;
+pub use greeting::Greeting;

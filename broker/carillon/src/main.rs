@@ -1,6 +1,6 @@
 //! The `carillon` binary.
 
-use std::{path::Path, process::ExitCode};
+use std::process::ExitCode;
 
 use carillon_bench::bench;
 use carillon_broker::{
@@ -8,11 +8,12 @@ use carillon_broker::{
     config::{ConfigError, Settings, Sources},
 };
 use carillon_cli::{
+    Greeting,
     cli::{self, BridgeArgs, Command, CommandLine, EXIT_USAGE},
+    demo::{self, DemoSettings},
     dev,
     log::{self, LogError},
 };
-use carillon_raft::store;
 use clap::Parser as _;
 
 /// Returns the memory of disconnected clients to the system.
@@ -28,9 +29,10 @@ fn main() -> ExitCode {
     match command_line.command {
         Some(Command::Serve(flags)) => serve(flags.sources),
         Some(Command::Check(flags)) => check(&flags.sources),
-        Some(Command::Dev(settings)) => {
-            run(&command_line.serve.sources, |defaults, log| dev(&settings, defaults, &log))
-        }
+        Some(Command::Dev(settings)) => run(&command_line.serve.sources, |defaults, log, greeting| {
+            dev(&settings, defaults, &log, greeting)
+        }),
+        Some(Command::Demo(settings)) => run_demo(settings, &command_line.serve.sources),
         Some(Command::Status(settings)) => cli::status(&settings),
         Some(Command::Clients(settings)) => cli::clients(&settings),
         Some(Command::Subscribers(settings)) => cli::subscribers(&settings),
@@ -43,13 +45,33 @@ fn main() -> ExitCode {
         Some(Command::Bench(settings)) => cli::run("bench", bench(*settings)),
         Some(Command::Completions { shell }) => print(&cli::completions(shell)),
         Some(Command::Man) => print(&cli::man()),
-        Some(Command::SetAside { data_dir }) => set_aside(&data_dir),
-        None => serve(command_line.serve.sources),
+        Some(Command::SetAside { data_dir, force }) => cli::set_aside(&data_dir, force),
+        None => serve_and_greet(command_line.serve.sources),
     }
 }
 
 fn serve(sources: Sources) -> ExitCode {
-    run(&sources.clone(), |settings, log| carillon_broker::serve_here(settings, Some(sources), log))
+    run(&sources.clone(), |settings, log, _| carillon_broker::serve_here(settings, Some(sources), log))
+}
+
+fn serve_and_greet(sources: Sources) -> ExitCode {
+    run(&sources.clone(), |settings, log, greeting| {
+        carillon_broker::serve_here_with(settings, Some(sources), log, |client, admin| {
+            greeting.print(client.as_slice(), admin);
+        })
+    })
+}
+
+fn run_demo(settings: DemoSettings, sources: &Sources) -> ExitCode {
+    if settings.as_node {
+        demo::end_with_demo();
+        return run(sources, |settings, log, _| carillon_broker::serve_here(settings, None, log));
+    }
+    if let Err(error) = demo::run(settings) {
+        eprintln!("carillon demo: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }
 
 /// Prints the effective settings. Returns the exit code that `serve` would have if it failed at this point.
@@ -77,7 +99,7 @@ fn refuse(error: &ConfigError) -> ExitCode {
 }
 
 /// Starts the log, and runs `node` with the settings.
-fn run(sources: &Sources, node: impl FnOnce(&Settings, Log) -> Result<(), RunError>) -> ExitCode {
+fn run(sources: &Sources, node: impl FnOnce(&Settings, Log, Greeting) -> Result<(), RunError>) -> ExitCode {
     let configuration = match sources.load() {
         Ok(configuration) => configuration,
         Err(error) => return refuse(&error),
@@ -88,7 +110,7 @@ fn run(sources: &Sources, node: impl FnOnce(&Settings, Log) -> Result<(), RunErr
         Err(error) => return refuse_log(&error),
     };
     configuration.warnings().for_each(|warning| tracing::warn!("{warning}"));
-    let code = match node(settings, log) {
+    let code = match node(settings, log, Greeting::new(settings, last_lines.clone())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "carillon stops");
@@ -112,21 +134,4 @@ fn bridge(args: BridgeArgs) -> ExitCode {
 fn refuse_log(error: &LogError) -> ExitCode {
     eprintln!("carillon: {error}");
     ExitCode::from(EXIT_USAGE)
-}
-
-fn set_aside(data_dir: &Path) -> ExitCode {
-    if store::is_in_use(data_dir) {
-        eprintln!("carillon: a running node uses {}; stop it first", data_dir.display());
-        return ExitCode::FAILURE;
-    }
-    match store::set_aside(data_dir) {
-        Ok(aside) => {
-            eprintln!("carillon: {} is now {}", data_dir.display(), aside.display());
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            eprintln!("carillon: cannot set {} aside: {error}", data_dir.display());
-            ExitCode::FAILURE
-        }
-    }
 }

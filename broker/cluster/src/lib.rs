@@ -1,20 +1,22 @@
 //! Membership: joining, leases, eviction, and the replicated state's meaning for this node.
+//!
+//! [`Core`] makes the decisions. [`ClusterNode`] executes them with real links and Raft, and the simulation with simulated ones.
 
-mod absences;
-mod autopilot;
+mod core;
 mod discovery;
 mod identity;
-mod lease;
-#[cfg(test)]
-mod lease_world;
-mod lifecycle;
-mod node;
+mod shell;
+mod status;
 
-pub use absences::Absences;
-pub use autopilot::{Step as AutopilotStep, next_step, relief};
-pub use identity::{Identity, endpoint_keys};
-pub use lease::{Asking, Grant, Judgement, LeaderLeases, LeaderTerm, LeaseTimes, MemberLease, Refusal};
-pub use lifecycle::{Action, Event, LeaseQuestion, Lifecycle};
-pub use node::{
-    Clients, ClusterNode, ClusterSettings, Condition, Counters, Delays, Ended, StartError, UsersError,
+pub use self::{
+    core::{
+        Condition, Core, CoreSettings, Ended, Facts, Input, LeaseTimes, LogChange, LogPositions, Output,
+        PendingQuestion, PendingWrite, is_removed,
+    },
+    identity::{Identity, endpoint_keys},
+    shell::{
+        ClientPort, ClusterNode, ClusterSettings, Counters, Delays, LocalNode, StartError, Subscriptions,
+        UsersError,
+    },
+    status::Status,
 };

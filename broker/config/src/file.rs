@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::{self, Read as _},
-    ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -24,23 +23,31 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let file = fs::File::open(path).map_err(unreadable)?;
-    let mut text = String::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(unreadable)?;
-    if text.len() as u64 > FILE_BYTES_MAX {
+    let mut saved = Vec::new();
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut saved).map_err(unreadable)?;
+    if saved.len() as u64 > FILE_BYTES_MAX {
         let what = format!("it is longer than {}", super::bytes::show(FILE_BYTES_MAX));
         return Err(unreadable(io::Error::other(what)));
     }
-    parse(path, &text)
+    let decoded = carillon_proto::text::decode(&saved);
+    let text = str::from_utf8(&decoded).map_err(|error| ConfigError::Syntax {
+        path: path.to_owned(),
+        line: line_of(&String::from_utf8_lossy(&decoded), error.valid_up_to()),
+        what: "this line is not UTF-8, perhaps Windows-1252; save the file as UTF-8".to_owned(),
+    })?;
+    parse(path, text)
 }
 
 /// Parses the text of a file. `path` is for errors.
 pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> {
-    let syntax = |span: Option<Range<usize>>, what: String| ConfigError::Syntax {
-        path: path.to_owned(),
-        line: line_of(text, span.map_or(0, |span| span.start)),
-        what,
-    };
-    let table = DeTable::parse(text).map_err(|error| syntax(error.span(), told_again(error.message())))?;
+    let table = DeTable::parse(text).map_err(|error| {
+        let line = line_of(text, error.span().map_or(0, |span| span.start));
+        let mut what = told_again(error.message());
+        if text.lines().nth(line - 1).is_some_and(is_of_redis_conf) {
+            what += "; this looks like a redis.conf, but the file must be TOML: name = value";
+        }
+        ConfigError::Syntax { path: path.to_owned(), line, what }
+    })?;
     let origin_path: Arc<Path> = path.into();
     // In the order of the file, so that the error is the first one.
     let mut keys: Vec<_> = table.get_ref().iter().collect();
@@ -62,6 +69,13 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> 
         entries.push(Entry { row, given, origin });
     }
     Ok(entries)
+}
+
+/// Whether a line is a name and a value without `=` between them.
+fn is_of_redis_conf(line: &str) -> bool {
+    let mut words = line.split_whitespace();
+    let is_name = |word: &str| word.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+    words.next().is_some_and(is_name) && words.next().is_some_and(|value| !value.starts_with('='))
 }
 
 fn given(value: &DeValue<'_>) -> Option<Given> {
@@ -98,14 +112,18 @@ fn advice(key: &str, value: &DeValue<'_>) -> String {
     if key == super::sources::CONFIG {
         return ": a file cannot name another".to_owned();
     }
+    nearest(key).map(|row| format!("; did you mean '{}'?", row.name)).unwrap_or_default()
+}
+
+/// The setting that a misspelled key or variable probably means.
+pub(super) fn nearest(key: &str) -> Option<&'static Row> {
     let spelled = key.to_lowercase().replace('_', "-");
     let spelled = spelled.trim_start_matches("carillon-").trim_start_matches('-');
     let spelled: String = spelled.chars().take(KEY_CHARS_MAX).collect();
-    let nearest = TABLE.iter().map(|row: &Row| (distance(&spelled, row.name), row.name)).min();
-    match nearest {
-        Some((distance, name)) if distance <= 1 + name.len() / 4 => format!("; did you mean '{name}'?"),
-        _ => String::new(),
-    }
+    // A secret is often set directly, instead of its file.
+    let from =
+        |row: &Row| distance(&spelled, row.name).min(distance(&spelled, row.name.trim_end_matches("-file")));
+    TABLE.iter().min_by_key(|row| (from(row), row.name)).filter(|row| from(row) <= 1 + row.name.len() / 4)
 }
 
 /// The number of insertions, deletions and replacements of letters

@@ -32,6 +32,7 @@ pub struct Sources {
     file: Option<PathBuf>,
     variables: Vec<Entry>,
     flags: Vec<Entry>,
+    unknown_variables: Vec<String>,
 }
 
 /// Omits the values, which may be secret.
@@ -42,18 +43,20 @@ impl fmt::Debug for Sources {
 }
 
 impl Sources {
-    /// Adds settings from environment variables. Ignores empty ones and unknown names, which may belong to
-    /// others: Kubernetes's service links look similar.
+    /// Adds settings from environment variables. Ignores empty ones. Unknown names cause only a warning, because they may
+    /// belong to other programs.
     #[must_use]
     pub fn with_variables(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         for (name, text) in variables {
             if text.is_empty() || !name.starts_with(PREFIX) {
                 continue;
             }
-            if name == CONFIG_VARIABLE && self.file.is_none() {
-                self.file = Some(text.into());
+            if name == CONFIG_VARIABLE {
+                self.file.get_or_insert(text.into());
             } else if let Some(row) = TABLE.iter().chain(RETIRED).find(|row| row.variable == name) {
                 self.variables.push(Entry { row, given: Given::Text(text), origin: Origin::Variable });
+            } else if !is_service_link(&name, &text) {
+                self.unknown_variables.push(name);
             }
         }
         self
@@ -85,8 +88,19 @@ impl Sources {
     /// Reads the file and determines the value of each setting. Reads no other file, and writes nothing.
     pub fn load(&self) -> Result<Configuration, ConfigError> {
         let file = self.file.as_deref().map(file::read).transpose()?.unwrap_or_default();
-        Configuration::from_entries(file.iter().chain(&self.variables).chain(&self.flags))
+        let loaded = Configuration::from_entries(file.iter().chain(&self.variables).chain(&self.flags))?;
+        Ok(Configuration { unknown_variables: self.unknown_variables.clone(), ..loaded })
     }
+}
+
+/// Whether Kubernetes has set this variable for a service whose name begins with `carillon`.
+fn is_service_link(name: &str, text: &str) -> bool {
+    let has_port_number =
+        name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+    has_port_number
+        || name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT")
+        || name.ends_with("_PORT") && text.contains("://")
 }
 
 /// Settings with their sources.
@@ -98,6 +112,8 @@ pub struct Configuration {
     origins: Vec<Origin>,
     /// Retired settings that a source contains, with the source.
     retired: Vec<(&'static Row, Origin)>,
+    /// Variables that look like settings, but are none.
+    unknown_variables: Vec<String>,
 }
 
 impl Default for Configuration {
@@ -106,6 +122,7 @@ impl Default for Configuration {
             settings: Settings::default(),
             origins: vec![Origin::Default; TABLE.len()],
             retired: Vec::new(),
+            unknown_variables: Vec::new(),
         }
     }
 }
@@ -152,13 +169,22 @@ impl Configuration {
 
     /// A line for each setting without effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.retired.iter().map(|(row, origin)| {
+        let unknown = self.unknown_variables.iter().map(|name| {
+            let advice = file::nearest(name).map(|row| format!("; did you mean {}?", row.variable));
+            format!(
+                "{} is no setting of a node and has no effect{}",
+                told_again(name),
+                advice.unwrap_or_default()
+            )
+        });
+        let retired = self.retired.iter().map(|(row, origin)| {
             let place = match origin {
                 Origin::File { .. } => format!("{}: {}", origin.of(row), row.name),
                 _ => origin.of(row).to_string(),
             };
             format!("{place} no longer has an effect: {}; remove it", row.why.unwrap_or_default())
-        })
+        });
+        retired.chain(unknown)
     }
 
     /// The source of a setting, for an error that names flags.
@@ -249,6 +275,26 @@ mod tests {
         let variables = [("CARILLON_SHARDS", ""), ("CARILLON_PORT", "tcp://10.0.0.1:80"), ("SHARDS", "x")];
         let loaded = sources("shards = 2", &variables, &[]).expect("is right");
         assert_eq!(origin(&loaded, "shards"), "c.toml:1");
+    }
+
+    #[test]
+    fn misspelled_variables_are_reported_and_service_links_are_not() {
+        let variables = [
+            ("CARILLON_PASSWORD", "secret"),
+            ("CARILLON_SHARD", "2"),
+            ("CARILLON_PORT", "tcp://10.0.0.1:6379"),
+            ("CARILLON_PORT_6379_TCP_ADDR", "10.0.0.1"),
+            ("CARILLON_READY_SERVICE_HOST", "10.0.0.2"),
+            ("CARILLON_SERVICE_PORT_REDIS", "6379"),
+        ];
+        let warnings: Vec<String> = sources("", &variables, &[]).expect("is right").warnings().collect();
+        let told = |wrong, right| {
+            format!("{wrong} is no setting of a node and has no effect; did you mean {right}?")
+        };
+        assert_eq!(
+            warnings,
+            [told("CARILLON_PASSWORD", "CARILLON_PASSWORD_FILE"), told("CARILLON_SHARD", "CARILLON_SHARDS")]
+        );
     }
 
     #[test]

@@ -275,7 +275,7 @@ settings! {
         redis: Some("io-threads"),
     }
     /// Shortest time between two writes to clients and other nodes, in milliseconds. Messages of that time are sent together, which costs
-    /// less processor time but delays them. 0 sends them at once.
+    /// less processor time but delays them. With 0, only a busy node gathers messages, for up to 2 ms.
     flush_interval_ms: u64 = 0, {
         group: Group::Node,
         kind: Kind::Number { min: 0, max: 10 },

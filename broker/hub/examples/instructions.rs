@@ -17,7 +17,7 @@ use std::{
 
 use ahash::RandomState;
 use bytes::BytesMut;
-use carillon_hub::{ChannelKind, Glob, Hub, Seat, SubscriptionKind};
+use carillon_hub::{Glob, Hub, Message, Seat, SubscriptionKind};
 use carillon_proto::{
     peer::{FrameReader, PublishRef, encode_publish},
     resp::RequestDecoder,
@@ -160,7 +160,7 @@ fn fan_out(rounds: u64) {
     subscribers(&mut hub, 100, SubscriptionKind::Channel, b"news");
     for _ in 0..rounds {
         for _ in 0..16 {
-            black_box(hub.publish(ChannelKind::Channel, b"news", &[b'x'; 64]));
+            black_box(hub.publish(Message::new(b"news", &[b'x'; 64])));
         }
         write_all(&mut hub, &mut seats);
     }
@@ -170,7 +170,7 @@ fn one_subscriber(rounds: u64) {
     let (mut hub, mut seats) = (hub(), Vec::new());
     subscribers(&mut hub, 1, SubscriptionKind::Channel, b"news");
     for _ in 0..rounds {
-        black_box(hub.publish(ChannelKind::Channel, b"news", &[b'x'; 64]));
+        black_box(hub.publish(Message::new(b"news", &[b'x'; 64])));
         write_all(&mut hub, &mut seats);
     }
 }
@@ -180,7 +180,7 @@ fn large_payload(rounds: u64) {
     subscribers(&mut hub, 10, SubscriptionKind::Channel, b"news");
     let payload = vec![b'x'; 64 * 1024];
     for _ in 0..rounds {
-        black_box(hub.publish(ChannelKind::Channel, b"news", &payload));
+        black_box(hub.publish(Message::new(b"news", &payload)));
         write_all(&mut hub, &mut seats);
     }
 }
@@ -192,7 +192,7 @@ fn patterns(rounds: u64) {
     }
     subscribers(&mut hub, 10, SubscriptionKind::Pattern, b"socket.io#/#*");
     for _ in 0..rounds {
-        black_box(hub.publish(ChannelKind::Channel, b"socket.io#/#room#", &[b'x'; 64]));
+        black_box(hub.publish(Message::new(b"socket.io#/#room#", &[b'x'; 64])));
         write_all(&mut hub, &mut seats);
     }
 }
@@ -216,7 +216,7 @@ fn churn(rounds: u64) {
 
 fn peer_frame(rounds: u64) {
     let mut decoder = FrameReader::new(1024 * 1024);
-    let message = PublishRef { channel: b"socket.io#/#", payload: &[b'x'; 64], ..PublishRef::default() };
+    let message = PublishRef { message: Message::new(b"socket.io#/#", &[b'x'; 64]), ..PublishRef::default() };
     for _ in 0..rounds {
         let mut buffer = BytesMut::new();
         for _ in 0..100 {

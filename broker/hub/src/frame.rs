@@ -7,6 +7,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use carillon_proto::{
+    message::{ChannelKind, Message},
     pipe::Delivery,
     position::Label,
     resp::{Encoder, Protocol},
@@ -82,11 +83,14 @@ impl MessageFrame {
     }
 
     /// Encodes a message. The payload must stay the same until the next call of [`clear`](Self::clear).
-    pub(super) fn encode(&mut self, head: &str, pattern: Option<&[u8]>, channel: &[u8], payload: &[u8]) {
+    pub(super) fn encode(&mut self, pattern: Option<&[u8]>, Message { kind, channel, payload }: Message<'_>) {
         self.head.clear();
         let mut encoder = Encoder::new(&mut self.head, Protocol::Resp2);
-        encoder.push(3 + usize::from(pattern.is_some()));
-        encoder.bulk(head);
+        encoder.encoded(match (pattern, kind) {
+            (Some(_), _) => b"*4\r\n$8\r\npmessage\r\n",
+            (None, ChannelKind::Channel) => b"*3\r\n$7\r\nmessage\r\n",
+            (None, ChannelKind::Shard) => b"*3\r\n$8\r\nsmessage\r\n",
+        });
         if let Some(pattern) = pattern {
             encoder.bulk(pattern);
         }

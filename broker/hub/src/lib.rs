@@ -24,6 +24,7 @@ mod model;
 
 use ahash::RandomState;
 use bytes::Bytes;
+pub use carillon_proto::message::{ChannelKind, Message, OwnedMessage};
 use carillon_proto::resp::{Encoder, Protocol};
 use slab::Slab;
 
@@ -42,22 +43,6 @@ use self::{
 /// A connection's index in the hub of its shard. Reused after the connection has ended.
 pub type Seat = usize;
 
-/// The two name spaces of channels. They are separate: SPUBLISH does not reach SUBSCRIBE.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChannelKind {
-    /// SUBSCRIBE, PSUBSCRIBE and PUBLISH.
-    Channel,
-    /// SSUBSCRIBE and SPUBLISH.
-    Shard,
-}
-
-impl ChannelKind {
-    /// Converts the flag of a message.
-    pub fn of(is_shard: bool) -> Self {
-        if is_shard { Self::Shard } else { Self::Channel }
-    }
-}
-
 /// The kinds of subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SubscriptionKind {
@@ -72,24 +57,6 @@ pub enum SubscriptionKind {
 impl SubscriptionKind {
     /// Every kind.
     pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::ShardChannel];
-}
-
-/// A message between two shards.
-#[derive(Clone, Debug)]
-pub struct Message {
-    /// The name space of the channel.
-    pub kind: ChannelKind,
-    /// The channel's name.
-    pub channel: Bytes,
-    /// The payload.
-    pub payload: Bytes,
-}
-
-impl Message {
-    /// A message with copies of these slices.
-    pub fn copied(kind: ChannelKind, channel: &[u8], payload: &[u8]) -> Self {
-        Self { kind, channel: Bytes::copy_from_slice(channel), payload: Bytes::copy_from_slice(payload) }
-    }
 }
 
 /// The hub's state of a connection.
@@ -191,20 +158,17 @@ impl Hub {
 
     /// Appends a message to the outbox of each subscriber, and returns their number. A connection gets the
     /// message once for each matching subscription, and counts as often.
-    pub fn publish(&mut self, kind: ChannelKind, channel: &[u8], payload: &[u8]) -> u64 {
+    pub fn publish(&mut self, message: Message<'_>) -> u64 {
+        let Message { kind, channel, .. } = message;
         let mut receivers = 0;
         self.largest_backlog = 0;
         self.frame.clear();
         if let Some(id) = self.tables.topics(kind).find(channel) {
-            let head = match kind {
-                ChannelKind::Channel => "message",
-                ChannelKind::Shard => "smessage",
-            };
-            self.frame.encode(head, None, channel, payload);
+            self.frame.encode(None, message);
             receivers += self.deliver(kind, id);
         }
         if kind == ChannelKind::Channel && !self.tables.patterns.is_empty() {
-            receivers += self.publish_to_patterns(channel, payload);
+            receivers += self.publish_to_patterns(message);
         }
         if self.numbered_subscriptions > 0 {
             receivers += self.numbered.count(kind, channel);
@@ -222,10 +186,10 @@ impl Hub {
         seats.len() as u64
     }
 
-    fn publish_to_patterns(&mut self, channel: &[u8], payload: &[u8]) -> u64 {
+    fn publish_to_patterns(&mut self, message: Message<'_>) -> u64 {
         let mut receivers = 0;
-        for (pattern, seats) in self.tables.patterns.hearing(channel) {
-            self.frame.encode("pmessage", Some(pattern), channel, payload);
+        for (pattern, seats) in self.tables.patterns.hearing(message.channel) {
+            self.frame.encode(Some(pattern), message);
             for seat in seats.iter() {
                 let client = &mut self.clients[seat];
                 deliver_one(client, seat, &self.frame, &mut self.pool, &mut self.dirty);

@@ -4,7 +4,7 @@ use ahash::RandomState;
 use carillon_proto::resp::{Encoder, Protocol};
 use proptest::prelude::*;
 
-use super::{ChannelKind, Glob, Hub, SubscriptionKind};
+use super::{ChannelKind, Glob, Hub, Message, SubscriptionKind};
 
 const CLIENTS: usize = 4;
 const NAMES: [&str; 5] = ["a", "b", "a*", "?", "ab"];
@@ -104,7 +104,7 @@ proptest! {
                 }
                 ModelStep::Publish(kind, name, len) => {
                     let payload = vec![b'x'; len];
-                    let receivers = hub.publish(kind, NAMES[name].as_bytes(), &payload);
+                    let receivers = hub.publish(Message { kind, channel: NAMES[name].as_bytes(), payload: &payload });
                     prop_assert_eq!(receivers, model.publish(kind, NAMES[name], &payload));
                     for (client, seat) in seats.iter().enumerate() {
                         let mut expected = std::mem::take(&mut model.received[client]);
@@ -130,7 +130,7 @@ proptest! {
         prop_assert_eq!(held, 0);
         seats.into_iter().for_each(|seat| hub.disconnect(seat));
         // The hub keeps the last payload.
-        hub.publish(ChannelKind::Channel, b"", b"");
+        hub.publish(Message::new(b"", b""));
         prop_assert_eq!(hub.held_bytes(), 0);
     }
 }

@@ -7,7 +7,9 @@ use carillon_proto::{
     resp::Protocol,
 };
 
-use super::{ChannelKind, Client, Hub, Numbered, Seat, frame::MessageFrame, mark_dirty, outbox::BufferPool};
+use super::{
+    ChannelKind, Client, Hub, Message, Numbered, Seat, frame::MessageFrame, mark_dirty, outbox::BufferPool,
+};
 
 /// The first word of a message.
 fn head(kind: ChannelKind) -> &'static str {
@@ -93,7 +95,7 @@ impl Hub {
     /// Delivers a message with its number to the connections that want numbers. Each gets it once, with all
     /// matching subscriptions: between two copies it could lose its connection, and its position would then
     /// cover both.
-    pub fn publish_numbered(&mut self, kind: ChannelKind, channel: &[u8], payload: &[u8], label: &Label) {
+    pub fn publish_numbered(&mut self, Message { kind, channel, payload }: Message<'_>, label: &Label) {
         self.largest_backlog = 0;
         if self.numbered_subscriptions == 0 {
             return;
@@ -128,9 +130,7 @@ impl Hub {
     pub fn replay(
         &mut self,
         seat: Seat,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
+        Message { kind, channel, payload }: Message<'_>,
         label: &Label,
     ) -> bool {
         let hearing = self.numbered.hearing(kind, channel).filter(|(_, seats)| seats.contains(seat));
@@ -226,23 +226,23 @@ mod tests {
             hub.subscribe(seat, SubscriptionKind::Channel, b"news");
         }
         hub.subscribe(numbered, SubscriptionKind::Pattern, b"n*");
-        assert_eq!(hub.publish(ChannelKind::Channel, b"news", b"x"), 4);
+        assert_eq!(hub.publish(Message::new(b"news", b"x")), 4);
         assert_eq!(hub.subscribers(ChannelKind::Channel, b"news").len(), 4);
         assert!(text(&hub, plain).contains("message"));
         assert_eq!((text(&hub, numbered), text(&hub, held)), (String::new(), String::new()));
 
         let label = Label::from(Stamp { origin: Origin { node: 7, incarnation: 1 }, number: 42 });
-        hub.publish_numbered(ChannelKind::Channel, b"news", b"x", &label);
+        hub.publish_numbered(Message::new(b"news", b"x"), &label);
         let expected = ">6\r\n$16\r\ncarillon-message\r\n$18\r\n7-0000000000000001\r\n:42\r\n\
                         *2\r\n_\r\n$2\r\nn*\r\n$4\r\nnews\r\n$1\r\nx\r\n";
         assert_eq!(text(&hub, numbered), expected);
         assert_eq!(text(&hub, held), "", "it is given recent ones first");
-        assert!(hub.replay(held, ChannelKind::Channel, b"news", b"x", &label));
-        assert!(!hub.replay(held, ChannelKind::Channel, b"other", b"x", &label), "not subscribed to it");
+        assert!(hub.replay(held, Message::new(b"news", b"x"), &label));
+        assert!(!hub.replay(held, Message::new(b"other", b"x"), &label), "not subscribed to it");
         assert_eq!(text(&hub, held), expected.replace("*2", "*1").replace("$2\r\nn*\r\n", ""));
 
         let label = Label { publication: Some(Publication { publisher: 5, number: 6 }), ..label };
-        hub.publish_numbered(ChannelKind::Channel, b"news", b"x", &label);
+        hub.publish_numbered(Message::new(b"news", b"x"), &label);
         let expected = expected.replace(">6", ">8").replace("$4\r\nnews", ":5\r\n:6\r\n$4\r\nnews");
         assert!(text(&hub, numbered).ends_with(&expected));
     }
@@ -260,7 +260,7 @@ mod tests {
         let before = text(&hub, seat);
         hub.silence(seat);
         let label = Label::from(Stamp { origin: Origin { node: 7, incarnation: 1 }, number: 42 });
-        hub.publish_numbered(ChannelKind::Channel, b"news", b"x", &label);
+        hub.publish_numbered(Message::new(b"news", b"x"), &label);
         hub.tell_position_to_all(&position);
         assert_eq!(text(&hub, seat), before);
     }
@@ -277,7 +277,7 @@ mod tests {
         let label = Label::from(Stamp { origin: Origin { node: 7, incarnation: 1 }, number: 42 });
         for len in [10, 100_000] {
             let payload = vec![b'x'; len];
-            hub.publish_numbered(ChannelKind::Channel, b"news", &payload, &label);
+            hub.publish_numbered(Message::new(b"news", &payload), &label);
             let payloads = [seats[0], seats[1]].map(|seat| {
                 let mut pieces = VecDeque::new();
                 assert!(hub.take_pieces(seat, usize::MAX, &mut pieces) > len);
@@ -293,10 +293,10 @@ mod tests {
             assert_eq!(payloads[0].as_ptr(), payloads[1].as_ptr());
         }
         assert!(text(&hub, seats[2]).starts_with(">6\r\n$16\r\ncarillon-message"));
-        hub.publish_numbered(ChannelKind::Channel, b"other", b"", &label);
+        hub.publish_numbered(Message::new(b"other", b""), &label);
         hub.discard_outbox(seats[2]);
         // The hub keeps the last large payload until the next message.
-        hub.publish_numbered(ChannelKind::Channel, b"news", b"", &label);
+        hub.publish_numbered(Message::new(b"news", b""), &label);
         seats.into_iter().for_each(|seat| hub.discard_outbox(seat));
         assert_eq!(seats.map(|seat| hub.held_by(seat) - 168), [0, 0, 0], "but for the subscriptions");
     }

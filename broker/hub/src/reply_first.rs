@@ -50,7 +50,7 @@ mod tests {
 
     use ahash::RandomState;
 
-    use crate::{ChannelKind, Hub, SubscriptionKind};
+    use crate::{Hub, Message, SubscriptionKind};
 
     fn waiting(hub: &Hub, seat: usize) -> String {
         let mut slices = [IoSlice::new(&[]); 16];
@@ -67,8 +67,8 @@ mod tests {
         hub.append(seat, b"before ");
         assert!(hub.hold_messages_of_subscriber(seat) && !hub.hold_messages(seat));
         let large = vec![b'x'; 20_000];
-        assert_eq!(hub.publish(ChannelKind::Channel, b"c", b"small"), 1);
-        assert_eq!(hub.publish(ChannelKind::Channel, b"c", &large), 1);
+        assert_eq!(hub.publish(Message::new(b"c", b"small")), 1);
+        assert_eq!(hub.publish(Message::new(b"c", &large)), 1);
         hub.append(seat, b"reply ");
         assert_eq!(waiting(&hub, seat), "before reply ");
         hub.advance(seat, 3);
@@ -81,14 +81,14 @@ mod tests {
         assert_eq!(all.len(), hub.outbox(seat).pending_bytes());
         hub.silence(seat);
         let held = hub.held_bytes();
-        hub.publish(ChannelKind::Channel, b"c", b"small");
+        hub.publish(Message::new(b"c", b"small"));
         assert_eq!(hub.held_bytes(), held, "nobody will read it");
         hub.append(seat, b" last reply");
         hub.release_messages(seat);
         assert_eq!(waiting(&hub, seat), all + " last reply");
         hub.unsubscribe(seat, SubscriptionKind::Channel, b"c");
         hub.disconnect(seat);
-        hub.publish(ChannelKind::Channel, b"c", b"");
+        hub.publish(Message::new(b"c", b""));
         assert_eq!(hub.held_bytes(), 0, "nothing is left of what waited");
     }
 }

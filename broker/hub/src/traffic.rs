@@ -47,7 +47,7 @@ mod tests {
     use carillon_proto::resp::Protocol;
 
     use super::*;
-    use crate::ChannelKind;
+    use crate::Message;
 
     #[test]
     fn every_message_counts_once_for_each_matching_name() {
@@ -62,7 +62,7 @@ mod tests {
         hub.subscribe(numbered, SubscriptionKind::Channel, b"d");
         for (channel, times) in [("a", 1), ("b", 3), ("d", 2), ("nobody", 1)] {
             for _ in 0..times {
-                hub.publish(ChannelKind::Channel, channel.as_bytes(), b"x");
+                hub.publish(Message::new(channel.as_bytes(), b"x"));
             }
         }
         let traffic = |kind, name: &str, messages| Traffic { kind, name: name.as_bytes().into(), messages };

@@ -112,4 +112,33 @@ pub enum KeyError {
     /// SCAN with a cursor that is no number.
     #[error("ERR invalid cursor")]
     InvalidCursor,
+    /// The [rules](crate::Rules) of the batch do not have this.
+    #[error(
+        "ERR {0} needs a newer version on every node of the cluster; finish the upgrade, also of nodes that are offline"
+    )]
+    NeedsUpgrade(&'static str),
+    /// A counter would exceed 64 bits.
+    #[error("ERR increment or decrement would overflow")]
+    Overflow,
+    /// DECRBY with the lowest integer.
+    #[error("ERR decrement would overflow")]
+    DecrementOverflow,
+    /// Not a decimal number.
+    #[error("ERR value is not a valid float")]
+    NotAFloat,
+    /// The sum is no number.
+    #[error("ERR increment would produce NaN or Infinity")]
+    NotFinite,
+    /// SETRANGE before the start.
+    #[error("ERR offset is out of range")]
+    NegativeOffset,
+    /// A string would grow above this limit.
+    #[error("ERR string exceeds maximum allowed size ({0} bytes)")]
+    TooLong(usize),
+    /// COPY of a key to itself.
+    #[error("ERR source and destination objects are the same")]
+    SameKey,
+    /// Not one of the 16 databases.
+    #[error("ERR DB index is out of range")]
+    NoSuchDatabase,
 }

@@ -1,10 +1,11 @@
 //! The keys and their values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, sync::Arc};
 
 use carillon_hub::digest;
+use carillon_script::Publish;
 
-use crate::{StreamId, stream::Stream};
+use crate::{Rules, StreamId, orders::Orders, stream::Stream, tree::Tree};
 
 /// Limits for the memory of keys.
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +48,18 @@ pub struct Evicted {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    Text(Box<[u8]>),
-    Stream(Stream),
+    Text(Arc<[u8]>),
+    Stream(Arc<Stream>),
 }
 
 impl Value {
+    fn stream_mut(&mut self) -> Option<&mut Stream> {
+        match self {
+            Self::Text(_) => None,
+            Self::Stream(stream) => Some(Arc::make_mut(stream)),
+        }
+    }
+
     /// Its [type](https://redis.io/docs/latest/commands/type/).
     pub(crate) fn kind(&self) -> &'static str {
         match self {
@@ -61,13 +69,19 @@ impl Value {
     }
 }
 
-/// A key with its database.
-pub(crate) type Name = (u8, Box<[u8]>);
+/// Finds a key until its next change. The key that changed first has the lowest one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Handle {
+    revision: u64,
+    place: u64,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) database: u8,
-    pub(crate) key: Box<[u8]>,
+    pub(crate) key: Arc<[u8]>,
+    /// The [`place`] of both.
+    place: u64,
     pub(crate) value: Value,
     /// When it expires, in milliseconds since 1970.
     pub(crate) deadline: Option<u64>,
@@ -79,12 +93,16 @@ pub(crate) struct Item {
 pub(crate) const KEY_BYTES: usize = 160;
 
 impl Item {
+    pub(crate) fn new(database: u8, key: &[u8], value: Value, deadline: Option<u64>, revision: u64) -> Self {
+        Self { database, key: key.into(), place: place(database, key), value, deadline, revision }
+    }
+
     fn is(&self, database: u8, key: &[u8]) -> bool {
         self.database == database && *self.key == *key
     }
 
-    pub(crate) fn name(&self) -> Name {
-        (self.database, self.key.clone())
+    pub(crate) fn handle(&self) -> Handle {
+        Handle { revision: self.revision, place: self.place }
     }
 
     /// Whether it has not expired.
@@ -123,17 +141,49 @@ fn place(database: u8, key: &[u8]) -> u64 {
     digest(key) ^ (u64::from(database) << 56)
 }
 
+/// Sums over all keys. INFO returns them, and some clients send it on every new connection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sizes {
+    pub(crate) string_bytes: usize,
+    pub(crate) stream_bytes: usize,
+    pub(crate) streams: usize,
+    entries: usize,
+    /// The number of keys in each database that has some, and of those with a deadline.
+    databases: BTreeMap<u8, (usize, usize)>,
+}
+
+impl Sizes {
+    /// Adds or subtracts a key.
+    fn count(&mut self, item: &Item, change: impl Fn(&mut usize, usize)) {
+        change(&mut self.string_bytes, item.string_bytes());
+        change(&mut self.stream_bytes, item.stream_bytes());
+        if let Value::Stream(stream) = &item.value {
+            change(&mut self.streams, 1);
+            change(&mut self.entries, stream.len() as usize);
+        }
+        let (keys, with_deadline) = self.databases.entry(item.database).or_default();
+        change(keys, 1);
+        change(with_deadline, item.deadline.is_some().into());
+        if *keys == 0 {
+            self.databases.remove(&item.database);
+        }
+    }
+}
+
 /// All keys. Every node applies the same requests in the same order, and has the same keys.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Keyspace {
-    items: BTreeMap<u64, Vec<Item>>,
-    len: usize,
+    items: Tree<Arc<Item>>,
+    /// Missing until a change needs them.
+    orders: Option<Orders>,
+    pub(crate) sizes: Sizes,
+    /// The rules of the present request.
+    pub(crate) rules: Rules,
     /// Number of changes so far. All nodes count the same.
     pub(crate) revision: u64,
     /// The revisions at which keys were last created, by a part of their digest. Otherwise WATCH would not notice a key that was created and
     /// removed.
     pub(crate) created: Vec<u64>,
-    deadlines: BTreeSet<(u64, u8, Box<[u8]>)>,
     /// The time of the present request, in milliseconds since 1970. It goes back if a wrong clock was corrected, so that keys expire in
     /// time from then on.
     now_ms: u64,
@@ -142,35 +192,47 @@ pub struct Keyspace {
     /// The database of the present request.
     database: u8,
     pub(crate) limits: KeyLimits,
-    pub(crate) string_bytes: usize,
-    pub(crate) stream_bytes: usize,
-    pub(crate) streams: usize,
     pub(crate) evicted: Evicted,
     /// A stream got entries since the last call of [`take_grown`](Self::take_grown).
     has_grown: bool,
     /// Bytes that requests have read since the last call of [`take_read`](Self::take_read). All nodes count the same.
     read_bytes: usize,
+    /// The messages of the present script.
+    pub(crate) published: Vec<Publish>,
+}
+
+impl Clone for Keyspace {
+    /// Takes constant time: the copy shares the keys, and has no orders.
+    fn clone(&self) -> Self {
+        Self {
+            items: self.items.clone(),
+            orders: None,
+            sizes: self.sizes.clone(),
+            created: self.created.clone(),
+            published: Vec::new(),
+            ..*self
+        }
+    }
 }
 
 impl Keyspace {
-    /// Without keys.
+    /// Without keys, and with the newest rules.
     pub fn new(limits: KeyLimits) -> Self {
         Self {
-            items: BTreeMap::new(),
-            len: 0,
+            items: Tree::default(),
+            orders: None,
+            sizes: Sizes::default(),
+            rules: Rules::NEWEST,
             revision: 0,
             created: vec![0; GROUPS],
-            deadlines: BTreeSet::new(),
             now_ms: 0,
             unused_id: StreamId::MIN,
             database: 0,
             limits,
-            string_bytes: 0,
-            stream_bytes: 0,
-            streams: 0,
             evicted: Evicted::default(),
             has_grown: false,
             read_bytes: 0,
+            published: Vec::new(),
         }
     }
 
@@ -186,7 +248,7 @@ impl Keyspace {
         self.unused_id = self.unused_id.max(StreamId { ms: now_ms, seq: 0 });
         for _ in 0..EXPIRED_AT_ONCE {
             let Some((_, database, key)) =
-                self.deadlines.first().filter(|(deadline, ..)| *deadline <= self.now_ms).cloned()
+                self.orders().deadlines.first().filter(|(deadline, ..)| *deadline <= now_ms).cloned()
             else {
                 return;
             };
@@ -228,26 +290,26 @@ impl Keyspace {
 
     /// Number of keys.
     pub fn len(&self) -> usize {
-        self.len
+        self.items.len()
     }
 
     /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.len() == 0
     }
 
     /// Approximate memory.
     pub fn bytes(&self) -> usize {
-        self.string_bytes + self.stream_bytes
+        self.sizes.string_bytes + self.sizes.stream_bytes
     }
 
     /// Numbers about the keys.
     pub fn counts(&self) -> KeyCounts {
         KeyCounts {
-            keys: self.len,
-            with_deadline: self.deadlines.len(),
-            streams: self.streams,
-            entries: self.streams().map(|(stream, _)| stream.len()).sum(),
+            keys: self.len(),
+            with_deadline: self.sizes.databases.values().map(|(_, with_deadline)| with_deadline).sum(),
+            streams: self.sizes.streams,
+            entries: self.sizes.entries as u64,
             bytes: self.bytes(),
             evicted: self.evicted,
         }
@@ -255,13 +317,7 @@ impl Keyspace {
 
     /// The number of keys in each database, and of those with a deadline.
     pub fn databases(&self) -> BTreeMap<u8, (usize, usize)> {
-        let mut databases = BTreeMap::new();
-        for item in self.items() {
-            let (keys, with_deadline) = databases.entry(item.database).or_default();
-            *keys += 1;
-            *with_deadline += usize::from(item.deadline.is_some());
-        }
-        databases
+        self.sizes.databases.clone()
     }
 
     /// The streams with the most entries: name, number of entries, and approximate memory.
@@ -288,6 +344,11 @@ impl Keyspace {
         self.read_bytes > READ_BYTES_MAX
     }
 
+    /// A number that changes when a request reads or writes. It is the same on all nodes.
+    pub(crate) fn progress(&self) -> u64 {
+        self.revision + self.read_bytes as u64
+    }
+
     pub(crate) fn note_read(&mut self, bytes: usize) {
         self.read_bytes += bytes;
     }
@@ -299,8 +360,19 @@ impl Keyspace {
 
     /// A key of this database that has not expired at this time.
     pub(crate) fn get_from(&self, database: u8, key: &[u8], now_ms: u64) -> Option<&Item> {
-        let mut items = self.items.get(&place(database, key))?.iter();
-        items.find(|item| item.is(database, key) && item.is_live(now_ms))
+        self.find(database, key).filter(|item| item.is_live(now_ms))
+    }
+
+    /// A key, also if it has expired.
+    fn find(&self, database: u8, key: &[u8]) -> Option<&Item> {
+        self.items.get(place(database, key), |item| item.is(database, key)).map(Arc::as_ref)
+    }
+
+    /// The orders of the keys. The first call sorts all of them.
+    pub(crate) fn orders(&mut self) -> &Orders {
+        let items = &self.items;
+        self.orders
+            .get_or_insert_with(|| Orders::new(self.limits, items.starting_at(0).map(|(_, item)| &**item)))
     }
 
     /// The revision at which a missing key, or another one of its group, was last created. No key ever has this revision itself.
@@ -310,27 +382,21 @@ impl Keyspace {
 
     /// Replaces the value and the deadline of a key.
     pub(crate) fn put(&mut self, key: &[u8], value: Value, deadline: Option<u64>) {
-        let database = self.database;
-        if self.take(database, key).is_none_or(|item| !item.is_live(self.now_ms)) {
+        let mut item = Item::new(self.database, key, value, deadline, 0);
+        let before = self.take(item.place, |other| other.is(item.database, key));
+        if before.is_none_or(|before| !before.is_live(self.now_ms)) {
             self.revision += 1;
-            self.created[place(database, key) as usize % GROUPS] = self.revision;
+            self.created[item.place as usize % GROUPS] = self.revision;
         }
         self.revision += 1;
-        self.insert(Item { database, key: key.into(), value, deadline, revision: self.revision });
+        item.revision = self.revision;
+        self.insert(item);
     }
 
     /// Adds a missing key as it is.
     pub(crate) fn insert(&mut self, item: Item) {
-        if let Some(deadline) = item.deadline {
-            self.deadlines.insert((deadline, item.database, item.key.clone()));
-        }
-        self.string_bytes += item.string_bytes();
-        self.stream_bytes += item.stream_bytes();
-        self.streams += usize::from(matches!(item.value, Value::Stream(_)));
-        // A vector without this capacity starts with four items.
-        let items = self.items.entry(place(item.database, &item.key));
-        items.or_insert_with(|| Vec::with_capacity(1)).push(item);
-        self.len += 1;
+        register(&mut self.sizes, self.orders.as_mut(), &item);
+        self.items.insert(item.place, Arc::new(item));
     }
 
     /// Removes a key and returns its value.
@@ -338,42 +404,21 @@ impl Keyspace {
         self.remove_from(self.database, key)
     }
 
-    pub(crate) fn remove_from(&mut self, database: u8, key: &[u8]) -> Option<Value> {
-        self.take(database, key).map(|item| item.value)
+    fn remove_from(&mut self, database: u8, key: &[u8]) -> Option<Value> {
+        self.take(place(database, key), |item| item.is(database, key)).map(|item| item.value.clone())
     }
 
-    fn take(&mut self, database: u8, key: &[u8]) -> Option<Item> {
-        let place = place(database, key);
-        let items = self.items.get_mut(&place)?;
-        let at = items.iter().position(|item| item.is(database, key))?;
-        let item = items.swap_remove(at);
-        if items.is_empty() {
-            self.items.remove(&place);
-        }
-        if let Some(deadline) = item.deadline {
-            self.deadlines.remove(&(deadline, database, item.key.clone()));
-        }
-        self.string_bytes -= item.string_bytes();
-        self.stream_bytes -= item.stream_bytes();
-        self.streams -= usize::from(matches!(item.value, Value::Stream(_)));
-        self.len -= 1;
+    fn take(&mut self, place: u64, is_meant: impl Fn(&Arc<Item>) -> bool) -> Option<Arc<Item>> {
+        let item = self.items.remove(place, is_meant)?;
+        unregister(&mut self.sizes, self.orders.as_mut(), &item);
         Some(item)
     }
 
-    /// Changes the deadline of a key. Returns whether the key exists.
-    pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<u64>) -> bool {
-        let (database, revision) = (self.database, self.revision + 1);
-        let Some(item) = self.item_mut(database, key) else { return false };
-        item.revision = revision;
-        let before = std::mem::replace(&mut item.deadline, deadline);
-        self.revision = revision;
-        if let Some(before) = before {
-            self.deadlines.remove(&(before, database, key.into()));
-        }
-        if let Some(deadline) = deadline {
-            self.deadlines.insert((deadline, database, key.into()));
-        }
-        true
+    /// Changes the deadline of a key, if it exists.
+    pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<u64>) {
+        let Some(handle) = self.find(self.database, key).map(Item::handle) else { return };
+        self.revision += 1;
+        self.change_item(handle, self.revision, |item| item.deadline = deadline);
     }
 
     /// Changes a stream; `None` if the key has none.
@@ -382,77 +427,66 @@ impl Keyspace {
         key: &[u8],
         change: impl FnOnce(&mut Stream) -> T,
     ) -> Option<T> {
-        let (now_ms, revision) = (self.now_ms, self.revision + 1);
-        let changed = self.change_item(self.database, key, |item| {
-            let is_live = item.is_live(now_ms);
-            let Value::Stream(stream) = &mut item.value else { return None };
-            is_live.then(|| {
-                item.revision = revision;
-                change(stream)
-            })
-        })?;
-        self.revision = revision;
-        Some(changed)
+        let handle = self.get(key).filter(|item| matches!(item.value, Value::Stream(_)))?.handle();
+        self.revision += 1;
+        self.change_item(handle, self.revision, |item| item.value.stream_mut().map(change))?
     }
 
     /// The same for entries that exceed a limit: without a new revision, and also if the key has expired.
     pub(crate) fn shorten_stream<T>(
         &mut self,
-        database: u8,
-        key: &[u8],
+        handle: Handle,
         change: impl FnOnce(&mut Stream) -> T,
     ) -> Option<T> {
-        self.change_item(database, key, |item| match &mut item.value {
-            Value::Stream(stream) => Some(change(stream)),
-            Value::Text(_) => None,
-        })
+        self.change_item(handle, handle.revision, |item| item.value.stream_mut().map(change))?
     }
 
     fn change_item<T>(
         &mut self,
-        database: u8,
-        key: &[u8],
-        change: impl FnOnce(&mut Item) -> Option<T>,
+        handle: Handle,
+        revision: u64,
+        change: impl FnOnce(&mut Item) -> T,
     ) -> Option<T> {
-        let item = self.item_mut(database, key)?;
-        let before = item.stream_bytes();
+        let item = Arc::make_mut(self.items.get_mut(handle.place, |item| item.handle() == handle)?);
+        unregister(&mut self.sizes, self.orders.as_mut(), item);
+        item.revision = revision;
         let changed = change(item);
-        let after = item.stream_bytes();
-        self.stream_bytes = self.stream_bytes + after - before;
-        changed
-    }
-
-    fn item_mut(&mut self, database: u8, key: &[u8]) -> Option<&mut Item> {
-        self.items.get_mut(&place(database, key))?.iter_mut().find(|item| item.is(database, key))
+        register(&mut self.sizes, self.orders.as_mut(), item);
+        Some(changed)
     }
 
     /// Removes all keys of the present database.
     pub(crate) fn clear_database(&mut self) {
-        self.note_read(self.len * KEY_BYTES);
-        let names = self.items().filter(|item| item.database == self.database).map(Item::name);
-        self.remove_all(&names.collect::<Vec<_>>());
+        self.note_read(self.len() * KEY_BYTES);
+        let handles = self.items().filter(|item| item.database == self.database).map(Item::handle);
+        self.remove_all(&handles.collect::<Vec<_>>());
     }
 
     /// Removes these keys. Returns their number.
-    pub(crate) fn remove_all(&mut self, names: &[Name]) -> u64 {
-        names.iter().for_each(|(database, key)| drop(self.remove_from(*database, key)));
-        names.len() as u64
+    pub(crate) fn remove_all(&mut self, handles: &[Handle]) -> u64 {
+        for handle in handles {
+            self.take(handle.place, |item| item.handle() == *handle);
+        }
+        handles.len() as u64
     }
 
     /// Removes all keys.
     pub(crate) fn clear(&mut self) {
-        let Self { revision, now_ms, unused_id, database, evicted, read_bytes, .. } = *self;
-        let (created, empty) = (std::mem::take(&mut self.created), Self::new(self.limits));
-        *self = Self { revision, created, now_ms, unused_id, database, evicted, read_bytes, ..empty };
+        (self.items, self.orders, self.sizes) = Default::default();
+    }
+
+    /// The number of keys in a database.
+    pub(crate) fn len_of(&self, database: u8) -> usize {
+        self.sizes.databases.get(&database).map_or(0, |(keys, _)| *keys)
     }
 
     /// All keys whose digest is at least `from`, in the order of their digests.
-    pub(crate) fn items_from(&self, from: u64) -> impl Iterator<Item = (u64, &[Item])> {
-        self.items.range(from..).map(|(place, items)| (*place, &items[..]))
+    pub(crate) fn items_from(&self, from: u64) -> impl Iterator<Item = (u64, &Item)> {
+        self.items.starting_at(from).map(|(place, item)| (*place, &**item))
     }
 
     pub(crate) fn items(&self) -> impl Iterator<Item = &Item> {
-        self.items.values().flatten()
+        self.items_from(0).map(|(_, item)| item)
     }
 
     pub(crate) fn note_grown(&mut self) {
@@ -461,9 +495,24 @@ impl Keyspace {
 
     /// All streams with their items.
     pub(crate) fn streams(&self) -> impl Iterator<Item = (&Stream, &Item)> {
-        self.items().filter_map(|item| match &item.value {
-            Value::Stream(stream) => Some((stream, item)),
+        let streams = self.items().filter_map(|item| match &item.value {
+            Value::Stream(stream) => Some((&**stream, item)),
             Value::Text(_) => None,
-        })
+        });
+        streams.take(self.sizes.streams)
+    }
+}
+
+fn register(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
+    sizes.count(item, |sum, part| *sum += part);
+    if let Some(orders) = orders {
+        orders.add(item);
+    }
+}
+
+fn unregister(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
+    sizes.count(item, |sum, part| *sum -= part);
+    if let Some(orders) = orders {
+        orders.remove(item);
     }
 }

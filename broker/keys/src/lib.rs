@@ -10,9 +10,12 @@ mod eviction;
 mod id;
 mod keyspace;
 mod node;
+mod orders;
 mod replica;
+mod rules;
 mod snapshot;
 mod stream;
+mod tree;
 
 /// The [database](https://redis.io/docs/latest/commands/select/) with this number. There are 16, Redis's default.
 pub fn database(number: i64) -> Option<u8> {
@@ -23,6 +26,7 @@ pub use commands::{Reading, View};
 pub use error::KeyError;
 pub use id::StreamId;
 pub use keyspace::{Evicted, KeyCounts, KeyLimits, Keyspace};
-pub use node::{Answer, NodeKeys};
-pub use replica::{Batch, Proposal, Proposer, Replica, Watched};
+pub use node::{NodeKeys, OnApplied};
+pub use replica::{Applied, Batch, Proposal, Proposer, Replica, Watched};
+pub use rules::Rules;
 pub use snapshot::{Restoration, SnapshotError};

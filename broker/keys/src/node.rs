@@ -3,32 +3,32 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex, RwLock},
+    sync::{Arc, Mutex},
 };
 
 use carillon_proto::resp::Protocol;
-use carillon_system::lock::{self, lock};
+use carillon_system::lock::lock;
 use prost::Message as _;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::{Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration};
+use crate::{Applied, Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration, Rules};
 
-/// Limits for the memory of keys. All nodes must remove the same, so a version with other limits must write them to the log.
+/// Limits for the memory of keys. All nodes must remove the same, so a version with other limits needs new [`Rules`].
 const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 32 * 1024 * 1024, string_bytes_max: 32 * 1024 * 1024, streams_max: 10_000 };
 
-/// Gets the encoded reply of a proposal, or `None` if nobody will ever know it.
-pub type Answer = Box<dyn FnOnce(Option<Vec<u8>>) + Send>;
+/// Gets the result of a proposal, or `None` if nobody will ever know it.
+pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
 
 /// A proposal of this run that is not applied yet.
 struct Waiting {
     proposal: Proposal,
     protocol: Protocol,
-    answer: Answer,
+    answer: OnApplied,
 }
 
 #[derive(Default)]
-struct Clients {
+struct WaitingClients {
     /// This run of this node; no incarnation while it is in no view.
     me: Proposer,
     /// The generation of clients that may propose; `None` until the node serves.
@@ -41,10 +41,19 @@ struct Clients {
     readers: Vec<oneshot::Sender<u64>>,
 }
 
+/// What only the log uses.
+struct Writer {
+    replica: Replica,
+    /// Earlier copies that are still read, at most one for each thread. The writer frees them: after FLUSHALL that takes milliseconds.
+    retired: Vec<Arc<Replica>>,
+}
+
 struct Shared {
-    /// Readers can take some milliseconds, and must delay neither each other nor proposals.
-    replica: RwLock<Replica>,
-    clients: Mutex<Clients>,
+    writer: Mutex<Writer>,
+    /// A copy of the keys after the last entry of the log. The lock is only held to copy or replace the pointer, so readers and the log never
+    /// wait for each other.
+    readable: Mutex<Arc<Replica>>,
+    clients: Mutex<WaitingClients>,
     /// Signals that proposals or readers wait for the log.
     asked: Notify,
     /// Counts the batches that added entries to streams.
@@ -64,7 +73,8 @@ impl fmt::Debug for NodeKeys {
 impl Default for NodeKeys {
     fn default() -> Self {
         Self(Arc::new(Shared {
-            replica: RwLock::new(Replica::new(LIMITS)),
+            writer: Mutex::new(Writer { replica: Replica::new(LIMITS), retired: Vec::new() }),
+            readable: Mutex::new(Arc::new(Replica::new(LIMITS))),
             clients: Mutex::default(),
             asked: Notify::new(),
             grown: watch::Sender::new(0),
@@ -76,7 +86,7 @@ impl NodeKeys {
     /// Starts a new incarnation of this node. The clients of the previous one are disconnected, and get no replies. Nobody may propose before
     /// [`serve`](Self::serve).
     pub fn begin(&self, node: u64, incarnation: u64) {
-        let begun = Clients { me: Proposer { node, incarnation }, ..Clients::default() };
+        let begun = WaitingClients { me: Proposer { node, incarnation }, ..WaitingClients::default() };
         let ended = std::mem::replace(&mut *lock(&self.0.clients), begun);
         ended.waiting.into_iter().for_each(|waiting| (waiting.answer)(None));
     }
@@ -92,7 +102,7 @@ impl NodeKeys {
         &self,
         generation: u64,
         protocol: Protocol,
-        answer: Answer,
+        answer: OnApplied,
         proposal: impl FnOnce(Proposer, u64) -> Proposal,
     ) {
         let mut clients = lock(&self.0.clients);
@@ -142,9 +152,29 @@ impl NodeKeys {
         wanted.cloned().collect()
     }
 
-    /// Reads the keys. It waits for a transaction or a script that is running, so the thread that extends leases must not call it.
+    /// Reads the keys as they were after the last complete entry of the log. It does not wait for an entry that is being applied.
     pub fn read<T>(&self, read: impl FnOnce(&Keyspace) -> T) -> T {
-        read(lock::read(&self.0.replica).keys())
+        read(self.readable().keys())
+    }
+
+    fn readable(&self) -> Arc<Replica> {
+        Arc::clone(&lock(&self.0.readable))
+    }
+
+    /// Changes the keys, and then shows the result to readers.
+    fn change<T>(&self, change: impl FnOnce(&mut Replica) -> T) -> T {
+        let mut writer = lock(&self.0.writer);
+        let changed = change(&mut writer.replica);
+        let copy = Arc::new(writer.replica.clone());
+        let before = std::mem::replace(&mut *lock(&self.0.readable), copy);
+        writer.retired.push(before);
+        writer.retired.retain(|copy| Arc::strong_count(copy) > 1);
+        changed
+    }
+
+    /// The newest rules that an applied entry had.
+    pub fn rules(&self) -> Rules {
+        self.readable().rules()
     }
 
     /// Changes whenever a stream gets entries.
@@ -161,18 +191,14 @@ impl NodeKeys {
     pub fn apply(&self, batch: &Batch, is_present: impl Fn(Proposer) -> bool) {
         let (me, first, protocols) = self.waiting_for(batch);
         let mut replies = Vec::new();
-        let mut replica = lock::write(&self.0.replica);
-        replica.apply(
-            batch,
-            is_present,
-            |proposal| {
-                let index = proposal.number.checked_sub(first).filter(|_| proposal.proposer == me)?;
-                protocols.get(index as usize).copied()
-            },
-            &mut replies,
-        );
-        let has_grown = replica.take_grown();
-        drop(replica);
+        let protocol = |proposal: &Proposal| {
+            let index = proposal.number.checked_sub(first).filter(|_| proposal.proposer == me)?;
+            protocols.get(index as usize).copied()
+        };
+        let has_grown = self.change(|replica| {
+            replica.apply(batch, is_present, protocol, &mut replies);
+            replica.take_grown()
+        });
         // Readers first: clients of the node that added an entry get it with the reply.
         if has_grown {
             self.0.grown.send_modify(|batches| *batches += 1);
@@ -199,19 +225,18 @@ impl NodeKeys {
 
     /// Forgets the runs that have left the view.
     pub fn forget(&self, is_present: impl Fn(Proposer) -> bool) {
-        lock::write(&self.0.replica).forget(is_present);
+        self.change(|replica| replica.forget(is_present));
     }
 
     /// Whether there was never a key.
     pub fn is_new(&self) -> bool {
-        // If a change holds the lock, there are keys, so this need not wait for it.
-        self.0.replica.try_read().is_ok_and(|replica| replica.is_new())
+        self.readable().is_new()
     }
 
-    /// A copy of all keys for a snapshot; `None` if there was never one. It shares the entries of streams.
+    /// A copy of all keys for a snapshot; `None` if there was never one. It takes constant time.
     pub fn copy(&self) -> Option<Replica> {
-        let replica = lock::read(&self.0.replica);
-        (!replica.is_new()).then(|| replica.clone())
+        let replica = self.readable();
+        (!replica.is_new()).then(|| Replica::clone(&replica))
     }
 
     /// Creates keys from the parts of a snapshot.
@@ -221,10 +246,12 @@ impl NodeKeys {
 
     /// Replaces the keys by those of a snapshot.
     pub fn replace(&self, snapshot: Option<Replica>) {
-        let replica = snapshot.unwrap_or_else(|| Replica::new(LIMITS));
+        let mut replica = snapshot.unwrap_or_else(|| Replica::new(LIMITS));
+        // Otherwise the next entry would sort all keys, on the thread that extends leases.
+        replica.keys_mut().orders();
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
-        *lock::write(&self.0.replica) = replica;
+        self.change(|present| *present = replica);
         // These requests ran, but their replies are unknown here.
         let mut clients = lock(&self.0.clients);
         let unknown = clients.waiting.iter().take_while(|waiting| waiting.proposal.number <= applied).count();
@@ -232,5 +259,42 @@ impl NodeKeys {
         drop(clients);
         self.0.grown.send_modify(|batches| *batches += 1);
         unknown.into_iter().for_each(|waiting| (waiting.answer)(None));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, thread, time::Duration};
+
+    use super::*;
+
+    fn set(numbers: std::ops::Range<u64>) -> Batch {
+        let set = |number| Proposal {
+            number,
+            requests: format!("set k{number} v\r\n").into(),
+            ..Proposal::default()
+        };
+        Batch::new(1, numbers.map(set).collect())
+    }
+
+    fn on_another_thread<T: Send + 'static>(keys: &NodeKeys, work: fn(&NodeKeys) -> T) -> T {
+        let (keys, (done, result)) = (keys.clone(), mpsc::channel());
+        thread::spawn(move || done.send(work(&keys)));
+        result.recv_timeout(Duration::from_secs(10)).expect("it waits for no lock")
+    }
+
+    /// A thread that read a key stopped delivering messages until an eviction or a script had ended.
+    #[test]
+    fn readers_and_the_log_do_not_wait_for_each_other() {
+        let keys = NodeKeys::default();
+        keys.apply(&set(1..4), |_| {
+            assert_eq!(on_another_thread(&keys, |keys| keys.read(Keyspace::len)), 0);
+            true
+        });
+        keys.read(|read| {
+            on_another_thread(&keys, |keys| keys.apply(&set(4..6), |_| true));
+            assert_eq!(read.len(), 3);
+        });
+        assert_eq!(keys.read(Keyspace::len), 5);
     }
 }

@@ -7,8 +7,9 @@ use carillon_proto::{
     limits::SKIPPED_BYTES_MAX,
     resp::{Encoder, Protocol, Request, RequestDecoder},
 };
+use carillon_script::Publish;
 
-use crate::{KeyLimits, Keyspace, StreamId, commands::is_script};
+use crate::{KeyLimits, Keyspace, Rules, StreamId, commands::may_take_long};
 
 /// A run of a node that proposes requests.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd, prost::Message)]
@@ -47,6 +48,15 @@ pub struct Proposal {
     pub lacks_value: bool,
 }
 
+/// The result of a proposal, for the node of its client.
+#[derive(Debug)]
+pub struct Applied {
+    /// The encoded reply.
+    pub reply: Vec<u8>,
+    /// The messages of a script. This node must publish them before it replies; the others drop them.
+    pub published: Vec<Publish>,
+}
+
 /// A key of WATCH.
 #[derive(Clone, Eq, PartialEq, prost::Message)]
 pub struct Watched {
@@ -77,6 +87,9 @@ pub struct Batch {
     /// The proposals, in order.
     #[prost(message, repeated, tag = "2")]
     pub proposals: Vec<Proposal>,
+    /// The newest rules that all members have. Keys never return to older ones.
+    #[prost(enumeration = "Rules", tag = "3")]
+    pub rules: i32,
 }
 
 impl Proposal {
@@ -97,14 +110,25 @@ impl Proposal {
     }
 }
 
+/// Requests of this size run and evict for about a millisecond.
+const SHORT_BATCH_BYTES: usize = 32 * 1024;
+
 impl Batch {
-    /// Whether a thread with other duties must not run it: a transaction or a script may read much, and nothing interrupts it.
+    /// With the newest rules.
+    pub fn new(now_ms: u64, proposals: Vec<Proposal>) -> Self {
+        Self { now_ms, proposals, rules: Rules::NEWEST.into() }
+    }
+
+    /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.
     pub fn may_take_long(&self) -> bool {
-        let mut decoder = RequestDecoder::new(SKIPPED_BYTES_MAX);
-        self.proposals.iter().any(|proposal| {
-            proposal.in_transaction > 0
-                || matches!(decoder.decode(&proposal.requests), Ok(Some((request, _))) if is_script(request))
-        })
+        let (mut decoder, mut bytes) = (RequestDecoder::new(SKIPPED_BYTES_MAX), 0);
+        let is_long = |proposal: &Proposal| {
+            bytes += proposal.requests.len();
+            bytes > SHORT_BATCH_BYTES
+                || proposal.in_transaction > 0
+                || matches!(decoder.decode(&proposal.requests), Ok(Some((request, _))) if may_take_long(request))
+        };
+        self.rules() == Rules::First || self.proposals.iter().any(is_long)
     }
 }
 
@@ -141,9 +165,11 @@ impl From<Keyspace> for Replica {
 }
 
 impl Replica {
-    /// Without keys.
+    /// Without keys, and with the first rules until a batch has others.
     pub fn new(limits: KeyLimits) -> Self {
-        Self { keys: Keyspace::new(limits), applied: BTreeMap::new() }
+        let mut keys = Keyspace::new(limits);
+        keys.rules = Rules::First;
+        keys.into()
     }
 
     /// With these keys, which contain the proposals up to these numbers.
@@ -165,9 +191,13 @@ impl Replica {
         self.applied.iter().map(|(proposer, last)| (*proposer, *last))
     }
 
-    #[cfg(test)]
     pub(crate) fn keys_mut(&mut self) -> &mut Keyspace {
         &mut self.keys
+    }
+
+    /// The newest rules that an applied batch had.
+    pub fn rules(&self) -> Rules {
+        self.keys.rules
     }
 
     /// The keys.
@@ -193,8 +223,9 @@ impl Replica {
         batch: &Batch,
         is_present: impl Fn(Proposer) -> bool,
         protocol: impl Fn(&Proposal) -> Option<Protocol>,
-        replies: &mut Vec<(u64, Vec<u8>)>,
+        replies: &mut Vec<(u64, Applied)>,
     ) {
+        self.keys.rules = self.keys.rules.max(batch.rules());
         self.keys.advance(batch.now_ms);
         let (mut unread, mut read) = (Vec::new(), 0);
         for proposal in &batch.proposals {
@@ -209,10 +240,12 @@ impl Replica {
             if let Some(protocol) = protocol(proposal) {
                 let mut reply = Vec::new();
                 self.run(proposal, &mut Encoder::new(&mut reply, protocol));
-                replies.push((proposal.number, reply));
+                let published = std::mem::take(&mut self.keys.published);
+                replies.push((proposal.number, Applied { reply, published }));
             } else {
                 unread.clear();
                 self.run(proposal, &mut Encoder::new(&mut unread, Protocol::Resp2));
+                self.keys.published.clear();
             }
             read += self.keys.take_read();
         }
@@ -272,8 +305,11 @@ mod tests {
     fn apply(replica: &mut Replica, now_ms: u64, proposals: Vec<Proposal>) -> Vec<(u64, String)> {
         let mut replies = Vec::new();
         let of_a = |proposal: &Proposal| (proposal.proposer == A).then_some(Protocol::Resp2);
-        replica.apply(&Batch { now_ms, proposals }, |proposer| proposer != B, of_a, &mut replies);
-        replies.into_iter().map(|(number, reply)| (number, reply.escape_ascii().to_string())).collect()
+        replica.apply(&Batch::new(now_ms, proposals), |proposer| proposer != B, of_a, &mut replies);
+        replies
+            .into_iter()
+            .map(|(number, applied)| (number, applied.reply.escape_ascii().to_string()))
+            .collect()
     }
 
     #[test]
@@ -309,7 +345,7 @@ mod tests {
             let proposals: Vec<Proposal> = (first..first + 1 + random(4) as u64)
                 .map(|number| proposal(node, number, &["xadd s * n 1", "set last x"]))
                 .collect();
-            let batch = Batch { now_ms: random(50) as u64, proposals };
+            let batch = Batch::new(random(50) as u64, proposals);
             for copy in &mut copies {
                 copy.apply(&batch, |_| true, |_| None, &mut Vec::new());
             }
@@ -389,5 +425,21 @@ mod tests {
             batches += 1;
         }
         assert_eq!(batches, 4);
+    }
+
+    #[test]
+    fn a_new_command_gets_an_error_until_all_nodes_have_it() {
+        let (mut replica, mut replies) = (Replica::new(LIMITS), Vec::new());
+        // A new leader can write the first rules again before it has applied the log.
+        for (number, rules) in (1..).zip([Rules::First, Rules::Second, Rules::First]) {
+            let batch =
+                Batch { now_ms: 1, proposals: vec![proposal(A, number, &["incr n"])], rules: rules.into() };
+            replica.apply(&batch, |_| true, |_| Some(Protocol::Resp2), &mut replies);
+            replica = Replica::restore(replica.parts(), LIMITS).unwrap();
+        }
+        let replies: Vec<_> =
+            replies.iter().map(|(_, applied)| applied.reply.escape_ascii().to_string()).collect();
+        assert!(replies[0].starts_with("-ERR incr needs a newer version on every node"), "{replies:?}");
+        assert_eq!(replies[1..], [":1\\r\\n", ":2\\r\\n"]);
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::{
-    KeyLimits, Keyspace, Proposer, Replica, StreamId,
+    KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
     keyspace::{Item, Value},
     stream::{ENTRY_BYTES, Stream},
 };
@@ -41,6 +41,8 @@ struct Head {
     unused_id: StoredId,
     #[prost(uint64, repeated, tag = "5")]
     created: Vec<u64>,
+    #[prost(enumeration = "Rules", tag = "6")]
+    rules: i32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -158,6 +160,7 @@ impl Replica {
             revision: self.keys().revision,
             unused_id: self.keys().unused_id().into(),
             created: self.keys().created.clone(),
+            rules: self.keys().rules.into(),
         });
         let mut pieces = self.keys().items().flat_map(pieces);
         iter::from_fn(move || {
@@ -225,15 +228,16 @@ impl Restoration {
         } else {
             let StoredStream { last, deleted, added } = stored.unwrap_or_default();
             (stream.last, stream.deleted, stream.added) = (last.into(), deleted.into(), added);
-            Value::Stream(stream)
+            Value::Stream(stream.into())
         };
-        self.keys.insert(Item { database: database as u8, key: key[..].into(), value, deadline, revision });
+        self.keys.insert(Item::new(database as u8, &key, value, deadline, revision));
     }
 
     /// The keys, after the last part.
     pub fn finish(mut self) -> Replica {
         self.put_last();
         self.keys.revision = self.head.revision;
+        self.keys.rules = self.head.rules();
         if !self.head.created.is_empty() {
             // Earlier builds had none.
             self.keys.created = std::mem::take(&mut self.head.created);
@@ -299,22 +303,5 @@ mod tests {
         let copy = Replica::restore(parts, limits).unwrap();
         assert!(copy.parts().eq(replica.parts()));
         assert_eq!(copy.keys().bytes(), replica.keys().bytes());
-    }
-
-    #[test]
-    fn scan_finds_every_key_once() {
-        let mut keys = Keyspace::new(LIMITS);
-        (0..100).for_each(|number| drop(keys.ask(&format!("set k{number} v"))));
-        let (mut cursor, mut found) = ("0".to_owned(), 0);
-        loop {
-            let reply = keys.ask(&format!("scan {cursor} count 7"));
-            let parts: Vec<&str> = reply.split("\\r\\n").collect();
-            found += parts[3].trim_start_matches('*').parse::<usize>().unwrap();
-            parts[2].clone_into(&mut cursor);
-            if cursor == "0" {
-                break;
-            }
-        }
-        assert_eq!(found, 100);
     }
 }

@@ -6,7 +6,7 @@ use carillon_proto::resp::{Encoder, Protocol};
 
 use crate::StreamId;
 
-/// A block gets no more entries once it has this size. A copy for a snapshot shares the blocks, so a change copies this much at most,
+/// A block gets no more entries once it has this size. A copy for readers shares the blocks, so a change copies this much at most,
 /// or a single larger entry.
 const BLOCK_BYTES: usize = 8 * 1024;
 
@@ -42,6 +42,11 @@ impl Block {
 
     fn len(&self) -> usize {
         self.slots.len() - self.gone
+    }
+
+    fn shrink(&mut self) {
+        self.fields.shrink_to_fit();
+        self.slots.shrink_to_fit();
     }
 
     /// The highest id that it has had.
@@ -148,10 +153,8 @@ impl Stream {
         // A long entry starts a block: removing earlier ones must not move it.
         let is_full = |block: &Arc<Block>| block.fields.len() >= BLOCK_BYTES || len >= BLOCK_BYTES;
         if self.blocks.back().is_none_or(is_full) {
-            if let Some(full) = self.blocks.back_mut() {
-                let full = Arc::make_mut(full);
-                full.fields.shrink_to_fit();
-                full.slots.shrink_to_fit();
+            if let Some(last) = self.blocks.back_mut().filter(|last| last.fields.len() < BLOCK_BYTES) {
+                Arc::make_mut(last).shrink();
             }
             self.blocks.push_back(Arc::default());
         }
@@ -160,6 +163,10 @@ impl Stream {
         write(&mut block.fields);
         let end = block.fields.len();
         block.slots.push(Slot { id, end });
+        if end >= BLOCK_BYTES {
+            // Later, readers share it, and this would copy it.
+            block.shrink();
+        }
         self.bytes += end - start + ENTRY_BYTES;
         self.len += 1;
         self.added += 1;

@@ -62,10 +62,10 @@ impl Inbound {
         Some(if number == next { Arrival::Next } else { Arrival::Duplicate })
     }
 
-    /// Stores the next message and returns its number. It had `receivers` subscribers so far, and `legs`
+    /// Stores the next message and returns its number. It had `receivers` subscribers so far, and `shards_left`
     /// shards have not reported their number. `arrival` is its number among the messages of all origins.
-    pub fn push(&mut self, frame: Bytes, arrival: u64, receivers: u64, legs: u32) -> u64 {
-        self.unacked.push_back((receivers, legs));
+    pub fn push(&mut self, frame: Bytes, arrival: u64, receivers: u64, shards_left: u32) -> u64 {
+        self.unacked.push_back((receivers, shards_left));
         let number = self.ring.push(frame, arrival);
         self.ring.forget_above(self.ring_bytes_max);
         self.forget_counts();
@@ -75,9 +75,9 @@ impl Inbound {
     /// Another shard has reported its number for message `number`.
     pub fn count(&mut self, number: u64, receivers: u64) {
         let Some(index) = number.checked_sub(self.acked + 1) else { return };
-        if let Some((count, legs)) = self.unacked.get_mut(index as usize) {
+        if let Some((count, shards_left)) = self.unacked.get_mut(index as usize) {
             *count += receivers;
-            *legs = legs.saturating_sub(1);
+            *shards_left = shards_left.saturating_sub(1);
         }
     }
 

@@ -15,15 +15,13 @@ mod voters;
 use crate::retention::Age;
 pub use crate::retention::RecentBounds;
 pub use exchange::{
-    Ask, AskFor, Exchange, ExchangeSettings, Held, Installed, LossReason, NO_NODE, NodeIncarnation,
-    OriginReport, Step, Taken, origin,
+    ACK_DELAY, Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, Installed, LossReason, NO_NODE,
+    NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, origin,
 };
 pub use inbound::{Arrival, Inbound};
 pub use links::Links;
 pub use outbound::{Answered, Lag, Nanos, Outbound};
-pub use plane::{
-    Local, Plane, PlaneCommand, PlaneEvent, PlaneInlet, PlaneOutlet, PlaneProgress, PlaneReport,
-};
+pub use plane::{FirstShard, Plane, PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
 pub use ring::Ring;
 pub use view::View;
 pub use voters::Voters;

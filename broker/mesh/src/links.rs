@@ -1,6 +1,6 @@
 //! The current links, one for each other node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 
@@ -24,10 +24,14 @@ impl Links {
         self.links.borrow().get(&node).filter(|link| !link.is_closed()).cloned()
     }
 
-    /// The nodes to which there is a link.
-    pub fn linked(&self) -> BTreeSet<u64> {
+    /// The nodes to which there is a link, each with its version of the peer protocol.
+    pub fn versions(&self) -> BTreeMap<u64, u32> {
         let links = self.links.borrow();
-        links.iter().filter(|(_, link)| !link.is_closed()).map(|(node, _)| *node).collect()
+        links
+            .iter()
+            .filter(|(_, link)| !link.is_closed())
+            .map(|(node, link)| (*node, link.peer.version))
+            .collect()
     }
 
     /// Signals each new and each lost link.

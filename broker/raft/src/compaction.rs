@@ -1,47 +1,170 @@
-//! Replaces large log entries by a snapshot. openraft itself only counts entries.
+//! Replaces log entries by snapshots, and limits what the leader keeps for a slow member.
+//!
+//! openraft postpones each removal of entries while it sends earlier ones to a member. If that member is slow, the log would grow
+//! without limit. Above a limit, the leader therefore stops sending entries to it, and openraft sends a snapshot instead.
 
 use std::time::Duration;
 
-use openraft::{LogId, async_runtime::watch::WatchReceiver as _};
+use openraft::async_runtime::watch::WatchReceiver as _;
 
-use super::{node::Raft, store::LogReach};
+use super::{
+    network::Network,
+    node::{Metrics, Raft},
+    store::LogReach,
+    types::LogId,
+};
 
-/// Size of the log at which a snapshot replaces entries. A snapshot of the keys can have the same size, so this limits what is written
-/// for each entry.
-const LOG_BYTES_MAX: usize = 32 * 1024 * 1024;
+const MIB: u64 = 1024 * 1024;
 
-/// Size of the entries that are kept, so that a node that was away briefly does not need the snapshot.
-const KEPT_BYTES: usize = 8 * 1024 * 1024;
+/// A snapshot is due after this many bytes of entries. The keys can be twice as large, so this limits what is written for each entry.
+const SNAPSHOT_AFTER: u64 = 24 * MIB;
 
-/// How long to wait for a snapshot or for the removal of entries before asking again. openraft ignores some requests while it is busy.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Size of the latest entries, which stay for nodes that were away briefly.
+const KEPT: u64 = 8 * MIB;
 
-/// Limits the size of the log as long as Raft runs.
-pub(super) async fn run(raft: Raft, log: LogReach) {
-    let index = |id: Option<&LogId<_>>| id.map_or(0, LogId::index);
+/// Entries are removed when they exceed what stays by this size, because each removal is a write.
+const REMOVED_MIN: u64 = 4 * MIB;
+
+/// Size of the latest entries that stay for a connected member that lacks them. A snapshot has about the same size: a member that is fast
+/// enough for the load gets it, and then still finds the entries that follow.
+const KEPT_FOR_MEMBERS: u64 = 48 * MIB;
+
+/// How long to wait for openraft to take a step.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// The sizes of the entries that a log has.
+pub trait LogSizes {
+    /// Size of the entries after this index.
+    fn bytes_after(&self, index: u64) -> u64;
+
+    /// The last entry to remove so that the rest has at most this size; 0 for none. The last entry always stays.
+    fn excess(&self, bytes: u64) -> u64;
+}
+
+/// Positions in the log. 0 is before the first entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Positions {
+    /// The last entry in the latest snapshot.
+    pub in_snapshot: u64,
+    /// The last removed entry.
+    pub removed: u64,
+    /// The last entry that all connected members have, as far as the log can still help them. `None` if this node is not the leader.
+    pub with_members: Option<u64>,
+}
+
+/// A step that keeps the log short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compaction {
+    /// Wait for more entries.
+    Wait,
+    /// Write a snapshot.
+    Snapshot,
+    /// Remove the entries up to this one.
+    Remove(u64),
+}
+
+/// Decides the next step. There is no new snapshot before the entries in the last one are removed.
+pub fn next_step(log: &impl LogSizes, at: Positions) -> Compaction {
+    let Positions { in_snapshot, removed, with_members } = at;
+    let is_long = log.bytes_after(0) > KEPT + REMOVED_MIN;
+    let unneeded = if is_long { log.excess(KEPT).min(with_members.unwrap_or(u64::MAX)) } else { 0 };
+    let unwanted = unneeded.max(log.excess(KEPT_FOR_MEMBERS)).min(in_snapshot);
+    if unwanted > removed {
+        Compaction::Remove(unwanted)
+    } else if log.bytes_after(in_snapshot) > SNAPSHOT_AFTER {
+        Compaction::Snapshot
+    } else {
+        Compaction::Wait
+    }
+}
+
+fn index(id: Option<&LogId>) -> u64 {
+    id.map_or(0, LogId::index)
+}
+
+/// Keeps the log short as long as Raft runs.
+pub(super) async fn run(raft: Raft, log: LogReach, network: Network) {
     loop {
-        log.exceeds(LOG_BYTES_MAX).await;
-        let applied = index(raft.metrics().borrow_watched().last_applied.as_ref());
-        if raft.trigger().snapshot().await.is_err() {
+        let at = {
+            let metrics = raft.metrics();
+            let now = metrics.borrow_watched();
+            let (in_snapshot, removed) = (index(now.snapshot.as_ref()), index(now.purged.as_ref()));
+            let with_members = now.replication.as_ref().map(|members| {
+                let has =
+                    members.iter().filter_map(|(node, has)| network.reached(*node, index(has.as_ref())));
+                has.filter(|has| *has >= removed).min().unwrap_or(u64::MAX)
+            });
+            Positions { in_snapshot, removed, with_members }
+        };
+        let asked = match log.next_step(at) {
+            Compaction::Wait => {
+                log.grown().await;
+                continue;
+            }
+            // openraft ignores this while it writes one.
+            Compaction::Snapshot => raft.trigger().snapshot().await,
+            Compaction::Remove(unwanted) => {
+                let asked = raft.trigger().purge_log(unwanted).await;
+                network.keep_from(unwanted + 1);
+                asked
+            }
+        };
+        if asked.is_err() {
             return;
         }
-        // Under load, a slow disk has finished only an earlier one by then. It also replaces entries.
-        let _ = raft
-            .wait(Some(PATIENCE))
-            .metrics(|metrics| index(metrics.snapshot.as_ref()) >= applied, "a snapshot")
-            .await;
-        let in_snapshot = index(raft.metrics().borrow_watched().snapshot.as_ref());
-        let unwanted = log.excess(KEPT_BYTES).min(in_snapshot);
-        if unwanted <= index(raft.metrics().borrow_watched().purged.as_ref()) {
-            continue;
-        }
-        if raft.trigger().purge_log(unwanted).await.is_err() {
-            return;
-        }
-        tracing::debug!(in_snapshot, unwanted, "a snapshot replaces log entries");
-        let _ = raft
-            .wait(Some(PATIENCE))
-            .metrics(|metrics| index(metrics.purged.as_ref()) >= unwanted, "a shorter log")
-            .await;
+        let has_moved = |now: &Metrics| {
+            (index(now.snapshot.as_ref()), index(now.purged.as_ref())) != (at.in_snapshot, at.removed)
+        };
+        let _ = raft.wait(Some(PATIENCE)).metrics(has_moved, "a shorter log").await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::RangeInclusive;
+
+    use bytes::Bytes;
+    use openraft::{EntryPayload, entry::RaftEntry as _, vote::RaftLeaderId as _};
+
+    use super::*;
+    use crate::{Command, EncodedBatch, TypeConfig, store::LogEntries, types::Entry};
+
+    /// Entries of a MiB with these indexes.
+    fn log(indexes: RangeInclusive<u64>) -> LogEntries {
+        let content = Bytes::from(vec![0; MIB as usize]);
+        let leader = openraft::type_config::alias::LeaderIdOf::<TypeConfig>::new(1, 1).to_committed();
+        LogEntries::of(indexes.map(|index| {
+            let payload = EntryPayload::Normal(Command::Keys(EncodedBatch(content.clone())));
+            Entry::new(LogId::new(leader, index), payload)
+        }))
+    }
+
+    fn at(in_snapshot: u64, removed: u64, with_members: Option<u64>) -> Positions {
+        Positions { in_snapshot, removed, with_members }
+    }
+
+    #[test]
+    fn a_snapshot_replaces_all_but_the_latest_entries() {
+        assert_eq!(next_step(&log(1..=24), at(0, 0, None)), Compaction::Wait);
+        assert_eq!(next_step(&log(1..=25), at(0, 0, None)), Compaction::Snapshot);
+        assert_eq!(next_step(&log(1..=26), at(25, 0, None)), Compaction::Remove(18));
+        assert_eq!(next_step(&log(19..=26), at(25, 18, None)), Compaction::Wait);
+        assert_eq!(next_step(&log(19..=30), at(25, 18, None)), Compaction::Wait, "each removal is a write");
+    }
+
+    #[test]
+    fn a_connected_member_finds_the_entries_that_it_lacks() {
+        assert_eq!(next_step(&log(1..=40), at(30, 0, Some(10))), Compaction::Remove(10));
+        assert_eq!(next_step(&log(11..=40), at(30, 10, Some(10))), Compaction::Wait);
+        assert_eq!(next_step(&log(11..=40), at(10, 10, Some(10))), Compaction::Snapshot);
+    }
+
+    /// The leader's log once grew as long as a slow member was connected, until its disk was full. It also wrote a snapshot every two seconds.
+    #[test]
+    fn a_slow_member_gets_a_snapshot_instead_of_a_long_log() {
+        let log = log(11..=70);
+        assert_eq!(next_step(&log, at(50, 10, Some(10))), Compaction::Remove(22));
+        assert_eq!(next_step(&log, at(15, 10, Some(10))), Compaction::Remove(15), "first what is possible");
+        assert_eq!(next_step(&log, at(15, 15, Some(15))), Compaction::Snapshot);
     }
 }

@@ -9,8 +9,15 @@ use crate::{Command, types::Entry};
 
 /// An encoded [`Batch`](carillon_keys::Batch). An entry in JSON does not contain it: base64 would need a third more bytes, and several copies.
 /// On disk it follows the JSON; a request between nodes has it in a field of its own.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct EncodedBatch(pub Bytes);
+
+/// Only the size: openraft logs entries, and they contain the sessions of users.
+impl std::fmt::Debug for EncodedBatch {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} bytes", self.0.len())
+    }
+}
 
 impl Serialize for EncodedBatch {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -66,6 +73,12 @@ mod tests {
 
     use super::*;
     use crate::TypeConfig;
+
+    #[test]
+    fn values_of_keys_are_not_logged() {
+        let command = Command::Keys(EncodedBatch(Bytes::from_static(b"secret")));
+        assert_eq!(format!("{command:?}"), "Keys(6 bytes)");
+    }
 
     #[test]
     fn entries_of_earlier_builds_are_readable() {

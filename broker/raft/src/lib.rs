@@ -5,24 +5,25 @@
 //! pre-vote nor leader transfer. Its types stay in this folder as far as possible.
 
 mod commit_wait;
-mod compaction;
+pub mod compaction;
+mod durable_logs;
 mod elections;
-mod kept;
 mod keys;
 mod long_work;
 mod network;
 mod node;
+mod runtime;
 mod state;
 pub mod store;
 mod succession;
 mod times;
 mod types;
 
+pub use durable_logs::{DurableLogs, OwnLog, lost_entries};
 pub use elections::{Candidate, PreVotes};
-pub use kept::{KeptLogs, OwnLog};
 pub use keys::EncodedBatch;
 pub use network::{APPEND_TIME_MAX, Network, Peers, Unanswered, serve_rpc, transfer_time_max};
 pub use node::{RaftNode, Role, StartError as RaftStartError, WriteError};
 pub use state::{ClusterState, Command, Member, Outcome};
 pub use times::{LeaseBudget, RaftTimes};
-pub use types::{MemberNode, NodeId, TypeConfig};
+pub use types::{NodeId, RaftMember, TypeConfig};

@@ -1,6 +1,12 @@
 //! Raft's RPCs over the links between nodes.
 
-use std::{future::Future, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use carillon_keys::{NodeKeys, Replica, Restoration};
@@ -20,12 +26,12 @@ use openraft::{
 };
 use prost::Message as _;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::{
-    MemberNode, NodeId, RaftNode, TypeConfig,
+    NodeId, RaftMember, RaftNode, TypeConfig,
+    durable_logs::DurableLogs,
     elections::{Candidate, OpenVotes},
-    kept::KeptLogs,
     keys, long_work,
     store::StateCopy,
     succession::CONFIRM_END,
@@ -79,14 +85,39 @@ pub trait Peers: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct Network {
     peers: Arc<dyn Peers>,
-    kept: Arc<KeptLogs>,
+    logs: Arc<DurableLogs>,
     open_votes: OpenVotes,
+    /// The first entry that is still sent.
+    first_kept: watch::Sender<u64>,
+    /// The last entry in the snapshot that a node got or is getting.
+    in_snapshots: Arc<Mutex<BTreeMap<NodeId, u64>>>,
 }
 
 impl Network {
     /// A network with these peers.
     pub fn new(peers: Arc<dyn Peers>) -> Self {
-        Self { peers, kept: Arc::default(), open_votes: OpenVotes::default() }
+        Self {
+            peers,
+            logs: Arc::default(),
+            open_votes: OpenVotes::default(),
+            first_kept: watch::Sender::new(0),
+            in_snapshots: Arc::default(),
+        }
+    }
+
+    /// Stops sending the entries before this one. Members that lack them get a snapshot.
+    pub(super) fn keep_from(&self, first: u64) {
+        self.first_kept.send_if_modified(|kept| {
+            let is_later = first > *kept;
+            *kept = first.max(*kept);
+            is_later
+        });
+    }
+
+    /// The last entry that a node has, or will have when the snapshot has arrived that is being sent; `None` without a link to it.
+    pub(super) fn reached(&self, node: NodeId, matched: u64) -> Option<u64> {
+        let in_snapshot = lock(&self.in_snapshots).get(&node).copied().unwrap_or_default();
+        self.peers.is_reachable(node).then(|| matched.max(in_snapshot))
     }
 
     pub(super) fn peers(&self) -> &dyn Peers {
@@ -97,8 +128,8 @@ impl Network {
         Client { network: self.clone(), target }
     }
 
-    pub(super) fn kept(&self) -> Arc<KeptLogs> {
-        Arc::clone(&self.kept)
+    pub(super) fn logs(&self) -> Arc<DurableLogs> {
+        Arc::clone(&self.logs)
     }
 }
 
@@ -117,7 +148,7 @@ pub struct Client {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, target: NodeId, _: &MemberNode) -> Client {
+    async fn new_client(&mut self, target: NodeId, _: &RaftMember) -> Client {
         self.client(target)
     }
 }
@@ -242,7 +273,7 @@ impl Client {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer: VoteResponse<TypeConfig> = self.call(method, request, option.hard_ttl()).await?;
         let log_end = answer.last_log_id.as_ref().map_or(0, LogId::index);
-        match self.network.kept.lost(self.target, log_end).filter(|_| answer.vote_granted) {
+        match self.network.logs.lost(self.target, log_end).filter(|_| answer.vote_granted) {
             None => Ok(answer),
             Some(reason) => {
                 tracing::warn!(reason, "ignored a vote");
@@ -263,7 +294,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let body = serde_json::to_vec(&rpc).map_err(network_error)?;
         let batches = rpc.entries.iter().filter_map(keys::batch_of).cloned().collect();
-        self.send("append", body, batches, option.hard_ttl().max(APPEND_TIME_MAX)).await
+        let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
+            return self.send("append", body, batches, option.hard_ttl().max(APPEND_TIME_MAX)).await;
+        };
+        let mut kept = self.network.first_kept.subscribe();
+        tokio::select! {
+            biased;
+            Ok(_) = kept.wait_for(|kept| first < *kept) => {
+                let reason = format!("it lacks entry {first}, which the log has no more: it gets a snapshot");
+                let lags = Unanswered { node: self.target, reason };
+                Err(RPCError::Unreachable(Unreachable::new(&lags)))
+            }
+            answer = self.send("append", body, batches, option.hard_ttl().max(APPEND_TIME_MAX)) => answer,
+        }
     }
 
     fn stream_append<S>(
@@ -316,6 +359,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let openraft::Snapshot { meta, snapshot: StateCopy { state, keys } } = snapshot;
+        lock(&self.network.in_snapshots)
+            .insert(self.target, meta.last_log_id.as_ref().map_or(0, LogId::index));
         let time = option.hard_ttl().max(SNAPSHOT_TIME_MAX);
         let transfer = async {
             let keys = match keys {
@@ -381,7 +426,7 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
             let request: VoteRequest<TypeConfig> = read(body)?;
             let log_end = request.last_log_id.as_ref().map_or(0, LogId::index);
             // A candidate with an older disk may lack committed entries, and still be ahead of a lagging node.
-            node.kept.lost(request.vote.leader_id.node_id, log_end).map_or(Ok(request), Err)
+            node.logs.lost(request.vote.leader_id.node_id, log_end).map_or(Ok(request), Err)
         };
         match request.method.as_str() {
             "append" => {

@@ -9,7 +9,7 @@ use std::{
 
 use carillon_keys::{Batch, NodeKeys};
 use carillon_mesh::Voters;
-use carillon_system::lock::lock;
+use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config, LogId, ReadPolicy, ServerState, SnapshotPolicy,
@@ -20,17 +20,18 @@ use prost::Message as _;
 use tokio::{sync::watch, task::AbortHandle};
 
 use super::{
-    Command, EncodedBatch, MemberNode, NodeId, Outcome, RaftTimes, TypeConfig,
+    Command, EncodedBatch, NodeId, Outcome, RaftMember, RaftTimes, TypeConfig,
     commit_wait::CommitWait,
     compaction,
+    durable_logs::{DurableLogs, OwnLog},
     elections::{Candidate, PreVotes},
-    kept::{KeptLogs, OwnLog},
     network::{Network, ReceivedKeys},
+    runtime::with_tasks,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
 };
 
 pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
-type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// After this many log entries openraft writes a snapshot and removes older entries. A snapshot can have 40 MiB of keys, and a node
 /// reads as many entries in a tenth of a second when it starts.
@@ -60,6 +61,16 @@ pub enum WriteError {
     Refused(String),
 }
 
+impl Outcome {
+    /// Converts a refusal to an error.
+    pub fn into_result(self) -> Result<Self, WriteError> {
+        match self {
+            Self::Refused(reason) => Err(WriteError::Refused(reason)),
+            outcome => Ok(outcome),
+        }
+    }
+}
+
 /// The current role of this node in Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
@@ -79,6 +90,8 @@ pub struct Role {
     pub replicated_to: BTreeSet<NodeId>,
     /// Index of the last applied entry.
     pub last_applied: u64,
+    /// Index of the last entry that a majority has, as far as this node knows.
+    pub committed: u64,
     /// Index of the last log entry.
     pub last_log_index: u64,
     /// Only on the leader: how far the log of each node matches its own. Nodes without an acknowledgement are
@@ -102,6 +115,7 @@ impl Role {
             voters_term,
             replicated_to,
             last_applied: _,
+            committed: _,
             last_log_index: _,
             matched: _,
             reachable,
@@ -130,14 +144,15 @@ pub struct RaftNode {
     times: RaftTimes,
     sync_times: SyncTimes,
     log: LogReach,
-    pub(super) kept: Arc<KeptLogs>,
+    pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
     pre_votes: Arc<Mutex<PreVotes>>,
     started: Instant,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
     commit_wait: Arc<Mutex<CommitWait>>,
-    /// The task that keeps the log short.
-    compaction: AbortHandle,
+    /// Tasks that end when Raft stops. If Raft panics, they end before, which ends the node.
+    running: Arc<Mutex<Vec<AbortHandle>>>,
+    tasks: Tasks,
 }
 
 impl std::fmt::Debug for RaftNode {
@@ -165,6 +180,7 @@ impl RaftNode {
         network: Network,
         times: RaftTimes,
         keys: &'a NodeKeys,
+        tasks: &'a Tasks,
     ) -> BoxFuture<'a, Result<Self, StartError>> {
         Box::pin(async move {
             let config = Config {
@@ -184,17 +200,20 @@ impl RaftNode {
             let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
             let log = LogStore::open(disk)?;
             let (machine, state, views) = StateMachine::open(disk, keys)?;
+            log.check(machine.applied())?;
             let has_started = machine.has_started();
             let views = Arc::new(Mutex::new(Some(views)));
-            let kept = network.kept();
-            kept.follow(state.clone());
+            let logs = network.logs();
+            logs.follow(state.clone());
             let reach = log.reach();
             let own_log = Arc::new(Mutex::new(OwnLog::found(reach.end())));
-            let raft = Raft::new(id, Arc::new(config), network.clone(), log, machine)
-                .await
-                .map_err(|error| StartError::Raft(error.to_string()))?;
+            let raft =
+                with_tasks(tasks.clone(), Raft::new(id, Arc::new(config), network.clone(), log, machine))
+                    .await
+                    .map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
-            let compaction = tokio::spawn(compaction::run(raft.clone(), reach.clone())).abort_handle();
+            let compaction = compaction::run(raft.clone(), reach.clone(), network.clone());
+            let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
             Ok(Self {
@@ -207,13 +226,14 @@ impl RaftNode {
                 times,
                 sync_times,
                 log: reach,
-                kept,
+                logs,
                 own_log,
                 pre_votes: Arc::default(),
                 started: Instant::now(),
                 received_keys: Arc::default(),
                 commit_wait,
-                compaction,
+                running: Arc::new(Mutex::new(vec![compaction])),
+                tasks: tasks.clone(),
             })
         })
     }
@@ -247,7 +267,7 @@ impl RaftNode {
     /// Forms a cluster with only this node. Requires an empty data folder.
     pub fn initialize<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), WriteError>> {
         Box::pin(async move {
-            let members = BTreeMap::from([(self.id, MemberNode { name: name.to_owned() })]);
+            let members = BTreeMap::from([(self.id, RaftMember { name: name.to_owned() })]);
             self.raft.initialize(members).await.map_err(|error| WriteError::Failed(Arc::new(error)))
         })
     }
@@ -272,10 +292,7 @@ impl RaftNode {
                     lock(&self.commit_wait).refused(Instant::now());
                 }
             })?;
-            match written.data {
-                Outcome::Refused(reason) => Err(WriteError::Refused(reason)),
-                outcome => Ok(outcome),
-            }
+            written.data.into_result()
         })
     }
 
@@ -301,7 +318,7 @@ impl RaftNode {
     /// Replicates the log to another node, which gets no vote.
     pub fn add_learner(&self, node: NodeId, name: String) -> BoxFuture<'_, Result<(), WriteError>> {
         Box::pin(async move {
-            self.raft.add_learner(node, MemberNode { name }, false).await.map(drop).map_err(write_error)
+            self.raft.add_learner(node, RaftMember { name }, false).await.map(drop).map_err(write_error)
         })
     }
 
@@ -358,9 +375,14 @@ impl RaftNode {
     }
 
     /// Index up to which this node's log is committed and on disk. It must never lose these entries.
-    pub fn kept(&self) -> u64 {
+    pub fn durable(&self) -> u64 {
+        lock(&self.own_log).tell(self.applied())
+    }
+
+    /// Index up to which this node has applied the log and has it on disk.
+    pub fn applied(&self) -> u64 {
         let applied = self.raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, LogId::index);
-        lock(&self.own_log).tell(self.log.synced().min(applied))
+        self.log.synced().min(applied)
     }
 
     /// The leader has accepted this process into the view, after comparing its log with what the cluster knows of it.
@@ -368,9 +390,9 @@ impl RaftNode {
         lock(&self.own_log).entered();
     }
 
-    /// Records a report of another node: the index up to which its log is committed and on disk.
-    pub fn note_kept(&self, node: NodeId, kept: u64) {
-        self.kept.note(node, kept);
+    /// What the other nodes have reported about their logs.
+    pub fn logs(&self) -> &DurableLogs {
+        &self.logs
     }
 
     /// Records the length of a node's log before its restart. The leader must call it before it sends
@@ -378,23 +400,7 @@ impl RaftNode {
     pub fn note_restart(&self, node: NodeId) {
         let role = self.role();
         let matched = role.matched.get(&node).copied().unwrap_or_default();
-        self.kept.note_restart(node, role.term, matched, role.last_applied);
-    }
-
-    /// The last reported index up to which another node's log was committed and on disk.
-    pub fn known_kept(&self, node: NodeId) -> u64 {
-        self.kept.kept(node)
-    }
-
-    /// Only on the leader: why this end of a node's log proves an older disk; `None` if it does not, as far
-    /// as is known here.
-    pub fn lost_log(&self, node: NodeId, log_end: u64) -> Option<String> {
-        self.kept.lost_to_leader(node, self.role().term, log_end)
-    }
-
-    /// The same, from the replicated state only.
-    pub fn lost_log_by_state(&self, node: NodeId, log_end: u64) -> Option<String> {
-        self.kept.lost_by_state(node, log_end)
+        self.logs.note_restart(node, role.term, matched, role.last_applied);
     }
 
     /// Only on the leader: how long entries have waited without a commit; zero if none waits.
@@ -412,7 +418,7 @@ impl RaftNode {
     pub fn watch_role(&self) -> watch::Receiver<Role> {
         let (sender, receiver) = watch::channel(self.role());
         let node = self.clone();
-        tokio::spawn(async move {
+        let watching = self.tasks.spawn_endless("Raft", async move {
             let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
             loop {
                 disk_has_failed.borrow_and_update();
@@ -428,18 +434,19 @@ impl RaftNode {
                     // The writer ends with its last user, after Raft.
                     Ok(()) = disk_has_failed.changed() => false,
                 };
-                if is_over || sender.is_closed() {
+                if is_over {
                     return;
                 }
             }
         });
+        lock(&self.running).push(watching.abort_handle());
         receiver
     }
 
     /// Stops Raft.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.compaction.abort();
+            lock(&self.running).drain(..).for_each(|task| task.abort());
             let _ = tokio::time::timeout(Duration::from_secs(2), self.raft.shutdown()).await;
         })
     }
@@ -458,6 +465,7 @@ fn role(id: NodeId, metrics: &Metrics, disk_has_failed: bool) -> Role {
         voters_term: voters_log_id.map_or(0, |log_id| log_id.committed_leader_id().term),
         replicated_to: membership.nodes().map(|(node, _)| *node).collect(),
         last_applied: metrics.last_applied.as_ref().map_or(0, LogId::index),
+        committed: metrics.cluster_committed.as_ref().map_or(0, LogId::index),
         last_log_index: metrics.last_log_index.unwrap_or_default(),
         matched: metrics
             .replication

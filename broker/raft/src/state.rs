@@ -49,8 +49,11 @@ pub enum Command {
         /// The address for other nodes.
         addr: String,
         /// Index up to which its log is committed and on disk. Missing in entries of older versions.
-        #[serde(default, skip_serializing_if = "is_zero")]
-        kept: u64,
+        #[serde(rename = "kept", default, skip_serializing_if = "is_zero")]
+        durable: u64,
+        /// The version of the peer protocol that it supports; 0 in entries of older versions.
+        #[serde(default, skip_serializing_if = "is_old")]
+        version: u32,
     },
     /// Removes an incarnation from the view: it has left, or is evicted.
     Leave {
@@ -77,6 +80,11 @@ pub enum Command {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
 fn is_zero(number: &u64) -> bool {
     *number == 0
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a reference")]
+fn is_old(version: &u32) -> bool {
+    *version == 0
 }
 
 impl fmt::Display for Command {
@@ -128,8 +136,12 @@ pub struct ClusterState {
     pub users: Option<UserTable>,
     /// Index up to which each member had its log on disk when it last entered the view. Omitted if empty, so
     /// that older versions can read the rest.
+    #[serde(rename = "kept", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub durable: BTreeMap<u64, u64>,
+    /// The version of the peer protocol that each member had when it last entered the view. Omitted if empty, so that older versions can
+    /// read the rest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub kept: BTreeMap<u64, u64>,
+    pub versions: BTreeMap<u64, u32>,
 }
 
 impl ClusterState {
@@ -154,21 +166,25 @@ impl ClusterState {
             Command::Remove { node } => {
                 self.members.remove(node);
                 self.left.remove(node);
-                self.kept.remove(node);
+                self.durable.remove(node);
+                self.versions.remove(node);
                 if self.view.members.remove(node).is_some() {
                     self.view.epoch += 1;
                 }
                 Outcome::Done
             }
-            Command::Enter { node, incarnation, addr, kept } => {
+            Command::Enter { node, incarnation, addr, durable, version } => {
                 let Some(member) = self.members.get_mut(node) else {
                     return Outcome::Refused(format!("node {node} is no longer a member of this cluster"));
                 };
                 member.addr.clone_from(addr);
                 self.left.remove(node);
-                if *kept > 0 {
-                    let before = self.kept.entry(*node).or_default();
-                    *before = (*kept).max(*before);
+                if *durable > 0 {
+                    let before = self.durable.entry(*node).or_default();
+                    *before = (*durable).max(*before);
+                }
+                if *version > 0 {
+                    self.versions.insert(*node, *version);
                 }
                 if self.view.members.insert(*node, *incarnation) != Some(*incarnation) {
                     self.view.epoch += 1;
@@ -193,6 +209,11 @@ impl ClusterState {
                 }
             }
         }
+    }
+
+    /// The name of a member; empty for other nodes.
+    pub fn name_of(&self, node: u64) -> &str {
+        self.members.get(&node).map_or("", |member| &member.name)
     }
 
     /// The newest member with this name.
@@ -240,7 +261,8 @@ mod tests {
         assert_eq!(state.apply(2, &found), Outcome::Admitted(1));
         assert!(matches!(state.apply(3, &found), Outcome::Refused(_)));
         assert_eq!(state.apply(9, &Command::Admit { member: member("b") }), Outcome::Admitted(9));
-        let enter = |incarnation| Command::Enter { node: 9, incarnation, addr: "b:1".into(), kept: 0 };
+        let enter =
+            |incarnation| Command::Enter { node: 9, incarnation, addr: "b:1".into(), durable: 0, version: 0 };
         assert_eq!(state.apply(10, &enter(5)), Outcome::Done);
         assert_eq!(state.apply(11, &enter(5)), Outcome::Done);
         assert_eq!((state.view.epoch, state.view.has(9, 5)), (1, true));
@@ -264,7 +286,8 @@ mod tests {
         let mut state = ClusterState::default();
         state.apply(2, &Command::Found { cluster_id: "c".into(), member: member("a") });
         let before = serde_json::to_string(&state).unwrap();
-        let enter = |incarnation| Command::Enter { node: 1, incarnation, addr: "a:1".into(), kept: 0 };
+        let enter =
+            |incarnation| Command::Enter { node: 1, incarnation, addr: "a:1".into(), durable: 0, version: 0 };
         let leave = |incarnation, by_itself| Command::Leave { node: 1, incarnation, by_itself };
         state.apply(3, &enter(5));
         state.apply(4, &leave(4, true));
@@ -289,16 +312,17 @@ mod tests {
         let mut state = ClusterState::default();
         state.apply(2, &Command::Found { cluster_id: "c".into(), member: member("a") });
         let before = serde_json::to_string(&state).unwrap();
-        let enter = |kept| Command::Enter { node: 1, incarnation: 5, addr: "a:7379".into(), kept };
+        let enter =
+            |durable| Command::Enter { node: 1, incarnation: 5, addr: "a:7379".into(), durable, version: 0 };
         state.apply(3, &enter(0));
-        assert!(state.kept.is_empty(), "an older node does not tell");
+        assert!(state.durable.is_empty(), "an older node does not tell");
         state.apply(4, &enter(3));
         state.apply(5, &enter(2));
-        assert_eq!(state.kept, [(1, 3)].into());
+        assert_eq!(state.durable, [(1, 3)].into());
         let again: ClusterState = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
         assert_eq!(again, state);
         state.apply(6, &Command::Remove { node: 1 });
-        assert!(state.kept.is_empty());
+        assert!(state.durable.is_empty());
         assert!(!before.contains("kept"));
         let old = r#"{"Enter":{"node":1,"incarnation":5,"addr":"a:7379"}}"#;
         assert_eq!(serde_json::from_str::<Command>(old).unwrap(), enter(0));

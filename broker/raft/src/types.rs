@@ -4,19 +4,19 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Outcome};
+use super::{Command, Outcome, runtime::WatchedRuntime};
 
 /// A node's id, assigned by the cluster and never reused.
 pub type NodeId = u64;
 
 /// The data about a node in Raft's own membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberNode {
+pub struct RaftMember {
     /// Its name.
     pub name: String,
 }
 
-impl fmt::Display for MemberNode {
+impl fmt::Display for RaftMember {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.name)
     }
@@ -28,7 +28,8 @@ openraft::declare_raft_types!(
         D = Command,
         R = Outcome,
         NodeId = NodeId,
-        Node = MemberNode,
+        Node = RaftMember,
+        AsyncRuntime = WatchedRuntime,
 );
 
 pub(super) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;

@@ -13,6 +13,7 @@ use carillon_raft::{
     Command, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Unanswered, WriteError, serve_rpc,
     store::Disk,
 };
+use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
 
@@ -75,7 +76,9 @@ async fn start(nodes: &Arc<Nodes>) -> (Vec<RaftNode>, Vec<TempDir>) {
         let folder = tempfile::tempdir().expect("a folder");
         let disk = Disk::open(folder.path()).expect("the folder opens");
         let network = Network::new(Arc::new(PeersOf(id, Arc::clone(nodes))));
-        let node = RaftNode::start(id, &disk, network, times, &NodeKeys::default()).await.expect("it starts");
+        let node = RaftNode::start(id, &disk, network, times, &NodeKeys::default(), &Tasks::default())
+            .await
+            .expect("it starts");
         nodes.running.lock().expect("no panic").insert(id, node.clone());
         all.push(node);
         folders.push(folder);
@@ -126,7 +129,7 @@ async fn a_single_node_replaces_no_leader() {
         all[2].replace_ended_leader().await;
     }
     all[0]
-        .write(Command::Enter { node: 1, incarnation: 1, addr: "n1:1".into(), kept: 0 })
+        .write(Command::Enter { node: 1, incarnation: 1, addr: "n1:1".into(), durable: 0, version: 0 })
         .await
         .expect("it leads");
     assert_eq!((all[0].role().is_leader, all[1].role().term), (true, term));

@@ -101,7 +101,7 @@ pub struct Script {
     pub(super) variables: usize,
     /// It has `#!lua flags=no-writes`.
     pub(super) is_read_only: bool,
-    /// The commands about keys that it calls by name.
+    /// The commands that it calls by name, except SELECT.
     pub commands: Vec<&'static CommandSpec>,
     /// Its source.
     pub source: Bytes,
@@ -149,9 +149,14 @@ impl Script {
         Ok(Self { ops, lines, variables, is_read_only, commands, source, digest })
     }
 
-    /// Whether it uses keys instead of publishing. It then runs as a whole in the log.
+    /// Whether it uses keys. It then runs as a whole in the log.
     pub fn uses_keys(&self) -> bool {
-        !self.commands.is_empty()
+        self.commands.iter().any(|spec| spec.is_about_keys())
+    }
+
+    /// Whether it calls PUBLISH or SPUBLISH by name.
+    pub fn publishes(&self) -> bool {
+        self.commands.iter().any(|spec| !spec.is_about_keys())
     }
 }
 
@@ -198,10 +203,8 @@ struct Compiler<'a> {
     locals: Vec<&'a str>,
     /// Highest number of simultaneous variables.
     variables: usize,
-    /// The commands about keys in the script.
+    /// The commands in the script, each once.
     commands: Vec<&'static CommandSpec>,
-    /// The script has the name of a command that publishes.
-    publishes: bool,
     nested: usize,
 }
 
@@ -211,18 +214,7 @@ impl<'a> Compiler<'a> {
         let next = tokens.next()?;
         let line = tokens.line;
         let (ops, lines, locals) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self {
-            tokens,
-            next,
-            line,
-            ops,
-            lines,
-            locals,
-            variables: 0,
-            commands: Vec::new(),
-            publishes: false,
-            nested: 0,
-        })
+        Ok(Self { tokens, next, line, ops, lines, locals, variables: 0, commands: Vec::new(), nested: 0 })
     }
 
     fn push(&mut self, op: Op) -> usize {
@@ -651,18 +643,15 @@ impl<'a> Compiler<'a> {
         };
         self.expect("(")?;
         if let Token::Text(command) = &self.next {
-            if is_publish(command) {
-                self.publishes = true;
-            } else if let Some(spec) = command_about_keys(command) {
-                self.commands.push(spec);
+            if let Some(spec) = find(command).filter(|spec| spec.is_about_keys() || is_publish(command)) {
+                if !self.commands.iter().any(|known| known.id == spec.id) {
+                    self.commands.push(spec);
+                }
             } else if !is_select(command) {
                 let command = command.escape_ascii().to_string();
                 let mut error = self.unsupported(&format!("redis.{function}('{command}')"));
                 error.command = Some(command);
                 return Err(error);
-            }
-            if self.publishes && !self.commands.is_empty() {
-                return Err(self.unsupported("publishing in a script that uses keys"));
             }
         }
         let mut len = 0;
@@ -683,11 +672,6 @@ enum Operator {
     Binary(Binary),
     And,
     Or,
-}
-
-/// A command about keys that a script may call.
-pub(super) fn command_about_keys(name: &[u8]) -> Option<&'static CommandSpec> {
-    find(name).filter(|spec| spec.is_about_keys())
 }
 
 /// Whether a command selects a database. Scripts of Redlock begin with it.

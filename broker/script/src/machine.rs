@@ -3,11 +3,11 @@
 use std::{cmp::Ordering, sync::Arc};
 
 use bytes::Bytes;
-use carillon_hub::ChannelKind;
-use carillon_proto::command::{CommandSpec, Flags};
+use carillon_hub::{ChannelKind, Message};
+use carillon_proto::command::Flags;
 
 use super::{
-    compile::{Binary, Call, Op, Script, Unary, command_about_keys, is_publish, is_select},
+    compile::{Binary, Call, Op, Script, Unary, is_publish, is_select},
     number,
     value::Value,
 };
@@ -44,6 +44,13 @@ pub struct Publish {
     pub payload: Bytes,
     /// The script uses the number of receivers.
     pub is_counted: bool,
+}
+
+impl Publish {
+    /// The message.
+    pub fn as_message(&self) -> Message<'_> {
+        Message { kind: self.kind, channel: &self.channel, payload: &self.payload }
+    }
 }
 
 /// The state of a run.
@@ -492,9 +499,10 @@ impl Run {
             return Ok(self.script.uses_keys().then_some(Step::Keys(args)));
         }
         // The user's rights were checked for the commands that are written in the script. Its arguments can contain others.
-        let is_checked = |spec: &&CommandSpec| self.script.commands.iter().any(|known| known.id == spec.id);
-        let of_keys = command_about_keys(&args[0]).filter(is_checked);
-        if of_keys.is_none() && (self.script.uses_keys() || !is_publish(&args[0])) {
+        let named =
+            self.script.commands.iter().find(|spec| args[0].eq_ignore_ascii_case(spec.name.as_bytes()));
+        let of_keys = named.filter(|spec| spec.is_about_keys());
+        if named.is_none() && (self.script.uses_keys() || !is_publish(&args[0])) {
             let command = args[0][..args[0].len().min(SHOWN_NAME_BYTES)].escape_ascii();
             return Err(format!("'{command}' is not supported in this script"));
         }

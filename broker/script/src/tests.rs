@@ -69,12 +69,8 @@ fn counts_conditions_and_errors_can_be_used() {
 fn unsupported_features_are_named_before_execution() {
     for (source, expected) in [
         (
-            "redis.call('publish', 'a', 'b')\nredis.call('INCR', 'a')",
-            "user_script:2: redis.call('INCR') is not supported",
-        ),
-        (
-            "redis.call('get', 'a')\nredis.call('publish', 'a', 'b')",
-            "user_script:2: publishing in a script that uses keys is not supported",
+            "redis.call('publish', 'a', 'b')\nredis.call('HGET', 'a')",
+            "user_script:2: redis.call('HGET') is not supported",
         ),
         ("while true do end", "user_script:1: 'while' is not supported"),
         ("local t = {}", "user_script:1: this table is not supported"),

@@ -19,7 +19,7 @@ use carillon_proto::command::CommandSpec;
 use carillon_system::lock::lock;
 
 use crate::{
-    Answer, CloseReason, Node, Shard,
+    CloseReason, FutureAnswer, Node, Shard,
     command::{dispatch::Call, handlers},
     connection::Connection,
     observe::shown::Shown,
@@ -28,13 +28,13 @@ use crate::{
 /// The store of users. A change is complete when it is durable and this node's connections have applied it.
 pub trait UserStore: fmt::Debug + Send + Sync {
     /// Applies a change.
-    fn change(&self, change: Change) -> Answer<Result<Changed, StoreError>>;
+    fn change(&self, change: Change) -> FutureAnswer<Result<Changed, StoreError>>;
 
     /// ACL LOAD: replaces the users by those of the ACL file.
-    fn load(&self) -> Answer<Result<(), StoreError>>;
+    fn load(&self) -> FutureAnswer<Result<(), StoreError>>;
 
     /// ACL SAVE: writes the users to the ACL file.
-    fn save(&self) -> Answer<Result<(), StoreError>>;
+    fn save(&self) -> FutureAnswer<Result<(), StoreError>>;
 }
 
 /// Why users could not be changed, loaded or saved.
@@ -131,15 +131,29 @@ impl Node {
         let users = Arc::new(users);
         // Locked until all shards have the message, so that all get two changes in the same order.
         let mut current = lock(&self.access.users);
+        warn_of_unknown_rules(&current, &users);
         *current = Arc::clone(&users);
-        let felt = self.ask_shards(None, move |shard| shard.install_users(&users));
+        let installed = self.ask_shards(None, move |shard| shard.install_users(&users));
         drop(current);
         async move {
-            for wait in felt {
+            for wait in installed {
                 // A shard that has ended has no connections.
                 let _ = wait.await;
             }
         }
+    }
+}
+
+/// Limit for the rules in a warning.
+const SHOWN_RULES_MAX: usize = 32;
+
+/// A misspelled rule denies nothing, so the operator must hear of it.
+fn warn_of_unknown_rules(before: &Users, users: &Users) {
+    let new = &users.unknown_rules() - &before.unknown_rules();
+    if !new.is_empty() {
+        let rules: Vec<_> = new.iter().take(SHOWN_RULES_MAX).map(|rule| Shown(rule).to_string()).collect();
+        let (rules, count) = (rules.join(" "), new.len());
+        tracing::warn!(%rules, count, "ACL rules name unknown commands or categories, and have no effect; check their spelling");
     }
 }
 
@@ -169,7 +183,7 @@ impl Shard {
                 drop(session);
                 self.revoke(&connection, CloseReason::UserRemoved);
             }
-            look_again(self, &connection);
+            check_rights_again(self, &connection);
         }
     }
 
@@ -192,18 +206,18 @@ impl Shard {
 /// Whether the connection must authenticate first.
 pub(crate) fn needs_auth(shard: &Shard, connection: &Connection) -> bool {
     let is_exempt = connection.is_sentinel && shard.node.settings.discovery.allows_anonymous;
-    !is_exempt && is_stranger(shard, connection)
+    !is_exempt && is_unauthenticated(shard, connection)
 }
 
 /// Whether the client has not authenticated, though the node has passwords.
-pub(crate) fn is_stranger(shard: &Shard, connection: &Connection) -> bool {
+pub(crate) fn is_unauthenticated(shard: &Shard, connection: &Connection) -> bool {
     !connection.is_unchecked.get()
         && !connection.session.borrow().is_authenticated
         && !shard.users.borrow().default_user().is_open()
 }
 
 /// Updates whether the connection's commands need checks. Must be called when its user changes, or the users.
-pub(crate) fn look_again(shard: &Shard, connection: &Connection) {
+pub(crate) fn check_rights_again(shard: &Shard, connection: &Connection) {
     let session = connection.session.borrow();
     let is_known = session.is_authenticated || shard.users.borrow().default_user().is_open();
     connection.is_unchecked.set(is_known && session.user.is_unrestricted());
@@ -226,7 +240,7 @@ pub(crate) fn log_in(call: &Call<'_>, user: &[u8], password: &[u8]) -> bool {
         session.user = user;
         (session.is_authenticated, session.is_owner) = (true, false);
         drop(session);
-        look_again(shard, connection);
+        check_rights_again(shard, connection);
         return true;
     }
     let is_in_transaction = connection.session.borrow().transaction.is_some();

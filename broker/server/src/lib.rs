@@ -30,10 +30,10 @@ pub use observe::{
     stats::{CommandStats, CommandTable, Counter, ShardStats},
 };
 pub use settings::{LiveSettings, Log, OutboxLimit, Setting, limits::Limits};
-pub use shard::{Shard, gate::Gate, inbox::Ticket, relay::Relay};
+pub use shard::{Shard, gate::Gate, inbox::Ticket};
 pub use subscriptions::{
-    index::{Directory, ShardSet},
-    remote::{Answer, Census},
-    survey::too_long,
+    census::{Census, FutureAnswer},
+    directory::{Directory, ShardSet},
+    lists::too_long,
 };
 pub use transport::tls::{Tls, TlsError, TlsFiles};

@@ -14,22 +14,24 @@ use std::{
 
 use ahash::RandomState;
 use carillon_keys::NodeKeys;
+use carillon_mesh::ExchangeSettings;
 use carillon_proto::pipe::{ClientEnd, Form, pipe};
+use carillon_system::Tasks;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::{
-    Census, CloseReason, Directory, Gate, LiveSettings, Relay, Shard, ShardStats, Tls, UnknownCommands,
+    Census, CloseReason, Directory, Gate, LiveSettings, Shard, ShardStats, Tls, UnknownCommands,
     access::Access,
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
-    settings::without_effect::Keyless,
+    settings::without_effect::SettingsWithoutEffect,
     shard::{
         drain::DrainPlan,
         inbox::{Envelope, Inbox},
         pause::Pause,
     },
-    subscriptions::survey::Surveys,
+    subscriptions::lists::WaitingLists,
     transport::{Caller, Ends, Socket, SocketKind},
 };
 
@@ -38,17 +40,6 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// The addresses of a connection inside this process, for CLIENT LIST.
 const IN_PROCESS: &str = "in-process:0";
-
-/// Creates a relay.
-struct LoneRelay(Box<MakeRelay>);
-
-type MakeRelay = dyn Fn(&Rc<Shard>) -> Rc<dyn Relay> + Send + Sync;
-
-impl std::fmt::Debug for LoneRelay {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("LoneRelay")
-    }
-}
 
 /// Settings for serving clients.
 #[derive(Debug)]
@@ -82,6 +73,8 @@ impl NodeSettings {
 pub struct Node {
     /// The settings for serving clients.
     pub settings: NodeSettings,
+    /// All tasks of the node.
+    pub tasks: Tasks,
     /// The subscriptions of all shards.
     pub directory: Directory,
     /// Counters of each shard.
@@ -95,18 +88,18 @@ pub struct Node {
     pub(crate) pause: Pause,
     /// Whether the node is a member of a cluster.
     pub is_member: bool,
-    /// Whether publishes pass through the first shard's [`Relay`](super::Relay). On a member of a cluster
+    /// Whether publishes pass through the first shard's data plane. On a member of a cluster
     /// they always do; on a single node, from the first client on that wants message numbers.
-    pub(super) has_relay: AtomicBool,
-    /// Creates the relay of a single node, on the first shard's thread. Set once.
-    lone_relay: OnceLock<LoneRelay>,
+    pub(super) has_plane: AtomicBool,
+    /// The settings for the data plane of a single node. Set once.
+    pub standalone_plane: OnceLock<ExchangeSettings>,
     /// Number of shards with connections that get message numbers.
     pub(super) numbered: AtomicU64,
     /// The node's lease.
     pub gate: Gate,
     /// Asks other nodes about their subscriptions. Set once, on a member of a cluster.
     pub census: OnceLock<Arc<dyn Census>>,
-    pub(super) surveys: Surveys,
+    pub(super) lists: WaitingLists,
     /// The node's keys. A log changes them.
     pub keys: NodeKeys,
     /// Users and their rights.
@@ -114,13 +107,15 @@ pub struct Node {
     /// The scripts for EVALSHA.
     pub(crate) scripts: Scripts,
     /// Redis's settings without effect.
-    pub(crate) keyless: Keyless,
+    pub(crate) without_effect: SettingsWithoutEffect,
     /// Unsupported commands that clients have sent.
     pub unknown: UnknownCommands,
     /// The client port's certificates. Set once, if there is a port with TLS.
     pub tls: OnceLock<Tls>,
     /// Publishers must wait until other nodes have caught up.
-    pub relay_is_full: AtomicBool,
+    pub plane_is_full: AtomicBool,
+    /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
+    pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
     pub(crate) monitors: AtomicUsize,
     clients: AtomicUsize,
@@ -146,19 +141,20 @@ impl Node {
             inboxes: (0..shards).map(|_| Inbox::default()).collect(),
             pause: Pause::default(),
             is_member,
-            has_relay: AtomicBool::new(is_member),
-            lone_relay: OnceLock::new(),
+            has_plane: AtomicBool::new(is_member),
+            standalone_plane: OnceLock::new(),
             numbered: AtomicU64::new(0),
             gate: if is_member { Gate::of_member() } else { Gate::of_single_node() },
             census: OnceLock::new(),
-            surveys: Surveys::default(),
+            lists: WaitingLists::default(),
             keys: NodeKeys::default(),
             access: Access::default(),
             scripts: Scripts::default(),
-            keyless: Keyless::default(),
+            without_effect: SettingsWithoutEffect::default(),
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
-            relay_is_full: AtomicBool::new(false),
+            plane_is_full: AtomicBool::new(false),
+            awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),
             clients: AtomicUsize::new(0),
             left: Notify::new(),
@@ -168,6 +164,7 @@ impl Node {
             is_stopping: AtomicBool::new(false),
             stop: watch::Sender::new(false),
             settings,
+            tasks: Tasks::default(),
         })
     }
 
@@ -249,35 +246,6 @@ impl Node {
         self.on_each_shard(|shard| shard.schedule_flush());
     }
 
-    /// Sets how a single node creates a relay, if it needs one. Only the first call has an effect.
-    pub fn set_lone_relay(&self, relay: impl Fn(&Rc<Shard>) -> Rc<dyn Relay> + Send + Sync + 'static) {
-        let _ = self.lone_relay.set(LoneRelay(Box::new(relay)));
-    }
-
-    /// Creates the relay, if the node can have one and has none. Only on the first shard's thread.
-    pub(super) fn start_lone_relay(&self, shard: &Rc<Shard>) {
-        if let Some(relay) = self.lone_relay.get()
-            && !self.has_relay.load(Ordering::SeqCst)
-        {
-            shard.set_relay(relay.0(shard));
-            self.has_relay.store(true, Ordering::SeqCst);
-        }
-    }
-
-    /// Whether clients want message numbers.
-    pub fn wants_numbers(&self) -> bool {
-        self.numbered.load(Ordering::Relaxed) != 0
-    }
-
-    /// Sets whether publishers must wait for other nodes to catch up.
-    pub fn set_relay_full(&self, is_full: bool) {
-        if self.relay_is_full.swap(is_full, Ordering::SeqCst) && !is_full {
-            self.on_each_shard(|shard| {
-                shard.connections.all().iter().for_each(|connection| connection.wake());
-            });
-        }
-    }
-
     /// Runs a function on a shard's thread.
     pub fn on_shard(&self, index: usize, action: impl FnOnce(&Rc<Shard>) + Send + 'static) {
         self.inboxes[index].push(Envelope::Run(Box::new(action)));
@@ -299,7 +267,7 @@ impl Node {
         asked.collect()
     }
 
-    fn on_each_shard(&self, action: impl Fn(&Rc<Shard>) + Clone + Send + 'static) {
+    pub(crate) fn on_each_shard(&self, action: impl Fn(&Rc<Shard>) + Clone + Send + 'static) {
         for index in 0..self.inboxes.len() {
             self.on_shard(index, action.clone());
         }

@@ -49,12 +49,11 @@ impl Token {
 }
 
 fn load(file: &Contents) -> io::Result<Digest> {
-    let bytes = file.read()?;
-    let token = bytes.trim_ascii();
+    let token = file.text()?;
     if token.is_empty() {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty"));
     }
-    Ok(digest(&SHA256, token))
+    Ok(digest(&SHA256, &token))
 }
 
 impl fmt::Debug for Token {

@@ -69,7 +69,54 @@ impl Metric {
     }
 }
 
-/// The text for a scrape.
+/// The [format](https://prometheus.io/docs/instrumenting/content_negotiation/) of a scrape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    OpenMetrics,
+    /// The older format of Prometheus, which some collectors require.
+    Plain,
+}
+
+impl Format {
+    /// The format for these `Accept` headers: `OpenMetrics`, unless they prefer the other one.
+    pub(super) fn accepted<'a>(headers: impl Iterator<Item = &'a str>) -> Self {
+        let (mut open, mut plain) = (0.0_f32, 0.0_f32);
+        for range in headers.flat_map(|header| header.split(',')).map(str::to_ascii_lowercase) {
+            let mut parts = range.split(';').map(str::trim);
+            let best = match parts.next() {
+                Some("application/openmetrics-text") => &mut open,
+                Some("text/plain" | "text/*") => &mut plain,
+                _ => continue,
+            };
+            *best = best.max(parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0));
+        }
+        if plain > open { Self::Plain } else { Self::OpenMetrics }
+    }
+
+    pub(super) fn content_type(self) -> &'static str {
+        match self {
+            Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+            Self::Plain => "text/plain; version=0.0.4; charset=utf-8",
+        }
+    }
+
+    /// Converts the result of [`render`]. The older format has no last line, and describes a counter by the name of its samples.
+    pub(super) fn convert(self, text: String) -> String {
+        if self == Self::OpenMetrics {
+            return text;
+        }
+        let counters = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+        let counters: Vec<&str> = counters.collect();
+        let lines = text.lines().filter(|line| *line != "# EOF");
+        let lines = lines.map(|line| match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["#", what, name, rest] if counters.contains(&name) => format!("# {what} {name}_total {rest}\n"),
+            _ => format!("{line}\n"),
+        });
+        lines.collect()
+    }
+}
+
+/// The text for a scrape, in `OpenMetrics`.
 pub(super) fn render(metrics: Vec<Metric>) -> Result<String, std::fmt::Error> {
     let mut registry = Registry::with_prefix("carillon");
     registry.register_collector(Box::new(Metrics(metrics)));

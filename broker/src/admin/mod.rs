@@ -12,7 +12,10 @@ use std::{io, net::SocketAddr, sync::Arc};
 use axum::{
     Json, Router,
     extract::{Query, State},
-    http::{StatusCode, header::CONTENT_TYPE},
+    http::{
+        HeaderMap, StatusCode,
+        header::{ACCEPT, CONTENT_TYPE},
+    },
     middleware,
     response::IntoResponse,
     routing::{get, post},
@@ -117,14 +120,13 @@ async fn readyz<S: Source>(State(source): State<Arc<S>>) -> impl IntoResponse {
     }
 }
 
-/// The content type of the text format (`OpenMetrics` 1.0).
-const METRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-
-async fn scrape<S: Source>(State(source): State<Arc<S>>) -> impl IntoResponse {
-    // Some metrics wait for a change of keys, and leases are extended on this thread.
+async fn scrape<S: Source>(State(source): State<Arc<S>>, headers: HeaderMap) -> impl IntoResponse {
+    let format =
+        metrics::Format::accepted(headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
+    // Some metrics read files, and leases are extended on this thread.
     let text = tokio::task::spawn_blocking(move || metrics::render(source.metrics())).await;
     match text.map_err(io::Error::from).and_then(|text| text.map_err(io::Error::other)) {
-        Ok(text) => (StatusCode::OK, [(CONTENT_TYPE, METRICS_TYPE)], text),
+        Ok(text) => (StatusCode::OK, [(CONTENT_TYPE, format.content_type())], format.convert(text)),
         Err(error) => (
             StatusCode::INTERNAL_SERVER_ERROR,
             [(CONTENT_TYPE, "text/plain")],

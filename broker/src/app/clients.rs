@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_cluster::Clients;
+use carillon_cluster::{ClientPort, LocalNode, Subscriptions};
 use carillon_hub::{ChannelKind, SubscriptionKind};
 use carillon_keys::NodeKeys;
 use carillon_proto::pipe::{ClientEnd, Form};
-use carillon_server::{Answer, Node};
+use carillon_server::{FutureAnswer, Node};
+use carillon_system::Tasks;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -25,11 +26,7 @@ pub(super) struct NodeClients {
     pub(super) is_open: watch::Sender<bool>,
 }
 
-impl Clients for NodeClients {
-    fn lease_holds(&self) -> bool {
-        self.node.gate.is_open()
-    }
-
+impl ClientPort for NodeClients {
     fn lease_until(&self) -> u64 {
         self.node.gate.until_ns()
     }
@@ -56,6 +53,12 @@ impl Clients for NodeClients {
         self.node.clients()
     }
 
+    fn connect(&self) -> Option<ClientEnd> {
+        self.node.connect(Form::Bytes).ok()
+    }
+}
+
+impl Subscriptions for NodeClients {
     fn subscribers(&self, kind: u32, names: &[Bytes]) -> Vec<u64> {
         let kind = kind_of(kind);
         names.iter().map(|name| self.node.directory.subscribers(kind, name)).collect()
@@ -65,19 +68,7 @@ impl Clients for NodeClients {
         self.node.directory.part(kind_of(kind), part)
     }
 
-    fn keys(&self) -> &NodeKeys {
-        &self.node.keys
-    }
-
-    fn connect(&self) -> Option<ClientEnd> {
-        self.node.connect(Form::Bytes).ok()
-    }
-
-    fn script(&self, digest: &str) -> Option<Bytes> {
-        self.node.script(digest)
-    }
-
-    fn listeners(&self, kind: u32, channel: Bytes) -> Answer<Value> {
+    fn listeners(&self, kind: u32, channel: Bytes) -> FutureAnswer<Value> {
         let node = Arc::clone(&self.node);
         let kind = match kind_of(kind) {
             SubscriptionKind::ShardChannel => ChannelKind::Shard,
@@ -85,8 +76,22 @@ impl Clients for NodeClients {
         };
         Box::pin(async move { json!(node.subscribers(kind, &channel).await) })
     }
+}
 
-    fn overview(&self) -> Answer<Value> {
+impl LocalNode for NodeClients {
+    fn tasks(&self) -> &Tasks {
+        &self.node.tasks
+    }
+
+    fn keys(&self) -> &NodeKeys {
+        &self.node.keys
+    }
+
+    fn script(&self, digest: &str) -> Option<Bytes> {
+        self.node.script(digest)
+    }
+
+    fn overview(&self) -> FutureAnswer<Value> {
         let recorder = Arc::clone(&self.recorder);
         Box::pin(async move { recorder.overview().await })
     }

@@ -8,7 +8,7 @@ use std::{
 use carillon_acl::{Change, Changed, User};
 use carillon_cluster::ClusterNode;
 use carillon_raft::ClusterState;
-use carillon_server::{Answer, Node, StoreError, UserStore};
+use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::lock::lock;
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -22,7 +22,7 @@ pub(super) struct ClusterUsers {
     /// The default user until a change of it is stored.
     default: Mutex<User>,
     /// The revision of the users that all connections of this node have applied.
-    felt: watch::Sender<u64>,
+    installed: watch::Sender<u64>,
     follower: Mutex<Option<JoinHandle<()>>>,
     /// The node owns this value.
     node: Weak<Node>,
@@ -33,7 +33,7 @@ impl ClusterUsers {
         Arc::new(Self {
             cluster: Mutex::default(),
             default: Mutex::new(default),
-            felt: watch::Sender::new(0),
+            installed: watch::Sender::new(0),
             follower: Mutex::default(),
             node: Arc::downgrade(node),
         })
@@ -57,15 +57,15 @@ impl ClusterUsers {
         let now = Arc::clone(&state.borrow_and_update());
         // The shards' queues apply this before any later connection.
         drop(self.install(&now));
-        let this = Arc::clone(self);
-        let follower = tokio::spawn(async move {
+        let (this, Some(node)) = (Arc::clone(self), self.node.upgrade()) else { return };
+        let follower = node.tasks.spawn("users", async move {
             let mut revision = revision(&now);
             while state.changed().await.is_ok() {
                 let now = Arc::clone(&state.borrow_and_update());
                 if self::revision(&now) != revision {
                     revision = self::revision(&now);
                     this.install(&now).await;
-                    this.felt.send_replace(revision);
+                    this.installed.send_replace(revision);
                 }
             }
         });
@@ -97,9 +97,9 @@ impl ClusterUsers {
     }
 
     async fn wait_until_felt(&self, revision: u64) {
-        let mut felt = self.felt.subscribe();
-        let is_felt = felt.wait_for(|felt| *felt >= revision);
-        if !matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_felt).await, Ok(Ok(_))) {
+        let mut installed = self.installed.subscribe();
+        let is_installed = installed.wait_for(|installed| *installed >= revision);
+        if !matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_installed).await, Ok(Ok(_))) {
             tracing::warn!(revision, "this node has not applied the latest change of users yet");
         }
     }
@@ -114,7 +114,7 @@ fn revision(state: &ClusterState) -> u64 {
 pub(super) struct ClusterUserStore(pub(super) Arc<ClusterUsers>);
 
 impl UserStore for ClusterUserStore {
-    fn change(&self, change: Change) -> Answer<Result<Changed, StoreError>> {
+    fn change(&self, change: Change) -> FutureAnswer<Result<Changed, StoreError>> {
         let users = Arc::clone(&self.0);
         Box::pin(async move {
             let cluster = lock(&users.cluster).clone();
@@ -128,11 +128,11 @@ impl UserStore for ClusterUserStore {
         })
     }
 
-    fn load(&self) -> Answer<Result<(), StoreError>> {
+    fn load(&self) -> FutureAnswer<Result<(), StoreError>> {
         Box::pin(std::future::ready(Err(StoreError::NoFile)))
     }
 
-    fn save(&self) -> Answer<Result<(), StoreError>> {
+    fn save(&self) -> FutureAnswer<Result<(), StoreError>> {
         Box::pin(std::future::ready(Err(StoreError::NoFile)))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::{runtime::Handle, sync::Mutex, task::JoinHandle};
 
 use crate::admin::Source as _;
-use crate::app::{InProcess, RunError, node_builder::Prepared, operators::Operators};
+use crate::app::{InProcess, RunError, admin_api::AdminApi, node_builder::Prepared};
 
 /// A node of Carillon inside this process.
 ///
@@ -69,7 +69,7 @@ use crate::app::{InProcess, RunError, node_builder::Prepared, operators::Operato
 /// disconnected, and [`shutdown`](Self::shutdown) returns [`RuntimeEnded`](RunError::RuntimeEnded).
 #[must_use = "dropped, the node stops"]
 pub struct Broker {
-    operators: Arc<Operators>,
+    admin_api: Arc<AdminApi>,
     client_addrs: ClientAddrs,
     admin_addr: SocketAddr,
     runtime: Handle,
@@ -117,10 +117,11 @@ impl Broker {
     /// Those of [`start`](Self::start), and its panics.
     pub async fn start_with(settings: Settings, log: Log) -> Result<Self, RunError> {
         let prepared = Prepared::new(settings, log).await?;
-        let operators = Arc::clone(&prepared.operators);
+        let admin_api = Arc::clone(&prepared.admin_api);
         let (client_addrs, admin_addr) = (prepared.client_addrs.clone(), prepared.admin.addr);
+        #[expect(clippy::disallowed_methods, reason = "`ended` returns its panic")]
         let running = Mutex::new(Some(tokio::spawn(prepared.run())));
-        Ok(Self { operators, client_addrs, admin_addr, runtime: Handle::current(), running })
+        Ok(Self { admin_api, client_addrs, admin_addr, runtime: Handle::current(), running })
     }
 
     /// The first address for clients without TLS, with the assigned port if the configuration has port 0.
@@ -163,12 +164,12 @@ impl Broker {
 
     /// The transport to this node for clients in this process, as used by [`client`](Self::client).
     pub fn transport(&self) -> InProcess {
-        InProcess::new(&self.operators, self.runtime.clone())
+        InProcess::new(&self.admin_api, self.runtime.clone())
     }
 
     /// Whether the node accepts clients now, or the reason why not.
     pub fn readiness(&self) -> Result<(), String> {
-        self.operators.readiness()
+        self.admin_api.readiness()
     }
 
     /// Waits until the node accepts clients. For a member of a cluster this means until it is in the view,
@@ -178,14 +179,14 @@ impl Broker {
     ///
     /// [`RunError::Ended`] if the node stops before.
     pub async fn ready(&self) -> Result<(), RunError> {
-        if self.operators.node.is_stopping() {
+        if self.admin_api.node.is_stopping() {
             return Err(RunError::Ended);
         }
-        let Some(member) = &self.operators.member else { return Ok(()) };
+        let Some(member) = &self.admin_api.member else { return Ok(()) };
         let mut port = member.port.subscribe();
         tokio::select! {
             opened = port.wait_for(|is_open| *is_open) => opened.map(drop).map_err(|_| RunError::Ended),
-            () = self.operators.node.stopped() => Err(RunError::Ended),
+            () = self.admin_api.node.stopped() => Err(RunError::Ended),
         }
     }
 
@@ -211,18 +212,18 @@ impl Broker {
     /// | `delays` | `disk_sync_ms` (the slowest sync of the last 30 to 60 seconds), `disk_sync_ms_max` (the slowest sync that still lets a new leader be elected before leases expire; `null` for none), `round_trip_us`, `election_ms_min`, `election_ms_max`, `commit_wait_ms` |
     /// | `members` | a list with `id`, `name`, `addr`, `in_view`, `voter`, `link_up`, `rtt_us` (round trip in microseconds, `null` without a link), `lag` (unacknowledged messages) |
     pub async fn status(&self) -> Value {
-        self.operators.status().await
+        self.admin_api.status().await
     }
 
     /// The number of connected clients.
     pub fn clients(&self) -> usize {
-        self.operators.node.clients()
+        self.admin_api.node.clients()
     }
 
     /// Tells the node to stop, like [`shutdown`](Self::shutdown), without waiting; [`ended`](Self::ended)
     /// waits.
     pub fn stop(&self) {
-        self.operators.node.stop();
+        self.admin_api.node.stop();
     }
 
     /// Waits until the node ends by itself: because of a disk error, SHUTDOWN, or a drain through the admin

@@ -11,7 +11,7 @@ use carillon_proto::pipe::{ClientEnd, Form};
 use carillon_server::{CloseReason, Node};
 use tokio::{runtime::Handle, sync::watch};
 
-use super::operators::Operators;
+use super::admin_api::AdminApi;
 
 /// Connects to a node in this process. Other endpoints use the network, so that a client can have both.
 ///
@@ -28,11 +28,11 @@ pub struct InProcess {
 }
 
 impl InProcess {
-    pub(super) fn new(operators: &Operators, runtime: Handle) -> Self {
+    pub(super) fn new(admin_api: &AdminApi, runtime: Handle) -> Self {
         Self {
-            name: operators.name.clone(),
-            node: Arc::downgrade(&operators.node),
-            cluster: operators.member.as_ref().map(|member| member.cluster.subscribe()),
+            name: admin_api.name.clone(),
+            node: Arc::downgrade(&admin_api.node),
+            cluster: admin_api.member.as_ref().map(|member| member.cluster.subscribe()),
             runtime,
             network: Arc::new(Network::default()),
         }

@@ -20,13 +20,8 @@ use carillon_system::lock::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::app::{
-    RunError,
-    clients::NodeClients,
-    cluster_users::ClusterUsers,
-    node_builder::open_disk,
-    other_nodes::OtherNodes,
-    plane::{LocalClients, PlaneRelay},
-    recorder::Recorder,
+    RunError, census::ClusterCensus, clients::NodeClients, cluster_users::ClusterUsers,
+    node_builder::open_disk, recorder::Recorder,
 };
 
 /// Pause before a removed member starts again as a new one, to avoid a tight loop.
@@ -40,7 +35,7 @@ const BIND_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct MemberNode {
     pub(super) node: Arc<Node>,
     pub(super) clients: Arc<NodeClients>,
-    pub(super) others: Arc<OtherNodes>,
+    pub(super) census: Arc<ClusterCensus>,
     /// The current membership, for the admin port.
     pub(super) cluster: watch::Sender<Option<Arc<ClusterNode>>>,
     /// Whether the client port is open.
@@ -57,9 +52,9 @@ impl MemberNode {
         users: Option<Arc<ClusterUsers>>,
         recorder: Arc<Recorder>,
     ) -> Self {
-        let others = Arc::new(OtherNodes::new(grace));
+        let census = Arc::new(ClusterCensus::new(grace, node.tasks.clone()));
         // The node is new, so this is the first call.
-        let _ = node.census.set(Arc::clone(&others) as _);
+        let _ = node.census.set(Arc::clone(&census) as _);
         let clients = Arc::new(NodeClients {
             node: Arc::clone(&node),
             users,
@@ -67,53 +62,55 @@ impl MemberNode {
             is_open: watch::Sender::new(false),
         });
         let (cluster, port) = (watch::Sender::new(None), watch::Sender::new(false));
-        Self { node, clients, others, cluster, port, credentials: Mutex::new(Arc::new(credentials)) }
+        Self { node, clients, census, cluster, port, credentials: Mutex::new(Arc::new(credentials)) }
     }
 
     /// Runs as a member, also as several ones after each other. Returns only with an error.
     pub(super) async fn run(&self, settings: &Settings, mut disk: Disk) -> Result<(), RunError> {
         let mut is_again = false;
         loop {
-            let keys = endpoint_keys(&disk)?;
-            let links = Arc::new(Links::default());
-            let endpoint = self.bind(settings, keys, is_again).await?;
-            let (commands, receiver) = mpsc::unbounded_channel();
-            let (outlet, mut inlet) = PlaneOutlet::new();
-            self.start_plane(exchange_settings(settings), Arc::clone(&links), receiver, outlet);
-            let cluster = ClusterNode::new(
-                cluster_settings(settings)?,
-                rand::random(),
-                endpoint,
-                links,
-                Arc::clone(&self.clients) as _,
-                commands,
-                &inlet,
-            );
-            self.others.set(Arc::clone(&cluster));
-            if let Some(users) = &self.clients.users {
-                users.set(Some(Arc::clone(&cluster)));
-            }
-            self.cluster.send_replace(Some(Arc::clone(&cluster)));
-            let ended = cluster.run(&disk, raft_times(settings, &disk), &mut inlet.events).await?;
-            cluster.stop().await;
-            match ended {
-                Ended::DiskFailed => return Err(RunError::DiskFailed),
-                Ended::Removed => {
-                    let path = disk.path().to_owned();
-                    self.forget_cluster();
-                    drop((cluster, disk));
-                    tokio::time::sleep(RESTART_PAUSE).await;
-                    let aside = replace_folder(&path)?;
-                    tracing::warn!(
-                        aside = %aside.display(),
-                        "the cluster has removed this node; it joins \
-                         as a new node, with its old data set aside"
-                    );
-                    disk = open_disk(settings, true)?;
-                    is_again = true;
-                }
-            }
+            let why = match self.run_once(settings, &disk, is_again).await {
+                Ok(Ended::DiskFailed) => return Err(RunError::DiskFailed),
+                Ok(Ended::Removed) => "the cluster has removed this node".to_owned(),
+                Err(error) if error.is_damage() => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            let path = disk.path().to_owned();
+            self.forget_cluster();
+            drop(disk);
+            tokio::time::sleep(RESTART_PAUSE).await;
+            let aside = replace_folder(&path)?;
+            tracing::warn!(aside = %aside.display(), "{why}; it joins as a new node, with its old data set aside");
+            disk = open_disk(settings, true)?;
+            is_again = true;
         }
+    }
+
+    /// Runs as the member that has this data folder.
+    async fn run_once(&self, settings: &Settings, disk: &Disk, is_again: bool) -> Result<Ended, RunError> {
+        let keys = endpoint_keys(disk)?;
+        let links = Arc::new(Links::default());
+        let endpoint = self.bind(settings, keys, is_again).await?;
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let (outlet, mut inlet) = PlaneOutlet::new();
+        self.start_plane(exchange_settings(settings), Arc::clone(&links), receiver, outlet);
+        let cluster = ClusterNode::new(
+            cluster_settings(settings)?,
+            rand::random(),
+            endpoint,
+            links,
+            Arc::clone(&self.clients) as _,
+            commands,
+            &inlet,
+        );
+        self.census.set(Arc::clone(&cluster));
+        if let Some(users) = &self.clients.users {
+            users.set(Some(Arc::clone(&cluster)));
+        }
+        self.cluster.send_replace(Some(Arc::clone(&cluster)));
+        let ended = cluster.run(disk, raft_times(settings, disk), &mut inlet.events).await;
+        cluster.stop().await;
+        Ok(ended?)
     }
 
     /// Reloads the peer certificates for new links. With a cluster secret there are no files.
@@ -140,7 +137,7 @@ impl MemberNode {
     /// Drops a membership that has ended, and with it the peer socket.
     pub(super) fn forget_cluster(&self) {
         self.cluster.send_replace(None);
-        self.others.forget();
+        self.census.forget();
         if let Some(users) = &self.clients.users {
             users.set(None);
         }
@@ -161,8 +158,9 @@ impl MemberNode {
         for attempt in 1.. {
             let (answer, bound) = oneshot::channel();
             let (credentials, keys) = (Arc::clone(&lock(&self.credentials)), keys.clone());
-            self.node.on_shard(0, move |_| {
-                let _ = answer.send(PeerEndpoint::bind(addr, &credentials, &keys, settings));
+            self.node.on_shard(0, move |shard| {
+                let _ =
+                    answer.send(PeerEndpoint::bind(addr, &credentials, &keys, settings, &shard.node().tasks));
             });
             match bound.await.map_err(|_| RunError::Ended)? {
                 Ok(endpoint) => return Ok(endpoint),
@@ -187,9 +185,7 @@ impl MemberNode {
         outlet: PlaneOutlet,
     ) {
         self.node.on_shard(0, move |shard| {
-            let local = LocalClients(std::rc::Rc::clone(shard));
-            let plane = Plane::start(local, links, settings, commands, outlet);
-            shard.set_relay(std::rc::Rc::new(PlaneRelay(plane)));
+            shard.set_plane(Plane::start(std::rc::Rc::clone(shard), links, settings, commands, outlet));
         });
     }
 
@@ -230,8 +226,7 @@ impl MemberNode {
     pub(super) async fn leave(&self, over: Duration) {
         let cluster = self.cluster.borrow().clone();
         if let Some(cluster) = &cluster {
-            cluster.begin_to_drain();
-            cluster.hand_over().await;
+            cluster.drain().await;
         }
         self.node.close_clients(over).await;
         if cluster.is_some() && self.node.clients() > 0 {
@@ -241,7 +236,6 @@ impl MemberNode {
         }
         if let Some(cluster) = cluster {
             cluster.leave().await;
-            cluster.stop().await;
         }
     }
 }

@@ -9,13 +9,13 @@ use carillon_mesh::Lag;
 use carillon_server::{CloseReason, Histogram, Node, ShardStats};
 use carillon_system::{clock, open_files};
 
-use super::operators::Operators;
+use super::admin_api::AdminApi;
 use crate::admin::{Kind, Metric};
 
 /// Size of a memory page on the supported machines. The kernel counts resident memory in pages.
 const PAGE_BYTES: f64 = 4096.0;
 
-impl Operators {
+impl AdminApi {
     /// All metrics.
     pub(super) fn numbers(&self) -> Vec<Metric> {
         let mut metrics = of_node(&self.node);
@@ -29,7 +29,7 @@ impl Operators {
             metrics.push(Metric::counter(
                 "counts_incomplete",
                 "PUBSUB replies without the counts of a node that did not answer within the grace period",
-                member.others.overlooked(),
+                member.census.overlooked(),
             ));
         }
         metrics
@@ -113,6 +113,11 @@ fn of_node(node: &Node) -> Vec<Metric> {
             "shard_turns",
             "Event-loop turns of the shards that sent something",
             node.total(|stats| stats.turns.get()),
+        ),
+        Metric::counter(
+            "shard_rests",
+            "Sleeps of busy shards, of up to 2 ms, in which messages gather",
+            node.total(|stats| stats.rests.get()),
         ),
         Metric::counter("reads", "Reads from clients' sockets", node.total(|stats| stats.reads.get())),
         Metric::counter("writes", "Writes to clients' sockets", node.total(|stats| stats.writes.get())),

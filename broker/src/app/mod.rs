@@ -1,5 +1,7 @@
 //! The composition root: the only folder that knows every layer.
 
+mod admin_api;
+mod census;
 mod clients;
 mod cluster_users;
 mod embedded;
@@ -7,13 +9,9 @@ mod in_process;
 mod member;
 mod metrics;
 mod node_builder;
-mod operators;
-mod other_nodes;
-mod plane;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads certificates again"))]
 mod ports;
 mod recorder;
-mod respondents;
 #[cfg(feature = "service")]
 mod service;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
@@ -24,7 +22,7 @@ use std::io;
 use carillon_cluster::StartError;
 use carillon_config::SettingsError;
 use carillon_mesh::quic::EndpointError;
-use carillon_raft::store::DiskError;
+use carillon_raft::{RaftStartError, store::DiskError};
 use carillon_server::{ListenError, TlsError};
 use carillon_system::Contents;
 
@@ -33,7 +31,7 @@ use crate::admin::AdminError;
 pub use embedded::Broker;
 pub use in_process::InProcess;
 #[cfg(feature = "service")]
-pub use service::{check, serve_here};
+pub use service::{check, serve_here, serve_here_with};
 pub(crate) use users::AccessError;
 
 /// Why a node did not start, or ended with an error.
@@ -103,6 +101,17 @@ pub enum RunError {
 }
 
 impl RunError {
+    /// Whether the data folder is corrupt, whichever part of the node has found that.
+    fn is_damage(&self) -> bool {
+        match self {
+            Self::Disk(error)
+            | Self::Cluster(StartError::Disk(error) | StartError::Raft(RaftStartError::Disk(error))) => {
+                matches!(error, DiskError::Corrupt { .. })
+            }
+            _ => false,
+        }
+    }
+
     /// The exit code, from sysexits.h: 64 for settings, 70 for a corrupt store, otherwise 1.
     pub fn exit_code(&self) -> u8 {
         match self {

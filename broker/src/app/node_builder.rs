@@ -14,11 +14,11 @@ use crate::{
     admin::{Admin, Token},
     app::{
         RunError,
+        admin_api::AdminApi,
         member::{self, MemberNode},
-        operators::Operators,
-        plane, ports,
+        ports,
         recorder::Recorder,
-        users::{self, Keeper},
+        users::{self, NodeUsers},
     },
 };
 
@@ -43,9 +43,9 @@ impl ClientPorts {
 /// A node with bound addresses and running shards, before it serves.
 pub(crate) struct Prepared {
     pub(crate) node: Arc<Node>,
-    pub(crate) operators: Arc<Operators>,
+    pub(crate) admin_api: Arc<AdminApi>,
     #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
-    pub(crate) users: Keeper,
+    pub(crate) users: NodeUsers,
     /// The addresses for clients, with the assigned ports if the configuration has port 0.
     pub(crate) client_addrs: ClientAddrs,
     settings: Settings,
@@ -56,7 +56,7 @@ pub(crate) struct Prepared {
     ports: ClientPorts,
     pub(crate) admin: Admin,
     token: Option<Token>,
-    last_words: LastWords,
+    stop_on_drop: StopOnDrop,
 }
 
 /// Runs on another thread: deriving the key takes a tenth of a second, which would block an embedding
@@ -93,11 +93,11 @@ impl Prepared {
                 let _ = node.tls.set(tls);
             }
             if !is_member {
-                plane::set_lone_relay(&node, member::exchange_settings(&settings));
+                let _ = node.standalone_plane.set(member::exchange_settings(&settings));
             }
             let key_log = if is_member { None } else { Some(open_keys(&settings, &disk, &node)?) };
             let shards = node.start()?;
-            let last_words = LastWords(Arc::clone(&node));
+            let stop_on_drop = StopOnDrop(Arc::clone(&node));
             tracing::info!(
                 name = settings.name,
                 client_addr = %client_addrs.plain_text(),
@@ -116,10 +116,10 @@ impl Prepared {
                 Arc::new(MemberNode::new(node, grace, credentials, users.cluster(), recorder))
             });
             let name = settings.name.clone();
-            let operators = Arc::new(Operators { name, node: Arc::clone(&node), member, recorder });
+            let admin_api = Arc::new(AdminApi { name, node: Arc::clone(&node), member, recorder });
             Ok(Self {
                 node,
-                operators,
+                admin_api,
                 users,
                 client_addrs,
                 settings,
@@ -129,7 +129,7 @@ impl Prepared {
                 ports,
                 admin,
                 token,
-                last_words,
+                stop_on_drop,
             })
         })
     }
@@ -139,7 +139,7 @@ impl Prepared {
         Box::pin(async move {
             let Self {
                 node,
-                operators,
+                admin_api,
                 settings,
                 disk,
                 key_log,
@@ -147,37 +147,52 @@ impl Prepared {
                 ports,
                 admin,
                 token,
-                last_words: _last_words,
+                stop_on_drop: _stop_on_drop,
                 ..
             } = self;
-            let member = operators.member.clone();
-            let of_recorder = Arc::clone(&operators);
-            let recording =
-                tokio::spawn(async move { of_recorder.recorder.run(|| of_recorder.cluster()).await });
-            let admin = tokio::spawn(admin.serve(operators, token));
+            let member = admin_api.member.clone();
+            let of_recorder = Arc::clone(&admin_api);
+            let tasks = &node.tasks;
+            let recording = tasks.spawn("history of metrics", async move {
+                of_recorder.recorder.run(|| of_recorder.cluster()).await;
+            });
+            let admin = tasks.spawn("admin port", admin.serve(admin_api, token));
             // It writes until the last client has its reply.
-            let mut writing = tokio::spawn(async move {
+            let mut writing = tasks.spawn("log of keys", async move {
                 match key_log {
                     Some(log) => log.run().await,
                     None => std::future::pending().await,
                 }
             });
-            let result = match (member, ports) {
-                (Some(member), ClientPorts::Reserved(ports)) => {
-                    run_member(member, settings, disk, ports).await
-                }
-                (None, ClientPorts::Open(listeners)) => {
-                    tracing::info!("ready for clients");
-                    let served = listeners.serve(Arc::clone(&node), std::future::pending());
-                    tokio::select! {
-                        served = served => served.map_err(RunError::from),
-                        _ = &mut writing => Err(RunError::DiskFailed),
+            let serving = async {
+                match (member.clone(), ports) {
+                    (Some(member), ClientPorts::Reserved(ports)) => {
+                        run_member(member, settings, disk, ports).await
+                    }
+                    (None, ClientPorts::Open(listeners)) => {
+                        tracing::info!("ready for clients");
+                        let served = listeners.serve(Arc::clone(&node), std::future::pending());
+                        tokio::select! {
+                            served = served => served.map_err(RunError::from),
+                            _ = &mut writing => Err(RunError::DiskFailed),
+                        }
+                    }
+                    _ => {
+                        unreachable!(
+                            "a node on its own listens from the start, a member when it is in the view"
+                        )
                     }
                 }
-                _ => {
-                    unreachable!("a node on its own listens from the start, a member when it is in the view")
-                }
             };
+            let result = tokio::select! {
+                result = serving => result,
+                task = tasks.failed() => Err(RunError::Panicked(format!("the task \"{task}\" has failed"))),
+            };
+            // Only left after a failed task. While Raft runs, the others would follow a leader that grants no leases.
+            if let Some(cluster) = member.and_then(|member| member.cluster.borrow().clone()) {
+                node.fence();
+                cluster.stop().await;
+            }
             tracing::info!(
                 clients = node.clients(),
                 "stopping: answering pending commands, then disconnecting clients"
@@ -186,11 +201,8 @@ impl Prepared {
             node.close_clients(Duration::ZERO).await;
             node.end();
             let joined = join(shards).await;
-            recording.abort();
-            admin.abort();
-            writing.abort();
-            // They run until the node has ended.
-            let _ = tokio::join!(recording, admin, writing);
+            // They run until the node has ended, unless the disk has failed.
+            tokio::join!(end(recording), end(admin), end(writing));
             joined?;
             tracing::info!("stopped");
             result
@@ -198,10 +210,18 @@ impl Prepared {
     }
 }
 
-/// Stops the shards if the runtime ends before the node: otherwise they would continue without it.
-struct LastWords(Arc<Node>);
+/// Ends a task whose result may have been taken already.
+async fn end<T>(task: tokio::task::JoinHandle<T>) {
+    if !task.is_finished() {
+        task.abort();
+        let _ = task.await;
+    }
+}
 
-impl Drop for LastWords {
+/// Stops the shards if the runtime ends before the node: otherwise they would continue without it.
+struct StopOnDrop(Arc<Node>);
+
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.stop();
         self.0.end();
@@ -224,6 +244,11 @@ async fn run_member(
         ended = member.keep_port(&ports) => ended.map_err(RunError::from),
         () = left => Ok(()),
     };
+    // Its own tasks have ended by now.
+    let cluster = member.cluster.borrow().clone();
+    if let Some(cluster) = cluster {
+        cluster.stop().await;
+    }
     member.forget_cluster();
     ended
 }

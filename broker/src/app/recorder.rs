@@ -290,11 +290,12 @@ fn changes(before: &Seen, now: &Seen) -> Vec<String> {
         texts.push("fenced: clients disconnected".to_owned());
     }
     if now.epoch != before.epoch {
-        let change = |sign: &'static str, from: &[String], to: &[String]| {
+        let change = |verb: &'static str, from: &[String], to: &[String]| {
             let new = to.iter().filter(|name| !from.contains(name));
-            new.flat_map(|name| [" ", sign, name]).collect::<String>()
+            new.flat_map(|name| [", ", name, verb]).collect::<String>()
         };
-        let (came, went) = (change("+", &before.view, &now.view), change("−", &now.view, &before.view));
+        let (came, went) =
+            (change(" joined", &before.view, &now.view), change(" left", &now.view, &before.view));
         texts.push(format!("view {}{came}{went}", now.epoch));
     }
     if let Some(leader) = &now.leader
@@ -366,7 +367,10 @@ mod tests {
             evictions: 1,
             ..three.clone()
         };
-        assert_eq!(changes(&three, &two), ["view 4 −a", "b is the leader, term 2", "a node was evicted"]);
+        assert_eq!(
+            changes(&three, &two),
+            ["view 4, a left", "b is the leader, term 2", "a node was evicted"]
+        );
         assert_eq!(changes(&two, &Seen { fences: 1, ..two.clone() }), ["fenced: clients disconnected"]);
         let linked = Seen { linked: names(&["a", "c"]), ..three };
         let lost = Seen { linked: names(&["c"]), links_lost: 1, ..linked.clone() };

@@ -12,8 +12,9 @@ use carillon_acl::{
     Change, Changed, DEFAULT, FileError, Known, User, UserTable, Users, parse_file, write_file,
 };
 use carillon_config::{Settings, TlsClientAuth};
+use carillon_proto::text;
 use carillon_raft::store::Disk;
-use carillon_server::{Answer, Node, StoreError, UserStore};
+use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::{Contents, lock::lock};
 use tokio::sync::Mutex;
 
@@ -81,12 +82,12 @@ pub(super) fn checked_default(settings: &Settings) -> Result<User, AccessError> 
 pub(super) fn default_user(settings: &Settings) -> Result<User, AccessError> {
     let mut default = User::unrestricted(DEFAULT);
     let Some(file) = &settings.password_file else { return Ok(default) };
-    let password = first_line("--password-file", file)?;
-    if password.is_empty() {
+    let current = passwords("--password-file", file)?;
+    if current.is_empty() {
         return Err(AccessError::NoPassword(file.clone()));
     }
     let before = settings.previous_password_file.as_ref();
-    let before = match before.map(|file| first_line("--previous-password-file", file)) {
+    let before = match before.map(|file| passwords("--previous-password-file", file)) {
         // It exists only during a change of the password.
         None => Vec::new(),
         Some(Err(AccessError::Unreadable { source, .. })) if source.kind() == io::ErrorKind::NotFound => {
@@ -94,35 +95,58 @@ pub(super) fn default_user(settings: &Settings) -> Result<User, AccessError> {
         }
         Some(read) => read?,
     };
-    for password in [password, before].iter().filter(|password| !password.is_empty()) {
+    for password in current.iter().chain(&before) {
         let added = default.apply(&[b">", password.as_slice()].concat(), Known::Table);
         debug_assert_eq!(added, Ok(()), "every password is one");
     }
     Ok(default)
 }
 
-fn first_line(setting: &'static str, file: &Contents) -> Result<Vec<u8>, AccessError> {
-    let text =
+/// The first line of a file's text, if there is one. An application that reads the same file may send that line with its byte-order mark
+/// or its spaces, so that form is valid, too.
+fn passwords(setting: &'static str, file: &Contents) -> Result<Vec<Vec<u8>>, AccessError> {
+    let saved =
         file.read().map_err(|source| AccessError::Unreadable { setting, file: file.clone(), source })?;
+    let clean = |bytes| first_line(text::decode(bytes).trim_ascii()).trim_ascii().to_vec();
+    let (password, as_saved) = (clean(&saved), first_line(&saved));
+    warn_of_encoding(setting, file, &password);
+    Ok(match password {
+        password if password.is_empty() => Vec::new(),
+        password if password != as_saved && password == clean(as_saved) => vec![password, as_saved.to_vec()],
+        password => vec![password],
+    })
+}
+
+fn first_line(text: &[u8]) -> &[u8] {
     let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    Ok(line.strip_suffix(b"\r").unwrap_or(line).to_vec())
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
+/// Passwords and names can be any bytes, but most clients send UTF-8.
+fn warn_of_encoding(setting: &str, file: &Contents, text: &[u8]) {
+    if str::from_utf8(text).is_err() {
+        tracing::warn!(
+            "{setting} {file} is not UTF-8, perhaps Windows-1252: \
+             clients must send the same bytes; save it as UTF-8"
+        );
+    }
 }
 
 /// Where the node's users are stored.
 #[derive(Clone, Debug)]
-pub(super) enum Keeper {
+pub(super) enum NodeUsers {
     /// This node's data folder or ACL file.
-    Local(Arc<Local>),
+    OwnUsers(Arc<OwnUsers>),
     /// The cluster.
     Cluster(Arc<ClusterUsers>),
 }
 
-impl Keeper {
+impl NodeUsers {
     /// Sets the default user that applies until a change of it is stored. Returns when every connection has
     /// applied it.
     pub(super) async fn set_default(&self, default: User) {
         match self {
-            Self::Local(local) => {
+            Self::OwnUsers(local) => {
                 *lock(&local.default) = default;
                 let table = local.table.lock().await;
                 local.install(&table).await;
@@ -133,7 +157,7 @@ impl Keeper {
 
     /// Loads the ACL file, which has changed. If it is invalid, the users stay as they are.
     pub(super) async fn reload_file(&self) {
-        if let Self::Local(local) = self
+        if let Self::OwnUsers(local) = self
             && let UserStorage::File(path) = &local.storage
             && !local.knows(path)
             && let Err(error) = local.load().await
@@ -145,7 +169,7 @@ impl Keeper {
     /// The cluster's users, if they are stored there.
     pub(super) fn cluster(&self) -> Option<Arc<ClusterUsers>> {
         match self {
-            Self::Local(_) => None,
+            Self::OwnUsers(_) => None,
             Self::Cluster(users) => Some(Arc::clone(users)),
         }
     }
@@ -157,7 +181,7 @@ pub(super) async fn start(
     node: &Arc<Node>,
     disk: &Disk,
     default: User,
-) -> Result<Keeper, super::RunError> {
+) -> Result<NodeUsers, super::RunError> {
     let local = match &settings.acl_file {
         Some(path) => LocalUsers::in_file(node, path, default)?,
         None if settings.peer_addr.is_none() => LocalUsers::in_folder(node, disk, default)?,
@@ -165,10 +189,10 @@ pub(super) async fn start(
             let users = ClusterUsers::new(node, default.clone());
             drop(node.install_users(Users::new(default, [])));
             node.set_user_store(Arc::new(ClusterUserStore(Arc::clone(&users))));
-            return Ok(Keeper::Cluster(users));
+            return Ok(NodeUsers::Cluster(users));
         }
     };
-    let keeper = Keeper::Local(Arc::clone(&local.0));
+    let keeper = NodeUsers::OwnUsers(Arc::clone(&local.0));
     local.start(node).await;
     Ok(keeper)
 }
@@ -184,10 +208,10 @@ fn check_open(settings: &Settings) -> Result<(), AccessError> {
 
 /// The users of a single node.
 #[derive(Debug)]
-pub(super) struct LocalUsers(Arc<Local>);
+pub(super) struct LocalUsers(Arc<OwnUsers>);
 
 #[derive(Debug)]
-pub(super) struct Local {
+pub(super) struct OwnUsers {
     /// Locked during a change, so that changes reach the disk and the connections in the same order.
     table: Mutex<UserTable>,
     storage: UserStorage,
@@ -227,7 +251,7 @@ impl LocalUsers {
     fn new(node: &Arc<Node>, table: UserTable, storage: UserStorage, default: User) -> Self {
         let node = Arc::downgrade(node);
         let default = std::sync::Mutex::new(default);
-        Self(Arc::new(Local {
+        Self(Arc::new(OwnUsers {
             table: Mutex::new(table),
             storage,
             default,
@@ -245,7 +269,7 @@ impl LocalUsers {
     }
 }
 
-impl Local {
+impl OwnUsers {
     fn users(&self, table: &UserTable) -> Users {
         table.users(lock(&self.default).clone())
     }
@@ -265,6 +289,13 @@ impl Local {
         let UserStorage::File(path) = &self.storage else { return Err(StoreError::NoFile) };
         let mut table = self.table.lock().await;
         let (text, users) = read(path).map_err(|error| StoreError::Unreadable(error.to_string()))?;
+        if users.is_empty() {
+            // A failed deployment can leave such a file. Without its users, the node would accept everybody.
+            return Err(StoreError::Unreadable(format!(
+                "--acl-file {} has no users; keep at least the line of the default user",
+                path.display()
+            )));
+        }
         *table = table.replaced(users);
         *lock(&self.text) = text;
         self.install(&table).await;
@@ -274,7 +305,7 @@ impl Local {
 }
 
 impl UserStore for LocalUsers {
-    fn change(&self, change: Change) -> Answer<Result<Changed, StoreError>> {
+    fn change(&self, change: Change) -> FutureAnswer<Result<Changed, StoreError>> {
         let local = Arc::clone(&self.0);
         Box::pin(async move {
             let mut table = local.table.lock().await;
@@ -292,12 +323,12 @@ impl UserStore for LocalUsers {
         })
     }
 
-    fn load(&self) -> Answer<Result<(), StoreError>> {
+    fn load(&self) -> FutureAnswer<Result<(), StoreError>> {
         let local = Arc::clone(&self.0);
         Box::pin(async move { local.load().await })
     }
 
-    fn save(&self) -> Answer<Result<(), StoreError>> {
+    fn save(&self) -> FutureAnswer<Result<(), StoreError>> {
         let local = Arc::clone(&self.0);
         Box::pin(async move {
             let UserStorage::File(path) = &local.storage else { return Err(StoreError::NoFile) };
@@ -319,7 +350,10 @@ impl UserStore for LocalUsers {
 fn read(path: &Path) -> Result<(Vec<u8>, Vec<User>), AccessError> {
     let unreadable = |source| AccessError::Unreadable { setting: "--acl-file", file: path.into(), source };
     let text = fs::read(path).map_err(unreadable)?;
-    let users = parse_file(&text).map_err(|error| AccessError::AclFile { path: path.to_owned(), error })?;
+    let decoded = text::decode(&text);
+    warn_of_encoding("--acl-file", &path.into(), &decoded);
+    let users =
+        parse_file(&decoded).map_err(|error| AccessError::AclFile { path: path.to_owned(), error })?;
     Ok((text, users))
 }
 

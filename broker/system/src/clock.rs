@@ -1,4 +1,4 @@
-//! The clock of leases, and the time of day.
+//! The clock of leases, the time of day, and processor time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -19,4 +19,10 @@ pub fn unix_ms() -> u64 {
 pub fn now_ns() -> u64 {
     let time = clock_gettime(ClockId::Boottime);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// The processor time of this thread. It costs a system call.
+pub fn thread_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

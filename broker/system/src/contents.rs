@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use carillon_proto::text;
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -62,9 +63,18 @@ impl Contents {
         }
     }
 
+    /// Reads the current contents as text: in UTF-8, without a byte-order mark and surrounding white space.
+    ///
+    /// # Errors
+    ///
+    /// The system's error for the file.
+    pub fn text(&self) -> io::Result<Vec<u8>> {
+        Ok(text::decode(&self.read()?).trim_ascii().to_vec())
+    }
+
     /// The certificates in the PEM data, at least one, or the error.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let pem = self.read().map_err(|error| error.to_string())?;
+        let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
         let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
         let found = read.map_err(|error| error.to_string())?;
         if found.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(found) }
@@ -81,7 +91,7 @@ impl Contents {
 
     /// The private key in the PEM data, or the error.
     pub fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        let pem = self.read().map_err(|error| error.to_string())?;
+        let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
         PrivateKeyDer::from_pem_slice(&pem).map_err(|error| error.to_string())
     }
 }

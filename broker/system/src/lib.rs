@@ -5,5 +5,7 @@ pub mod clock;
 mod contents;
 pub mod lock;
 pub mod open_files;
+mod tasks;
 
 pub use contents::Contents;
+pub use tasks::Tasks;

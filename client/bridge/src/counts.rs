@@ -6,7 +6,11 @@
 //!
 //! The same connections carry shard channels, for which there are no patterns.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use carillon_client::{SubscriptionKind, Value};
@@ -36,7 +40,7 @@ type Counts = HashMap<Name, usize>;
 pub(crate) async fn balance(shared: &Arc<Shared>) {
     let mut stand_ins: Each<Vec<StandIn>> = Each::default();
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        let _ = tokio::time::timeout(INTERVAL, shared.subscribe_now.notified()).await;
         if !shared.is_active() {
             Side::BOTH.into_iter().for_each(|side| stand_ins[side].clear());
             continue;
@@ -57,8 +61,8 @@ pub(crate) async fn balance(shared: &Arc<Shared>) {
             clients(shared, Side::To, &stand_ins[Side::To])
         );
         let (Some(from), Some(to)) = (from, to) else { continue };
-        follow(shared, Side::From, &mut stand_ins[Side::From], &to).await;
-        follow(shared, Side::To, &mut stand_ins[Side::To], &from).await;
+        follow(shared, Side::From, &mut stand_ins[Side::From], to).await;
+        follow(shared, Side::To, &mut stand_ins[Side::To], from).await;
     }
 }
 
@@ -129,12 +133,19 @@ fn text(value: Value) -> Option<Bytes> {
 }
 
 /// Subscribes at a broker as the clients of the other one are.
-async fn follow(shared: &Arc<Shared>, side: Side, stand_ins: &mut Vec<StandIn>, others: &Counts) {
+async fn follow(shared: &Arc<Shared>, side: Side, stand_ins: &mut Vec<StandIn>, mut others: Counts) {
+    for channel in shared.state().links[side].answers.expected(Instant::now()) {
+        others.entry((SubscriptionKind::Shard, channel.clone())).or_insert(1);
+    }
     let is_counted = |(_, name): &Name| counts_servers(name);
     let counted = others.iter().filter(|(name, _)| is_counted(name));
     let needed = counted.map(|(_, count)| *count).max().unwrap_or_default();
     let needed = needed.max(usize::from(!others.is_empty())).min(STAND_INS_MAX);
-    stand_ins.truncate(needed);
+    // A connection unsubscribes before it closes. Otherwise the broker could still count it, and the next count
+    // would take it for a server.
+    while stand_ins.len() > needed && stand_ins.last().is_some_and(|last| last.names().is_empty()) {
+        stand_ins.pop();
+    }
     while stand_ins.len() < needed {
         let Some(stand_in) = StandIn::open(shared, side, stand_ins.is_empty()).await else { break };
         stand_ins.push(stand_in);
@@ -143,7 +154,7 @@ async fn follow(shared: &Arc<Shared>, side: Side, stand_ins: &mut Vec<StandIn>, 
         let is_mine = |(name, count): &(&Name, &usize)| at == 0 || is_counted(name) && **count > at;
         stand_in.set_names(others.iter().filter(is_mine).map(|(name, _)| name.clone()).collect());
         if at == 0 {
-            // It receives the answers for single servers. Adapters send requests as soon as the others count for a new server.
+            // It passes on the requests, which adapters send as soon as they count the other connections.
             let _ = tokio::time::timeout(ANSWER_TIME_MAX, stand_in.settled()).await;
         }
     }

@@ -18,6 +18,7 @@
 //!
 //! Never connect three brokers in a ring: messages would circulate.
 
+mod answers;
 mod counts;
 mod listener;
 mod metrics;

@@ -106,7 +106,13 @@ impl Mirror {
         Heard::New
     }
 
-    /// The next message to publish at a broker.
+    /// The next message to publish at a broker, and since when it waits.
+    pub(crate) fn peek(&self, side: Side) -> Option<(&Parcel, Instant)> {
+        let lacking = &self.lacking[side];
+        lacking.entries.get(lacking.sent).map(|entry| (&entry.parcel, entry.since))
+    }
+
+    /// Takes the next message to publish at a broker.
     pub(crate) fn next(&mut self, side: Side) -> Option<Parcel> {
         let lacking = &mut self.lacking[side];
         let entry = lacking.entries.get(lacking.sent)?;

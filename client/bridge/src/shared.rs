@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::{
     BridgeSettings, Metrics,
+    answers::Answers,
     mirror::{Heard, Mirror, Parcel},
     presence::{Beat, Presence, Role},
     side::{Each, Side},
@@ -29,6 +30,8 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     /// There is something to publish.
     pub(crate) work: Each<Notify>,
+    /// A request waits for a subscription.
+    pub(crate) subscribe_now: Notify,
     /// The position of the server to which the bridge connects next. The last one may be a host that died.
     pub(crate) next_server: Each<AtomicUsize>,
 }
@@ -51,6 +54,7 @@ pub(crate) struct Link {
     pub(crate) has_gap: bool,
     /// The shard channels that the bridge is subscribed to at this broker.
     pub(crate) shard_channels: HashSet<Bytes>,
+    pub(crate) answers: Answers,
 }
 
 impl Shared {
@@ -75,6 +79,7 @@ impl Shared {
             id,
             state: Mutex::new(state),
             work,
+            subscribe_now: Notify::new(),
             next_server,
         }
     }
@@ -109,10 +114,17 @@ impl Shared {
         }
     }
 
-    /// Sets the shard channels whose messages a broker delivers to the bridge.
-    pub(crate) fn expect_from<'a>(&self, side: Side, names: impl Iterator<Item = &'a Name>) {
-        let shard_channels = names.filter(|name| name.0 == SubscriptionKind::Shard);
-        self.state().links[side].shard_channels = shard_channels.map(|(_, name)| name.clone()).collect();
+    /// Sets the subscriptions at a broker whose messages cross, before and after a change. They are equal once
+    /// the broker has confirmed it.
+    pub(crate) fn expect_from(&self, side: Side, before: &HashSet<Name>, after: &HashSet<Name>) {
+        let shard_channel = |(kind, name): &Name| (*kind == SubscriptionKind::Shard).then(|| name.clone());
+        // Messages that cross come back from the moment of the subscription to its end.
+        let possible = before.union(after).filter_map(shard_channel).collect();
+        let certain = before.intersection(after).filter_map(shard_channel).collect();
+        let link = &mut self.state().links[side];
+        link.shard_channels = possible;
+        link.answers.set_subscribed(certain);
+        self.work[side].notify_one();
     }
 
     /// Reads a beat that a broker has delivered.

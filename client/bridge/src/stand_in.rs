@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carillon_client::{RequestError, Subscriber, SubscriptionKind, Via};
 use tokio::{sync::watch, task::JoinHandle};
 
-use crate::{counts::counts_servers, listener::BEATS, shared::Shared, side::Side, writer::connect};
+use crate::{listener::BEATS, shared::Shared, side::Side, writer::connect};
 
 /// The name of a subscription.
 pub(crate) type Name = (SubscriptionKind, Bytes);
@@ -36,7 +36,7 @@ impl StandIn {
             let Err(error) = serve(&shared, side, passes_on, subscriber, orders, &confirming).await;
             tracing::warn!(broker = side.name(), %error, "lost a connection that stands in for subscribers");
             if passes_on && !confirming.borrow().is_empty() {
-                shared.expect_from(side, [].into_iter());
+                shared.expect_from(side, &HashSet::new(), &HashSet::new());
                 shared.metrics.lose(side.other(), "gap", 1);
             }
         });
@@ -78,7 +78,7 @@ impl Drop for StandIn {
     fn drop(&mut self) {
         self.task.abort();
         if let Some((shared, side)) = &self.passes_on {
-            shared.expect_from(*side, [].into_iter());
+            shared.expect_from(*side, &HashSet::new(), &HashSet::new());
         }
     }
 }
@@ -93,27 +93,26 @@ async fn serve(
 ) -> Result<std::convert::Infallible, RequestError> {
     loop {
         tokio::select! {
-            message = subscriber.next() => {
-                let message = message?;
-                if passes_on && message.via == Via::Shard {
-                    shared.hear(side, message);
+                    message = subscriber.next() => {
+                        let message = message?;
+                        if passes_on && message.via == Via::Shard {
+                            shared.hear(side, message);
+                        }
+                    }
+                    // Its sender lives as long as this task.
+                    Ok(()) = orders.changed() => {
+                        let wanted = orders.borrow_and_update().clone();
+                        let known = confirming.borrow().clone();
+                        if passes_on {
+        shared.expect_from(side, &known, &wanted);
+                        }
+                        change(&mut subscriber, &known, &wanted).await?;
+                        if passes_on {
+                            shared.expect_from(side, &wanted, &wanted);
+                        }
+                        confirming.send_replace(wanted);
+                    }
                 }
-            }
-            // Its sender lives as long as this task.
-            Ok(()) = orders.changed() => {
-                let wanted = orders.borrow_and_update().clone();
-                let known = confirming.borrow().clone();
-                if passes_on {
-                    // Messages that cross come back from the moment of the subscription to its end.
-                    shared.expect_from(side, known.union(&wanted));
-                }
-                change(&mut subscriber, &known, &wanted).await?;
-                if passes_on {
-                    shared.expect_from(side, wanted.iter());
-                }
-                confirming.send_replace(wanted);
-            }
-        }
     }
 }
 
@@ -126,9 +125,7 @@ async fn change(
         one.difference(other).filter(|name| name.0 == kind).map(|name| name.1.clone()).collect()
     };
     for kind in [SubscriptionKind::Channel, SubscriptionKind::Shard] {
-        let (mut new, old) = (difference(wanted, known, kind), difference(known, wanted, kind));
-        // The channels of single servers come first: a server must be able to receive answers when it counts.
-        new.sort_by_key(|name| counts_servers(name));
+        let (new, old) = (difference(wanted, known, kind), difference(known, wanted, kind));
         // Redis Cluster allows one slot in a command.
         let names_max = if kind == SubscriptionKind::Shard { 1 } else { 1000 };
         for names in new.chunks(names_max) {

@@ -150,8 +150,16 @@ fn beat(shared: &Shared, side: Side, connection: u64) -> Beat {
 
 fn next(shared: &Shared, side: Side) -> Option<crate::mirror::Parcel> {
     let State { mirror, presence, links } = &mut *shared.state();
-    let may_publish = links[side].is_confirmed && presence.role(Instant::now()) == Role::Active;
-    if may_publish { mirror.next(side) } else { None }
+    let (link, now) = (&mut links[side], Instant::now());
+    if !link.is_confirmed || presence.role(now) != Role::Active {
+        return None;
+    }
+    let (parcel, since) = mirror.peek(side)?;
+    if link.answers.must_wait(parcel, since, now) {
+        shared.subscribe_now.notify_one();
+        return None;
+    }
+    mirror.next(side)
 }
 
 /// Drops messages that have waited too long. While another bridge publishes, none should wait.

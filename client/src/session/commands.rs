@@ -1,11 +1,15 @@
-//! Sends subscription commands to the server, one at a time.
+//! Sends subscription commands to the server, in order and without waiting for earlier replies.
 
-use std::pin::Pin;
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
 
 use bytes::Bytes;
 
 use super::{Name, position::Seen};
-use crate::{Connection, RequestError, SubscriptionKind, queue::QueueSender};
+use crate::{Connection, RequestError, SubscriptionKind, queue::QueueSender, subscriber::Confirmation};
 
 /// A command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,35 +32,80 @@ pub(super) struct Outcome {
     pub(super) result: Result<(), RequestError>,
 }
 
-pub(super) type UnderWay = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Sends a command. The first one of a connection includes `queue`.
-pub(super) fn send(
-    connection: &Connection,
-    what: What,
-    names: Vec<Name>,
-    seen: &Seen,
-    queue: Option<QueueSender>,
-) -> UnderWay {
-    let connection = connection.clone();
-    let mut position = Vec::new();
-    if let What::Resume { is_strict } = what {
-        position.extend(is_strict.then_some(Bytes::from_static(b"COMPLETE")));
-        seen.words(&mut position);
+/// From this many commands without a result on, further changes wait and are combined.
+const COMMANDS_MAX: usize = 1_024;
+
+/// The commands of a connection that have no result yet, the oldest first.
+#[derive(Default)]
+pub(super) struct Commands {
+    unsent: VecDeque<Boxed<(What, Vec<Name>, Sent)>>,
+    unanswered: VecDeque<Boxed<Outcome>>,
+}
+
+impl Commands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.unsent.is_empty() && self.unanswered.is_empty()
     }
-    Box::pin(async move {
-        let result = match what {
-            What::Unsubscribe => {
-                let kind = names.first().map_or(SubscriptionKind::Channel, |name| name.0);
-                connection.drop_names(kind, names.iter().map(|name| name.1.clone()).collect()).await
-            }
-            What::Subscribe { is_numbered: false } => plain(&connection, &names, queue).await,
-            What::Resume { .. } | What::Subscribe { .. } => {
-                numbered(&connection, &names, &position, queue).await
-            }
-        };
-        Outcome { what, names, result }
-    })
+
+    pub(super) fn is_full(&self) -> bool {
+        self.unsent.len() + self.unanswered.len() >= COMMANDS_MAX
+    }
+
+    /// Adds a command. The first one of a connection includes `queue`.
+    pub(super) fn push(
+        &mut self,
+        connection: &Connection,
+        what: What,
+        names: Vec<Name>,
+        seen: &Seen,
+        queue: Option<QueueSender>,
+    ) {
+        let connection = connection.clone();
+        let mut position = Vec::new();
+        if let What::Resume { is_strict } = what {
+            position.extend(is_strict.then_some(Bytes::from_static(b"COMPLETE")));
+            seen.words(&mut position);
+        }
+        self.unsent.push_back(Box::pin(async move {
+            let sent = match what {
+                What::Unsubscribe | What::Subscribe { is_numbered: false } => {
+                    plain(&connection, what, &names, queue).await
+                }
+                What::Resume { .. } | What::Subscribe { .. } => {
+                    numbered(&connection, &names, &position, queue).await
+                }
+            };
+            (what, names, sent)
+        }));
+    }
+
+    /// Sends as many commands as the connection takes, and returns the result of the oldest one.
+    pub(super) fn poll_outcome(&mut self, context: &mut Context<'_>) -> Poll<Outcome> {
+        while let Some(sending) = self.unsent.front_mut()
+            && let Poll::Ready((what, names, sent)) = sending.as_mut().poll(context)
+        {
+            self.unsent.pop_front();
+            self.unanswered
+                .push_back(Box::pin(async move { Outcome { what, names, result: confirmed(sent).await } }));
+        }
+        let Some(oldest) = self.unanswered.front_mut() else { return Poll::Pending };
+        let outcome = ready!(oldest.as_mut().poll(context));
+        self.unanswered.pop_front();
+        Poll::Ready(outcome)
+    }
+}
+
+/// The confirmations of the parts of a command.
+type Sent = Result<Vec<Confirmation>, RequestError>;
+
+async fn confirmed(sent: Sent) -> Result<(), RequestError> {
+    let mut result = Ok(());
+    for confirmation in sent? {
+        result = result.and(confirmation.await);
+    }
+    result
 }
 
 /// Names in one command. A node takes 4,096 arguments, a position among them.
@@ -68,7 +117,8 @@ async fn numbered(
     names: &[Name],
     position: &[Bytes],
     mut queue: Option<QueueSender>,
-) -> Result<(), RequestError> {
+) -> Sent {
+    let mut confirmations = Vec::new();
     let last = names.len().div_ceil(NAMES_MAX).saturating_sub(1);
     for (index, names) in names.chunks(NAMES_MAX).enumerate() {
         let mut words = vec![Bytes::from_static(b"CARILLON"), Bytes::from_static(b"SUBSCRIBE")];
@@ -85,9 +135,15 @@ async fn numbered(
                 words.extend(of_kind.into_iter().cloned());
             }
         }
-        connection.add_numbered(&words, names.to_vec(), queue.take()).await?;
+        let confirmation = connection.add_numbered(&words, names.to_vec(), queue.take()).await?;
+        if position.is_empty() {
+            confirmations.push(confirmation);
+        } else {
+            // After a rejected part, the rest would resume without the messages of its names.
+            confirmation.await?;
+        }
     }
-    Ok(())
+    Ok(confirmations)
 }
 
 const WORDS: [(SubscriptionKind, &[u8]); 3] = [
@@ -96,17 +152,19 @@ const WORDS: [(SubscriptionKind, &[u8]); 3] = [
     (SubscriptionKind::Shard, b"SHARDCHANNELS"),
 ];
 
-async fn plain(
-    connection: &Connection,
-    names: &[Name],
-    mut queue: Option<QueueSender>,
-) -> Result<(), RequestError> {
+/// Subscribes or unsubscribes with Redis's commands, one for each kind.
+async fn plain(connection: &Connection, what: What, names: &[Name], mut queue: Option<QueueSender>) -> Sent {
+    let mut confirmations = Vec::new();
     for (kind, _) in WORDS {
         let of_kind: Vec<Bytes> =
             names.iter().filter(|name| name.0 == kind).map(|name| name.1.clone()).collect();
         if !of_kind.is_empty() {
-            connection.add_names(kind, of_kind, queue.take()).await?;
+            confirmations.push(if what == What::Unsubscribe {
+                connection.drop_names(kind, of_kind).await?
+            } else {
+                connection.add_names(kind, of_kind, queue.take()).await?
+            });
         }
     }
-    Ok(())
+    Ok(confirmations)
 }

@@ -1,8 +1,8 @@
 //! The task that stores a client's subscriptions and keeps them across connections.
 //!
 //! All subscriptions share one connection. After a reconnect, the task subscribes to all names again: it
-//! resumes if the server supports that, otherwise it reports a gap. It sends one command at a time, which
-//! keeps subscriptions and unsubscriptions in order, and combines names that wait.
+//! resumes if the server supports that, otherwise it reports a gap. It sends changes without waiting for
+//! earlier replies, unless such a reply decides what to send next.
 //!
 //! A server may close the connection because of a certain name. To protect the other subscriptions, the task
 //! then subscribes separately to the names that it requested when the connection was lost.
@@ -16,7 +16,12 @@ mod position;
 mod publications;
 mod serve;
 
-use std::{collections::HashMap, sync::Arc, time::Duration, time::SystemTime};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+    time::SystemTime,
+};
 
 use bytes::Bytes;
 use tokio::{
@@ -94,9 +99,9 @@ struct Session {
     strict_left: usize,
     /// Consecutive failed attempts and short connections.
     failures: u32,
-    /// The previous connection was lost while new names were requested: request one subscription at a time to
-    /// find the cause.
-    is_careful: bool,
+    /// Subscriptions that were requested when a connection was lost or a command was rejected. They are
+    /// requested one at a time to find the cause, the oldest first.
+    suspects: BTreeSet<u64>,
     /// The only subscription whose names were requested last, if it was only one.
     alone: Option<u64>,
     last_error: Option<Arc<ConnectError>>,
@@ -115,7 +120,7 @@ pub(crate) fn start(dialer: Arc<Dialer>, orders: mpsc::UnboundedReceiver<Subscri
         publications: Publications::default(),
         strict_left: 0,
         failures: 0,
-        is_careful: false,
+        suspects: BTreeSet::new(),
         alone: None,
         last_error: None,
         deadline: None,
@@ -131,9 +136,9 @@ impl Session {
                 self.publications = Publications::default();
                 self.names = Names::default();
                 // New subscriptions start without the failures of earlier ones.
-                (self.failures, self.is_careful, self.last_error) = (0, false, None);
+                (self.failures, self.last_error) = (0, None);
                 match self.orders.recv().await {
-                    Some(order) => self.obey(order),
+                    Some(order) => self.execute(order),
                     None => return,
                 }
             }
@@ -165,7 +170,7 @@ impl Session {
             let deadline = self.deadline.unwrap_or_else(|| Instant::now() + NEVER);
             tokio::select! {
                 order = self.orders.recv() => match order {
-                    Some(order) => self.obey(order),
+                    Some(order) => self.execute(order),
                     None => return None,
                 },
                 () = sleep_until(deadline) => {
@@ -188,7 +193,7 @@ impl Session {
         None
     }
 
-    fn obey(&mut self, order: SubscriptionOrder) {
+    fn execute(&mut self, order: SubscriptionOrder) {
         match order {
             SubscriptionOrder::Subscribe { id, wanted } => {
                 self.names.want(id, &wanted.names);
@@ -201,8 +206,18 @@ impl Session {
         }
     }
 
+    /// Obeys this order and those that wait behind it, so that they share a command.
+    fn execute_all(&mut self, first: SubscriptionOrder) {
+        self.execute(first);
+        for _ in 0..self.orders.len() {
+            let Ok(order) = self.orders.try_recv() else { break };
+            self.execute(order);
+        }
+    }
+
     /// Removes a dropped subscription.
     fn forget(&mut self, id: u64) {
+        self.suspects.remove(&id);
         if let Some(sub) = self.subs.remove(&id) {
             self.names.release(id, &sub.wanted.names);
         }
@@ -256,7 +271,7 @@ impl Session {
     /// to a subscription that was requested alone, it is the cause. It must not disconnect the others for
     /// ever.
     fn suspect(&mut self, asked: &[u64], lost: &ConnectionLost) {
-        self.is_careful = !asked.is_empty();
+        self.suspects.extend(asked);
         let Some(alone) = self.alone.filter(|alone| asked.contains(alone)) else { return };
         let Some(sub) = self.subs.get_mut(&alone) else { return };
         sub.rejections += 1;

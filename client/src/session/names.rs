@@ -22,13 +22,13 @@ struct Entry {
 
 /// The names to request next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(super) enum Choice<'a> {
     /// All names.
     All,
     /// Those of the previous connection.
     Again,
     /// Those of one subscription.
-    Of(u64),
+    Of(&'a [Name]),
 }
 
 /// All names of all subscriptions.
@@ -37,19 +37,22 @@ pub(super) struct Names {
     entries: HashMap<Name, Entry>,
     /// Names without a subscription that the server still sends.
     unwanted: HashSet<Name>,
-    /// Whether there may be names to request. Avoids a search for each message.
-    may_be_due: bool,
+    /// The names at [`Stage::Wanted`], so that a change needs no search among all names.
+    due: HashSet<Name>,
 }
 
 impl Names {
     /// Adds the names of a subscription.
     pub(super) fn want(&mut self, sub: u64, names: &[Name]) {
-        self.may_be_due = true;
         for name in names {
             let is_there = self.unwanted.remove(name);
             let stage = if is_there { Stage::Confirmed } else { Stage::Wanted };
             let entry = || Entry { subs: Vec::new(), stage, was_confirmed: false };
-            self.entries.entry(name.clone()).or_insert_with(entry).subs.push(sub);
+            let entry = self.entries.entry(name.clone()).or_insert_with(entry);
+            entry.subs.push(sub);
+            if entry.stage == Stage::Wanted {
+                self.due.insert(name.clone());
+            }
         }
     }
 
@@ -62,7 +65,10 @@ impl Names {
                 continue;
             }
             match entry.stage {
-                Stage::Wanted => drop(self.entries.remove(name)),
+                Stage::Wanted => {
+                    self.entries.remove(name);
+                    self.due.remove(name);
+                }
                 // Handled when the request is answered.
                 Stage::Requested => {}
                 Stage::Confirmed => {
@@ -86,9 +92,9 @@ impl Names {
     /// Resets all names after the connection was lost. Returns the subscriptions whose new names were being
     /// requested.
     pub(super) fn lost(&mut self) -> Vec<u64> {
-        self.may_be_due = true;
         self.unwanted.clear();
         self.entries.retain(|_, entry| !entry.subs.is_empty());
+        self.due = self.entries.keys().cloned().collect();
         let mut asked = Vec::new();
         for entry in self.entries.values_mut() {
             if entry.stage == Stage::Requested && !entry.was_confirmed {
@@ -103,44 +109,33 @@ impl Names {
     }
 
     /// Takes the names to request.
-    pub(super) fn request(&mut self, choice: Choice) -> Vec<Name> {
-        if !self.may_be_due {
+    pub(super) fn request(&mut self, choice: Choice<'_>) -> Vec<Name> {
+        if self.due.is_empty() {
             return Vec::new();
         }
-        self.may_be_due = choice != Choice::All;
-        let is_chosen = |entry: &Entry| match choice {
-            Choice::All => true,
-            Choice::Again => entry.was_confirmed,
-            Choice::Of(sub) => entry.subs.contains(&sub),
+        let was_confirmed = |name: &Name| self.entries.get(name).is_some_and(|entry| entry.was_confirmed);
+        let names: Vec<Name> = match choice {
+            Choice::All => std::mem::take(&mut self.due).into_iter().collect(),
+            Choice::Again => self.due.extract_if(was_confirmed).collect(),
+            Choice::Of(names) => names.iter().filter_map(|name| self.due.take(name)).collect(),
         };
-        let due = self.entries.iter_mut();
-        let due = due.filter(|(_, entry)| entry.stage == Stage::Wanted && is_chosen(entry));
-        due.map(|(name, entry)| {
-            entry.stage = Stage::Requested;
-            name.clone()
-        })
-        .collect()
-    }
-
-    /// A subscription with names to request, if there is one.
-    pub(super) fn next_due(&mut self) -> Option<u64> {
-        if self.may_be_due {
-            let mut due = self.entries.values().filter(|entry| entry.stage == Stage::Wanted);
-            let found = due.find_map(|entry| entry.subs.first().copied());
-            self.may_be_due = found.is_some();
-            return found;
+        for name in &names {
+            if let Some(entry) = self.entries.get_mut(name) {
+                entry.stage = Stage::Requested;
+            }
         }
-        None
+        names
     }
 
     /// Marks these names for another request, because they were not confirmed.
     pub(super) fn put_back(&mut self, names: &[Name]) {
-        self.may_be_due = true;
         for name in names {
             if let Some(entry) = self.entries.get_mut(name) {
                 entry.stage = Stage::Wanted;
                 if entry.subs.is_empty() {
                     self.entries.remove(name);
+                } else {
+                    self.due.insert(name.clone());
                 }
             }
         }
@@ -164,10 +159,9 @@ impl Names {
         subs
     }
 
-    /// Takes the names of one kind without a subscription.
+    /// Takes the names without a subscription.
     pub(super) fn take_unwanted(&mut self) -> Option<Vec<Name>> {
-        let kind = self.unwanted.iter().next()?.0;
-        Some(self.unwanted.extract_if(|name| name.0 == kind).collect())
+        (!self.unwanted.is_empty()).then(|| std::mem::take(&mut self.unwanted).into_iter().collect())
     }
 }
 
@@ -217,10 +211,8 @@ mod tests {
         assert_eq!(names.request(Choice::All), [name("b")]);
         assert_eq!(names.lost(), [2]);
         names.put_back(&[name("a"), name("b")]);
-        let first = names.next_due().expect("two are");
-        assert_eq!(names.request(Choice::Of(first)).len(), 1, "of one subscription");
-        let second = names.next_due().expect("the other is");
-        assert_eq!((first + second, names.request(Choice::Of(second)).len()), (3, 1));
-        assert_eq!(names.next_due(), None);
+        assert_eq!(names.request(Choice::Of(&[name("b")])), [name("b")], "of one subscription");
+        assert_eq!(names.request(Choice::Of(&[name("a"), name("b")])), [name("a")]);
+        assert!(names.request(Choice::All).is_empty());
     }
 }

@@ -1,20 +1,34 @@
 //! Copies of messages: a publisher without a reply sends its message again at another node, with the same number.
 
-use std::collections::{HashMap, VecDeque};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
+
+use tokio::time::Instant;
 
 use crate::message::Publication;
 
 /// Ranges to remember for each publisher. A subscriber that gets all messages of a publisher needs one.
 const RANGES_MAX: usize = 8_192;
 
-/// Publishers to remember.
-const PUBLISHERS_MAX: usize = 1024;
+/// A message is remembered for at least this time: twice the 30 seconds for which publishers repeat it by default.
+const PERIOD: Duration = Duration::from_secs(60);
 
-/// The messages that have arrived.
+/// A period ends early at this size. That is enough for 100,000 publishers, or for two million ranges.
+const PERIOD_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Estimated memory of a publisher without its ranges.
+const PUBLISHER_BYTES: usize = 256;
+
+/// The messages of this period and of the one before. Memory therefore follows the number of active publishers.
 #[derive(Debug, Default)]
 pub(super) struct Publications {
-    publishers: HashMap<i64, Arrived>,
-    arrivals: u64,
+    current: HashMap<i64, Arrived>,
+    previous: HashMap<i64, Arrived>,
+    /// The memory of this period.
+    bytes: usize,
+    since: Option<Instant>,
 }
 
 /// The messages of one publisher.
@@ -22,11 +36,13 @@ pub(super) struct Publications {
 struct Arrived {
     /// The first and last number of each range, in ascending order.
     ranges: VecDeque<(i64, i64)>,
-    /// The count of all arrivals at the last one.
-    last: u64,
 }
 
 impl Arrived {
+    fn has(&self, number: i64) -> bool {
+        self.ranges.iter().rfind(|(from, _)| *from <= number).is_some_and(|(_, to)| number <= *to)
+    }
+
     /// Returns false if the number has already arrived.
     fn add(&mut self, number: i64) -> bool {
         // Nearly always the end.
@@ -50,17 +66,22 @@ impl Arrived {
 
 impl Publications {
     /// Records a message. Returns false if it is a copy.
-    pub(super) fn note(&mut self, Publication { publisher, number }: Publication) -> bool {
-        if self.publishers.len() == PUBLISHERS_MAX && !self.publishers.contains_key(&publisher) {
-            let oldest = self.publishers.iter().min_by_key(|(_, arrived)| arrived.last);
-            if let Some(oldest) = oldest.map(|(publisher, _)| *publisher) {
-                self.publishers.remove(&oldest);
-            }
+    pub(super) fn note(&mut self, Publication { publisher, number }: Publication, now: Instant) -> bool {
+        if self.previous.get(&publisher).is_some_and(|arrived| arrived.has(number)) {
+            return false;
         }
-        self.arrivals += 1;
-        let arrived = self.publishers.entry(publisher).or_default();
-        arrived.last = self.arrivals;
-        arrived.add(number)
+        let arrived = self.current.entry(publisher).or_insert_with(|| {
+            self.bytes += PUBLISHER_BYTES;
+            Arrived::default()
+        });
+        let before = arrived.ranges.len();
+        let is_new = arrived.add(number);
+        self.bytes += (arrived.ranges.len() - before) * size_of::<(i64, i64)>();
+        if self.bytes >= PERIOD_BYTES_MAX || now - *self.since.get_or_insert(now) >= PERIOD {
+            self.previous = std::mem::take(&mut self.current);
+            (self.bytes, self.since) = (0, Some(now));
+        }
+        is_new
     }
 }
 
@@ -71,7 +92,8 @@ mod tests {
     #[test]
     fn copies_are_recognised_in_any_order() {
         let mut publications = Publications::default();
-        let mut note = |publisher, number| publications.note(Publication { publisher, number });
+        let mut note =
+            |publisher, number| publications.note(Publication { publisher, number }, Instant::now());
         assert!(note(1, 5) && note(1, 9) && note(2, 5), "numbers that are missing are for other subscribers");
         assert!(!note(1, 5) && !note(1, 9) && !note(2, 5));
         assert!(note(1, 7), "a late message is not a copy");
@@ -82,23 +104,34 @@ mod tests {
     #[test]
     fn copies_are_recognised_after_many_messages() {
         let mut publications = Publications::default();
-        let mut note = |number| publications.note(Publication { publisher: 1, number });
+        let mut note = |number| publications.note(Publication { publisher: 1, number }, Instant::now());
         assert!((1..100_000).filter(|number| *number != 7).all(&mut note));
         assert!(!note(3) && !note(8) && !note(99_999));
         assert!(note(7) && !note(7));
     }
 
     #[test]
+    fn copies_of_thousands_of_publishers_are_recognised() {
+        let (mut publications, start) = (Publications::default(), Instant::now());
+        let mut note = |publisher, number, now| publications.note(Publication { publisher, number }, now);
+        assert!((0..50_000).all(|publisher| note(publisher, 1, start)));
+        assert!(note(0, 2, start + PERIOD));
+        assert!((0..50_000).all(|publisher| !note(publisher, 1, start + PERIOD)));
+        assert!(note(0, 3, start + 2 * PERIOD));
+        assert_eq!(publications.current.len() + publications.previous.len(), 1, "silent ones are forgotten");
+    }
+
+    #[test]
     fn memory_is_limited() {
-        let mut publications = Publications::default();
+        let (mut publications, now) = (Publications::default(), Instant::now());
         for number in 0..2 * RANGES_MAX as i64 {
-            assert!(publications.note(Publication { publisher: 0, number: 2 * number }));
+            assert!(publications.note(Publication { publisher: 0, number: 2 * number }, now));
         }
-        assert_eq!(publications.publishers[&0].ranges.len(), RANGES_MAX);
-        for publisher in 1..2 * PUBLISHERS_MAX as i64 {
-            assert!(publications.note(Publication { publisher, number: 1 }));
+        assert_eq!(publications.current[&0].ranges.len(), RANGES_MAX);
+        let publishers_max = 2 * PERIOD_BYTES_MAX / PUBLISHER_BYTES;
+        for publisher in 1..2 * publishers_max as i64 {
+            assert!(publications.note(Publication { publisher, number: 1 }, now));
+            assert!(publications.current.len() + publications.previous.len() <= publishers_max);
         }
-        assert_eq!(publications.publishers.len(), PUBLISHERS_MAX);
-        assert!(!publications.publishers.contains_key(&0), "the one that was silent for longest");
     }
 }

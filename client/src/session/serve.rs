@@ -10,7 +10,7 @@ use tokio::{
 
 use super::{
     Name, Session,
-    commands::{self, Outcome, UnderWay, What},
+    commands::{Commands, Outcome, What},
     names::Choice,
     position::Seen,
 };
@@ -43,8 +43,8 @@ pub(super) async fn serve(
         is_numbered: connection.protocol() == Protocol::Resp3,
         is_resuming: false,
         follows_message: true,
-        one_by_one: false,
-        under_way: None,
+        progress: Progress::Started,
+        commands: Commands::default(),
         backlog: VecDeque::new(),
     };
     serving.begin();
@@ -83,11 +83,19 @@ struct Serving<'a> {
     is_resuming: bool,
     /// A message has arrived since the last gap, or since the start of the connection.
     follows_message: bool,
-    /// A command for several subscriptions was rejected: request them separately to find the cause.
-    one_by_one: bool,
-    under_way: Option<UnderWay>,
+    progress: Progress,
+    commands: Commands,
     /// Messages to pass on next. Reading stops while they do not fit.
     backlog: VecDeque<(u64, Message)>,
+}
+
+/// What a connection has shown so far.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The next reply shows whether the server supports message numbers, and whether the client has resumed.
+    Started,
+    /// The server has confirmed or rejected names.
+    Answered,
 }
 
 /// Whether the user lacks the right to one of the names, and not to the command itself.
@@ -141,19 +149,16 @@ impl Serving<'_> {
                     self.unblock(room);
                     Ok(())
                 }
+                outcome = poll_fn(|context| self.commands.poll_outcome(context)) => self.came(outcome),
                 order = self.session.orders.recv() => match order {
                     Some(order) => {
-                        self.session.obey(order);
+                        self.session.execute_all(order);
                         // The subscription that blocked may have been dropped.
                         self.hand_out();
                         Ok(())
                     }
                     None => Err(End::NotNeeded),
                 },
-                outcome = outcome(&mut self.under_way), if self.under_way.is_some() => {
-                    self.under_way = None;
-                    self.came(outcome)
-                }
                 pushed = self.subscriber.next_pushed(), if !is_blocked => match pushed {
                     Ok(pushed) => {
                         self.take_all(pushed);
@@ -176,18 +181,19 @@ impl Serving<'_> {
     }
 
     fn send(&mut self, what: What, names: Vec<Name>) {
-        let command = commands::send(self.connection, what, names, &self.session.seen, self.queue.take());
-        self.under_way = Some(command);
+        self.commands.push(self.connection, what, names, &self.session.seen, self.queue.take());
     }
 
-    /// Sends the next command, unless one is pending.
+    /// Sends all changes that need not wait for a reply.
     fn send_next(&mut self) {
+        let needs_replies = self.progress == Progress::Started || !self.session.suspects.is_empty();
+        let must_wait = if needs_replies { !self.commands.is_empty() } else { self.commands.is_full() };
         // A command after the end of the connection would look like its cause.
-        if self.under_way.is_some() || self.connection.is_over() {
+        if must_wait || self.connection.is_over() {
             return;
         }
         if let Some(names) = self.session.names.take_unwanted() {
-            return self.send(What::Unsubscribe, names);
+            self.send(What::Unsubscribe, names);
         }
         let (names, alone) = self.next_names();
         if !names.is_empty() {
@@ -196,22 +202,24 @@ impl Serving<'_> {
         }
     }
 
-    /// The names to request next, and their subscription, if they belong to only one.
+    /// The names to request next, and their subscription, if it is a suspect.
     fn next_names(&mut self) -> (Vec<Name>, Option<u64>) {
-        let Session { names, is_careful, .. } = &mut *self.session;
-        if *is_careful && !self.one_by_one {
+        let Session { names, subs, suspects, .. } = &mut *self.session;
+        if self.progress == Progress::Started && !suspects.is_empty() {
             // These were confirmed before, and need not be requested separately.
             let again = names.request(Choice::Again);
             if !again.is_empty() {
                 return (again, None);
             }
         }
-        if !*is_careful && !self.one_by_one {
-            return (names.request(Choice::All), None);
+        while let Some(id) = suspects.first() {
+            let own = subs.get(id).map_or_else(Vec::new, |sub| names.request(Choice::Of(&sub.wanted.names)));
+            if !own.is_empty() {
+                return (own, Some(*id));
+            }
+            suspects.pop_first();
         }
-        let alone = names.next_due();
-        *is_careful &= alone.is_some();
-        (alone.map_or_else(Vec::new, |sub| names.request(Choice::Of(sub))), alone)
+        (names.request(Choice::All), None)
     }
 
     /// Handles the result of a command.
@@ -222,6 +230,7 @@ impl Serving<'_> {
             // earlier messages.
             (What::Unsubscribe, _) | (_, Err(RequestError::Lost(_))) => {}
             (_, Ok(())) => {
+                self.progress = Progress::Answered;
                 self.session.strict_left = 0;
                 let subs = self.session.names.confirmed(&names);
                 let is_resumed = matches!(what, What::Resume { .. });
@@ -264,20 +273,15 @@ impl Serving<'_> {
 
     /// The server rejected these names.
     fn refused(&mut self, names: &[Name], error: &RequestError) {
-        let mut subs: Vec<u64> =
-            names.iter().flat_map(|name| self.session.names.subs(name).to_vec()).collect();
-        subs.sort_unstable();
-        subs.dedup();
+        self.progress = Progress::Answered;
         self.session.names.put_back(names);
-        if self.one_by_one {
-            // Other subscriptions may share some of these names. They are requested next.
-            subs.retain(|sub| self.session.alone == Some(*sub));
-        } else if subs.len() > 1 {
-            self.one_by_one = true;
-            return;
-        }
-        for id in subs {
-            self.session.end(id, ClientError::Request(error.clone()));
+        let Session { names: all, suspects, alone, .. } = &mut *self.session;
+        let subs = || names.iter().flat_map(|name| all.subs(name)).copied();
+        let only = subs().next().filter(|id| names.iter().all(|name| all.subs(name) == [*id]));
+        // Other subscriptions may share some names of a suspect. They are requested later.
+        match alone.or(only) {
+            Some(id) => self.session.end(id, ClientError::Request(error.clone())),
+            None => suspects.extend(subs()),
         }
     }
 
@@ -297,7 +301,9 @@ impl Serving<'_> {
             Pushed::Numbered { stamp, publication, messages } => {
                 self.follows_message = true;
                 let is_new = self.session.seen.note(&stamp);
-                if is_new && publication.is_none_or(|known| self.session.publications.note(known)) {
+                if is_new
+                    && publication.is_none_or(|known| self.session.publications.note(known, Instant::now()))
+                {
                     messages.into_iter().for_each(|message| self.route(message));
                 }
             }
@@ -378,12 +384,5 @@ impl Serving<'_> {
                 sub.wanted.outlet.tell(Event::Resumed);
             }
         }
-    }
-}
-
-async fn outcome(under_way: &mut Option<UnderWay>) -> Outcome {
-    match under_way {
-        Some(command) => command.await,
-        None => std::future::pending().await,
     }
 }

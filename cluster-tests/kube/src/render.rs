@@ -108,6 +108,14 @@ pub fn helm(release: &str, args: &[&str]) -> Vec<Value> {
     parse(&output(Command::new(tool("helm")).args(["template", release]).arg(chart).args(args)))
 }
 
+/// The objects of a parent chart with this `Chart.yaml`, which has the chart as a dependency.
+pub fn helm_parent(release: &str, chart_yaml: &str, args: &[&str]) -> Vec<Value> {
+    let parent = tempfile::tempdir().expect("a temporary folder");
+    copy(&root().join("deploy/helm/carillon"), &parent.path().join("charts/carillon"));
+    fs::write(parent.path().join("Chart.yaml"), chart_yaml).expect("writes");
+    parse(&output(Command::new(tool("helm")).args(["template", release]).arg(parent.path()).args(args)))
+}
+
 /// The chart's error message if it rejects these arguments.
 pub fn helm_refuses(args: &[&str]) -> Option<String> {
     helm_refused("carillon", args)

@@ -2,7 +2,7 @@
 //! once, in order and correctly encoded, however the outboxes are read.
 
 use ahash::RandomState;
-use carillon_hub::{ChannelKind, Glob, Hub, Seat, SubscriptionKind};
+use carillon_hub::{ChannelKind, Glob, Hub, Message, Seat, SubscriptionKind};
 use carillon_proto::resp::{Protocol, Value, ValueDecoder};
 
 const CLIENTS: usize = 4;
@@ -147,7 +147,10 @@ fn run(steps: impl Iterator<Item = Step>) {
                 payload.resize(len, b'x');
                 let receivers: u64 =
                     clients.iter_mut().map(|client| client.expect(kind, name, number, &payload)).sum();
-                assert_eq!(hub.publish(kind, name.as_bytes(), &payload), receivers);
+                assert_eq!(
+                    hub.publish(Message { kind, channel: name.as_bytes(), payload: &payload }),
+                    receivers
+                );
             }
             Step::Hello(client, protocol) => {
                 clients[client].protocol = protocol;

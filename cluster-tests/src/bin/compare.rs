@@ -9,7 +9,7 @@ use std::{
     thread,
 };
 
-use carillon_cluster_tests::compare::{Contender, Kind, Pace, compare, grow, markdown, single};
+use carillon_cluster_tests::compare::{Contender, Kind, Loads, Pace, faults, grow, loads, markdown, single};
 use clap::Parser;
 
 /// What was asked for cannot be run: the value is from sysexits.h.
@@ -146,8 +146,9 @@ fn compare_clusters(options: Options, pace: Pace) {
         "Loads: processor time of all nodes for each delivered message; latency; deliveries a second; resident memory of \
          all nodes.\n"
     );
-    let (rows, software) = compare(&contenders, pace);
-    print!("{}", markdown(&contenders, &software, &rows));
+    let Loads { mut rows, software, goals } = loads(&contenders, pace);
+    rows.extend(faults(&contenders));
+    print!("{}\n{goals}", markdown(&contenders, &software, &rows));
 }
 
 fn name_of(binary: &Path) -> String {

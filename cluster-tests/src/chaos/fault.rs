@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{Cluster, Path};
+use crate::{Cluster, Path, SlowDisk};
 
 /// One-way latencies, in milliseconds, with which a round trip exceeds Raft's request timeout.
 const FAR_MS: std::ops::Range<u64> = 75..200;
@@ -19,8 +19,8 @@ const SLOW_SYNC_MS: std::ops::Range<u64> = 10..250;
 pub struct Can {
     /// Each node has its own disk, which can be filled.
     pub fill_disks: bool,
-    /// The disk of each node can be slowed down.
-    pub slow_disks: bool,
+    /// The disk of each node can be slowed down, and its tasks can panic.
+    pub preload: bool,
 }
 
 /// A fault. Numbers are indexes of nodes.
@@ -55,6 +55,12 @@ pub enum Fault {
     Narrow(usize, u64),
     /// Every sync of these nodes' disks takes this long.
     SlowDisks(Vec<usize>, Duration),
+    /// No sync of the node's disk ends.
+    HungDisk(usize),
+    /// The node runs for this many percent of the time.
+    Throttle(usize, u32),
+    /// A task of the node panics; started again at the end.
+    Panic(usize),
     /// The link between two nodes is cut, and then the first node crashes: only other nodes have the messages
     /// that it has answered.
     CutAndKill(usize, usize),
@@ -79,6 +85,9 @@ impl Fault {
             Self::Far(_) => "long round trips",
             Self::Narrow(..) => "little bandwidth",
             Self::SlowDisks(..) => "slow disks",
+            Self::HungDisk(_) => "hung disk",
+            Self::Throttle(..) => "little processor time",
+            Self::Panic(_) => "panic",
             Self::CutAndKill(..) => "link cut, then kill",
         }
     }
@@ -90,7 +99,7 @@ impl Fault {
         let mut several: Vec<usize> = (0..nodes).collect();
         random.shuffle(&mut several);
         let minority = several[..random.usize(1..=(nodes - 1) / 2)].to_vec();
-        match random.u32(0..116) {
+        match random.u32(0..134) {
             0..16 => Self::Kill(minority),
             16..22 => Self::Kill(several[..random.usize(nodes / 2 + 1..=nodes)].to_vec()),
             22..30 => Self::Terminate(one),
@@ -105,10 +114,13 @@ impl Fault {
             86..92 => Self::BadNode(one, Self::bad(random)),
             92..96 => Self::Far(Path { delay: Duration::from_millis(random.u64(FAR_MS)), ..Path::default() }),
             96..102 => Self::Narrow(one, random.u64(NARROW_MBIT)),
-            102..108 if can.slow_disks => {
+            102..108 if can.preload => {
                 let slow = several[..random.usize(1..=nodes)].to_vec();
                 Self::SlowDisks(slow, Duration::from_millis(random.u64(SLOW_SYNC_MS)))
             }
+            108..114 if can.preload => Self::HungDisk(one),
+            114..120 if can.preload => Self::Panic(one),
+            120..126 => Self::Throttle(one, random.u32(2..30)),
             _ => Self::CutAndKill(one, other),
         }
     }
@@ -157,6 +169,9 @@ impl Fault {
             | Self::Stop(node)
             | Self::Wipe(node)
             | Self::Corrupt(node)
+            | Self::HungDisk(node)
+            | Self::Throttle(node, _)
+            | Self::Panic(node)
             | Self::CutAndKill(node, _) => vec![*node],
             Self::FullDisk(full, leaving) => vec![*full, *leaving],
             _ => Vec::new(),
@@ -217,6 +232,9 @@ impl Fault {
             Self::SlowDisks(nodes, delay) => {
                 nodes.iter().for_each(|node| cluster.nodes[*node].set_sync_delay(*delay));
             }
+            Self::HungDisk(node) => cluster.nodes[*node].set_sync_delay(SlowDisk::HUNG),
+            Self::Throttle(node, percent) => cluster.nodes[*node].set_throttle(Some(*percent)),
+            Self::Panic(node) => assert_ne!(cluster.nodes[*node].panic(), Some(0), "a panic is a failure"),
             Self::CutAndKill(node, other) => {
                 cluster.network.set_both(*node, *other, cut);
                 // Long enough for replies that only wait for the grace to end.
@@ -230,6 +248,8 @@ impl Fault {
     pub fn end(&self, cluster: &mut Cluster) {
         match self {
             Self::Stop(node) => cluster.go_on(*node),
+            Self::HungDisk(node) => cluster.nodes[*node].set_sync_delay(Duration::ZERO),
+            Self::Throttle(node, _) => cluster.nodes[*node].set_throttle(None),
             Self::FullDisk(full, leaving) => {
                 cluster.nodes[*full].disk().expect("each node has one").free();
                 cluster.nodes[*leaving].start();
@@ -239,6 +259,11 @@ impl Fault {
             }
             _ => self.processes().iter().for_each(|node| cluster.nodes[*node].start()),
         }
+    }
+
+    /// Whether a node still answers, but may not keep up. That takes longer to show than silence.
+    pub fn is_slowness(&self) -> bool {
+        matches!(self, Self::HungDisk(_) | Self::Throttle(..) | Self::Narrow(..))
     }
 
     /// The node that may exit because of it.

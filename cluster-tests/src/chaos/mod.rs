@@ -1,6 +1,7 @@
 //! Random faults in rounds, with clients under load and a check after each round.
 
 mod fault;
+mod ledger;
 mod resize;
 mod setting;
 mod tally;
@@ -11,11 +12,12 @@ use std::{
 };
 
 pub use fault::{Can, Fault};
+use ledger::Ledger;
 pub use setting::ChaosSettings;
 pub use tally::Tally;
 
 use crate::{
-    Cluster, ClusterSettings, PATIENCE, SlowDisk, SmallDisk, Workload,
+    Cluster, ClusterSettings, EntryLoad, PATIENCE, SlowDisk, SmallDisk, Workload,
     failover::{self, Load, Sent, Traffic},
     history::{Count, History},
     numsub,
@@ -47,8 +49,11 @@ const RESIZE_EACH: u32 = 16;
 /// During one of this many faults, nobody publishes.
 const SILENT_EACH: u32 = 5;
 
-/// Size of each node's disk in MiB: enough for the corrupt stores that an hour sets aside.
-const DISK_MIB: u32 = 256;
+/// Size of each node's disk in MiB: enough for its data and three corrupt folders that it has set aside.
+const DISK_MIB: u32 = 512;
+
+/// Load on a stream: more than the narrowest links carry, and enough for a snapshot every two minutes.
+const ENTRY_BYTES_PER_S: u64 = 250_000;
 
 /// What a node logs when a write to disk has failed.
 const NOT_WRITTEN: &str = "cannot write to the data folder";
@@ -94,15 +99,16 @@ impl Chaos {
             node.set_disk(disk);
         }
         let folder = cluster.folder().to_owned();
-        let mut slow_disks = true;
+        let mut preload = true;
         for node in &mut cluster.nodes {
+            node.allow_panics(&folder);
             match SlowDisk::prepare(&folder, &node.name) {
                 Some(disk) => node.set_slow_disk(disk),
-                None => slow_disks = false,
+                None => preload = false,
             }
         }
         cluster.start();
-        let can = Can { fill_disks, slow_disks };
+        let can = Can { fill_disks, preload };
         let until_long_cut = random.u32(LONG_CUT_STEPS);
         let (tally, start) = (Tally::default(), Instant::now());
         Self { cluster, settings, can, random, until_long_cut, tally, start }
@@ -127,6 +133,8 @@ impl Chaos {
         let workload = Workload::start(self.cluster.client_addrs(), publishers, subscribers);
         let nodes = &self.cluster.client_addrs()[..self.settings.nodes];
         let positions = Traffic::start(nodes, POSITIONS_LOAD);
+        let (entries, ledger) =
+            (EntryLoad::start(nodes, ENTRY_BYTES_PER_S), Ledger::start(nodes, self.tally.rounds));
         let mut notes = Notes::default();
         for _ in 0..FAULTS_A_ROUND {
             let is_silent = self.random.u32(0..SILENT_EACH) == 0;
@@ -149,8 +157,9 @@ impl Chaos {
         self.tally.rounds += 1;
         let (of_positions, sent) = positions.finish_with_sent();
         history.slow_elsewhere = self.slow_answers(&sent);
-        let problems = self.judge(&history, start);
-        let all: Vec<String> = problems.into_iter().chain(self.judge_positions(&of_positions)).collect();
+        drop(entries);
+        let problems = self.judge(&history, start).into_iter().chain(self.tally.add_entries(ledger.judge()));
+        let all: Vec<String> = problems.chain(self.judge_positions(&of_positions)).collect();
         (!all.is_empty()).then(|| all.join("\n"))
     }
 
@@ -184,6 +193,9 @@ impl Chaos {
         let first = Fault::any(&mut self.random, nodes, self.can);
         let mut faults = vec![first];
         self.begin(&faults[0].clone());
+        if faults[0].is_slowness() {
+            std::thread::sleep(self.cluster.settings.eviction);
+        }
         self.last();
         let second = Fault::any(&mut self.random, nodes, self.can);
         if self.random.u32(0..3) == 0 && second.goes_with(&faults[0]) {

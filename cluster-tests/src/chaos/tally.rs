@@ -35,6 +35,8 @@ pub struct Tally {
     /// Messages that the client with positions received after later ones that their publisher had sent on
     /// another connection.
     pub positions_reordered: usize,
+    /// Acknowledged entries of streams that every node had.
+    pub entries: usize,
     /// Violated guarantees.
     pub violations: usize,
 }
@@ -49,6 +51,15 @@ impl Tally {
         self.subscriptions += verdict.subscriptions;
         self.closed_by_nodes += history.closed_by_nodes();
         self.violations += verdict.violations_count;
+    }
+
+    /// Adds the checked entries of a round, or counts their violation and returns it.
+    pub(super) fn add_entries(&mut self, checked: Result<usize, String>) -> Option<String> {
+        match checked {
+            Ok(entries) => self.entries += entries,
+            Err(_) => self.violations += 1,
+        }
+        checked.err()
     }
 
     /// Adds what the client with positions saw in a round.
@@ -75,6 +86,7 @@ impl fmt::Display for Tally {
             self.subscriptions,
             self.closed_by_nodes
         )?;
+        writeln!(formatter, "{} entries of streams checked on every node", self.entries)?;
         write!(
             formatter,
             "clients with positions: {} answered, went on {} times without a gap, {} gaps, {} messages behind later ones \

@@ -14,8 +14,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::status::Status;
 use crate::{
-    GateSwitch, SlowDisk, SmallDisk, eventually,
+    GateSwitch, SlowDisk, SmallDisk, Throttle, eventually,
     http::{self, get},
+    preload,
     server::carillon_binary,
 };
 
@@ -48,6 +49,7 @@ pub struct Node {
     stopped: Option<Instant>,
     disk: Option<SmallDisk>,
     slow_disk: Option<SlowDisk>,
+    throttle: Option<Throttle>,
 }
 
 impl Node {
@@ -85,6 +87,7 @@ impl Node {
             stopped: None,
             disk: None,
             slow_disk: None,
+            throttle: None,
         }
     }
 
@@ -122,6 +125,9 @@ impl Node {
         let level = std::env::var("CARILLON_LOG_LEVEL").unwrap_or_else(|_| "info,openraft=error".to_owned());
         command.args(["serve", "--log-level", &level]).args(&self.flags);
         command.envs(self.environment.iter().cloned());
+        let libraries =
+            self.environment.iter().filter(|(name, _)| *name == "LD_PRELOAD").map(|(_, path)| path);
+        command.env("LD_PRELOAD", std::env::join_paths(libraries).expect("paths without a colon"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.set_gate_open(true);
         self.process = Some(command.spawn().expect("the binary can be run"));
@@ -181,6 +187,23 @@ impl Node {
         self.slow_disk.as_ref().expect("a disk that can be slow was set").set(delay);
     }
 
+    /// Lets its process run for this part of the time, or always.
+    pub fn set_throttle(&mut self, percent: Option<u32>) {
+        self.throttle = percent.map(|percent| Throttle::start(self.pid().expect("runs"), percent));
+    }
+
+    /// Makes [`panic`](Self::panic) possible, from the next start on. Needs a C compiler.
+    pub fn allow_panics(&mut self, folder: &Path) {
+        let library = preload::compile(folder, "panic", include_str!("../../preload/panic.c"));
+        self.set_environment(library.map(|library| ("LD_PRELOAD", library.into())));
+    }
+
+    /// Makes a random task of its main thread panic, and waits until it exits. Returns the exit code.
+    pub fn panic(&mut self) -> Option<i32> {
+        self.signal(Signal::USR2);
+        self.wait()
+    }
+
     /// Kills it with SIGKILL, like a crash of its process.
     pub fn kill(&mut self) {
         self.vanish();
@@ -189,7 +212,7 @@ impl Node {
 
     /// Kills it as if its machine had crashed: nothing rejects datagrams to its port.
     pub fn vanish(&mut self) {
-        self.stopped = None;
+        (self.stopped, self.throttle) = (None, None);
         if let Some(mut process) = self.process.take() {
             let _ = process.kill();
             let _ = process.wait();

@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use carillon_bench::{Axis, Chart};
 
-use super::{bench, carillon::Carillon, contender::Servers, median, rows::Pace, single::Contender};
+use super::{Pace, bench, carillon::Carillon, contender::Servers, median, single::Contender};
 use crate::{Cluster, ClusterSettings, Wire, raise_open_files_limit};
 
 /// A load that depends on a number.

@@ -3,11 +3,13 @@
 mod bench;
 mod carillon;
 mod contender;
+mod faults;
 pub mod floor;
 mod growth;
+mod loads;
 mod nats_cluster;
+mod procs;
 mod redis_cluster;
-mod rows;
 mod sentinel;
 mod server_process;
 pub mod single;
@@ -15,9 +17,19 @@ mod table;
 mod tcp_proxy;
 
 pub use contender::{Contender, Kind, Process, Purpose, Servers};
+pub use faults::faults;
 pub use growth::grow;
-pub use rows::{Cells, Pace, compare};
-pub use table::markdown;
+pub use loads::{Loads, loads};
+pub use table::{Cells, markdown};
+
+/// How long everything is measured.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// Seconds measured in each round.
+    pub seconds: u32,
+    /// Rounds of each load; their median counts.
+    pub rounds: u32,
+}
 
 /// The order of the contenders in a round: every second round is reversed, so that none is always first.
 fn turns(contenders: usize, round: u32) -> Vec<usize> {

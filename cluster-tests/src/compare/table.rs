@@ -2,7 +2,16 @@
 
 use std::fmt::Write as _;
 
-use super::{Cells, Contender};
+use super::Contender;
+
+/// A row of the table.
+#[derive(Clone, Debug)]
+pub struct Cells {
+    /// What was done.
+    pub name: &'static str,
+    /// The result of each contender.
+    pub cells: Vec<String>,
+}
 
 /// A table with one column for each contender.
 pub fn markdown(contenders: &[Contender], software: &[String], rows: &[Cells]) -> String {

@@ -119,8 +119,19 @@ impl Network {
                 changed.notified().await;
                 continue;
             }
-            let bind = || Gate::new(StdUdpSocket::bind(addr).expect("the test has reserved the port"));
-            let gate = Rc::clone(open.borrow_mut().get_or_insert_with(bind));
+            let gate = open.borrow().clone();
+            let gate = match gate {
+                Some(gate) => gate,
+                None => match StdUdpSocket::bind(addr) {
+                    Ok(socket) => Rc::clone(open.borrow_mut().insert(Gate::new(socket))),
+                    // The previous socket still forwards a datagram.
+                    Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                        tokio::time::sleep(Duration::from_millis(1)).await;
+                        continue;
+                    }
+                    Err(error) => panic!("cannot bind {addr}: {error}"),
+                },
+            };
             let received = gate.socket.async_io(Interest::READABLE, || {
                 let mut slices: Vec<IoSliceMut<'_>> =
                     buffers.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();

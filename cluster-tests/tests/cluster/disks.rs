@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Node, SlowDisk, Status, scenario::Scenario};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Node, SlowDisk, Status, Wire, scenario::Scenario};
 
 use crate::ms;
 
@@ -190,4 +190,24 @@ fn a_node_with_a_lost_disk_keeps_its_links() {
         // Two nodes can connect to each other at the same time, and then keep one of the links, or try again.
         assert!(more <= 6.0, "{more} links were lost");
     }
+}
+
+/// All remaining files are intact, so only the log notices the loss. The node exited at every start.
+#[test]
+fn a_node_without_its_oldest_log_file_is_a_new_node() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let before = cluster.status(2).expect("answers").node;
+    let (mut client, text) = (Wire::connect(cluster.nodes[2].client), "x".repeat(200_000));
+    for _ in 0..60 {
+        client.ask(&["xadd", "files", "*", "f", &text]);
+    }
+    let length = client.ask(&["xlen", "files"]);
+    assert_eq!(cluster.nodes[2].terminate(), Some(0));
+    std::fs::remove_file(cluster.nodes[2].data.join("store/entries/0000000000000000"))
+        .expect("the first file");
+    cluster.nodes[2].start();
+    cluster.wait_until_serving(&[0, 1, 2]);
+    assert_ne!(cluster.status(2).expect("answers").node, before);
+    assert!(cluster.nodes[2].log().contains("log entry 0 is missing"));
+    assert_eq!(Wire::connect(cluster.nodes[2].client).ask(&["xlen", "files"]), length);
 }

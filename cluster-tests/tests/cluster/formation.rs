@@ -97,6 +97,39 @@ fn a_node_finds_the_cluster_to_which_it_has_agreed() {
     cluster.wait_until_serving(&[0, 1, 2, 3, 4]);
 }
 
+/// Four nodes, of which three form a cluster. The first one has the data folder of a founder that was killed before another node joined.
+fn with_a_killed_founder() -> Cluster {
+    let mut cluster = Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::of(3) });
+    cluster.nodes[0].set_flag("--expect", "1");
+    cluster.nodes[0].start();
+    cluster.wait_until_serving(&[0]);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].set_flag("--expect", "3");
+    cluster
+}
+
+/// It completed a cluster of its own, and served alone.
+#[test]
+fn a_killed_founder_joins_the_cluster_of_the_others() {
+    let mut cluster = with_a_killed_founder();
+    (1..4).for_each(|node| cluster.nodes[node].start());
+    cluster.wait_until_serving(&[1, 2, 3]);
+    cluster.nodes[0].start();
+    cluster.wait_until_serving(&[0, 1, 2, 3]);
+}
+
+#[test]
+fn a_killed_founder_waits_for_the_expected_nodes() {
+    let mut cluster = with_a_killed_founder();
+    cluster.nodes[0].start();
+    cluster.wait("it says why it waits", || {
+        cluster.nodes[0].readiness().err().filter(|why| why.contains("1 of 3 expected"))
+    });
+    (1..3).for_each(|node| cluster.nodes[node].start());
+    cluster.wait_until_serving(&[0, 1, 2]);
+    assert_eq!(cluster.status(0).expect("answers").node, Some(1));
+}
+
 /// Two clusters that were formed separately, with the same secret: they are not merged, but the first node
 /// that finds another cluster at an address in its --peers reports it.
 #[test]

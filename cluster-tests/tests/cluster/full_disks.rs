@@ -1,7 +1,7 @@
 //! Full disks, and disks that are read-only.
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, SmallDisk, eventually,
+    Cluster, ClusterSettings, Server, SmallDisk, Wire, eventually,
     scenario::{Scenario, assert_closed, clients_of},
 };
 
@@ -102,6 +102,20 @@ fn a_follower_with_a_full_disk_exits_and_returns_when_there_is_space() {
 #[test]
 fn a_leader_with_a_full_disk_exits_and_returns_when_there_is_space() {
     fill(|_, leader| leader);
+}
+
+#[test]
+fn a_single_node_with_a_full_disk_ends_with_the_reason_and_without_a_panic() {
+    let Some(disk) = SmallDisk::mount(24) else { return };
+    let data = disk.data();
+    let (server, log) = Server::carillon_with_log_pipe(&["--data-dir", data.to_str().expect("UTF-8")]);
+    let log = std::thread::spawn(|| std::io::read_to_string(log).expect("a log in UTF-8"));
+    disk.fill();
+    let (mut wire, value) = (Wire::connect(server.addr), "x".repeat(500_000));
+    assert!((0..100).any(|_| wire.try_ask(&["set", "key", &value]).is_err()), "the node continues");
+    let log = log.join().expect("reads the log");
+    assert_ends_with(&log, NO_ROOM);
+    assert!(!log.contains("panicked"), "{log}");
 }
 
 /// A new node without space on its disk reports that, and joins once there is space.

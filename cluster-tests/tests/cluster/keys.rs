@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, command, seed};
+use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Wire, command, seed};
 use carillon_proto::resp::Value;
 
 /// An entry: its id, the name of its writer and its number there.
@@ -385,6 +385,76 @@ fn a_node_that_is_cut_off_closes_clients_that_wait_for_a_reply() {
 }
 
 /// Every node replies like this, without waiting.
+/// Every 6,000 new sessions, all nodes sorted all others. Threads that read a key waited for that, with all their subscribers.
+#[test]
+fn sessions_that_fill_the_memory_delay_no_messages() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (node, value) = (&cluster.nodes[0], "x".repeat(150));
+    let mut writer = Wire::connect(node.client);
+    let mut write = |hundreds: std::ops::Range<u32>| {
+        for hundred in hundreds {
+            let set =
+                |number| command(&["set", &format!("session:{hundred:04}{number:02}"), &value, "ex", "1000"]);
+            writer.send(&(0..100).flat_map(set).collect::<Vec<_>>());
+            (0..100).for_each(|_| assert_eq!(writer.receive(), Value::Simple("OK".into())));
+        }
+    };
+    write(0..1000);
+    let mut reader = Wire::connect(node.client);
+    let full = reader.ask(&["dbsize"]);
+    let canary = Canary::at(node.client, node.pid().expect("it runs"), "canary");
+    thread::scope(|scope| {
+        let writing = scope.spawn(|| write(1000..1300));
+        while !writing.is_finished() {
+            // Unlike GET, these do not wait for the log first.
+            assert_eq!(reader.ask(&["xread", "block", "1", "streams", "none", "$"]), Value::Null);
+            reader.ask(&["info", "keyspace"]);
+        }
+    });
+    let seen = canary.end();
+    eprintln!("{seen:?}");
+    assert!(seen.longest < Duration::from_millis(50), "{seen:?}");
+    wire_is(&cluster.client_addrs(), &["dbsize"], &full);
+    assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
+}
+
+#[test]
+#[ignore = "needs a build of 1f8025e in CARILLON_PREVIOUS_BIN: `cluster-tests/upgrade.sh 1f8025e` makes one"]
+fn keys_follow_the_first_rules_until_all_nodes_are_upgraded() {
+    let previous = std::env::var_os("CARILLON_PREVIOUS_BIN").expect("CARILLON_PREVIOUS_BIN names a binary");
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes.iter_mut().for_each(|node| node.binary = Some(previous.clone().into()));
+    cluster.start();
+    let (addrs, value) = (cluster.client_addrs(), "x".repeat(30_000));
+    let script = "redis.call('set', 'last', 'a') return redis.call('publish', 'news', 'a') + 1";
+    // The leader goes second, so that mixed clusters usually have leaders of both versions.
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    for (round, index) in [(leader + 1) % 3, leader, (leader + 2) % 3].into_iter().enumerate() {
+        assert_eq!(cluster.nodes[index].terminate(), Some(0));
+        cluster.nodes[index].binary = None;
+        cluster.nodes[index].start();
+        cluster.wait_until_serving(&[0, 1, 2]);
+        let mut client = Wire::connect(addrs[index]);
+        // More than the memory for strings.
+        for number in 0..1200 {
+            client.ask(&["set", &format!("{round}:{number}"), &value]);
+        }
+        for request in [&["incr", "n"][..], &["eval", script, "0"]] {
+            match client.ask(request) {
+                Value::Error(text) if round < 2 => assert!(text.contains("finish the upgrade"), "{text}"),
+                reply => assert_eq!((round, reply), (2, Value::Integer(1))),
+            }
+        }
+        wire_is(&addrs, &["keys", "*"], &client.ask(&["keys", "*"]));
+    }
+    let node = &mut cluster.nodes[leader];
+    assert_eq!(node.terminate(), Some(0));
+    node.binary = Some(previous.into());
+    node.start();
+    assert_ne!(node.wait(), Some(0));
+    assert!(node.log_since_start().contains("supports formats up to 4"));
+}
+
 fn wire_is(addrs: &[SocketAddr], request: &[&str], expected: &Value) {
     for addr in addrs {
         assert_eq!(Wire::connect(*addr).ask(request), *expected, "{request:?}");

@@ -1,7 +1,7 @@
 //! Scripts on several nodes. Some clients, such as redis-py, load a script over one connection and run it
 //! over another one, and treat a second NOSCRIPT as an error.
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, command};
 use carillon_proto::resp::Value;
 
 #[test]
@@ -31,4 +31,41 @@ fn a_script_that_one_node_knows_runs_on_all() {
     }
     let unknown = publishers[0].ask(&["evalsha", &"0".repeat(40), "0"]);
     assert_eq!(unknown, Value::Error("NOSCRIPT No matching script. Please use EVAL.".into()));
+}
+
+/// Such a lock could be taken, but not released.
+#[test]
+fn a_script_releases_a_lock_and_wakes_each_waiter_once() {
+    let release = "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end \
+        redis.call('publish', 'free', ARGV[1]) return redis.call('unlink', KEYS[1])";
+    let message = |payload: &str| {
+        Value::Array(["message", "free", payload].map(|text| Value::Bulk(text.into())).into())
+    };
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let addrs = cluster.client_addrs();
+    let mut waiters: Vec<Wire> = addrs.iter().copied().map(Wire::connect).collect();
+    waiters.iter_mut().for_each(|waiter| drop(waiter.ask(&["subscribe", "free"])));
+    for round in 1..=9 {
+        let (mut holder, token) = (Wire::connect(addrs[round % 3]), round.to_string());
+        assert_eq!(holder.ask(&["incr", "tokens"]), Value::Integer(round as i64));
+        assert_eq!(holder.ask(&["setnx", "lock", &token]), Value::Integer(1));
+        assert_eq!(holder.ask(&["eval", release, "1", "lock", "another"]), Value::Integer(0));
+        holder.send(
+            &[command(&["eval", release, "1", "lock", &token]), command(&["publish", "free", "next"])]
+                .concat(),
+        );
+        for (waiter, addr) in waiters.iter_mut().zip(&addrs) {
+            assert_eq!(waiter.receive(), message(&token));
+            assert_eq!(Wire::connect(*addr).ask(&["get", "lock"]), Value::Null, "the change comes first");
+            assert_eq!(waiter.receive(), message("next"));
+        }
+        assert_eq!(holder.receive(), Value::Integer(1));
+    }
+    // A node that applies its log again publishes nothing.
+    let follower = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
+    cluster.nodes[follower].kill();
+    cluster.nodes[follower].start();
+    cluster.wait_until_serving(&[0, 1, 2]);
+    Wire::connect(addrs[follower]).ask(&["publish", "free", "end"]);
+    assert_eq!(waiters[(follower + 1) % 3].receive(), message("end"));
 }

@@ -147,3 +147,42 @@ fn a_disk_that_becomes_too_slow_is_reported() {
     cluster
         .wait("the log says so", || cluster.nodes[0].log().contains("too slow for the lease").then_some(()));
 }
+
+/// Each start wrote all keys to a new snapshot, with a sync for every 200 KB. That took 50 s.
+#[test]
+fn a_node_with_many_keys_and_a_slow_disk_restarts_soon() {
+    let disk = SlowDisk::fast();
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes[2].set_environment(disk.environment());
+    cluster.start();
+    let (mut client, text) = (Wire::connect(cluster.nodes[2].client), "x".repeat(200_000));
+    for _ in 0..160 {
+        assert!(matches!(client.ask(&["xadd", "files", "*", "f", &text]), Value::Bulk(_)));
+    }
+    let length = client.ask(&["xlen", "files"]);
+    cluster.nodes[2].kill();
+    disk.set(ms(200));
+    let start = Instant::now();
+    cluster.nodes[2].start();
+    cluster.wait_until_serving(&[0, 1, 2]);
+    eprintln!("it serves after {:?}", start.elapsed());
+    assert!(start.elapsed() < ms(25_000));
+    assert_eq!(Wire::connect(cluster.nodes[2].client).ask(&["xlen", "files"]), length);
+}
+
+/// The process waited for the thread that waited for the disk.
+#[test]
+fn sigterm_ends_a_node_with_a_hung_disk() {
+    let disk = SlowDisk::fast();
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes[2].set_environment(disk.environment());
+    cluster.start();
+    disk.set(SlowDisk::HUNG);
+    Wire::connect(cluster.nodes[0].client).ask(&["set", "key", "value"]);
+    let hung = &cluster.nodes[2];
+    cluster.wait("its metrics and its log show the sync", || {
+        let is_shown = hung.metric("carillon_disk_sync_seconds")? > 2.0;
+        (is_shown && hung.log().contains("disk or network are too slow")).then_some(())
+    });
+    assert_eq!(cluster.nodes[2].terminate(), Some(0));
+}

@@ -84,25 +84,6 @@ fn users_can_change_without_a_minority_which_is_updated_before_it_serves() {
     assert_eq!(ask(addrs[leader], &["auth sesame", "acl whoami"]), Value::Bulk("default".into()));
 }
 
-/// The first user cannot be undone, so it must wait while a node may run a version that does not support users.
-#[test]
-fn the_first_user_waits_until_the_versions_of_all_nodes_are_known() {
-    let mut cluster = Cluster::form(ClusterSettings::of(3));
-    let addrs = cluster.client_addrs();
-    (0..3).for_each(|index| cluster.nodes[index].kill());
-    (0..2).for_each(|index| cluster.nodes[index].start());
-    cluster.wait_until_serving(&[0, 1]);
-    let answer = format!("{:?}", ask(addrs[0], &["acl setuser bob on >pw"]));
-    assert!(
-        answer.contains(&cluster.nodes[2].name) && answer.contains("unknown until it is online"),
-        "{answer}"
-    );
-    cluster.nodes[2].start();
-    cluster.wait_until_serving(&[0, 1, 2]);
-    assert_eq!(ask(addrs[2], &["acl setuser bob on >pw"]), ok());
-    everywhere(&cluster, &["auth bob pw"], &ok());
-}
-
 /// It once needed a link to each member. Without one node, the first XADD of the Streams adapter got no reply.
 #[test]
 fn the_first_user_and_the_first_key_need_only_a_majority() {
@@ -112,6 +93,13 @@ fn the_first_user_and_the_first_key_need_only_a_majority() {
     let away = (leader + 1) % 3;
     cluster.nodes[away].kill();
     cluster.wait("it has left the view", || (cluster.status(leader)?.view().len() == 2).then_some(()));
+    // After a restart, no node has ever had a link to the missing one.
+    let others = [leader, 3 - leader - away];
+    for node in others {
+        cluster.nodes[node].terminate();
+        cluster.nodes[node].start();
+        cluster.wait_until_serving(&others);
+    }
     assert_eq!(ask(addrs[leader], &["set key value"]), ok());
     assert_eq!(ask(addrs[leader], &["acl setuser bob on >pw"]), ok());
     cluster.nodes[away].start();

@@ -8,4 +8,6 @@ mod gaps;
 mod redis;
 mod refusals;
 mod rejected_subscriptions;
+mod resume_cases;
+mod rooms;
 mod wire;

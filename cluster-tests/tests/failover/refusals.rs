@@ -26,12 +26,16 @@ pub(crate) async fn message(subscription: &mut carillon_client::Subscription) ->
     }
 }
 
-/// One address refuses connections, one never answers (in a network reserved for documentation, RFC 5737),
-/// one works.
+/// One address refuses connections, one never answers, one works.
 #[tokio::test]
 async fn unreachable_addresses_in_a_list_cause_only_a_short_delay() {
     let server = Server::carillon(&[]);
-    let client = client(&format!("{},192.0.2.1:6379,{}", free_addr(), server.addr), |_| ());
+    // The system ignores further attempts when the backlog is full.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    socket2::SockRef::from(&listener).listen(0).expect("a backlog of one connection");
+    let silent = listener.local_addr().expect("an address");
+    let _backlog = std::net::TcpStream::connect(silent).expect("it fits");
+    let client = client(&format!("{},{silent},{}", free_addr(), server.addr), |_| ());
     for _ in 0..3 {
         let subscription = tokio::time::timeout(Duration::from_secs(4), client.subscribe(["news"])).await;
         let mut subscription = subscription.expect("soon").expect("one of them serves");

@@ -15,7 +15,7 @@ const STRANGERS: usize = 8_000;
 #[test]
 fn an_unread_log_blocks_no_client() {
     carillon_cluster_tests::raise_open_files_limit();
-    let (server, log) = Server::carillon_with_log_pipe();
+    let (server, log) = Server::carillon_with_log_pipe(&[]);
     let siege = Siege::of(server);
     for _ in 0..STRANGERS {
         let mut socket = TcpStream::connect(siege.server.addr).expect("the node accepts");

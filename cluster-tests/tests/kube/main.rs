@@ -5,6 +5,7 @@ mod applications;
 mod disasters;
 mod in_memory;
 mod install;
+mod leaders;
 mod overlays;
 mod rollouts;
 mod runbooks;

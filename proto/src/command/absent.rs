@@ -2,7 +2,6 @@
 
 /// Their sorted names. Subcommands are listed only for commands that a broker has.
 const ABSENT: &[&str] = &[
-    "append",
     "bgrewriteaof",
     "bgsave",
     "bitcount",
@@ -19,9 +18,6 @@ const ABSENT: &[&str] = &[
     "bzpopmax",
     "bzpopmin",
     "client|caching",
-    "client|getredir",
-    "client|trackinginfo",
-    "client|unblock",
     "cluster|addslots",
     "cluster|addslotsrange",
     "cluster|bumpepoch",
@@ -39,12 +35,8 @@ const ABSENT: &[&str] = &[
     "cluster|slot-stats",
     "command|getkeysandflags",
     "config|rewrite",
-    "copy",
     "debug",
-    "decr",
-    "decrby",
     "dump",
-    "expiretime",
     "failover",
     "fcall",
     "fcall_ro",
@@ -67,8 +59,6 @@ const ABSENT: &[&str] = &[
     "geosearch",
     "geosearchstore",
     "getbit",
-    "getrange",
-    "getset",
     "hdel",
     "hexists",
     "hexpire",
@@ -97,9 +87,6 @@ const ABSENT: &[&str] = &[
     "hstrlen",
     "httl",
     "hvals",
-    "incr",
-    "incrby",
-    "incrbyfloat",
     "lastsave",
     "lcs",
     "lindex",
@@ -121,18 +108,15 @@ const ABSENT: &[&str] = &[
     "module|loadex",
     "module|unload",
     "move",
-    "mset",
-    "msetnx",
-    "object",
-    "pexpiretime",
+    "object|freq",
+    "object|idletime",
+    "object|refcount",
     "pfadd",
     "pfcount",
     "pfdebug",
     "pfmerge",
     "pfselftest",
     "psync",
-    "randomkey",
-    "renamenx",
     "replconf",
     "replicaof",
     "restore",
@@ -148,7 +132,6 @@ const ABSENT: &[&str] = &[
     "sdiff",
     "sdiffstore",
     "setbit",
-    "setrange",
     "sinter",
     "sintercard",
     "sinterstore",
@@ -163,13 +146,10 @@ const ABSENT: &[&str] = &[
     "srandmember",
     "srem",
     "sscan",
-    "strlen",
-    "substr",
     "sunion",
     "sunionstore",
     "swapdb",
     "sync",
-    "touch",
     "waitaof",
     "xack",
     "xackdel",
@@ -214,8 +194,7 @@ const ABSENT: &[&str] = &[
     "zunionstore",
 ];
 
-/// Whether this is the name of a Redis command or subcommand that a broker does not have, in any case. ACL
-/// rules may contain such names, because they are copied from a Redis.
+/// Whether this is the name of a Redis command or subcommand that a broker does not have, in any case.
 pub fn is_absent(name: &[u8]) -> bool {
     let name = name.to_ascii_lowercase();
     let is_listed = |name: &[u8]| ABSENT.binary_search_by(|absent| absent.as_bytes().cmp(name)).is_ok();
@@ -234,7 +213,7 @@ mod tests {
             assert!(find_full(name.as_bytes()).is_none(), "a node has {name}");
             assert!(is_absent(name.to_uppercase().as_bytes()));
         }
-        assert!(is_absent(b"object|encoding"));
+        assert!(is_absent(b"xgroup|create"));
         assert!(
             !is_absent(b"publish") && !is_absent(b"client|list") && !is_absent(b"nosuch") && !is_absent(b"")
         );

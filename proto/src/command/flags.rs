@@ -2,16 +2,17 @@
 
 /// Properties of a command, as a set of bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flags(u16);
+pub struct Flags(u32);
 
 /// Groups of commands that access rules name with `@`, as a set of bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Categories(u32);
 
 /// The words for the bits of [`Flags`], in the order in which Redis lists them.
-const FLAG_NAMES: [&str; 16] = [
+const FLAG_NAMES: [&str; 17] = [
     "write",
     "readonly",
+    "denyoom",
     "admin",
     "pubsub",
     "noscript",
@@ -35,34 +36,36 @@ impl Flags {
     pub const WRITE: Self = Self(1);
     /// Reads keys.
     pub const READONLY: Self = Self(1 << 1);
+    /// May need more memory.
+    pub const DENYOOM: Self = Self(1 << 2);
     /// For operators: not shown to MONITOR.
-    pub const ADMIN: Self = Self(1 << 2);
+    pub const ADMIN: Self = Self(1 << 3);
     /// Publishes, subscribes, or returns information about it.
-    pub const PUBSUB: Self = Self(1 << 3);
+    pub const PUBSUB: Self = Self(1 << 4);
     /// Not allowed in a script.
-    pub const NOSCRIPT: Self = Self(1 << 4);
+    pub const NOSCRIPT: Self = Self(1 << 5);
     /// Can wait for another client.
-    pub const BLOCKING: Self = Self(1 << 5);
+    pub const BLOCKING: Self = Self(1 << 6);
     /// Allowed while Redis loads its data.
-    pub const LOADING: Self = Self(1 << 6);
+    pub const LOADING: Self = Self(1 << 7);
     /// Allowed on a Redis replica with stale data.
-    pub const STALE: Self = Self(1 << 7);
+    pub const STALE: Self = Self(1 << 8);
     /// Hidden from MONITOR, or shown by other means.
-    pub const SKIP_MONITOR: Self = Self(1 << 8);
+    pub const SKIP_MONITOR: Self = Self(1 << 9);
     /// Not in the slow log.
-    pub const SKIP_SLOWLOG: Self = Self(1 << 9);
+    pub const SKIP_SLOWLOG: Self = Self(1 << 10);
     /// Constant or logarithmic time.
-    pub const FAST: Self = Self(1 << 10);
+    pub const FAST: Self = Self(1 << 11);
     /// Allowed before authentication.
-    pub const NO_AUTH: Self = Self(1 << 11);
+    pub const NO_AUTH: Self = Self(1 << 12);
     /// Keys are optional.
-    pub const NO_MANDATORY_KEYS: Self = Self(1 << 12);
+    pub const NO_MANDATORY_KEYS: Self = Self(1 << 13);
     /// Not allowed in a transaction.
-    pub const NO_MULTI: Self = Self(1 << 13);
+    pub const NO_MULTI: Self = Self(1 << 14);
     /// The positions of the keys depend on the arguments.
-    pub const MOVABLE_KEYS: Self = Self(1 << 14);
+    pub const MOVABLE_KEYS: Self = Self(1 << 15);
     /// Allowed while a script blocks Redis.
-    pub const ALLOW_BUSY: Self = Self(1 << 15);
+    pub const ALLOW_BUSY: Self = Self(1 << 16);
 
     /// Both sets together.
     #[must_use]
@@ -77,7 +80,7 @@ impl Flags {
 
     /// The words of this set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
-        names(self.0.into(), &FLAG_NAMES)
+        names(self.0, &FLAG_NAMES)
     }
 }
 

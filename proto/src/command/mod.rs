@@ -6,11 +6,13 @@
 
 mod absent;
 mod flags;
+mod keys;
 mod spec;
 mod subcommands;
 mod table;
 
 pub use absent::is_absent;
 pub use flags::{Categories, Flags};
-pub use spec::{Channels, CommandSpec, Fixed, KeyAccess, Keys};
+pub use keys::{KeyAccess, Keys};
+pub use spec::{Channels, CommandSpec, Fixed};
 pub use table::{COMMANDS, CommandId, all, count, find, find_full};

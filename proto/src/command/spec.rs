@@ -1,67 +1,6 @@
 //! One row of the table.
 
-use super::{Categories, CommandId, Flags};
-
-/// What a command does with its keys. The user needs a key pattern that allows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyAccess {
-    /// Nothing: they are shard channels, and a Redis Cluster uses them to route the command.
-    OnlyRoutes,
-    /// Neither reads nor changes their values. Any pattern is enough.
-    Names,
-    /// Reads their values.
-    Reads,
-    /// Changes them.
-    Writes,
-    /// Reads and changes them.
-    ReadsAndWrites,
-    /// Changes them; with the option GET, it also reads them.
-    Sets,
-}
-
-/// The positions of a command's keys. The name is at 0; a negative last position counts from the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keys {
-    /// Position of the first key; 0 for none, and if [`follow_streams`](Self::follow_streams).
-    pub first: i8,
-    /// Position of the last key.
-    pub last: i8,
-    /// Distance from one key to the next.
-    pub step: i8,
-    /// What the command does with them.
-    pub access: KeyAccess,
-    /// The keys follow the word STREAMS, and as many ids follow the keys.
-    pub follow_streams: bool,
-}
-
-impl Keys {
-    const NONE: Self =
-        Self { first: 0, last: 0, step: 0, access: KeyAccess::OnlyRoutes, follow_streams: false };
-
-    /// Positions of the keys in a request of `len` arguments including the command's name.
-    pub fn positions<'a>(self, len: usize, arg: impl Fn(usize) -> &'a [u8]) -> std::ops::Range<usize> {
-        if self.follow_streams {
-            let streams = (1..len).find(|at| arg(*at).eq_ignore_ascii_case(b"streams"));
-            return streams.map_or(0..0, |at| at + 1..at + 1 + (len - at - 1) / 2);
-        }
-        if self.first == 0 || self.access == KeyAccess::OnlyRoutes {
-            return 0..0;
-        }
-        let end = if self.last < 0 { len } else { self.last as usize + 1 };
-        self.first as usize..end.min(len)
-    }
-
-    /// Whether the command reads and changes the values of its keys, with these arguments.
-    pub fn needs<'a>(self, len: usize, arg: impl Fn(usize) -> &'a [u8]) -> (bool, bool) {
-        match self.access {
-            KeyAccess::OnlyRoutes | KeyAccess::Names => (false, false),
-            KeyAccess::Reads => (true, false),
-            KeyAccess::Writes => (false, true),
-            KeyAccess::ReadsAndWrites => (true, true),
-            KeyAccess::Sets => ((3..len).any(|at| arg(at).eq_ignore_ascii_case(b"get")), true),
-        }
-    }
-}
+use super::{Categories, CommandId, Flags, KeyAccess, Keys};
 
 /// The arguments that name channels, to which the user needs access. As in Redis, unsubscribing needs no
 /// access.
@@ -146,7 +85,7 @@ impl CommandSpec {
             arity,
             flags,
             categories: Categories::NONE.implied_by(flags),
-            keys: Keys::NONE,
+            keys: Keys::Nothing,
             channels: Channels::Nothing,
             tips: &[],
             group: "",
@@ -178,13 +117,12 @@ impl CommandSpec {
         self
     }
 
-    pub(super) const fn with_keys(mut self, first: i8, last: i8, access: KeyAccess) -> Self {
-        self.keys = Keys { first, last, step: 1, access, follow_streams: false };
-        self
+    pub(super) const fn with_keys(self, first: i8, last: i8, access: KeyAccess) -> Self {
+        self.having(Keys::Range { first, last, step: 1, access })
     }
 
-    pub(super) const fn with_streams(mut self) -> Self {
-        self.keys = Keys { access: KeyAccess::Reads, follow_streams: true, ..Keys::NONE };
+    pub(super) const fn having(mut self, keys: Keys) -> Self {
+        self.keys = keys;
         self
     }
 
@@ -213,6 +151,11 @@ impl CommandSpec {
         let of_keys = [Categories::KEYSPACE, Categories::STRING, Categories::STREAM];
         of_keys.into_iter().any(|category| self.categories.contains(category))
             && (self.flags.contains(Flags::WRITE) || self.flags.contains(Flags::READONLY))
+    }
+
+    /// Whether it is PUBLISH or SPUBLISH.
+    pub fn publishes(&self) -> bool {
+        matches!(self.id, CommandId::Publish | CommandId::Spublish)
     }
 
     /// Whether it changes keys.

@@ -75,6 +75,11 @@ pub(super) const CLIENT: &[CommandSpec] = &[
         "2.6.9",
         "Returns the connection's name.",
     ),
+    client(CommandId::ClientGetredir, "client|getredir", 2, SESSION).doc(
+        "connection",
+        "6.0.0",
+        "Answers -1: tracking is off.",
+    ),
     client(CommandId::ClientHelp, "client|help", 2, ALWAYS).doc(
         "connection",
         "5.0.0",
@@ -103,7 +108,7 @@ pub(super) const CLIENT: &[CommandSpec] = &[
     client(CommandId::ClientNoTouch, "client|no-touch", 3, SESSION).doc(
         "connection",
         "7.2.0",
-        "Accepted: there are no keys whose last use could be recorded.",
+        "Accepted: a node does not record when a key was read.",
     ),
     client(CommandId::ClientPause, "client|pause", -3, OPERATOR).doc(
         "connection",
@@ -115,21 +120,25 @@ pub(super) const CLIENT: &[CommandSpec] = &[
         "3.2.0",
         "Turns replies off, on, or off for one command.",
     ),
-    client(CommandId::ClientSetinfo, "client|setinfo", 4, SESSION).doc(
-        "connection",
-        "7.2.0",
-        "Stores the client library's name and version.",
-    ),
-    client(CommandId::ClientSetname, "client|setname", 3, SESSION).doc(
-        "connection",
-        "2.6.9",
-        "Names the connection.",
-    ),
+    client(CommandId::ClientSetinfo, "client|setinfo", 4, SESSION)
+        .doc("connection", "7.2.0", "Stores the client library's name and version.")
+        .with_tips(ALL_NODES),
+    client(CommandId::ClientSetname, "client|setname", 3, SESSION)
+        .doc("connection", "2.6.9", "Names the connection.")
+        .with_tips(ALL_NODES),
     client(CommandId::ClientTracking, "client|tracking", -3, SESSION).doc(
         "connection",
         "6.0.0",
         "Accepts OFF. Rejects ON, because Carillon does not report changed keys.",
     ),
+    client(CommandId::ClientTrackinginfo, "client|trackinginfo", 2, SESSION).doc(
+        "connection",
+        "6.2.0",
+        "Answers that tracking is off.",
+    ),
+    client(CommandId::ClientUnblock, "client|unblock", -3, OPERATOR)
+        .doc("connection", "5.0.0", "Ends the waiting XREAD of a connection of this node.")
+        .cost("O(N), N connections"),
     client(CommandId::ClientUnpause, "client|unpause", 2, OPERATOR)
         .doc("connection", "6.2.0", "Ends CLIENT PAUSE.")
         .cost("O(N), N paused connections"),
@@ -148,10 +157,10 @@ pub(super) const CLUSTER: &[CommandSpec] = &[
     cluster(CommandId::ClusterCountkeysinslot, "cluster|countkeysinslot", 3).doc(
         "cluster",
         "3.0.0",
-        "Answers 0: a broker holds no keys.",
+        "Answers 0: keys are not stored by slot.",
     ),
     cluster(CommandId::ClusterGetkeysinslot, "cluster|getkeysinslot", 4)
-        .doc("cluster", "3.0.0", "Answers an empty list: a broker holds no keys.")
+        .doc("cluster", "3.0.0", "Answers an empty list: keys are not stored by slot.")
         .with_tips(VARYING),
     row(CommandId::ClusterHelp, "cluster|help", 2, ALWAYS).doc("cluster", "5.0.0", "Lists the subcommands."),
     cluster(CommandId::ClusterInfo, "cluster|info", 2)
@@ -179,7 +188,7 @@ pub(super) const CLUSTER: &[CommandSpec] = &[
         "5.0.0",
         "Answers an empty list: every node accepts PUBLISH.",
     ),
-    cluster(CommandId::ClusterShards, "cluster|shards", 2)
+    row(CommandId::ClusterShards, "cluster|shards", 2, ALWAYS)
         .doc("cluster", "7.0.0", "Returns the announced address as the owner of all slots.")
         .with_tips(VARYING),
     about_a_node(CommandId::ClusterSlaves, "cluster|slaves").doc(
@@ -187,7 +196,7 @@ pub(super) const CLUSTER: &[CommandSpec] = &[
         "3.0.0",
         "Answers an empty list: every node accepts PUBLISH.",
     ),
-    cluster(CommandId::ClusterSlots, "cluster|slots", 2)
+    row(CommandId::ClusterSlots, "cluster|slots", 2, ALWAYS)
         .doc("cluster", "3.0.0", "Returns the announced address as the owner of all slots.")
         .with_tips(VARYING),
 ];
@@ -233,11 +242,9 @@ pub(super) const CONFIG: &[CommandSpec] = &[
         .doc("server", "2.0.0", "Returns the settings whose names match patterns.")
         .cost("O(N), N settings"),
     row(CommandId::ConfigHelp, "config|help", 2, ALWAYS).doc("server", "5.0.0", "Lists the subcommands."),
-    row(CommandId::ConfigResetstat, "config|resetstat", 2, OPERATOR).doc(
-        "server",
-        "2.0.0",
-        "Sets the counters of INFO back to zero.",
-    ),
+    row(CommandId::ConfigResetstat, "config|resetstat", 2, OPERATOR)
+        .doc("server", "2.0.0", "Sets the counters of INFO back to zero.")
+        .with_tips(ALL_NODES),
     row(CommandId::ConfigSet, "config|set", -4, OPERATOR)
         .doc("server", "2.0.0", "Changes settings that can change while the node runs.")
         .cost("O(N), N settings given")
@@ -278,7 +285,7 @@ pub(super) const LATENCY: &[CommandSpec] = &[
         .answers(Fixed::EmptyList),
     row(CommandId::LatencyReset, "latency|reset", -2, OPERATOR)
         .doc("server", "2.8.13", "Answers 0: there is nothing to reset.")
-        .with_tips(ALL_NODES)
+        .with_tips(&["request_policy:all_nodes", "response_policy:agg_sum"])
         .answers(Fixed::Zero),
 ];
 
@@ -301,7 +308,7 @@ pub(super) const MEMORY: &[CommandSpec] = &[
         .with_tips(ALL_SHARDS)
         .answers(Fixed::Ok),
     row(CommandId::MemoryStats, "memory|stats", 2, F::NONE)
-        .doc("server", "4.0.0", "Returns the memory of the process; keys use none.")
+        .doc("server", "4.0.0", "Returns the memory of the process.")
         .with_tips(OF_EACH_SHARD),
     row(CommandId::MemoryUsage, "memory|usage", -3, F::READONLY)
         .doc("server", "4.0.0", "Returns the approximate memory of a key.")
@@ -314,6 +321,19 @@ pub(super) const MODULE: &[CommandSpec] = &[
         .doc("server", "4.0.0", "Answers an empty list: there are no modules.")
         .with_tips(ANY_ORDER)
         .answers(Fixed::EmptyList),
+];
+
+pub(super) const OBJECT: &[CommandSpec] = &[
+    row(CommandId::ObjectEncoding, "object|encoding", 3, F::READONLY)
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "2.2.3", "Returns the form in which Redis would store a value.")
+        .with_keys(2, 2, KeyAccess::Names)
+        .with_tips(VARYING),
+    row(CommandId::ObjectHelp, "object|help", 2, ALWAYS).in_categories(C::KEYSPACE).doc(
+        "generic",
+        "6.2.0",
+        "Lists the subcommands.",
+    ),
 ];
 
 pub(super) const PUBSUB: &[CommandSpec] = &[
@@ -359,7 +379,7 @@ pub(super) const SCRIPT: &[CommandSpec] = &[
         .with_tips(&["request_policy:all_shards", "response_policy:one_succeeded"]),
     row(CommandId::ScriptLoad, "script|load", 3, F::NOSCRIPT.and(F::STALE))
         .in_categories(C::SCRIPTING)
-        .doc("scripting", "2.6.0", "Stores a script that publishes, for EVALSHA, and returns its SHA-1.")
+        .doc("scripting", "2.6.0", "Stores a script for EVALSHA, and returns its SHA-1.")
         .cost("O(N), N bytes of the script")
         .with_tips(ALL_NODES),
 ];

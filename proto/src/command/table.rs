@@ -1,10 +1,10 @@
 //! The table of commands.
 
 use super::{
-    Categories as C, Channels, CommandSpec, Flags as F, KeyAccess as Access,
+    Categories as C, Channels, CommandSpec, Flags as F, KeyAccess as Access, Keys,
     subcommands::{
-        ACL, CARILLON, CLIENT, CLUSTER, COMMAND, CONFIG, FUNCTION, LATENCY, MEMORY, MODULE, PUBSUB, SCRIPT,
-        SLOWLOG, XINFO,
+        ACL, CARILLON, CLIENT, CLUSTER, COMMAND, CONFIG, FUNCTION, LATENCY, MEMORY, MODULE, OBJECT, PUBSUB,
+        SCRIPT, SLOWLOG, XINFO,
     },
 };
 
@@ -25,24 +25,26 @@ macro_rules! ids {
 
 ids! {
     Acl, AclCat, AclDeluser, AclDryrun, AclGenpass, AclGetuser, AclHelp, AclList, AclLoad, AclLog, AclSave,
-    AclSetuser, AclUsers, AclWhoami, Asking, Auth, Carillon, CarillonPublisher, CarillonSubscribe, Client,
-    ClientGetname, ClientHelp, ClientId, ClientInfo, ClientKill, ClientList, ClientNoEvict, ClientNoTouch,
-    ClientPause, ClientReply, ClientSetinfo, ClientSetname, ClientTracking, ClientUnpause, Cluster,
-    ClusterCountFailureReports, ClusterCountkeysinslot, ClusterGetkeysinslot, ClusterHelp, ClusterInfo,
-    ClusterKeyslot, ClusterLinks, ClusterMyid, ClusterMyshardid, ClusterNodes, ClusterReplicas,
-    ClusterShards, ClusterSlaves, ClusterSlots, Command, CommandCount, CommandDocs, CommandGetkeys,
-    CommandHelp, CommandInfo, CommandList, Config, ConfigGet, ConfigHelp, ConfigResetstat, ConfigSet,
-    Dbsize, Del, Discard, Echo, Eval, EvalRo, Evalsha, EvalshaRo, Exec, Exists, Expire, Expireat, Flushall,
-    Flushdb, Function, FunctionFlush, Get, Getdel, Getex, Hello, Info, Keys, Latency, LatencyDoctor,
-    LatencyGraph, LatencyHelp, LatencyHistogram, LatencyHistory, LatencyLatest, LatencyReset, Memory,
-    MemoryDoctor, MemoryHelp, MemoryMallocStats, MemoryPurge, MemoryStats, MemoryUsage, Mget, Module, ModuleHelp,
-    ModuleList, Monitor, Multi, Persist, Pexpire, Pexpireat, Ping, Psetex, Psubscribe, Pttl, Publish,
-    Pubsub, PubsubChannels, PubsubHelp, PubsubNumpat, PubsubNumsub, PubsubShardchannels, PubsubShardnumsub,
-    Punsubscribe, Quit, Readonly, Readwrite, Rename, Reset, Role, Scan, Script, ScriptExists, ScriptFlush,
-    ScriptHelp, ScriptKill, ScriptLoad, Select, Set, Setex, Setnx, Shutdown, Slowlog, SlowlogGet,
-    SlowlogHelp, SlowlogLen, SlowlogReset, Spublish, Ssubscribe, Subscribe, Sunsubscribe, Time, Ttl, Type,
-    Unlink, Unsubscribe, Unwatch, Wait, Watch, Xadd, Xdel, Xinfo, XinfoGroups, XinfoHelp, XinfoStream,
-    Xlen, Xrange, Xread, Xrevrange, Xsetid, Xtrim,
+    AclSetuser, AclUsers, AclWhoami, Append, Asking, Auth, Carillon, CarillonPublisher, CarillonSubscribe,
+    Client, ClientGetname, ClientGetredir, ClientHelp, ClientId, ClientInfo, ClientKill, ClientList,
+    ClientNoEvict, ClientNoTouch, ClientPause, ClientReply, ClientSetinfo, ClientSetname, ClientTracking,
+    ClientTrackinginfo, ClientUnblock, ClientUnpause, Cluster, ClusterCountFailureReports,
+    ClusterCountkeysinslot, ClusterGetkeysinslot, ClusterHelp, ClusterInfo, ClusterKeyslot, ClusterLinks,
+    ClusterMyid, ClusterMyshardid, ClusterNodes, ClusterReplicas, ClusterShards, ClusterSlaves, ClusterSlots,
+    Command, CommandCount, CommandDocs, CommandGetkeys, CommandHelp, CommandInfo, CommandList, Config,
+    ConfigGet, ConfigHelp, ConfigResetstat, ConfigSet, Copy, Dbsize, Decr, Decrby, Del, Discard, Echo, Eval,
+    EvalRo, Evalsha, EvalshaRo, Exec, Exists, Expire, Expireat, Expiretime, Flushall, Flushdb, Function,
+    FunctionFlush, Get, Getdel, Getex, Getrange, Getset, Hello, Incr, Incrby, Incrbyfloat, Info, Keys,
+    Latency, LatencyDoctor, LatencyGraph, LatencyHelp, LatencyHistogram, LatencyHistory, LatencyLatest,
+    LatencyReset, Memory, MemoryDoctor, MemoryHelp, MemoryMallocStats, MemoryPurge, MemoryStats, MemoryUsage,
+    Mget, Module, ModuleHelp, ModuleList, Monitor, Mset, Msetnx, Multi, Object, ObjectEncoding, ObjectHelp,
+    Persist, Pexpire, Pexpireat, Pexpiretime, Ping, Psetex, Psubscribe, Pttl, Publish, Pubsub, PubsubChannels,
+    PubsubHelp, PubsubNumpat, PubsubNumsub, PubsubShardchannels, PubsubShardnumsub, Punsubscribe, Quit,
+    Randomkey, Readonly, Readwrite, Rename, Renamenx, Reset, Role, Scan, Script, ScriptExists, ScriptFlush,
+    ScriptHelp, ScriptKill, ScriptLoad, Select, Set, Setex, Setnx, Setrange, Shutdown, Slowlog, SlowlogGet,
+    SlowlogHelp, SlowlogLen, SlowlogReset, Spublish, Ssubscribe, Strlen, Subscribe, Substr, Sunsubscribe,
+    Time, Touch, Ttl, Type, Unlink, Unsubscribe, Unwatch, Wait, Watch, Xadd, Xdel, Xinfo, XinfoGroups,
+    XinfoHelp, XinfoStream, Xlen, Xrange, Xread, Xrevrange, Xsetid, Xtrim,
 }
 
 /// The command called `name`, in any case.
@@ -84,7 +86,9 @@ pub(super) const OPERATOR: F = SESSION.and(F::ADMIN);
 pub(super) const SUBSCRIBING: F = SESSION.and(F::PUBSUB);
 const PUBLISHING: F = ALWAYS.and(F::PUBSUB).and(F::FAST);
 pub(super) const ASKING: F = ALWAYS.and(F::PUBSUB);
-const RUNNING: F = F::NOSCRIPT.and(F::STALE).and(F::SKIP_MONITOR).and(F::NO_MANDATORY_KEYS);
+const RUNNING: F =
+    F::NOSCRIPT.and(F::STALE).and(F::SKIP_MONITOR).and(F::NO_MANDATORY_KEYS).and(F::MOVABLE_KEYS);
+const STORING: F = F::WRITE.and(F::DENYOOM);
 
 pub(super) const ANY_ORDER: &[&str] = &["nondeterministic_output_order"];
 pub(super) const VARYING: &[&str] = &["nondeterministic_output"];
@@ -96,7 +100,11 @@ pub(super) const fn row(id: CommandId, name: &'static str, arity: i8, flags: F) 
 }
 
 const fn script(id: CommandId, name: &'static str, flags: F) -> CommandSpec {
-    row(id, name, -3, flags).in_categories(C::SCRIPTING).cost("Depends on the script.")
+    let access = if flags.contains(F::READONLY) { Access::Reads } else { Access::ReadsAndWrites };
+    row(id, name, -3, flags)
+        .having(Keys::OfScript(access))
+        .in_categories(C::SCRIPTING)
+        .cost("Depends on the script.")
 }
 
 /// Every command, sorted by name.
@@ -105,6 +113,11 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("server", "6.0.0", "Commands about users and their rights.")
         .cost("Depends on subcommand.")
         .with_subcommands(ACL),
+    row(CommandId::Append, "append", 3, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "2.0.0", "Appends to a string and returns its length.")
+        .cost("O(N), N bytes of the string")
+        .with_keys(1, 1, Access::Extends),
     row(CommandId::Asking, "asking", 1, F::FAST).in_categories(C::CONNECTION).doc(
         "cluster",
         "3.0.0",
@@ -137,15 +150,27 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("server", "2.0.0", "Commands about the node's settings.")
         .cost("Depends on subcommand.")
         .with_subcommands(CONFIG),
+    row(CommandId::Copy, "copy", -3, STORING)
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "6.2.0", "Copies a key with its deadline.")
+        .having(Keys::Pair(Access::Reads, Access::Replaces)),
     row(CommandId::Dbsize, "dbsize", 1, F::READONLY.and(F::FAST))
         .in_categories(C::KEYSPACE)
         .doc("server", "1.0.0", "Returns the number of keys.")
         .with_tips(&["request_policy:all_shards", "response_policy:agg_sum"]),
+    row(CommandId::Decr, "decr", 2, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Subtracts 1 from a counter.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
+    row(CommandId::Decrby, "decrby", 3, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Subtracts an integer from a counter.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
     row(CommandId::Del, "del", -2, F::WRITE)
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.0.0", "Removes keys and returns their number.")
         .cost("O(N), N keys given")
-        .with_keys(1, -1, Access::Writes)
+        .with_keys(1, -1, Access::Removes)
         .with_tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     row(CommandId::Discard, "discard", 1, TRANSACTION)
         .in_categories(C::TRANSACTION)
@@ -159,12 +184,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     script(CommandId::Eval, "eval", RUNNING).doc(
         "scripting",
         "2.6.0",
-        "Runs a script that publishes. It may only call PUBLISH and SPUBLISH.",
+        "Runs a script that publishes or uses keys.",
     ),
     script(CommandId::EvalRo, "eval_ro", RUNNING.and(F::READONLY)).doc(
         "scripting",
         "7.0.0",
-        "Runs a script that may not publish.",
+        "Runs a script that may only read.",
     ),
     script(CommandId::Evalsha, "evalsha", RUNNING).doc(
         "scripting",
@@ -174,7 +199,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     script(CommandId::EvalshaRo, "evalsha_ro", RUNNING.and(F::READONLY)).doc(
         "scripting",
         "7.0.0",
-        "Runs a script that may not publish, by its SHA-1.",
+        "Runs a script that may only read, by its SHA-1.",
     ),
     row(CommandId::Exec, "exec", 1, SESSION.and(F::SKIP_SLOWLOG))
         .in_categories(C::TRANSACTION)
@@ -194,6 +219,10 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.2.0", "Removes a key at a time in seconds since 1970.")
         .with_keys(1, 1, Access::Writes),
+    row(CommandId::Expiretime, "expiretime", 2, F::READONLY.and(F::FAST))
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "7.0.0", "Returns the deadline of a key in seconds since 1970.")
+        .with_keys(1, 1, Access::Reads),
     row(CommandId::Flushall, "flushall", -1, F::WRITE)
         .in_categories(C::KEYSPACE.and(C::DANGEROUS))
         .doc("server", "1.0.0", "Removes all keys.")
@@ -215,16 +244,37 @@ pub static COMMANDS: &[CommandSpec] = &[
     row(CommandId::Getdel, "getdel", 2, F::WRITE.and(F::FAST))
         .in_categories(C::STRING)
         .doc("string", "6.2.0", "Returns a string and removes it.")
-        .with_keys(1, 1, Access::ReadsAndWrites),
+        .with_keys(1, 1, Access::Takes),
     row(CommandId::Getex, "getex", -2, F::WRITE.and(F::FAST))
         .in_categories(C::STRING)
         .doc("string", "6.2.0", "Returns a string and changes its deadline.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
+    row(CommandId::Getrange, "getrange", 4, F::READONLY)
+        .in_categories(C::STRING)
+        .doc("string", "2.4.0", "Returns a part of a string.")
+        .cost("O(N), N bytes of the string")
+        .with_keys(1, 1, Access::Reads),
+    row(CommandId::Getset, "getset", 3, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Sets a string and returns the previous one.")
         .with_keys(1, 1, Access::ReadsAndWrites),
     row(CommandId::Hello, "hello", -1, HANDSHAKE).in_categories(C::CONNECTION).doc(
         "connection",
         "6.0.0",
         "Chooses the protocol version; authenticates and names the connection.",
     ),
+    row(CommandId::Incr, "incr", 2, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Adds 1 to a counter.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
+    row(CommandId::Incrby, "incrby", 3, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Adds an integer to a counter.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
+    row(CommandId::Incrbyfloat, "incrbyfloat", 3, STORING.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "2.6.0", "Adds a decimal number to a counter.")
+        .with_keys(1, 1, Access::ReadsAndWrites),
     row(CommandId::Info, "info", -1, ALWAYS)
         .in_categories(C::DANGEROUS)
         .doc("server", "1.0.0", "Returns the node's state and statistics.")
@@ -257,11 +307,26 @@ pub static COMMANDS: &[CommandSpec] = &[
         "1.0.0",
         "Streams every command that this node runs.",
     ),
+    row(CommandId::Mset, "mset", -3, STORING)
+        .in_categories(C::STRING)
+        .doc("string", "1.0.1", "Sets several strings together.")
+        .cost("O(N), N keys given")
+        .having(Keys::Range { first: 1, last: -1, step: 2, access: Access::Replaces })
+        .with_tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),
+    row(CommandId::Msetnx, "msetnx", -3, STORING)
+        .in_categories(C::STRING)
+        .doc("string", "1.0.1", "Sets several strings if none of the keys exists.")
+        .cost("O(N), N keys given")
+        .having(Keys::Range { first: 1, last: -1, step: 2, access: Access::Creates }),
     row(CommandId::Multi, "multi", 1, TRANSACTION).in_categories(C::TRANSACTION).doc(
         "transactions",
         "1.2.0",
         "Starts queueing commands for EXEC.",
     ),
+    row(CommandId::Object, "object", -2, F::NONE)
+        .doc("generic", "2.2.3", "Commands that describe keys.")
+        .cost("Depends on subcommand.")
+        .with_subcommands(OBJECT),
     row(CommandId::Persist, "persist", 2, F::WRITE.and(F::FAST))
         .in_categories(C::KEYSPACE)
         .doc("generic", "2.2.0", "Removes the deadline of a key.")
@@ -274,14 +339,18 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::KEYSPACE)
         .doc("generic", "2.6.0", "Removes a key at a time in milliseconds since 1970.")
         .with_keys(1, 1, Access::Writes),
+    row(CommandId::Pexpiretime, "pexpiretime", 2, F::READONLY.and(F::FAST))
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "7.0.0", "Returns the deadline of a key in milliseconds since 1970.")
+        .with_keys(1, 1, Access::Reads),
     row(CommandId::Ping, "ping", -1, F::FAST)
         .in_categories(C::CONNECTION)
         .doc("connection", "1.0.0", "Answers PONG, or its argument.")
         .with_tips(ALL_SHARDS),
-    row(CommandId::Psetex, "psetex", 4, F::WRITE)
+    row(CommandId::Psetex, "psetex", 4, STORING)
         .in_categories(C::STRING)
         .doc("string", "2.6.0", "Sets a string that is removed after some milliseconds.")
-        .with_keys(1, 1, Access::Writes),
+        .with_keys(1, 1, Access::Replaces),
     row(CommandId::Psubscribe, "psubscribe", -2, SUBSCRIBING)
         .doc("pubsub", "2.0.0", "Subscribes to every channel whose name matches a pattern.")
         .cost("O(N), N patterns given")
@@ -307,6 +376,10 @@ pub static COMMANDS: &[CommandSpec] = &[
         "1.0.0",
         "Closes the connection after the replies to all earlier commands.",
     ),
+    row(CommandId::Randomkey, "randomkey", 1, F::READONLY)
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "1.0.0", "Returns any key.")
+        .with_tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"]),
     row(CommandId::Readonly, "readonly", 1, ALWAYS.and(F::FAST)).in_categories(C::CONNECTION).doc(
         "cluster",
         "3.0.0",
@@ -320,7 +393,11 @@ pub static COMMANDS: &[CommandSpec] = &[
     row(CommandId::Rename, "rename", 3, F::WRITE)
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.0.0", "Gives a key another name, and replaces the key that had it.")
-        .with_keys(1, 2, Access::ReadsAndWrites),
+        .having(Keys::Pair(Access::Takes, Access::Replaces)),
+    row(CommandId::Renamenx, "renamenx", 3, F::WRITE.and(F::FAST))
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "1.0.0", "Gives a key another name, if no key has it.")
+        .having(Keys::Pair(Access::Takes, Access::Creates)),
     row(CommandId::Reset, "reset", 1, HANDSHAKE).in_categories(C::CONNECTION).doc(
         "connection",
         "6.2.0",
@@ -334,7 +411,7 @@ pub static COMMANDS: &[CommandSpec] = &[
     row(CommandId::Scan, "scan", -2, F::READONLY)
         .in_categories(C::KEYSPACE)
         .doc("generic", "2.8.0", "Returns some of the keys, and where to continue.")
-        .with_tips(&["nondeterministic_output", "request_policy:special"]),
+        .with_tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),
     row(CommandId::Script, "script", -2, F::NONE)
         .doc("scripting", "2.6.0", "Commands about the scripts that this node stores for EVALSHA.")
         .cost("Depends on subcommand.")
@@ -344,17 +421,22 @@ pub static COMMANDS: &[CommandSpec] = &[
         "1.0.0",
         "Selects the database for keys; channels belong to no database.",
     ),
-    row(CommandId::Set, "set", -3, F::WRITE)
+    row(CommandId::Set, "set", -3, STORING)
         .in_categories(C::STRING)
         .doc("string", "1.0.0", "Sets a string, with a deadline or a condition.")
         .with_keys(1, 1, Access::Sets),
-    row(CommandId::Setex, "setex", 4, F::WRITE)
+    row(CommandId::Setex, "setex", 4, STORING)
         .in_categories(C::STRING)
         .doc("string", "2.0.0", "Sets a string that is removed after some seconds.")
-        .with_keys(1, 1, Access::Writes),
-    row(CommandId::Setnx, "setnx", 3, F::WRITE.and(F::FAST))
+        .with_keys(1, 1, Access::Replaces),
+    row(CommandId::Setnx, "setnx", 3, STORING.and(F::FAST))
         .in_categories(C::STRING)
         .doc("string", "1.0.0", "Sets a string if the key does not exist.")
+        .with_keys(1, 1, Access::Creates),
+    row(CommandId::Setrange, "setrange", 4, STORING)
+        .in_categories(C::STRING)
+        .doc("string", "2.2.0", "Overwrites a part of a string.")
+        .cost("O(N), N bytes of the string")
         .with_keys(1, 1, Access::Writes),
     row(CommandId::Shutdown, "shutdown", -1, OPERATOR.and(F::NO_MULTI).and(F::ALLOW_BUSY)).doc(
         "server",
@@ -383,10 +465,19 @@ pub static COMMANDS: &[CommandSpec] = &[
         .cost("O(N), N shard channels given")
         .with_keys(1, -1, Access::OnlyRoutes)
         .with_channels(Channels::All),
+    row(CommandId::Strlen, "strlen", 2, F::READONLY.and(F::FAST))
+        .in_categories(C::STRING)
+        .doc("string", "2.2.0", "Returns the length of a string.")
+        .with_keys(1, 1, Access::Names),
     row(CommandId::Subscribe, "subscribe", -2, SUBSCRIBING)
         .doc("pubsub", "2.0.0", "Subscribes to channels.")
         .cost("O(N), N channels given")
         .with_channels(Channels::All),
+    row(CommandId::Substr, "substr", 4, F::READONLY)
+        .in_categories(C::STRING)
+        .doc("string", "1.0.0", "Returns a part of a string, like GETRANGE.")
+        .cost("O(N), N bytes of the string")
+        .with_keys(1, 1, Access::Reads),
     row(CommandId::Sunsubscribe, "sunsubscribe", -1, SUBSCRIBING)
         .doc("pubsub", "7.0.0", "Ends subscriptions to shard channels, or to all of them.")
         .cost("O(N), N shard channels")
@@ -394,6 +485,12 @@ pub static COMMANDS: &[CommandSpec] = &[
     row(CommandId::Time, "time", 1, ALWAYS.and(F::FAST))
         .doc("server", "2.6.0", "Returns the node's time in seconds and microseconds.")
         .with_tips(VARYING),
+    row(CommandId::Touch, "touch", -2, F::READONLY.and(F::FAST))
+        .in_categories(C::KEYSPACE)
+        .doc("generic", "3.2.1", "Returns how many of the keys exist, like EXISTS.")
+        .cost("O(N), N keys given")
+        .with_keys(1, -1, Access::Names)
+        .with_tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     row(CommandId::Ttl, "ttl", 2, F::READONLY.and(F::FAST))
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.0.0", "Returns the seconds until a key is removed.")
@@ -407,7 +504,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::KEYSPACE)
         .doc("generic", "4.0.0", "Removes keys and returns their number, like DEL.")
         .cost("O(N), N keys given")
-        .with_keys(1, -1, Access::Writes)
+        .with_keys(1, -1, Access::Removes)
         .with_tips(&["request_policy:multi_shard", "response_policy:agg_sum"]),
     row(CommandId::Unsubscribe, "unsubscribe", -1, SUBSCRIBING)
         .doc("pubsub", "2.0.0", "Ends subscriptions to channels, or to all of them.")
@@ -417,7 +514,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         "2.2.0",
         "Forgets the keys of WATCH.",
     ),
-    row(CommandId::Wait, "wait", 3, F::NOSCRIPT)
+    row(CommandId::Wait, "wait", 3, F::NONE)
         .in_categories(C::CONNECTION)
         .doc("generic", "3.0.0", "Answers 0 at once: there are no replicas.")
         .with_tips(&["request_policy:all_shards", "response_policy:agg_min"]),
@@ -425,7 +522,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::TRANSACTION)
         .doc("transactions", "2.2.0", "Lets the next EXEC run only if these keys have not changed.")
         .with_keys(1, -1, Access::Names),
-    row(CommandId::Xadd, "xadd", -5, F::WRITE.and(F::FAST))
+    row(CommandId::Xadd, "xadd", -5, STORING.and(F::FAST))
         .in_categories(C::STREAM)
         .doc(
             "stream",
@@ -439,7 +536,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Removes entries of a stream.")
         .cost("O(N), N entries given")
-        .with_keys(1, 1, Access::Writes),
+        .with_keys(1, 1, Access::Shortens),
     row(CommandId::Xinfo, "xinfo", -2, F::NONE)
         .doc("stream", "5.0.0", "Commands that describe streams.")
         .cost("Depends on subcommand.")
@@ -457,13 +554,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Returns the entries after an id, and can wait for them. Any node answers.")
         .cost("O(N), N entries returned")
-        .with_streams(),
+        .having(Keys::Streams),
     row(CommandId::Xrevrange, "xrevrange", -4, F::READONLY)
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Returns the entries between two ids, the last one first.")
         .cost("O(N), N entries returned")
         .with_keys(1, 1, Access::Reads),
-    row(CommandId::Xsetid, "xsetid", -3, F::WRITE.and(F::FAST))
+    row(CommandId::Xsetid, "xsetid", -3, STORING.and(F::FAST))
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Sets the last id of a stream.")
         .with_keys(1, 1, Access::Writes),
@@ -471,7 +568,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Removes the oldest entries of a stream.")
         .cost("O(N), N entries removed")
-        .with_keys(1, 1, Access::Writes)
+        .with_keys(1, 1, Access::Shortens)
         .with_tips(VARYING),
 ];
 

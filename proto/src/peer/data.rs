@@ -10,7 +10,11 @@ use prost::encoding::{
     skip_field,
 };
 
-use crate::{peer::FrameError, position::Publication};
+use crate::{
+    message::{ChannelKind, Message},
+    peer::FrameError,
+    position::Publication,
+};
 
 /// Opens a data stream. The receiver accepts it when its own view contains both incarnations.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -81,23 +85,24 @@ pub struct Publish {
     /// Every other node has acknowledged all messages up to this number. Sent now and then; otherwise 0.
     #[prost(uint64, tag = "7")]
     pub stable: u64,
+    /// The publisher continues without its reply, so the acknowledgement may wait for other frames. Older versions ignore it.
+    #[prost(bool, tag = "8")]
+    pub is_patient: bool,
 }
 
 /// A [`Publish`] whose bytes stay in the frame. Nodes decode one for each message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PublishRef<'a> {
-    /// Whether the channel is a shard channel.
-    pub is_shard: bool,
-    /// The channel's name.
-    pub channel: &'a [u8],
-    /// The payload.
-    pub payload: &'a [u8],
+    /// The message.
+    pub message: Message<'a>,
     /// See [`Publish::voters`].
     pub voters: u64,
     /// How the publisher numbers this message.
     pub publication: Option<Publication>,
     /// See [`Publish::stable`].
     pub stable: u64,
+    /// See [`Publish::is_patient`].
+    pub is_patient: bool,
 }
 
 impl<'a> PublishRef<'a> {
@@ -109,22 +114,23 @@ impl<'a> PublishRef<'a> {
 
     /// Decodes the content of a frame, without its length. Skips fields of later versions.
     pub fn decode(mut content: &'a [u8]) -> Result<Self, FrameError> {
-        let mut message = Self::default();
-        let (mut publisher, mut number) = (0, 0);
+        let (mut message, mut voters, mut stable) = (Message::default(), 0, 0);
+        let (mut publisher, mut number, mut is_patient) = (0, 0, false);
         while !content.is_empty() {
             match decode_key(&mut content)? {
-                (1, WireType::Varint) => message.is_shard = decode_varint(&mut content)? != 0,
+                (1, WireType::Varint) => message.kind = ChannelKind::of(decode_varint(&mut content)? != 0),
                 (2, WireType::LengthDelimited) => message.channel = take_bytes(&mut content)?,
                 (3, WireType::LengthDelimited) => message.payload = take_bytes(&mut content)?,
-                (4, WireType::Varint) => message.voters = decode_varint(&mut content)?,
+                (4, WireType::Varint) => voters = decode_varint(&mut content)?,
                 (5, WireType::Varint) => publisher = decode_varint(&mut content)?,
                 (6, WireType::Varint) => number = decode_varint(&mut content)?,
-                (7, WireType::Varint) => message.stable = decode_varint(&mut content)?,
+                (7, WireType::Varint) => stable = decode_varint(&mut content)?,
+                (8, WireType::Varint) => is_patient = decode_varint(&mut content)? != 0,
                 (tag, wire_type) => skip_field(wire_type, tag, &mut content, DecodeContext::default())?,
             }
         }
-        message.publication = (publisher != 0).then_some(Publication { publisher, number });
-        Ok(message)
+        let publication = (publisher != 0).then_some(Publication { publisher, number });
+        Ok(Self { message, voters, publication, stable, is_patient })
     }
 }
 
@@ -151,11 +157,13 @@ pub struct Ack {
 }
 
 /// Appends the frame of a [`Publish`].
-pub fn encode_publish(message: &PublishRef<'_>, buffer: &mut BytesMut) {
-    let PublishRef { is_shard, channel, payload, voters, publication, stable } = *message;
+pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
+    let PublishRef { message: Message { kind, channel, payload }, voters, publication, stable, is_patient } =
+        *publish;
+    let is_shard = kind == ChannelKind::Shard;
     let flag_len = if is_shard { 2 } else { 0 };
     let (publisher, number) = publication.map_or((0, 0), |known| (known.publisher, known.number));
-    let numbers = [(4, voters), (5, publisher), (6, number), (7, stable)];
+    let numbers = [(4, voters), (5, publisher), (6, number), (7, stable), (8, is_patient.into())];
     let numbers = numbers.into_iter().filter(|(_, number)| *number != 0);
     let numbers_len: usize = numbers.clone().map(|(_, number)| 1 + encoded_len_varint(number)).sum();
     // Protobuf omits empty fields.
@@ -198,22 +206,22 @@ mod tests {
             (true, "a", "", 300, u64::MAX, 0),
             (false, "", "b", u64::MAX, 0, u64::MAX),
         ] {
-            let publication = publisher / 2;
+            let (publication, is_patient) = (publisher / 2, stable > 0);
             let (channel, payload) = (Bytes::from(channel), Bytes::from(payload.repeat(200)));
             let mut buffer = BytesMut::new();
             let known = (publisher != 0).then_some(Publication { publisher, number: publication });
             let borrowed = PublishRef {
-                is_shard,
-                channel: &channel,
-                payload: &payload,
+                message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload },
                 voters,
                 publication: known,
                 stable,
+                is_patient,
             };
             encode_publish(&borrowed, &mut buffer);
             assert_eq!(PublishRef::of_frame(&buffer), Ok(borrowed));
             let (channel, payload) = (channel.clone(), payload.clone());
-            let message = Publish { is_shard, channel, payload, voters, publisher, publication, stable };
+            let message =
+                Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient };
             assert_eq!(buffer, encode_frame(&message));
         }
     }
@@ -224,7 +232,7 @@ mod tests {
         encode_key(9, WireType::LengthDelimited, &mut buffer);
         buffer.put_slice(b"\x03new");
         Publish { channel: "c".into(), ..Publish::default() }.encode(&mut buffer).expect("it grows");
-        let message = PublishRef { channel: b"c", ..PublishRef::default() };
+        let message = PublishRef { message: Message::new(b"c", b""), ..PublishRef::default() };
         assert_eq!(PublishRef::decode(&buffer), Ok(message));
     }
 
@@ -233,9 +241,9 @@ mod tests {
         /// schema.
         #[test]
         fn a_publish_is_decoded_like_with_prost(bytes in proptest::collection::vec(0_u8..64, 0..24)) {
-            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable }) = Publish::decode(&*bytes) {
+            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient }) = Publish::decode(&*bytes) {
                 let publication = (publisher != 0).then_some(Publication { publisher, number: publication });
-                let message = PublishRef { is_shard, channel: &channel, payload: &payload, voters, publication, stable };
+                let message = PublishRef { message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload }, voters, publication, stable, is_patient };
                 proptest::prop_assert_eq!(PublishRef::decode(&bytes), Ok(message));
             }
         }

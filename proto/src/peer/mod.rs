@@ -26,7 +26,7 @@ pub use rpc::{
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 7;
+pub const VERSION: u32 = 8;
 
 /// The first version that supports users. Older nodes cannot read log entries about users.
 pub const VERSION_WITH_USERS: u32 = 2;
@@ -34,6 +34,9 @@ pub const VERSION_WITH_USERS: u32 = 2;
 /// The first version that supports keys. Older nodes cannot read log entries about keys, or their snapshots. Versions 5 and 6 had other
 /// entries.
 pub const VERSION_WITH_KEYS: u32 = 7;
+
+/// The first version with the second rules for keys. Older nodes would apply log entries with these rules differently.
+pub const VERSION_WITH_SECOND_RULES: u32 = 8;
 
 /// The first version that agrees with other new nodes on the one that forms the cluster.
 pub const VERSION_WITH_CONSENT: u32 = 6;

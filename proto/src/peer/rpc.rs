@@ -29,7 +29,11 @@ pub mod stream_head {
 
 /// Begins the connection of a client.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct ClientOpen {}
+pub struct ClientOpen {
+    /// The sender understands `answered`. Since version 8.
+    #[prost(bool, tag = "1")]
+    pub wants_answered: bool,
+}
 
 /// A part of what a client and its node say to each other, in RESP.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -37,6 +41,9 @@ pub struct ClientBytes {
     /// It can end within a value.
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: Bytes,
+    /// From the node, instead of bytes: it has sent all replies to this many parts. Since version 8.
+    #[prost(uint64, optional, tag = "2")]
+    pub answered: Option<u64>,
 }
 
 /// A request.
@@ -283,6 +290,12 @@ pub struct LeaseRequest {
     /// Index up to which the node's log is committed and on disk; 0 from older versions.
     #[prost(uint64, tag = "10")]
     pub kept: u64,
+    /// Index up to which the node has applied the log and has it on disk. Since version 8.
+    #[prost(uint64, optional, tag = "11")]
+    pub applied: Option<u64>,
+    /// Whether the latest changes of the node's clients were slow, if there were some. Since version 8.
+    #[prost(bool, optional, tag = "12")]
+    pub are_changes_slow: Option<bool>,
 }
 
 /// The leader's answer.
@@ -345,6 +358,9 @@ pub struct EnterRequest {
     /// For a request to leave: the node will not return. Older versions do not send it.
     #[prost(bool, tag = "12")]
     pub is_final: bool,
+    /// Index up to which the node has applied the log and has it on disk. Since version 8.
+    #[prost(uint64, optional, tag = "13")]
+    pub applied: Option<u64>,
 }
 
 /// Some nodes.

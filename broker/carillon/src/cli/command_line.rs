@@ -7,12 +7,13 @@ use clap::{Parser, Subcommand};
 
 use super::{
     AdminSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings, LogLevelSettings,
-    PublishSettings, SettingFlags, SubscribeSettings, SubscribersSettings,
+    PublishSettings, SettingFlags, SubscribeSettings, SubscribersSettings, overview,
 };
+use crate::demo::DemoSettings;
 
 /// A pub/sub broker that speaks Redis's protocol.
 #[derive(Debug, Parser)]
-#[command(name = "carillon", version, args_conflicts_with_subcommands = true)]
+#[command(name = "carillon", version, args_conflicts_with_subcommands = true, help_template = overview::template())]
 pub struct CommandLine {
     /// The command; `serve` by default.
     #[command(subcommand)]
@@ -34,9 +35,14 @@ pub enum Command {
         /// The folder.
         #[arg(long, env = "CARILLON_DATA_DIR", default_value = "carillon-data")]
         data_dir: PathBuf,
+        /// Do not ask. Without a terminal it never asks.
+        #[arg(long)]
+        force: bool,
     },
     /// Run a cluster in one process, for development.
     Dev(Box<DevSettings>),
+    /// Run three nodes under load, with a page on which you kill a node or cut a link.
+    Demo(DemoSettings),
     /// Show the status of a node and its cluster.
     Status(AdminSettings),
     /// List the nodes of a cluster.

@@ -10,7 +10,9 @@ mod dev;
 mod flags;
 mod line;
 mod manual;
+mod overview;
 mod publish;
+mod set_aside;
 mod status;
 mod subscribe;
 
@@ -35,6 +37,8 @@ pub use dev::DevSettings;
 pub use flags::SettingFlags;
 pub use manual::{CompletionShell, completions, man};
 pub use publish::{PublishSettings, publish};
+pub use set_aside::set_aside;
+pub(crate) use status::ask;
 pub use status::{AdminSettings, drain, nodes, status};
 pub use subscribe::{SubscribeSettings, subscribe};
 

@@ -26,7 +26,18 @@ pub struct AdminSettings {
 
 /// Prints the status of a node and its cluster.
 pub fn status(settings: &AdminSettings) -> ExitCode {
-    show(settings, "/nodes", |status| format!("{}\n{}", summary(status), nodes_table(status)))
+    show(settings, "/nodes", |status| {
+        if is_alone(status) {
+            summary(status)
+        } else {
+            format!("{}\n{}", summary(status), nodes_table(status))
+        }
+    })
+}
+
+/// A member of a cluster has no role at first either, but then it is not in the view.
+fn is_alone(status: &Value) -> bool {
+    status["role"].is_null() && status["in_view"] == true
 }
 
 /// Prints the nodes of a cluster.
@@ -66,7 +77,7 @@ pub(super) fn fail(text: &str) -> ExitCode {
 }
 
 /// Requests `path`, or posts `body` to it.
-pub(super) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> Result<String, String> {
+pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> Result<String, String> {
     let addr = settings.admin_addr;
     let agent: ureq::Agent = ureq::Agent::config_builder()
         .timeout_global(Some(ANSWER_TIME_MAX))
@@ -77,10 +88,13 @@ pub(super) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> R
         .into();
     let url = format!("http://{addr}{path}");
     let token = settings.admin_token_file.as_deref().map(|file| {
-        let token = std::fs::read_to_string(file);
+        let token = carillon_broker::Contents::from(file).text();
         token.map_err(|error| format!("--admin-token-file {}: {error}", file.display()))
     });
-    let bearer = token.transpose()?.map(|token| format!("Bearer {}", token.trim())).unwrap_or_default();
+    let bearer = token
+        .transpose()?
+        .map(|token| format!("Bearer {}", String::from_utf8_lossy(&token)))
+        .unwrap_or_default();
     let response = match body {
         Some(body) => agent.post(&url).header("Authorization", &bearer).send(body),
         None => agent.get(&url).header("Authorization", &bearer).call(),
@@ -121,31 +135,28 @@ fn summary(status: &Value) -> String {
     let mut line = |label: &str, value: String| {
         let _ = writeln!(lines, "{label:<10} {value}");
     };
-    line(
-        "node",
-        format!(
-            "{} (id {}), version {}",
-            text(&status["name"]),
-            text(&status["node"]),
-            text(&status["version"])
-        ),
-    );
+    let id = if is_alone(status) { String::new() } else { format!(" (id {})", text(&status["node"])) };
+    line("node", format!("{}{id}, version {}", text(&status["name"]), text(&status["version"])));
     let why = status["reason"].as_str().map(|why| format!(": {}", line::printable(why))).unwrap_or_default();
     line("condition", format!("{}{why}", text(&status["condition"])));
-    line("cluster", text(&status["cluster_id"]));
-    line(
-        "view",
-        format!("epoch {}, lease for {} ms more", text(&status["epoch"]), text(&status["lease_ms_left"])),
-    );
-    line(
-        "raft",
-        format!(
-            "{}, term {}, leader {}",
-            text(&status["role"]),
-            text(&status["term"]),
-            text(&status["leader"])
-        ),
-    );
+    if is_alone(status) {
+        line("cluster", "none: this node runs alone".to_owned());
+    } else {
+        line("cluster", text(&status["cluster_id"]));
+        line(
+            "view",
+            format!("epoch {}, lease for {} ms more", text(&status["epoch"]), text(&status["lease_ms_left"])),
+        );
+        line(
+            "raft",
+            format!(
+                "{}, term {}, leader {}",
+                text(&status["role"]),
+                text(&status["term"]),
+                text(&status["leader"])
+            ),
+        );
+    }
     for foreign in status["foreign_clusters"].as_array().into_iter().flatten() {
         let [name, addr, id] = ["name", "addr", "cluster_id"].map(|field| text(&foreign[field]));
         line("WARNING", format!("{name} at {addr} belongs to another cluster: {id}"));

@@ -27,7 +27,7 @@ pub enum LogError {
 }
 
 /// Writes the last lines before the process ends.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct LastLines(Lines, Throttle);
 
 impl LastLines {

@@ -10,7 +10,7 @@
 mod segment;
 mod step;
 
-use self::{segment::Segment, step::Step};
+use self::{segment::Segment, step::Element};
 
 /// A pattern.
 ///
@@ -59,9 +59,9 @@ impl Shape {
         let (mut name_len_min, mut suffix_len) = (prefix_len as u32, 0);
         loop {
             let len = rest.len();
-            let Some(step) = Step::next(&mut rest) else { break };
-            name_len_min += u32::from(step != Step::Star);
-            let is_plain = matches!(step, Step::Byte(_)) && len - rest.len() == 1;
+            let Some(step) = Element::next(&mut rest) else { break };
+            name_len_min += u32::from(step != Element::Star);
+            let is_plain = matches!(step, Element::Byte(_)) && len - rest.len() == 1;
             suffix_len = if is_plain { suffix_len + 1 } else { 0 };
         }
         Self { prefix_len: prefix_len as u32, name_len_min, suffix_len }
@@ -102,8 +102,8 @@ impl Shape {
 
 fn matches_behind_prefix(mut pattern: &[u8], mut name: &[u8]) -> bool {
     loop {
-        match (Step::next(&mut pattern), name) {
-            (Some(Step::Star), _) => break,
+        match (Element::next(&mut pattern), name) {
+            (Some(Element::Star), _) => break,
             (Some(step), [byte, behind @ ..]) if step.accepts(*byte) => name = behind,
             (None, []) => return true,
             _ => return false,

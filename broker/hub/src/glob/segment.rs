@@ -2,7 +2,7 @@
 
 use memchr::memmem;
 
-use super::Step;
+use super::Element;
 
 /// Steps of a segment that fit into one word.
 pub(super) const WORD_BITS: usize = 64;
@@ -47,8 +47,8 @@ impl<'a> Segment<'a> {
         let mut len = 0;
         loop {
             let text = &whole[..whole.len() - pattern.len()];
-            match Step::next(pattern) {
-                Some(Step::Star) => return Self { text, len, is_literal: false, is_last: false },
+            match Element::next(pattern) {
+                Some(Element::Star) => return Self { text, len, is_literal: false, is_last: false },
                 None => return Self { text, len, is_literal: false, is_last: true },
                 Some(_) => len += 1,
             }
@@ -63,7 +63,7 @@ impl<'a> Segment<'a> {
     /// Whether each step accepts its byte. `place` must be at least as long.
     fn accepts(self, place: &[u8]) -> bool {
         let mut text = self.text;
-        let steps = std::iter::from_fn(|| Step::next(&mut text));
+        let steps = std::iter::from_fn(|| Element::next(&mut text));
         if self.is_literal {
             place.starts_with(self.text)
         } else {
@@ -127,9 +127,9 @@ impl<'a> Segment<'a> {
     fn note_accepted(self, accepted: &mut [u64], words: usize) {
         let mut text = self.text;
         for at in 0..self.len {
-            let Some(step) = Step::next(&mut text) else { return };
+            let Some(step) = Element::next(&mut text) else { return };
             let (word, bit) = (at / WORD_BITS, 1 << (at % WORD_BITS));
-            if let Step::Byte(byte) = step {
+            if let Element::Byte(byte) = step {
                 accepted[usize::from(byte) * words + word] |= bit;
                 continue;
             }

@@ -2,7 +2,7 @@
 
 /// An element of a pattern.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Step {
+pub(super) enum Element {
     Byte(u8),
     AnyByte,
     Class(Class),
@@ -10,7 +10,7 @@ pub(super) enum Step {
     Star,
 }
 
-impl Step {
+impl Element {
     /// Takes the next step from a pattern's text.
     pub(super) fn next(pattern: &mut &[u8]) -> Option<Self> {
         let (first, rest) = pattern.split_first()?;

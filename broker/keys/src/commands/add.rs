@@ -152,7 +152,7 @@ pub(super) fn xadd(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
     let id = wanted.resolve(last, next)?;
     keys.note_id(id);
     if keys.get(key).is_none() {
-        keys.put(key, Value::Stream(Stream::default()), None);
+        keys.put(key, Value::Stream(Stream::default().into()), None);
     }
     keys.change_stream(key, |stream| {
         stream.push(id, fields);

@@ -1,16 +1,22 @@
 //! Commands about keys of any type.
 
-use carillon_hub::Glob;
+use carillon_hub::{Glob, digest};
 use carillon_proto::resp::{Encoder, Request};
 
 use super::{Done, View, integer, is};
 use crate::{
-    KeyError, Keyspace,
-    keyspace::{Item, KEY_BYTES},
+    KeyError, Keyspace, Rules, database,
+    keyspace::{Item, KEY_BYTES, Value},
 };
 
 /// Keys in a reply of SCAN without COUNT.
 const SCAN_COUNT: usize = 10;
+
+/// The longest string that Redis stores as `embstr`.
+const EMBEDDED_BYTES_MAX: usize = 44;
+
+/// The bits of a cursor: node-redis 4 keeps it in a number of JavaScript, which rounds longer ones.
+const CURSOR_BITS: u32 = f64::MANTISSA_DIGITS;
 
 /// [DEL](https://redis.io/docs/latest/commands/del/) and [UNLINK](https://redis.io/docs/latest/commands/unlink/)
 pub(super) fn del(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
@@ -27,23 +33,46 @@ pub(super) fn exists(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<
 
 /// [TYPE](https://redis.io/docs/latest/commands/type/)
 pub(super) fn kind(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    reply.simple(view.get(request.arg(1)).map_or("none", crate::keyspace::Value::kind));
+    reply.simple(view.get(request.arg(1)).map_or("none", Value::kind));
     Ok(())
 }
 
-/// [TTL](https://redis.io/docs/latest/commands/ttl/) and [PTTL](https://redis.io/docs/latest/commands/pttl/)
-pub(super) fn ttl(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>, unit: u64) -> Done {
+/// [TTL](https://redis.io/docs/latest/commands/ttl/) and [PTTL](https://redis.io/docs/latest/commands/pttl/): the deadline in units since
+/// `start_ms`. For EXPIRETIME and PEXPIRETIME, that is 1970.
+pub(super) fn ttl(
+    view: &View<'_>,
+    request: Request<'_>,
+    reply: &mut Encoder<'_>,
+    unit: u64,
+    start_ms: u64,
+) -> Done {
     match view.item(request.arg(1)).map(|item| item.deadline) {
         None => reply.integer(-2),
         Some(None) => reply.integer(-1),
-        Some(Some(deadline)) => reply.integer((deadline - view.now_ms + unit / 2) / unit),
+        Some(Some(deadline)) => reply.integer((deadline - start_ms + unit / 2) / unit),
     }
     Ok(())
 }
 
 /// [RENAME](https://redis.io/docs/latest/commands/rename/)
 pub(super) fn rename(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let (from, to) = (request.arg(1), request.arg(2));
+    move_key(keys, request.arg(1), request.arg(2))?;
+    reply.simple("OK");
+    Ok(())
+}
+
+/// [RENAMENX](https://redis.io/docs/latest/commands/renamenx/)
+pub(super) fn renamenx(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    keys.get(request.arg(1)).ok_or(KeyError::NoSuchKey)?;
+    let is_free = keys.get(request.arg(2)).is_none();
+    if is_free {
+        move_key(keys, request.arg(1), request.arg(2))?;
+    }
+    reply.integer(u8::from(is_free));
+    Ok(())
+}
+
+fn move_key(keys: &mut Keyspace, from: &[u8], to: &[u8]) -> Done {
     let deadline = keys.get(from).ok_or(KeyError::NoSuchKey)?.deadline;
     if from != to
         && let Some(value) = keys.remove(from)
@@ -51,7 +80,61 @@ pub(super) fn rename(keys: &mut Keyspace, request: Request<'_>, reply: &mut Enco
         keys.put(to, value, deadline);
         keys.note_grown();
     }
-    reply.simple("OK");
+    Ok(())
+}
+
+/// [COPY](https://redis.io/docs/latest/commands/copy/)
+pub(super) fn copy(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let (from, to, selected) = (request.arg(1), request.arg(2), keys.database());
+    let (mut destination, mut replaces, mut options) = (selected, false, request.args(3));
+    while let Some(option) = options.next() {
+        if is(option, "replace") {
+            replaces = true;
+        } else if is(option, "db")
+            && let Some(number) = options.next()
+        {
+            destination = database(integer(number)?).ok_or(KeyError::NoSuchDatabase)?;
+        } else {
+            return Err(KeyError::Syntax);
+        }
+    }
+    if (selected, from) == (destination, to) {
+        return Err(KeyError::SameKey);
+    }
+    let is_free = replaces || keys.get_from(destination, to, keys.now_ms()).is_none();
+    let source = keys.get(from).filter(|_| is_free).cloned();
+    reply.integer(u8::from(source.is_some()));
+    if let Some(source) = source {
+        keys.note_read(source.string_bytes() + source.stream_bytes());
+        keys.select(destination);
+        keys.put(to, source.value, source.deadline);
+        keys.select(selected);
+        keys.note_grown();
+    }
+    Ok(())
+}
+
+/// [RANDOMKEY](https://redis.io/docs/latest/commands/randomkey/): the next key after a random digest.
+pub(super) fn randomkey(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
+    let start = digest([view.seed, view.now_ms].map(u64::to_be_bytes).as_flattened());
+    let all = view.keys.items_from(start).map(|(_, item)| item).chain(view.keys.items());
+    let all = all.inspect(|item| view.note_read(KEY_BYTES + item.key.len()));
+    let mut own = all.filter(|item| item.database == view.database).take(view.keys.len_of(view.database));
+    match own.find(|item| item.is_live(view.now_ms)) {
+        Some(item) => reply.bulk(&item.key),
+        None => reply.null(),
+    }
+    Ok(())
+}
+
+/// [OBJECT ENCODING](https://redis.io/docs/latest/commands/object-encoding/): what Redis returns after SET of this value.
+pub(super) fn encoding(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    match view.get(request.arg(2)) {
+        None => reply.null(),
+        Some(Value::Stream(_)) => reply.bulk("stream"),
+        Some(Value::Text(text)) if text.len() > EMBEDDED_BYTES_MAX => reply.bulk("raw"),
+        Some(Value::Text(text)) => reply.bulk(if integer(text).is_ok() { "int" } else { "embstr" }),
+    }
     Ok(())
 }
 
@@ -119,8 +202,8 @@ pub(super) fn keys(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
     Ok(())
 }
 
-/// [SCAN](https://redis.io/docs/latest/commands/scan/). The cursor is the lowest digest of the remaining keys, so that any node can
-/// continue.
+/// [SCAN](https://redis.io/docs/latest/commands/scan/). The cursor is the start of the lowest digest of the remaining keys, so that
+/// any node can continue.
 pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     // Redis also accepts negative numbers.
     let parsed = |cursor: &str| cursor.parse().or_else(|_| cursor.parse::<i64>().map(i64::cast_unsigned));
@@ -140,20 +223,26 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
             return Err(KeyError::Syntax);
         }
     }
-    let (mut found, mut seen, mut next) = (Vec::new(), 0, 0);
-    for (place, items) in view.keys.items_from(cursor) {
-        if seen >= count {
+    let omitted = if view.rules == Rules::First { 0 } else { u64::BITS - CURSOR_BITS };
+    // A longer cursor is a whole digest, from a node with an older version.
+    let from = cursor.checked_mul(1 << omitted).unwrap_or(cursor);
+    let (mut found, mut last, mut next) = (Vec::new(), 0, 0);
+    for (seen, (place, item)) in view.keys.items_from(from).enumerate() {
+        let place = place >> omitted;
+        // A cursor cannot point between keys that have the same one.
+        if seen >= count && place != last {
             next = place;
             break;
         }
-        seen += items.len();
-        items.iter().for_each(|item| view.note_read(KEY_BYTES + item.key.len()));
-        found.extend(items.iter().filter(|item| {
-            item.database == view.database
-                && item.is_live(view.now_ms)
-                && glob.as_ref().is_none_or(|glob| matches(view, glob, item))
-                && kind.is_none_or(|kind| is(kind, item.value.kind()))
-        }));
+        last = place;
+        view.note_read(KEY_BYTES + item.key.len());
+        if item.database == view.database
+            && item.is_live(view.now_ms)
+            && glob.as_ref().is_none_or(|glob| matches(view, glob, item))
+            && kind.is_none_or(|kind| is(kind, item.value.kind()))
+        {
+            found.push(item);
+        }
     }
     reply.array(2);
     reply.bulk_integer(next);
@@ -164,7 +253,12 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
 
 /// [DBSIZE](https://redis.io/docs/latest/commands/dbsize/): counts expired keys until they are removed, like Redis.
 pub(super) fn dbsize(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
-    reply.integer(view.items().count());
+    // By the first rules, it counts as reading all keys.
+    reply.integer(if view.rules == Rules::First {
+        view.items().count()
+    } else {
+        view.keys.len_of(view.database)
+    });
     Ok(())
 }
 
@@ -212,5 +306,29 @@ mod tests {
         assert!(keys.ask("mget k none k").starts_with("*3\\r\\n$1048576\\r\\nxxx"));
         keys.ask("xadd s 1 f v");
         assert!(keys.ask("xread streams s t s s 0 0 0 0").starts_with("-ERR not executed"));
+    }
+
+    /// node-redis 4 found 946 of 1,000 keys.
+    #[test]
+    fn scan_finds_every_key_once_with_cursors_of_53_bits() {
+        let limits = KeyLimits { stream_bytes_max: 1 << 20, string_bytes_max: 1 << 20, streams_max: 100 };
+        let mut keys = Keyspace::new(limits);
+        let names: Vec<String> = (1000..2000).map(|number| format!("k{number}")).collect();
+        names.iter().for_each(|name| drop(keys.ask(&format!("set {name} v"))));
+        for count in 1..20 {
+            let (mut cursor, mut found) = (0_u64, Vec::new());
+            // The first cursor comes from a node with an older version.
+            keys.rules = Rules::First;
+            while cursor != 0 || found.is_empty() {
+                let reply = keys.ask(&format!("scan {cursor} count {count}"));
+                let parts: Vec<&str> = reply.split("\\r\\n").collect();
+                cursor = parts[2].parse().unwrap();
+                assert!(cursor < 1 << 53 || keys.rules == Rules::First, "{cursor}");
+                found.extend(parts.into_iter().filter(|part| part.starts_with('k')).map(str::to_owned));
+                keys.rules = Rules::Second;
+            }
+            found.sort();
+            assert_eq!(found, names);
+        }
     }
 }

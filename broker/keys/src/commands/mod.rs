@@ -3,6 +3,7 @@
 #![expect(clippy::unnecessary_wraps, reason = "all commands have the same signature")]
 
 mod add;
+mod counters;
 mod generic;
 mod inspect;
 mod range;
@@ -12,70 +13,41 @@ mod strings;
 
 use std::cell::Cell;
 
-use carillon_proto::resp::{Encoder, Request};
+use carillon_proto::{
+    command::{CommandId as Id, find},
+    resp::{Encoder, Request},
+};
 
 pub use self::read::Reading;
 use crate::{
-    KeyError, Keyspace, StreamId,
+    KeyError, Keyspace, Rules, StreamId,
     keyspace::{Item, KEY_BYTES, Value},
     stream::{ENTRY_BYTES, Entry, Stream},
 };
 
 type Done = Result<(), KeyError>;
 
-/// The commands, and the lengths of their requests as in Redis's own table: a negative number is a minimum.
-const COMMANDS: &[(&str, isize)] = &[
-    ("dbsize", 1),
-    ("del", -2),
-    ("eval", -3),
-    ("eval_ro", -3),
-    ("exists", -2),
-    ("expire", -3),
-    ("expireat", -3),
-    ("flushall", -1),
-    ("flushdb", -1),
-    ("get", 2),
-    ("getdel", 2),
-    ("getex", -2),
-    ("keys", 2),
-    ("mget", -2),
-    ("persist", 2),
-    ("pexpire", -3),
-    ("pexpireat", -3),
-    ("psetex", 4),
-    ("pttl", 2),
-    ("rename", 3),
-    ("scan", -2),
-    ("set", -3),
-    ("setex", 4),
-    ("setnx", 3),
-    ("ttl", 2),
-    ("type", 2),
-    ("unlink", -2),
-    ("xadd", -5),
-    ("xdel", -3),
-    ("xinfo", -3),
-    ("xlen", 2),
-    ("xrange", -4),
-    ("xread", -4),
-    ("xrevrange", -4),
-    ("xsetid", -3),
-    ("xtrim", -4),
-];
-
-/// The command of a request.
-fn command(request: Request<'_>) -> Result<&'static str, KeyError> {
-    let name = request.get(0).unwrap_or_default();
-    let found = COMMANDS.iter().find(|(known, _)| is(name, known));
-    let (name, arity) = found.ok_or(KeyError::UnknownCommand)?;
-    let (len, wanted) = (request.len(), arity.unsigned_abs());
-    let is_right = if *arity < 0 { len >= wanted } else { len == wanted };
-    if is_right { Ok(name) } else { Err(KeyError::WrongArity(name)) }
+/// The row of a request, if it can run by these rules.
+fn command(request: Request<'_>, rules: Rules) -> Result<Id, KeyError> {
+    let row = request.get(0).and_then(find).ok_or(KeyError::UnknownCommand)?;
+    let row = request.get(1).and_then(|name| row.subcommand(name)).unwrap_or(row);
+    rules.admit(row)?;
+    if row.accepts(request.len()) { Ok(row.id) } else { Err(KeyError::WrongArity(row.name)) }
 }
 
-/// Whether a request runs a script.
-pub(crate) fn is_script(request: Request<'_>) -> bool {
-    matches!(command(request), Ok("eval" | "eval_ro"))
+/// Whether a request can cause much more work than its length shows.
+pub(crate) fn may_take_long(request: Request<'_>) -> bool {
+    matches!(
+        command(request, Rules::NEWEST),
+        Ok(Id::Append
+            | Id::Copy
+            | Id::Eval
+            | Id::EvalRo
+            | Id::Flushall
+            | Id::Flushdb
+            | Id::Setrange
+            | Id::Xtrim)
+    )
 }
 
 impl Keyspace {
@@ -113,30 +85,40 @@ impl Keyspace {
     }
 
     fn try_run(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-        match command(request)? {
-            "xadd" => add::xadd(self, request, reply),
-            "xtrim" => add::xtrim(self, request, reply),
-            "xdel" => add::xdel(self, request, reply),
-            "xsetid" => add::xsetid(self, request, reply),
-            "set" => strings::set(self, request, reply),
-            "setnx" => strings::setnx(self, request, reply),
-            "setex" => strings::setex(self, request, reply, "setex", 1000),
-            "psetex" => strings::setex(self, request, reply, "psetex", 1),
-            "getdel" => strings::getdel(self, request, reply),
-            "getex" => strings::getex(self, request, reply),
-            "del" | "unlink" => generic::del(self, request, reply),
-            "expire" => generic::expire(self, request, reply, "expire", 1000, false),
-            "pexpire" => generic::expire(self, request, reply, "pexpire", 1, false),
-            "expireat" => generic::expire(self, request, reply, "expireat", 1000, true),
-            "pexpireat" => generic::expire(self, request, reply, "pexpireat", 1, true),
-            "persist" => generic::persist(self, request, reply),
-            "rename" => generic::rename(self, request, reply),
-            "eval" | "eval_ro" => script::eval(self, request, reply),
-            "flushall" => generic::flush(self, request, reply, Keyspace::clear),
-            "flushdb" => generic::flush(self, request, reply, Keyspace::clear_database),
-            _ => {
+        match command(request, self.rules)? {
+            Id::Xadd => add::xadd(self, request, reply),
+            Id::Xtrim => add::xtrim(self, request, reply),
+            Id::Xdel => add::xdel(self, request, reply),
+            Id::Xsetid => add::xsetid(self, request, reply),
+            Id::Set => strings::set(self, request, reply),
+            Id::Setnx => strings::setnx(self, request, reply),
+            Id::Setex => strings::setex(self, request, reply, "setex", 1000),
+            Id::Psetex => strings::setex(self, request, reply, "psetex", 1),
+            Id::Getdel => strings::getdel(self, request, reply),
+            Id::Getex => strings::getex(self, request, reply),
+            Id::Getset => strings::getset(self, request, reply),
+            Id::Mset => strings::mset(self, request, reply),
+            Id::Msetnx => strings::msetnx(self, request, reply),
+            Id::Append => strings::append(self, request, reply),
+            Id::Setrange => strings::setrange(self, request, reply),
+            Id::Incr | Id::Incrby => counters::incr(self, request, reply, 1),
+            Id::Decr | Id::Decrby => counters::incr(self, request, reply, -1),
+            Id::Incrbyfloat => counters::incrbyfloat(self, request, reply),
+            Id::Del | Id::Unlink => generic::del(self, request, reply),
+            Id::Expire => generic::expire(self, request, reply, "expire", 1000, false),
+            Id::Pexpire => generic::expire(self, request, reply, "pexpire", 1, false),
+            Id::Expireat => generic::expire(self, request, reply, "expireat", 1000, true),
+            Id::Pexpireat => generic::expire(self, request, reply, "pexpireat", 1, true),
+            Id::Persist => generic::persist(self, request, reply),
+            Id::Rename => generic::rename(self, request, reply),
+            Id::Renamenx => generic::renamenx(self, request, reply),
+            Id::Copy => generic::copy(self, request, reply),
+            Id::Eval | Id::EvalRo => script::eval(self, request, reply),
+            Id::Flushall => generic::flush(self, request, reply, Keyspace::clear),
+            Id::Flushdb => generic::flush(self, request, reply, Keyspace::clear_database),
+            other => {
                 let view = self.view();
-                let done = query(&view, request, reply);
+                let done = query(&view, other, request, reply);
                 let read = view.read_bytes.get();
                 self.note_read(read);
                 done
@@ -146,32 +128,45 @@ impl Keyspace {
 
     /// The keys of a database at this time, in milliseconds since 1970.
     pub fn at(&self, database: u8, now_ms: u64) -> View<'_> {
-        View { keys: self, database, now_ms, read_bytes: Cell::new(0) }
+        View {
+            keys: self,
+            database,
+            now_ms,
+            rules: Rules::NEWEST,
+            seed: self.progress(),
+            read_bytes: Cell::new(0),
+        }
     }
 
     /// The keys for the present request.
     fn view(&self) -> View<'_> {
-        self.at(self.database(), self.now_ms())
+        View { rules: self.rules, ..self.at(self.database(), self.now_ms()) }
     }
 }
 
-fn query(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    match command(request)? {
-        "get" => strings::get(view, request, reply),
-        "mget" => strings::mget(view, request, reply),
-        "exists" => generic::exists(view, request, reply),
-        "type" => generic::kind(view, request, reply),
-        "ttl" => generic::ttl(view, request, reply, 1000),
-        "pttl" => generic::ttl(view, request, reply, 1),
-        "keys" => generic::keys(view, request, reply),
-        "scan" => generic::scan(view, request, reply),
-        "dbsize" => generic::dbsize(view, reply),
-        "xlen" => range::xlen(view, request, reply),
-        "xrange" => range::xrange(view, request, reply, false),
-        "xrevrange" => range::xrange(view, request, reply, true),
-        "xread" => read::xread(view, request, reply),
-        "xinfo" if is(request.arg(1), "stream") => inspect::stream(view, request, reply),
-        "xinfo" if is(request.arg(1), "groups") => inspect::groups(view, request, reply),
+fn query(view: &View<'_>, command: Id, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    match command {
+        Id::Get => strings::get(view, request, reply),
+        Id::Mget => strings::mget(view, request, reply),
+        Id::Strlen => strings::strlen(view, request, reply),
+        Id::Getrange | Id::Substr => strings::getrange(view, request, reply),
+        Id::Exists | Id::Touch => generic::exists(view, request, reply),
+        Id::Type => generic::kind(view, request, reply),
+        Id::Ttl => generic::ttl(view, request, reply, 1000, view.now_ms),
+        Id::Pttl => generic::ttl(view, request, reply, 1, view.now_ms),
+        Id::Expiretime => generic::ttl(view, request, reply, 1000, 0),
+        Id::Pexpiretime => generic::ttl(view, request, reply, 1, 0),
+        Id::Randomkey => generic::randomkey(view, reply),
+        Id::ObjectEncoding => generic::encoding(view, request, reply),
+        Id::Keys => generic::keys(view, request, reply),
+        Id::Scan => generic::scan(view, request, reply),
+        Id::Dbsize => generic::dbsize(view, reply),
+        Id::Xlen => range::xlen(view, request, reply),
+        Id::Xrange => range::xrange(view, request, reply, false),
+        Id::Xrevrange => range::xrange(view, request, reply, true),
+        Id::Xread => read::xread(view, request, reply),
+        Id::XinfoStream => inspect::stream(view, request, reply),
+        Id::XinfoGroups => inspect::groups(view, request, reply),
         _ => Err(KeyError::UnknownCommand),
     }
 }
@@ -182,14 +177,26 @@ pub struct View<'a> {
     keys: &'a Keyspace,
     database: u8,
     now_ms: u64,
+    /// Reads outside of the log have the newest rules, because no other node repeats them.
+    rules: Rules,
+    /// Chooses the key of RANDOMKEY, together with the time.
+    seed: u64,
     /// Bytes that were read.
     read_bytes: Cell<usize>,
 }
 
 impl<'a> View<'a> {
+    /// Lets RANDOMKEY choose another key although nothing has changed.
+    #[must_use]
+    pub fn with_seed(self, seed: u64) -> Self {
+        Self { seed, ..self }
+    }
+
     /// Runs a request that changes nothing.
     pub fn read(&self, request: Request<'_>, reply: &mut Encoder<'_>) {
-        if let Err(error) = query(self, request, reply) {
+        if let Err(error) =
+            command(request, self.rules).and_then(|command| query(self, command, request, reply))
+        {
             reply.error(error.to_string());
         }
     }
@@ -254,6 +261,11 @@ impl<'a> View<'a> {
 }
 
 impl Keyspace {
+    /// Replaces the string of a key, which keeps its deadline.
+    fn change_text(&mut self, key: &[u8], text: &[u8]) {
+        self.put(key, Value::Text(text.into()), self.get(key).and_then(|item| item.deadline));
+    }
+
     /// The time after this many units of some milliseconds, or at their end since 1970.
     fn deadline(
         &self,

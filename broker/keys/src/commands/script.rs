@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_proto::resp::{Encoder, OwnedRequest, Protocol, Request, Value, ValueDecoder, parse_integer};
-use carillon_script::{Run, Script, Step, Value as LuaValue, digest};
+use carillon_script::{Publish, Run, Script, Step, Value as LuaValue, digest};
 
 use super::{Done, is};
-use crate::{KeyError, Keyspace, database, keyspace::KEY_BYTES};
+use crate::{KeyError, Keyspace, Rules, database, keyspace::KEY_BYTES};
 
 /// How long a script may run, in turns of some 10,000 steps. All nodes run it, and nothing else meanwhile.
 const TURNS_MAX: usize = 20;
+
+/// Limits for the messages of a script. They are sent together, without waiting for slow subscribers in between.
+const MESSAGES_MAX: usize = 1024;
+const PUBLISHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Runs a script as a whole.
 pub(super) fn eval(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
@@ -26,17 +30,24 @@ fn run(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Do
     let digest = digest(&source);
     let script =
         Script::compile(source, digest.clone()).map_err(|error| KeyError::Script(error.to_string()))?;
+    // Older versions reject such a script before it runs.
+    if script.publishes() && keys.rules < Rules::Second {
+        return Err(KeyError::NeedsUpgrade("a script that uses keys and publishes"));
+    }
+    for spec in script.commands.iter().filter(|spec| spec.is_about_keys()) {
+        keys.rules.admit(spec)?;
+    }
     let count = parse_integer(request.arg(2)).and_then(|count| usize::try_from(count).ok());
     let count = count.filter(|count| *count <= request.len() - 3).ok_or(KeyError::Syntax)?;
     let copied = |from: usize| request.args(from).map(Bytes::copy_from_slice);
     let listed: Vec<Bytes> = copied(3).take(count).collect();
     let is_read_only = is(request.arg(0), "eval_ro");
     let mut run = Run::new(Arc::new(script), listed, copied(3 + count).collect(), is_read_only);
-    let mut turns = 0;
+    let (mut turns, mut published_bytes) = (0, 0);
     loop {
         match run.go_on() {
             Step::Keys(args) => run.answer(call(keys, &args)),
-            Step::Publish(_) => run.answer(Err("ERR this script uses keys".to_owned())),
+            Step::Publish(message) => run.answer(publish(keys, message, &mut published_bytes)),
             Step::Busy if turns < TURNS_MAX => turns += 1,
             Step::Busy => return Err(KeyError::Script("the script runs too long, and stopped".to_owned())),
             Step::Done(value) => {
@@ -49,6 +60,20 @@ fn run(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Do
             }
         }
     }
+}
+
+/// Keeps a message for the node of the client. The script gets 0 receivers: it must run in the same way on all nodes, and after a restart.
+fn publish(keys: &mut Keyspace, message: Publish, published_bytes: &mut usize) -> Result<LuaValue, String> {
+    let bytes = message.channel.len() + message.payload.len();
+    if keys.published.len() >= MESSAGES_MAX || *published_bytes + bytes > PUBLISHED_BYTES_MAX {
+        return Err(format!(
+            "ERR a script that uses keys may publish {MESSAGES_MAX} messages with {PUBLISHED_BYTES_MAX} bytes in all"
+        ));
+    }
+    *published_bytes += bytes;
+    keys.note_read(KEY_BYTES + bytes);
+    keys.published.push(message);
+    Ok(LuaValue::Number(0.0))
 }
 
 /// Runs a command of a script, and converts its reply.

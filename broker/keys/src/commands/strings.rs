@@ -8,6 +8,9 @@ use crate::{
     keyspace::{READ_BYTES_MAX, Value},
 };
 
+/// Limit for a string that grows: the longest that SET stores.
+const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// When a key expires after a command.
 #[derive(Clone, Copy)]
 enum Expiry<'a> {
@@ -186,4 +189,108 @@ pub(super) fn getex(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encod
     keys.note_read(read);
     keys.set_deadline(key, deadline);
     Ok(())
+}
+
+/// [GETSET](https://redis.io/docs/latest/commands/getset/)
+pub(super) fn getset(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let view = keys.view();
+    get(&view, request, reply)?;
+    keys.note_read(view.read_bytes.get());
+    keys.put(request.arg(1), Value::Text(request.arg(2).into()), None);
+    Ok(())
+}
+
+/// [MSET](https://redis.io/docs/latest/commands/mset/)
+pub(super) fn mset(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    pairs(request, "mset")?.for_each(|(key, text)| keys.put(key, Value::Text(text.into()), None));
+    reply.simple("OK");
+    Ok(())
+}
+
+/// [MSETNX](https://redis.io/docs/latest/commands/msetnx/)
+pub(super) fn msetnx(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let pairs = pairs(request, "msetnx")?;
+    let are_new = pairs.clone().all(|(key, _)| keys.get(key).is_none());
+    if are_new {
+        pairs.for_each(|(key, text)| keys.put(key, Value::Text(text.into()), None));
+    }
+    reply.integer(u8::from(are_new));
+    Ok(())
+}
+
+/// The keys of a request with their strings.
+fn pairs<'a>(
+    request: Request<'a>,
+    command: &'static str,
+) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone, KeyError> {
+    if request.len().is_multiple_of(2) {
+        return Err(KeyError::WrongArity(command));
+    }
+    Ok((1..request.len()).step_by(2).map(move |at| (request.arg(at), request.arg(at + 1))))
+}
+
+/// [STRLEN](https://redis.io/docs/latest/commands/strlen/)
+pub(super) fn strlen(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    reply.integer(view.text(request.arg(1))?.map_or(0, <[u8]>::len));
+    Ok(())
+}
+
+/// [GETRANGE](https://redis.io/docs/latest/commands/getrange/) and SUBSTR
+pub(super) fn getrange(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let (first, last) = (integer(request.arg(2))?, integer(request.arg(3))?);
+    let text = view.text(request.arg(1))?.unwrap_or_default();
+    let position =
+        |at: i64| (if at < 0 { at + text.len() as i64 } else { at }).clamp(0, text.len() as i64) as usize;
+    let is_reversed = last < first && first < 0;
+    let part = text.get(position(first)..text.len().min(position(last) + 1));
+    reply.bulk(part.filter(|_| !is_reversed).unwrap_or_default());
+    Ok(())
+}
+
+/// [APPEND](https://redis.io/docs/latest/commands/append/)
+pub(super) fn append(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let end = keys.view().text(request.arg(1))?.map_or(0, <[u8]>::len);
+    reply.integer(overwrite(keys, request.arg(1), end, request.arg(2))?);
+    Ok(())
+}
+
+/// [SETRANGE](https://redis.io/docs/latest/commands/setrange/)
+pub(super) fn setrange(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    let start = usize::try_from(integer(request.arg(2))?).map_err(|_| KeyError::NegativeOffset)?;
+    if request.arg(3).is_empty() {
+        return strlen(&keys.view(), request, reply);
+    }
+    reply.integer(overwrite(keys, request.arg(1), start, request.arg(3))?);
+    Ok(())
+}
+
+/// Writes a part of a string, after zeros if the string is shorter. Returns the new length.
+fn overwrite(keys: &mut Keyspace, key: &[u8], start: usize, part: &[u8]) -> Result<usize, KeyError> {
+    let (before, end) = (keys.view().text(key)?.unwrap_or_default(), start.saturating_add(part.len()));
+    if end > TEXT_BYTES_MAX {
+        return Err(KeyError::TooLong(TEXT_BYTES_MAX));
+    }
+    let mut text = vec![0; end.max(before.len())];
+    text[..before.len()].copy_from_slice(before);
+    text[start..end].copy_from_slice(part);
+    // A short request can write megabytes.
+    keys.note_read(text.len());
+    keys.change_text(key, &text);
+    Ok(text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{KeyLimits, Keyspace};
+
+    #[test]
+    fn short_requests_cannot_write_gigabytes() {
+        let limits = KeyLimits { stream_bytes_max: 1 << 30, string_bytes_max: 1 << 30, streams_max: 100 };
+        let mut keys = Keyspace::new(limits);
+        assert!(keys.ask("setrange k 9223372036854775807 x").starts_with("-ERR string exceeds"));
+        assert!(keys.ask("setrange k 16777215 x").starts_with(":16777216"));
+        assert!(keys.ask("append k x").starts_with("-ERR string exceeds"));
+        (0..100).for_each(|number| drop(keys.ask(&format!("copy k k{number}"))));
+        assert_eq!(keys.len(), 3, "the limit of a transaction applies");
+    }
 }

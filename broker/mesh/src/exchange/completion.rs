@@ -50,6 +50,8 @@ pub(super) enum End {
     Unknown,
     /// The completion is in progress.
     Asked(Questions),
+    /// It has failed, and the node is about to be fenced.
+    Failed,
     /// All messages are here.
     Reached,
 }
@@ -80,7 +82,7 @@ enum Said {
     None,
     /// It has all messages up to this number.
     Through(u64),
-    /// It had the missing messages, but has dropped them.
+    /// It has messages up to this number, but not the first missing one.
     Forgotten(u64),
 }
 
@@ -158,9 +160,8 @@ pub enum LossReason {
 
 /// The next step for a departed incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Ask another node. Pass its answer, or the failure, to [`Exchange::told`], [`Exchange::given`] or
-    /// [`Exchange::unanswered`].
+pub enum CompletionStep {
+    /// Ask another node. Pass its answer, or the failure, to [`Exchange::take_reply`].
     Ask(Ask),
     /// All messages are here. The number of those that came from other nodes.
     Complete(NodeIncarnation, u64),
@@ -169,16 +170,21 @@ pub enum Step {
 }
 
 impl Departed {
+    /// Whether the clients of this node may lack messages. Positions must then contain the origin: without it, they say that it has ended.
+    pub(super) fn is_incomplete(&self) -> bool {
+        matches!(self.end, End::Asked(_) | End::Failed)
+    }
+
     /// Stops the completion.
     pub(super) fn stop_asking(&mut self) {
-        if matches!(self.end, End::Asked(_)) {
+        if self.is_incomplete() {
             self.end = End::Unknown;
         }
     }
 
     /// Whether it is older than `time`. A completion in progress keeps it young.
     pub(super) fn is_older_than(&self, time: Nanos, now: Nanos) -> bool {
-        !matches!(self.end, End::Asked(_)) && now.saturating_sub(self.since) >= time
+        !self.is_incomplete() && now.saturating_sub(self.since) >= time
     }
 
     fn last(&self) -> Option<u64> {
@@ -196,32 +202,32 @@ impl Departed {
     }
 
     /// The result of the completion at `now`; `None` if it is in progress.
-    fn verdict(&self, key: NodeIncarnation, me: u64, deadline: Nanos, now: Nanos) -> Option<Step> {
+    fn verdict(&self, key: NodeIncarnation, me: u64, deadline: Nanos, now: Nanos) -> Option<CompletionStep> {
         let End::Asked(questions) = &self.end else { return None };
         let last = self.last()?;
         if let Some((node, _)) = questions.asked.iter().find(|(_, witness)| witness.said == Said::Nothing) {
-            return (now >= deadline).then_some(Step::Lost(key, LossReason::Unanswered(*node)));
+            return (now >= deadline).then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)));
         }
         if self.are_holders_gone(me, questions) {
-            return Some(Step::Lost(key, LossReason::HoldersGone));
+            return Some(CompletionStep::Lost(key, LossReason::HoldersGone));
         }
         let has_more = |witness: &Witness| matches!(witness.said, Said::Through(through) if through > last);
         if let Some((node, _)) = questions.asked.iter().find(|(_, witness)| has_more(witness)) {
-            return (now >= deadline).then_some(Step::Lost(key, LossReason::Unanswered(*node)));
+            return (now >= deadline).then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)));
         }
         let has_forgotten =
             |witness: &Witness| matches!(witness.said, Said::Forgotten(through) if through > last);
         if questions.asked.values().any(has_forgotten) {
-            return Some(Step::Lost(key, LossReason::Forgotten));
+            return Some(CompletionStep::Lost(key, LossReason::Forgotten));
         }
-        Some(Step::Complete(key, questions.taken))
+        Some(CompletionStep::Complete(key, questions.taken))
     }
 }
 
 impl<T> Exchange<T> {
     /// Stores the messages of an incarnation that has left the view, or that this node no longer receives.
     pub(super) fn depart(&mut self, key: NodeIncarnation, origin: Origin, now: Nanos) {
-        let Origin { inbound, seen_since, companions, voters_index } = origin;
+        let Origin { inbound, seen_since, companions, voters_index, .. } = origin;
         if inbound.is_none() && self.departed.contains_key(&key) {
             return;
         }
@@ -257,13 +263,14 @@ impl<T> Exchange<T> {
     }
 
     /// The steps that are due. Call it after each change, and at [`next_ask`](Self::next_ask).
-    pub fn advance(&mut self, now: Nanos) -> Vec<Step> {
+    pub fn advance(&mut self, now: Nanos) -> Vec<CompletionStep> {
         let mut steps = Vec::new();
         let (me, by, epoch, time) =
             (self.node, self.incarnation, self.view.epoch, self.settings.completion());
         for (key, departed) in &mut self.departed {
             if let Some(step) = departed.verdict(*key, me, departed.since + time, now) {
-                departed.end = if matches!(step, Step::Complete(..)) { End::Reached } else { End::Unknown };
+                departed.end =
+                    if matches!(step, CompletionStep::Complete(..)) { End::Reached } else { End::Failed };
                 steps.push(step);
                 continue;
             }
@@ -272,7 +279,7 @@ impl<T> Exchange<T> {
             let due: Vec<_> = questions.next(last).filter(|(_, _, due)| *due <= now).collect();
             for (to, what, _) in due {
                 questions.asked.get_mut(&to).into_iter().for_each(|witness| witness.due = None);
-                steps.push(Step::Ask(Ask { by, to, about: *key, epoch, what }));
+                steps.push(CompletionStep::Ask(Ask { by, to, about: *key, epoch, what }));
             }
         }
         steps
@@ -282,7 +289,7 @@ impl<T> Exchange<T> {
     pub fn next_ask(&self) -> Option<Nanos> {
         let asked = self.departed.values().filter_map(|departed| match &departed.end {
             End::Asked(questions) => Some((departed, questions)),
-            End::Unknown | End::Reached => None,
+            End::Unknown | End::Failed | End::Reached => None,
         });
         asked
             .flat_map(|(departed, questions)| {
@@ -293,7 +300,7 @@ impl<T> Exchange<T> {
     }
 
     /// A node has reported which messages it has.
-    pub fn told(&mut self, ask: &Ask, held: Held, now: Nanos) {
+    pub(super) fn told(&mut self, ask: &Ask, held: Held, now: Nanos) {
         if let Some(witness) = self.witness(ask) {
             let said = held.last.map_or(Said::None, Said::Through);
             *witness = Witness { said, due: Some(now), pause: PAUSE, ..*witness };
@@ -302,7 +309,7 @@ impl<T> Exchange<T> {
 
     /// A node has sent messages, which were passed to [`keep_missing`](Self::keep_missing), or no longer has
     /// them.
-    pub fn given(&mut self, ask: &Ask, has_given: bool, now: Nanos) {
+    pub(super) fn given(&mut self, ask: &Ask, has_given: bool, now: Nanos) {
         let Some(witness) = self.witness(ask) else { return };
         witness.due = Some(now);
         if let (false, Said::Through(through)) = (has_given, witness.said) {
@@ -311,7 +318,7 @@ impl<T> Exchange<T> {
     }
 
     /// A node has not answered. It is asked again after a pause.
-    pub fn unanswered(&mut self, ask: &Ask, now: Nanos) {
+    pub(super) fn unanswered(&mut self, ask: &Ask, now: Nanos) {
         if let Some(witness) = self.witness(ask) {
             witness.due = Some(now + witness.pause);
             witness.pause = (2 * witness.pause).min(PAUSE_MAX);
@@ -324,7 +331,7 @@ impl<T> Exchange<T> {
         }
         match &mut self.departed.get_mut(&ask.about)?.end {
             End::Asked(questions) => questions.asked.get_mut(&ask.to).filter(|witness| witness.due.is_none()),
-            End::Unknown | End::Reached => None,
+            End::Unknown | End::Failed | End::Reached => None,
         }
     }
 
@@ -332,7 +339,7 @@ impl<T> Exchange<T> {
     /// [`keep_missing`](Self::keep_missing). Messages that were requested in an earlier view are rejected:
     /// the node that sent them may have left, and the others can no longer ask it, and may have asked this
     /// node before it had them.
-    pub fn is_missing(&self, ask: &Ask, number: u64) -> bool {
+    pub(super) fn is_missing(&self, ask: &Ask, number: u64) -> bool {
         if (ask.by, ask.epoch) != (self.incarnation, self.view.epoch) {
             return false;
         }
@@ -342,7 +349,7 @@ impl<T> Exchange<T> {
     }
 
     /// Stores a message of a departed incarnation that came from another node and has been delivered.
-    pub fn keep_missing(&mut self, key: NodeIncarnation, frame: Bytes) {
+    pub(super) fn keep_missing(&mut self, key: NodeIncarnation, frame: Bytes) {
         let arrival = self.next_arrival(&frame);
         let Some(Departed { inbound: Some(inbound), end: End::Asked(questions), .. }) =
             self.departed.get_mut(&key)
@@ -351,6 +358,12 @@ impl<T> Exchange<T> {
         };
         inbound.push(frame, arrival, 0, 0);
         questions.taken += 1;
+        // A node that entered late lacks the first missing message, but may be the only one with the following ones.
+        for witness in questions.asked.values_mut() {
+            if let Said::Forgotten(through) = witness.said {
+                witness.said = Said::Through(through);
+            }
+        }
     }
 
     /// The messages of a departed incarnation that this node has.
@@ -360,7 +373,7 @@ impl<T> Exchange<T> {
 
     /// The messages of a departed incarnation from `first` on, or the first part of them; `None` if they are
     /// not here.
-    pub fn missing(&self, key: NodeIncarnation, first: u64) -> Option<Vec<Bytes>> {
+    pub(super) fn missing(&self, key: NodeIncarnation, first: u64) -> Option<Vec<Bytes>> {
         let mut bytes = 0;
         let frames = self.departed.get(&key)?.inbound.as_ref()?.frames_from(first)?.take_while(|frame| {
             let is_first = bytes == 0;

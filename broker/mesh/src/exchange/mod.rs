@@ -2,7 +2,10 @@
 //! of departed nodes. Pure: the data plane (`../plane`) and the simulation use the same code.
 
 mod completion;
+mod events;
+pub(crate) mod frames;
 mod recent;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -10,10 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::{Answered, Arrival, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
+use super::{Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
 use completion::Departed;
-pub use completion::{Ask, AskFor, Held, LossReason, Step};
+pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
+pub use events::{PlaneEvent, PlaneProgress};
+use frames::Frames;
 pub use recent::{NO_NODE, origin};
+pub use streams::{ACK_DELAY, PublishOptions};
 
 /// An incarnation of a node: the node's id and the number of the incarnation.
 pub type NodeIncarnation = (u64, u64);
@@ -78,6 +84,10 @@ struct Origin {
     companions: BTreeSet<u64>,
     /// Log index of the voters of which a majority must have the following messages; 0 if unknown.
     voters_index: u64,
+    /// A new stream first repeats the acknowledgements after this number, which may be lost.
+    repeats_after: Option<u64>,
+    /// Its last message whose publisher waits for the reply.
+    awaited: u64,
 }
 
 /// The changes of a new view for the streams between nodes.
@@ -87,28 +97,17 @@ pub struct Installed {
     pub left: Vec<NodeIncarnation>,
     /// New incarnations. They need streams.
     pub joined: Vec<NodeIncarnation>,
+    /// The streams to the others must start again: a new stream sends the new voters, even without traffic.
+    pub has_new_voters: bool,
 }
 
 /// What an origin reports with a message; zeros if nothing has changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OriginReport {
+struct OriginReport {
     /// Log index of the voters of which a majority must have this message and the following ones.
-    pub voters: u64,
+    voters: u64,
     /// Every other node of the view has the messages up to this number.
-    pub stable: u64,
-}
-
-/// What to do with a received message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
-    /// The next one: deliver it and pass it to [`Exchange::keep`].
-    Next,
-    /// A duplicate.
-    Duplicate,
-    /// Earlier messages are missing: the origin violates the protocol.
-    Gap,
-    /// The origin is not in the view, or has not sent its first number.
-    Stranger,
+    stable: u64,
 }
 
 /// A node's part of the exchange. `T` identifies the publisher that waits for a reply.
@@ -129,6 +128,9 @@ pub struct Exchange<T> {
     unreported_bytes: usize,
     /// Bytes stored since recent messages were last dropped.
     untrimmed_bytes: usize,
+    /// Until this time, another message of this node is likely to follow soon.
+    sends_until: Nanos,
+    frames: Frames,
     outbound: Outbound<T>,
     /// The first view that contains this incarnation.
     in_since: u64,
@@ -151,6 +153,8 @@ impl<T> Exchange<T> {
             voters_told: 0,
             unreported_bytes: 0,
             untrimmed_bytes: 0,
+            sends_until: 0,
+            frames: Frames::default(),
             outbound: outbound(0, &settings),
             in_since: 0,
             arrivals: 0,
@@ -180,7 +184,7 @@ impl<T> Exchange<T> {
     }
 
     /// Whether the first number of every other member of the view is known.
-    pub fn is_complete(&self) -> bool {
+    fn is_complete(&self) -> bool {
         self.is_in() && self.origins.values().all(|origin| origin.inbound.is_some())
     }
 
@@ -208,6 +212,7 @@ impl<T> Exchange<T> {
         if view.epoch < self.view.epoch {
             return installed;
         }
+        installed.has_new_voters = voters.index() != self.voters.index();
         if voters != self.voters {
             let before = std::mem::replace(&mut self.voters, voters);
             self.voters_before.push_back((before, now));
@@ -248,7 +253,14 @@ impl<T> Exchange<T> {
                 // A node that enters later sends all of its messages. One that was there before must send its
                 // first number.
                 let inbound = was_in.then(|| inbound(1, &self.settings));
-                Origin { inbound, seen_since: self.view.epoch, companions: BTreeSet::new(), voters_index: 0 }
+                Origin {
+                    inbound,
+                    seen_since: self.view.epoch,
+                    companions: BTreeSet::new(),
+                    voters_index: 0,
+                    repeats_after: None,
+                    awaited: 0,
+                }
             });
             origin.companions.extend(&companions);
         }
@@ -257,7 +269,7 @@ impl<T> Exchange<T> {
 
     /// Numbers and stores a message of a client of this node. Returns its number, or `None` outside of a
     /// view: other nodes would wait in vain for a number from a view that only this node has.
-    pub fn publish(&mut self, frame: Bytes, ticket: T, now: Nanos) -> Option<u64> {
+    fn publish(&mut self, frame: Bytes, ticket: T, now: Nanos) -> Option<u64> {
         if !self.is_in() {
             return None;
         }
@@ -271,7 +283,7 @@ impl<T> Exchange<T> {
     }
 
     /// What to report with the next message.
-    pub fn report(&self) -> OriginReport {
+    fn report(&self) -> OriginReport {
         let voters = if self.voters_told == self.voters.index() { 0 } else { self.voters.index() };
         OriginReport { voters, stable: if self.is_stable_due() { self.outbound.stable() } else { 0 } }
     }
@@ -282,7 +294,7 @@ impl<T> Exchange<T> {
     }
 
     /// Index of the voters that apply to all messages from `first` on; 0 if earlier voters apply to some.
-    pub fn voters_from(&self, first: u64) -> u64 {
+    fn voters_from(&self, first: u64) -> u64 {
         if first >= self.outbound.first_unanswered() { self.voters.index() } else { 0 }
     }
 
@@ -296,7 +308,7 @@ impl<T> Exchange<T> {
 
     /// The number from which to continue for a peer with this position, and the last one that it has
     /// acknowledged. `None` if that is impossible: the peer is given up.
-    pub fn resume(
+    pub(crate) fn resume(
         &mut self,
         (node, incarnation): NodeIncarnation,
         position: Option<u64>,
@@ -311,7 +323,7 @@ impl<T> Exchange<T> {
 
     /// Processes an acknowledgement. Returns false if it covers messages that were never sent.
     #[must_use]
-    pub fn ack(&mut self, (node, incarnation): NodeIncarnation, through: u64, receivers: &[u64]) -> bool {
+    fn ack(&mut self, (node, incarnation): NodeIncarnation, through: u64, receivers: &[u64]) -> bool {
         self.outbound.ack(node, incarnation, through, receivers)
     }
 
@@ -325,24 +337,13 @@ impl<T> Exchange<T> {
         self.outbound.lags(now)
     }
 
-    /// Whether a stream that was opened in this view can start, or must wait for a view.
-    pub fn is_due(&self, (node, incarnation): NodeIncarnation, epoch: u64) -> bool {
-        self.view.epoch >= epoch || self.view.has(node, incarnation)
-    }
-
-    /// The position with an origin: `None` if it is not in the view, otherwise the last number if the first
-    /// is known.
-    pub fn position_with(&self, key: NodeIncarnation) -> Option<Option<u64>> {
-        Some(self.origins.get(&key)?.inbound.as_ref().map(Inbound::last))
-    }
-
     /// The other members of the view, each with its last received number.
     pub fn received(&self) -> impl Iterator<Item = (NodeIncarnation, Option<u64>)> {
         self.origins.iter().map(|(key, origin)| (*key, origin.inbound.as_ref().map(Inbound::last)))
     }
 
     /// Records the report of an origin. Its voters apply from its next message on.
-    pub fn note_report(&mut self, key: NodeIncarnation, report: OriginReport) {
+    fn note_report(&mut self, key: NodeIncarnation, report: OriginReport) {
         if report == OriginReport::default() {
             return;
         }
@@ -358,7 +359,7 @@ impl<T> Exchange<T> {
     /// An origin continues from number `first`. Returns false if it violates the protocol or is not in the
     /// view.
     #[must_use]
-    pub fn start(&mut self, key: NodeIncarnation, first: u64) -> bool {
+    fn start(&mut self, key: NodeIncarnation, first: u64) -> bool {
         let Some(origin) = self.origins.get_mut(&key) else { return false };
         match &origin.inbound {
             None if first == 0 => return false,
@@ -368,22 +369,12 @@ impl<T> Exchange<T> {
         true
     }
 
-    /// What to do with message `number` of an origin.
-    pub fn take(&self, key: NodeIncarnation, number: u64) -> Taken {
-        match self.inbound(key).map(|inbound| inbound.arrival(number)) {
-            None => Taken::Stranger,
-            Some(None) => Taken::Gap,
-            Some(Some(Arrival::Next)) => Taken::Next,
-            Some(Some(Arrival::Duplicate)) => Taken::Duplicate,
-        }
-    }
-
-    /// Stores the next message of an origin. It had `receivers` subscribers so far, and `legs` shards have
+    /// Stores the next message of an origin. It had `receivers` subscribers so far, and `shards_left` shards have
     /// not reported their number.
-    pub fn keep(&mut self, key: NodeIncarnation, frame: Bytes, receivers: u64, legs: u32) {
+    fn keep(&mut self, key: NodeIncarnation, frame: Bytes, receivers: u64, shards_left: u32) {
         let arrival = self.next_arrival(&frame);
         if let Some(inbound) = self.inbound_mut(key) {
-            inbound.push(frame, arrival, receivers, legs);
+            inbound.push(frame, arrival, receivers, shards_left);
         }
     }
 
@@ -392,24 +383,6 @@ impl<T> Exchange<T> {
         if let Some(inbound) = self.inbound_mut(key) {
             inbound.count(number, receivers);
         }
-    }
-
-    /// Takes the next acknowledgement for an origin, with the receivers of each message.
-    pub fn take_ack(&mut self, key: NodeIncarnation, receivers: &mut Vec<u64>) -> Option<u64> {
-        self.inbound_mut(key)?.take_ack(receivers)
-    }
-
-    /// The acknowledgements that were sent on earlier streams and may be lost. `arrived` is the last one that
-    /// arrived.
-    pub fn acked_before(
-        &self,
-        key: NodeIncarnation,
-        arrived: Option<u64>,
-        receivers: &mut Vec<u64>,
-    ) -> Option<u64> {
-        let inbound = self.inbound(key)?;
-        receivers.extend(inbound.counts_after(arrived.unwrap_or(u64::MAX)));
-        Some(inbound.acked()).filter(|acked| *acked > 0)
     }
 
     /// Drops old messages. Call it regularly.
@@ -431,7 +404,7 @@ impl<T> Exchange<T> {
 
     /// The peers that have lacked a message for the eviction time, or are given up: the leader must know
     /// them.
-    pub fn laggards(&self, now: Nanos) -> impl Iterator<Item = NodeIncarnation> {
+    fn laggards(&self, now: Nanos) -> impl Iterator<Item = NodeIncarnation> {
         let is_in = self.is_in();
         self.outbound.laggards(now, self.settings.eviction).filter(move |_| is_in)
     }
@@ -439,7 +412,7 @@ impl<T> Exchange<T> {
     /// A peer that lacks messages and has been in the view for far too long, because the leader does not
     /// evict it. This node must leave instead: the others then complete its messages, also for that peer, or
     /// the peer is fenced.
-    pub fn stuck(&self, now: Nanos) -> Option<NodeIncarnation> {
+    fn stuck(&self, now: Nanos) -> Option<NodeIncarnation> {
         self.outbound.stuck(now, self.settings.stuck()).filter(|_| self.is_in())
     }
 

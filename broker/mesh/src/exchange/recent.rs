@@ -32,7 +32,7 @@ pub fn origin(key: NodeIncarnation) -> Origin {
 impl<T> Exchange<T> {
     /// The position with each origin that has not ended.
     pub fn position(&self) -> Position {
-        let departed = self.departed.iter().filter(|(_, departed)| matches!(departed.end, End::Asked(_)));
+        let departed = self.departed.iter().filter(|(_, departed)| departed.is_incomplete());
         let departed = departed.map(|(key, departed)| (key, &departed.inbound));
         let present = self.origins.iter().map(|(key, origin)| (key, &origin.inbound));
         let others = departed
@@ -131,7 +131,7 @@ impl<T> Exchange<T> {
         }
         // An origin of the client's view that the client does not list had ended there.
         let is_past = |(key, departed): (&NodeIncarnation, &Departed)| {
-            matches!(departed.end, End::Asked(_))
+            departed.is_incomplete()
                 && cursor.epoch >= departed.seen_since
                 && !cursor.next.contains_key(&origin(*key))
         };

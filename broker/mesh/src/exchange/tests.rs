@@ -1,7 +1,14 @@
 use bytes::Bytes;
-use carillon_proto::position::{Cursor, Origin, Position, Stamp};
+use carillon_proto::{
+    message::Message,
+    peer::{Ack, PublishRef},
+    position::{Cursor, Origin, Position, Stamp},
+};
 
-use super::{Ask, AskFor, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation, OriginReport, Step};
+use super::{
+    ACK_DELAY, Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation,
+    OriginReport, PublishOptions,
+};
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
 const EVICTION: Nanos = 3_500_000_000;
@@ -34,7 +41,7 @@ fn one_of_three(voters: Voters, messages_of_3: u64) -> Exchange<u32> {
 
 fn asks(exchange: &mut Exchange<u32>, now: Nanos) -> Vec<Ask> {
     let only_asks = |step| match step {
-        Step::Ask(ask) => ask,
+        CompletionStep::Ask(ask) => ask,
         other => panic!("not a question: {other:?}"),
     };
     exchange.advance(now).into_iter().map(only_asks).collect()
@@ -55,7 +62,7 @@ fn missing_messages_are_taken_from_another_survivor() {
         exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
     }
     exchange.given(&ask, true, 2);
-    assert_eq!(exchange.advance(2), [Step::Complete((3, 30), 2)]);
+    assert_eq!(exchange.advance(2), [CompletionStep::Complete((3, 30), 2)]);
     assert_eq!((exchange.holds((3, 30)).last, exchange.next_ask()), (Some(4), None));
 }
 
@@ -86,7 +93,7 @@ fn a_new_incarnation_is_not_asked_for_earlier_messages() {
     let ask = asks(&mut exchange, 0)[0];
     assert_eq!(ask.to, 2);
     exchange.told(&ask, Held { last: Some(2) }, 1);
-    assert_eq!(exchange.advance(1), [Step::Complete((3, 30), 0)]);
+    assert_eq!(exchange.advance(1), [CompletionStep::Complete((3, 30), 0)]);
 }
 
 #[test]
@@ -100,7 +107,7 @@ fn an_unfinished_completion_never_expires() {
     exchange.tick(limit - 1);
     let ask = asks(&mut exchange, limit - 1)[0];
     exchange.unanswered(&ask, limit - 1);
-    assert_eq!(exchange.advance(limit), [Step::Lost((3, 30), LossReason::Unanswered(2))]);
+    assert_eq!(exchange.advance(limit), [CompletionStep::Lost((3, 30), LossReason::Unanswered(2))]);
     exchange.tick(100 * EVICTION);
     assert_eq!(exchange.advance(100 * EVICTION), []);
 }
@@ -114,7 +121,7 @@ fn a_crash_during_a_completion_fences_no_other_node() {
     let ask = asks(&mut exchange, 0)[0];
     exchange.unanswered(&ask, EVICTION - 1);
     let removed = EVICTION + EVICTION / 4;
-    assert!(!exchange.advance(removed).iter().any(|step| matches!(step, Step::Lost(..))));
+    assert!(!exchange.advance(removed).iter().any(|step| matches!(step, CompletionStep::Lost(..))));
 }
 
 #[test]
@@ -132,7 +139,7 @@ fn messages_are_completed_although_another_node_is_silent() {
     exchange.given(&ask, true, 2);
     let ask = asks(&mut exchange, 30_000_000)[0];
     exchange.told(&ask, Held { last: Some(0) }, 30_000_000);
-    assert_eq!(exchange.advance(30_000_000), [Step::Complete((3, 30), 1)]);
+    assert_eq!(exchange.advance(30_000_000), [CompletionStep::Complete((3, 30), 1)]);
 }
 
 #[test]
@@ -140,7 +147,7 @@ fn messages_are_lost_when_a_majority_of_holders_is_gone() {
     let mut exchange = one_of_three([1, 2, 3].into(), 0);
     exchange.install(view(7, &[(1, 10), (2, 21)]), [1, 2, 3].into(), 0);
     // Node 2 does not know its own earlier messages, and node 3 has left.
-    let lost = |key| Step::Lost(key, LossReason::HoldersGone);
+    let lost = |key| CompletionStep::Lost(key, LossReason::HoldersGone);
     assert_eq!(exchange.advance(0), [lost((2, 20)), lost((3, 30))]);
 }
 
@@ -175,7 +182,7 @@ fn holders_are_counted_per_configuration() {
     for ask in asks(&mut exchange, 2) {
         exchange.told(&ask, Held { last: Some(0) }, 3);
     }
-    let lost = |key| Step::Lost(key, LossReason::HoldersGone);
+    let lost = |key| CompletionStep::Lost(key, LossReason::HoldersGone);
     assert_eq!(exchange.advance(3), [lost((2, 20)), lost((3, 30))]);
 }
 
@@ -189,7 +196,7 @@ fn former_voters_do_not_count() {
     for ask in asks(&mut exchange, SETTINGS.ring_time) {
         exchange.told(&ask, Held { last: Some(0) }, SETTINGS.ring_time);
     }
-    let complete = |key| Step::Complete(key, 0);
+    let complete = |key| CompletionStep::Complete(key, 0);
     assert_eq!(exchange.advance(SETTINGS.ring_time), [complete((2, 20)), complete((3, 30))]);
 }
 
@@ -210,12 +217,12 @@ fn voters_before_the_announced_ones_do_not_count() {
     exchange.note_report((3, 30), OriginReport { voters: 4, stable: 0 });
     exchange.note_report((3, 30), OriginReport { voters: 9, stable: 0 });
     exchange.install(survivors.clone(), new.clone(), 2);
-    assert_eq!(end(&mut exchange), [Step::Complete((3, 30), 0)]);
+    assert_eq!(end(&mut exchange), [CompletionStep::Complete((3, 30), 0)]);
 
     let mut unsaid = one_of_three(Voters::from([3]).at(4), 0);
     unsaid.install(view(5, &members), new.clone(), 1);
     unsaid.install(survivors, new, 2);
-    assert_eq!(end(&mut unsaid), [Step::Lost((3, 30), LossReason::HoldersGone)]);
+    assert_eq!(end(&mut unsaid), [CompletionStep::Lost((3, 30), LossReason::HoldersGone)]);
 }
 
 #[test]
@@ -367,4 +374,66 @@ fn an_origin_reports_stable_messages_now_and_then() {
         exchange.complete(u64::MAX / 2, &mut Vec::new());
     }
     assert_eq!(reports, [0, 0, 1, 2, 3, 4], "each message has more than a thirty-second of the limit");
+}
+
+/// A position without the origin tells a resuming client that it has all its messages.
+#[test]
+fn a_failed_completion_stays_in_positions_until_the_fence() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 2);
+    exchange.install(view(6, &[(1, 10)]), [1, 2, 3].into(), 0);
+    assert!(exchange.advance(0).contains(&CompletionStep::Lost((3, 30), LossReason::HoldersGone)));
+    let stamp = Stamp { origin: Origin { node: 3, incarnation: 30 }, number: 2 };
+    assert!(exchange.position().seen.contains(&stamp));
+    exchange.begin(1, 11, 1);
+    assert!(!exchange.position().seen.contains(&stamp));
+}
+
+/// Node 2 has entered late, and has only the second message. Node 4 has only the first.
+#[test]
+fn missing_messages_are_combined_from_two_survivors() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    exchange.install(view(6, &[(1, 10), (2, 20), (3, 30), (4, 40)]), [1, 2, 3].into(), 0);
+    exchange.install(view(7, &[(1, 10), (2, 20), (4, 40)]), [1, 2, 3].into(), 0);
+    for (ask, last) in asks(&mut exchange, 0).iter().zip([2, 1]) {
+        exchange.told(ask, Held { last: Some(last) }, 0);
+    }
+    for (node, number, has_it) in [(2, 1, false), (4, 1, true), (2, 2, true)] {
+        let ask = asks(&mut exchange, 0)[0];
+        assert_eq!((ask.to, ask.what), (node, AskFor::Messages(number)));
+        if has_it {
+            exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
+        }
+        exchange.given(&ask, has_it, 0);
+    }
+    assert_eq!(exchange.advance(0), [CompletionStep::Complete((3, 30), 2)]);
+}
+
+/// Publishes a message, and returns its frame.
+fn send(exchange: &mut Exchange<u32>, is_patient: bool) -> Bytes {
+    let number =
+        exchange.send(Message::new(b"c", b"x"), PublishOptions { publication: None, is_patient }, 0, 0);
+    exchange.outbound().frame(number.expect("it is in the view")).expect("it is in the view").clone()
+}
+
+#[test]
+fn acknowledgements_wait_only_if_nobody_waits_and_a_message_is_likely() {
+    let (mut exchange, from) = (one_of_three([1, 2, 3].into(), 0), (2, 20));
+    let (patient, awaited) = (send(&mut exchange, true), send(&mut exchange, false));
+    exchange.receive(from, 1, patient, true, |_| (1, 0)).expect("it is in the view");
+    assert!(exchange.may_hold_acks(ACK_DELAY));
+    assert!(!exchange.may_hold_acks(2 * ACK_DELAY), "this node has stopped publishing");
+
+    exchange.receive(from, 2, awaited, true, |_| (1, 1)).expect("it is in the view");
+    assert!(exchange.next_ack(from, &mut Ack::default()));
+    assert!(!exchange.may_hold_acks(0), "another shard still counts the awaited message");
+    exchange.count(from, 2, 1);
+    assert!(exchange.next_ack(from, &mut Ack::default()));
+    assert!(exchange.may_hold_acks(0));
+}
+
+#[test]
+fn with_a_short_grace_period_every_message_is_acknowledged_at_once() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    exchange.settings.grace = 2 * ACK_DELAY;
+    assert!(!PublishRef::of_frame(&send(&mut exchange, true)).expect("it is in the view").is_patient);
 }

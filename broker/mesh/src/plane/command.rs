@@ -7,7 +7,7 @@ use carillon_proto::peer::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::{Lag, LossReason, View, Voters, quic::Channel};
+use crate::{Lag, PlaneEvent, PlaneProgress, View, Voters, quic::Channel};
 
 /// A command to the data plane.
 #[derive(Debug)]
@@ -37,41 +37,10 @@ pub enum PlaneCommand {
     },
     /// Asks which messages of a departed node are here. Answered when the view of the question is installed.
     CompletionQuery(CompletionQueryRequest, oneshot::Sender<CompletionQueryReply>),
-    /// Asks for messages of a departed node; the answer is `None` if they were dropped.
-    CompletionFetch(CompletionFetchRequest, oneshot::Sender<Option<CompletionFetchReply>>),
+    /// Asks for messages of a departed node; the answer is empty if they were dropped.
+    CompletionFetch(CompletionFetchRequest, oneshot::Sender<CompletionFetchReply>),
     /// Asks for statistics.
     Report(oneshot::Sender<PlaneReport>),
-}
-
-/// An event of the data plane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlaneEvent {
-    /// A peer of the view has lacked messages for the eviction time, or is given up.
-    Lags {
-        /// The reporting incarnation of this node. Reports of earlier ones are outdated.
-        by: u64,
-        /// The peer.
-        node: u64,
-        /// Its incarnation.
-        incarnation: u64,
-    },
-    /// Messages of a departed node are, or may be, lost to this node, which must be fenced.
-    Hole {
-        /// The incarnation of this node that lacks them.
-        by: u64,
-        /// The departed node.
-        node: u64,
-        /// The reason.
-        reason: LossReason,
-    },
-    /// A peer lacks messages and stays in the view: this node must leave, so that others complete its
-    /// messages.
-    Stuck {
-        /// The reporting incarnation of this node.
-        by: u64,
-        /// The peer.
-        node: u64,
-    },
 }
 
 /// The sender of the data plane's events.
@@ -122,17 +91,6 @@ impl PlaneOutlet {
             is_new
         });
     }
-}
-
-/// The progress of the data plane.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PlaneProgress {
-    /// The current incarnation.
-    pub incarnation: u64,
-    /// The epoch of the installed view.
-    pub epoch: u64,
-    /// Whether the first message number of every other member is known.
-    pub is_complete: bool,
 }
 
 /// Statistics of the data plane.

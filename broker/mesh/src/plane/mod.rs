@@ -22,55 +22,61 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::{Bytes, BytesMut};
 use carillon_proto::{
-    peer::{CompletionFetchReply, CompletionQueryReply, PublishRef, encode_publish},
-    position::{Cursor, Label, Position, Publication, Recent, Stamp},
+    message::Message,
+    peer::PublishRef,
+    position::{Cursor, Label, Position, Recent, Stamp},
 };
-use carillon_system::clock;
+use carillon_system::{Tasks, clock};
 use tokio::sync::{Notify, mpsc};
 
-pub use self::command::{PlaneCommand, PlaneEvent, PlaneInlet, PlaneOutlet, PlaneProgress, PlaneReport};
+pub use self::command::{PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
 use self::streams::Streams;
-use super::{Answered, Exchange, ExchangeSettings, Links, NodeIncarnation, OriginReport, origin};
+use super::{Answered, Exchange, ExchangeSettings, Links, NodeIncarnation, PublishOptions, origin};
 
-/// The interface to the clients of this node.
-pub trait Local: Debug + 'static {
+/// The shard on whose thread the data plane runs. It reaches all clients of the node. A delivery must not call the data plane.
+pub trait FirstShard: Debug + 'static {
     /// Identifies the publisher that waits for a reply.
     type Ticket: Debug;
 
     /// Delivers message `number` of the origin at index `slot`. Returns the number of subscribers so far, and
     /// the number of shards that will report theirs with [`Plane::counted`].
-    fn deliver(&self, message: &PublishRef<'_>, slot: u64, number: u64) -> (u64, u32);
+    fn deliver(&self, message: Message<'_>, slot: u64, number: u64) -> (u64, u32);
 
     /// Delivers a message of a node that left the view at `by`, to subscribers that existed then. They are
     /// not counted.
-    fn deliver_missing(&self, message: &PublishRef<'_>, by: Instant);
+    fn deliver_missing(&self, message: Message<'_>, by: Instant);
 
     /// Whether clients want message numbers.
     fn wants_numbers(&self) -> bool;
 
     /// Delivers a message to those clients. [`deliver`](Self::deliver), or the publishing node, has counted
     /// them.
-    fn deliver_numbered(&self, label: Label, is_shard: bool, channel: &[u8], payload: &[u8]);
+    fn deliver_numbered(&self, label: Label, message: Message<'_>);
 
     /// Sends the node's position to those clients.
-    fn tell_position(&self, position: Position);
+    fn tell_position(self: &Rc<Self>, position: Position);
 
     /// The other nodes have a message, with this number of subscribers.
-    fn complete(&self, ticket: Self::Ticket, receivers: u64);
+    fn complete(self: &Rc<Self>, ticket: Self::Ticket, receivers: u64);
 
     /// Calls [`Plane::flush`] soon, together with other output of this thread.
     fn schedule_flush(&self);
 
+    /// A publisher waits for the reply to a message that has just arrived.
+    fn note_awaited(&self);
+
     /// Whether this node's lease is valid now.
-    fn may_act(&self) -> bool;
+    fn has_lease(&self) -> bool;
 
     /// Sets whether publishers must wait.
     fn set_full(&self, is_full: bool);
 
     /// How long publishers should wait for subscribers of this node that are far behind, since the last call.
     fn take_backpressure(&self) -> Option<Duration>;
+
+    /// The tasks of the node.
+    fn tasks(&self) -> &Tasks;
 
     /// Subscribers of another node are far behind: publishers of messages that are complete now should wait
     /// for this time.
@@ -85,86 +91,65 @@ struct State<T> {
     streams: Streams,
     /// When incarnations with incomplete messages left, on the clock for the start of connections.
     left: HashMap<NodeIncarnation, Instant>,
-    encoded: BytesMut,
     has_published: bool,
-}
-
-impl<T> State<T> {
-    /// A small frame that arrived, copied next to the others. It would otherwise keep its whole datagram in memory.
-    fn compact(&mut self, frame: Bytes) -> Bytes {
-        if frame.len() >= COPIED_BYTES_MAX {
-            return frame;
-        }
-        self.reserve(frame.len());
-        self.encoded.extend_from_slice(&frame);
-        self.encoded.split().freeze()
-    }
-
-    /// Makes room for an encoded frame. All frames of a chunk are dropped at about the same time.
-    fn reserve(&mut self, bytes: usize) {
-        if self.encoded.capacity() < bytes {
-            self.encoded.reserve(bytes.max(ENCODED_CHUNK));
-        }
-    }
 }
 
 /// The data plane.
 #[derive(Debug)]
-pub struct Plane<L: Local> {
-    local: L,
+pub struct Plane<S: FirstShard> {
+    shard: Rc<S>,
     links: Arc<Links>,
     settings: ExchangeSettings,
-    state: RefCell<State<L::Ticket>>,
-    answered: RefCell<Vec<Answered<L::Ticket>>>,
+    state: RefCell<State<S::Ticket>>,
+    answered: RefCell<Vec<Answered<S::Ticket>>>,
     deadline: Notify,
     deadline_sleeps: Cell<bool>,
     is_full: Cell<bool>,
+    /// Acknowledgements wait for a message of this node.
+    holds_acks: Cell<bool>,
+    /// Signals a change of `holds_acks`.
+    hold_changed: Notify,
     /// Signals that there may be questions about departed nodes.
     asks: Notify,
     outlet: PlaneOutlet,
 }
 
-/// Frames are encoded into chunks of this size.
-const ENCODED_CHUNK: usize = 64 * 1024;
-
-/// Smaller frames are copied together; larger ones are shared.
-const COPIED_BYTES_MAX: usize = 4096;
-
-impl<L: Local> Plane<L> {
+impl<S: FirstShard> Plane<S> {
     /// Starts the data plane on the current thread, which must have a local runtime.
     pub fn start(
-        local: L,
+        shard: Rc<S>,
         links: Arc<Links>,
         settings: ExchangeSettings,
         commands: mpsc::UnboundedReceiver<PlaneCommand>,
         outlet: PlaneOutlet,
     ) -> Rc<Self> {
-        let plane = Self::new(local, links, settings, outlet);
-        let tasks = [
-            tokio::task::spawn_local(Rc::clone(&plane).keep_deadlines()),
-            tokio::task::spawn_local(Rc::clone(&plane).tick()),
-            tokio::task::spawn_local(Rc::clone(&plane).complete_departed()),
+        let plane = Self::new(shard, links, settings, outlet);
+        let tasks = plane.shard.tasks();
+        let endless = [
+            tasks.spawn_local_endless("deadlines of messages", Rc::clone(&plane).keep_deadlines()),
+            tasks.spawn_local_endless("held acknowledgements", Rc::clone(&plane).release_acks()),
+            tasks.spawn_local_endless("tick of the data plane", Rc::clone(&plane).tick()),
+            tasks.spawn_local_endless("messages of departed nodes", Rc::clone(&plane).complete_departed()),
         ];
-        let obedient = Rc::clone(&plane);
-        tokio::task::spawn_local(async move {
-            obedient.obey(commands).await;
+        let executing = Rc::clone(&plane);
+        tasks.spawn_local("data plane", async move {
+            executing.execute(commands).await;
             // The sender of commands was dropped: the membership has ended.
-            tasks.iter().for_each(tokio::task::JoinHandle::abort);
+            endless.iter().for_each(tokio::task::JoinHandle::abort);
         });
         plane
     }
 
-    fn new(local: L, links: Arc<Links>, settings: ExchangeSettings, outlet: PlaneOutlet) -> Rc<Self> {
+    fn new(shard: Rc<S>, links: Arc<Links>, settings: ExchangeSettings, outlet: PlaneOutlet) -> Rc<Self> {
         let state = State {
             exchange: Exchange::new(settings),
             told: Position::default(),
             streams: Streams::default(),
             left: HashMap::new(),
-            encoded: BytesMut::new(),
             has_published: false,
         };
         Rc::new(Self {
-            local,
+            shard,
             links,
             settings,
             state: RefCell::new(state),
@@ -172,66 +157,56 @@ impl<L: Local> Plane<L> {
             deadline: Notify::new(),
             deadline_sleeps: Cell::new(false),
             is_full: Cell::new(false),
+            holds_acks: Cell::new(false),
+            hold_changed: Notify::new(),
             asks: Notify::new(),
             outlet,
         })
     }
 
     /// Accepts a message of a client of this node.
-    pub fn publish(
-        &self,
-        is_shard: bool,
-        channel: &[u8],
-        payload: &[u8],
-        publication: Option<Publication>,
-        ticket: L::Ticket,
-    ) {
+    pub fn publish(&self, message: Message<'_>, options: PublishOptions, ticket: S::Ticket) {
         let mut state = self.state.borrow_mut();
-        if !state.exchange.is_in() {
+        let Some(number) = state.exchange.send(message, options, ticket, clock::now_ns()) else {
             // The connection is from before the fence, and is being closed.
             return;
-        }
-        state.reserve(channel.len() + payload.len() + 64);
-        let OriginReport { voters, stable } = state.exchange.report();
-        let message = PublishRef { is_shard, channel, payload, voters, publication, stable };
-        encode_publish(&message, &mut state.encoded);
-        let frame = state.encoded.split().freeze();
-        let Some(number) = state.exchange.publish(frame, ticket, clock::now_ns()) else { return };
+        };
         state.has_published = true;
         let me = state.exchange.me();
         let is_full = state.exchange.outbound().is_full();
         drop(state);
         if !self.is_full.get() && is_full {
             self.is_full.set(true);
-            self.local.set_full(true);
+            self.shard.set_full(true);
         }
-        if self.local.wants_numbers() {
-            let label = Label { stamp: Stamp { origin: origin(me), number }, publication };
-            self.local.deliver_numbered(label, is_shard, channel, payload);
-        }
+        self.deliver_numbered(
+            me,
+            number,
+            &PublishRef { message, publication: options.publication, ..PublishRef::default() },
+        );
     }
 
-    /// Delivers message `number` of another node. Returns the result of [`Local::deliver`].
-    fn deliver(&self, key: NodeIncarnation, number: u64, message: &PublishRef<'_>, slot: u64) -> (u64, u32) {
-        let counted = self.local.deliver(message, slot, number);
-        self.deliver_numbered(key, number, message);
-        counted
-    }
-
-    /// Delivers message `number` of another node to the clients that want numbers.
-    fn deliver_numbered(&self, key: NodeIncarnation, number: u64, message: &PublishRef<'_>) {
-        if self.local.wants_numbers() {
+    /// Delivers message `number` of an origin to the clients that want numbers.
+    fn deliver_numbered(&self, key: NodeIncarnation, number: u64, publish: &PublishRef<'_>) {
+        if self.shard.wants_numbers() {
             let stamp = Stamp { origin: origin(key), number };
-            let label = Label { stamp, publication: message.publication };
-            self.local.deliver_numbered(label, message.is_shard, message.channel, message.payload);
+            self.shard.deliver_numbered(Label { stamp, publication: publish.publication }, publish.message);
         }
     }
 
-    /// Sends the messages that were published in this turn, and acknowledges those that have arrived.
+    /// Sends the messages that were published in this turn, and acknowledges those that have arrived, unless that can wait.
     pub fn flush(&self) {
         {
             let mut state = self.state.borrow_mut();
-            state.streams.acknowledge();
+            let holds = !state.has_published
+                && state.streams.has_unacknowledged()
+                && state.exchange.may_hold_acks(clock::now_ns());
+            if self.holds_acks.replace(holds) != holds {
+                self.hold_changed.notify_one();
+            }
+            if !holds {
+                state.streams.acknowledge();
+            }
             if !std::mem::take(&mut state.has_published) {
                 return;
             }
@@ -265,7 +240,7 @@ impl<L: Local> Plane<L> {
 
     /// Sends a changed position to the clients that want message numbers.
     fn tell_position(&self) {
-        if !self.local.wants_numbers() {
+        if !self.shard.wants_numbers() {
             return;
         }
         let position = {
@@ -277,7 +252,7 @@ impl<L: Local> Plane<L> {
             state.told = position.clone();
             position
         };
-        self.local.tell_position(position);
+        self.shard.tell_position(position);
     }
 
     /// Reports publishes that are complete.
@@ -301,35 +276,31 @@ impl<L: Local> Plane<L> {
                 }
                 if state.exchange.outbound().has_room() {
                     self.is_full.set(false);
-                    self.local.set_full(false);
+                    self.shard.set_full(false);
                 }
             }
         }
         for (ticket, receivers) in answered.drain(..) {
-            self.local.complete(ticket, receivers);
+            self.shard.complete(ticket, receivers);
         }
         *self.answered.borrow_mut() = answered;
     }
 
-    async fn obey(self: &Rc<Self>, mut commands: mpsc::UnboundedReceiver<PlaneCommand>) {
+    async fn execute(self: &Rc<Self>, mut commands: mpsc::UnboundedReceiver<PlaneCommand>) {
         while let Some(command) = commands.recv().await {
             match command {
                 PlaneCommand::Begin { node, incarnation } => self.begin(node, incarnation),
                 PlaneCommand::Install { view, voters } => self.install(view, voters),
                 PlaneCommand::Fence => self.fence(),
                 PlaneCommand::Data { open, channel } => {
-                    tokio::task::spawn_local(Rc::clone(self).receive_from(open, channel));
+                    let receive = Rc::clone(self).receive_from(open, channel);
+                    self.shard.tasks().spawn_local("messages of a peer", receive);
                 }
                 PlaneCommand::CompletionQuery(request, answer) => {
-                    let held = self.state.borrow().exchange.holds((request.origin, request.incarnation));
-                    let last = held.last.unwrap_or_default();
-                    let _ = answer.send(CompletionQueryReply { has_started: held.last.is_some(), last });
+                    let _ = answer.send(self.state.borrow().exchange.answer_query(&request));
                 }
                 PlaneCommand::CompletionFetch(request, answer) => {
-                    let state = self.state.borrow();
-                    let frames = state.exchange.missing((request.origin, request.incarnation), request.first);
-                    let _ = answer
-                        .send(frames.map(|frames| CompletionFetchReply { first: request.first, frames }));
+                    let _ = answer.send(self.state.borrow().exchange.answer_fetch(&request));
                 }
                 PlaneCommand::Report(answer) => {
                     let _ = answer.send(self.report());
@@ -349,10 +320,5 @@ impl<L: Local> Plane<L> {
             unanswered: last + 1 - outbound.first_unanswered(),
             received: received.collect(),
         }
-    }
-
-    /// Whether this is still the current incarnation.
-    fn is_incarnation(&self, incarnation: u64) -> bool {
-        self.state.borrow().exchange.me().1 == incarnation
     }
 }

@@ -3,12 +3,15 @@
 use std::{rc::Rc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use carillon_proto::peer::{Ack, DataOpen, DataPosition, DataStart, StreamHead, stream_head};
+use carillon_proto::peer::{Ack, DataPosition, StreamHead, stream_head};
 use carillon_system::clock;
 use tokio::sync::Notify;
 
-use super::{COPIED_BYTES_MAX, Local, NodeIncarnation, Plane};
-use crate::quic::{Link, PeerError, Receiver, Sender, Violation};
+use super::{FirstShard, NodeIncarnation, Plane};
+use crate::{
+    exchange::frames::COPIED_BYTES_MAX,
+    quic::{Link, PeerError, Receiver, Sender},
+};
 
 /// Size of one write.
 const WRITE_BYTES: usize = 256 * 1024;
@@ -16,7 +19,7 @@ const WRITE_BYTES: usize = 256 * 1024;
 /// Pause before a stream is opened again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-impl<L: Local> Plane<L> {
+impl<S: FirstShard> Plane<S> {
     /// Sends to an incarnation of a peer as long as both are in the view. The caller aborts the task.
     pub(super) async fn send_to(self: Rc<Self>, key: NodeIncarnation, has_more: Rc<Notify>) {
         // A peer that is given up gets nothing more.
@@ -37,25 +40,15 @@ impl<L: Local> Plane<L> {
         key: NodeIncarnation,
         has_more: &Notify,
     ) -> Result<std::convert::Infallible, PeerError> {
-        let open = {
-            let state = self.state.borrow();
-            let (origin, incarnation) = state.exchange.me();
-            let epoch = state.exchange.view().epoch;
-            DataOpen { epoch, origin, incarnation, receiver_incarnation: key.1 }
-        };
+        let open = self.state.borrow().exchange.open_stream(key);
         let mut channel = link.open().await?;
         channel.send(&StreamHead { kind: Some(stream_head::Kind::Data(open)) }).await?;
         let position: DataPosition = channel.receive().await?;
-        let position = position.has_started.then_some(position.last);
-        let resumed = self.state.borrow_mut().exchange.resume(key, position, clock::now_ns());
-        let Some((first, acked)) = resumed else {
-            return Err(Violation::Position(position).into());
-        };
-        let voters = self.state.borrow().exchange.voters_from(first);
-        channel.send(&DataStart { first, acked: Some(acked), voters }).await?;
+        let start = self.state.borrow_mut().exchange.resume_stream(key, &position, clock::now_ns())?;
+        channel.send(&start).await?;
         let (mut sender, mut receiver) = (channel.sender, channel.receiver);
         tokio::select! {
-            error = self.write(&mut sender, first, has_more) => Err(error),
+            error = self.write(&mut sender, start.first, has_more) => Err(error),
             error = self.read_acks(&mut receiver, key) => Err(error),
         }
     }
@@ -106,12 +99,11 @@ impl<L: Local> Plane<L> {
                 Ok(ack) => ack,
                 Err(error) => return error,
             };
-            let is_right = self.state.borrow_mut().exchange.ack(key, ack.through, &ack.receivers);
-            if !is_right {
-                return Violation::Acknowledgement(ack.through).into();
+            if let Err(violation) = self.state.borrow_mut().exchange.take_ack(key, &ack) {
+                return violation.into();
             }
             if ack.wait_ms > 0 {
-                self.local.extend_backpressure(Duration::from_millis(ack.wait_ms.into()));
+                self.shard.extend_backpressure(Duration::from_millis(ack.wait_ms.into()));
             }
             self.complete();
         }

@@ -102,6 +102,11 @@ impl Streams {
         self.sources.get(&key).into_iter().for_each(|source| source.has_unacknowledged.set(true));
     }
 
+    /// Whether there is something to acknowledge.
+    pub(super) fn has_unacknowledged(&self) -> bool {
+        self.sources.values().any(|source| source.has_unacknowledged.get())
+    }
+
     /// Acknowledges the messages that have arrived.
     pub(super) fn acknowledge(&self) {
         let due = self.sources.values().filter(|source| source.has_unacknowledged.take());

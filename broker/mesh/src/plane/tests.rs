@@ -6,16 +6,17 @@ use std::{
 };
 
 use carillon_proto::{
-    peer::PublishRef,
+    message::Message,
     position::{Cursor, Label, Origin, Position, Stamp},
 };
+use carillon_system::Tasks;
 use tokio::{
     runtime::LocalOptions,
     sync::{mpsc, oneshot},
 };
 
-use super::{Local, Plane, PlaneCommand, PlaneInlet, PlaneOutlet};
-use crate::{ExchangeSettings, Links, RecentBounds, View};
+use super::{FirstShard, Plane, PlaneCommand, PlaneInlet, PlaneOutlet};
+use crate::{ExchangeSettings, Links, PublishOptions, RecentBounds, View};
 
 /// A message's number and its payload.
 type Numbered = (u64, Vec<u8>);
@@ -26,38 +27,45 @@ struct Clients {
     answered: Rc<RefCell<Vec<u32>>>,
     wants_numbers: bool,
     numbered: Rc<RefCell<Vec<Numbered>>>,
+    tasks: Tasks,
 }
 
-impl Local for Clients {
+impl FirstShard for Clients {
     type Ticket = u32;
 
-    fn deliver(&self, _message: &PublishRef<'_>, _slot: u64, _number: u64) -> (u64, u32) {
+    fn deliver(&self, _message: Message<'_>, _slot: u64, _number: u64) -> (u64, u32) {
         (0, 0)
     }
 
-    fn deliver_missing(&self, _message: &PublishRef<'_>, _by: Instant) {}
+    fn deliver_missing(&self, _message: Message<'_>, _by: Instant) {}
 
     fn wants_numbers(&self) -> bool {
         self.wants_numbers
     }
 
-    fn deliver_numbered(&self, label: Label, _is_shard: bool, _channel: &[u8], payload: &[u8]) {
-        self.numbered.borrow_mut().push((label.stamp.number, payload.to_vec()));
+    fn deliver_numbered(&self, label: Label, message: Message<'_>) {
+        self.numbered.borrow_mut().push((label.stamp.number, message.payload.to_vec()));
     }
 
-    fn tell_position(&self, _position: Position) {}
+    fn tell_position(self: &Rc<Self>, _position: Position) {}
 
-    fn complete(&self, ticket: u32, _receivers: u64) {
+    fn complete(self: &Rc<Self>, ticket: u32, _receivers: u64) {
         self.answered.borrow_mut().push(ticket);
     }
 
     fn schedule_flush(&self) {}
 
-    fn may_act(&self) -> bool {
+    fn note_awaited(&self) {}
+
+    fn has_lease(&self) -> bool {
         true
     }
 
     fn set_full(&self, _is_full: bool) {}
+
+    fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
 
     fn take_backpressure(&self) -> Option<Duration> {
         None
@@ -87,7 +95,7 @@ fn a_message_from_before_a_fence_is_not_numbered_by_the_next_incarnation() {
         let answered = Rc::clone(&clients.answered);
         let (commands, receiver) = mpsc::unbounded_channel();
         let (outlet, _inlet) = PlaneOutlet::new();
-        let plane = Plane::start(clients, Arc::new(Links::default()), SETTINGS, receiver, outlet);
+        let plane = Plane::start(Rc::new(clients), Arc::new(Links::default()), SETTINGS, receiver, outlet);
         let settle = async || {
             let (answer, report) = oneshot::channel();
             commands.send(PlaneCommand::Report(answer)).expect("it obeys");
@@ -95,13 +103,13 @@ fn a_message_from_before_a_fence_is_not_numbered_by_the_next_incarnation() {
         };
         commands.send(PlaneCommand::Begin { node: 1, incarnation: 10 }).expect("it obeys");
         settle().await;
-        plane.publish(false, b"news", b"late", None, 1);
+        plane.publish(Message::new(b"news", b"late"), PublishOptions::default(), 1);
         plane.flush();
         let view = View { epoch: 1, members: [(1, 10), (2, 20)].into() };
         commands.send(PlaneCommand::Install { view, voters: [1, 2].into() }).expect("it obeys");
         assert_eq!(settle().await.published, 0);
         assert_eq!(plane.state.borrow_mut().exchange.resume((2, 20), Some(0), 0), Some((1, 0)));
-        plane.publish(false, b"news", b"first", None, 2);
+        plane.publish(Message::new(b"news", b"first"), PublishOptions::default(), 2);
         plane.flush();
         assert_eq!(settle().await.published, 1);
         assert!(answered.borrow().is_empty(), "node 2 has nothing yet");
@@ -116,10 +124,10 @@ fn alone_in_view_five(published: &[u8]) -> (Rc<Plane<Clients>>, Ends) {
     let (commands, receiver) = mpsc::unbounded_channel();
     let (outlet, inlet) = PlaneOutlet::new();
     let clients = Clients::default();
-    let plane = Plane::start(clients, Arc::new(Links::default()), SETTINGS, receiver, outlet);
+    let plane = Plane::start(Rc::new(clients), Arc::new(Links::default()), SETTINGS, receiver, outlet);
     plane.begin(1, 10);
     plane.install(View { epoch: 5, members: [(1, 10)].into() }, [1].into());
-    plane.publish(false, b"news", published, None, 1);
+    plane.publish(Message::new(b"news", published), PublishOptions::default(), 1);
     (plane, (commands, inlet))
 }
 
@@ -169,10 +177,10 @@ fn a_single_node_replays_recent_messages() {
     runtime.expect("a runtime").block_on(async {
         let clients = Clients { wants_numbers: true, ..Clients::default() };
         let (answered, numbered) = (Rc::clone(&clients.answered), Rc::clone(&clients.numbered));
-        let plane = Plane::alone(clients, SETTINGS, 7);
+        let plane = Plane::standalone(Rc::new(clients), SETTINGS, 7);
         let position = plane.position();
         for (ticket, payload) in [(1, "a"), (2, "b"), (3, "c")] {
-            plane.publish(false, b"news", payload.as_bytes(), None, ticket);
+            plane.publish(Message::new(b"news", payload.as_bytes()), PublishOptions::default(), ticket);
         }
         plane.flush();
         assert_eq!(*answered.borrow(), [1, 2, 3]);
@@ -184,7 +192,7 @@ fn a_single_node_replays_recent_messages() {
         assert_eq!(recent.end, Some(plane.position()));
         // The next message drops what is above the limit.
         for (ticket, payload) in [(4, [b'x'; 2000].as_slice()), (5, b"y")] {
-            plane.publish(false, b"news", payload, None, ticket);
+            plane.publish(Message::new(b"news", payload), PublishOptions::default(), ticket);
             plane.flush();
         }
         let recent = plane.recent(&mut Cursor::from(position.clone()));
@@ -195,8 +203,8 @@ fn a_single_node_replays_recent_messages() {
         let ahead = Position { epoch: 2, ..position.clone() };
         assert!(plane.recent(&mut Cursor::from(ahead)).is_early);
         // After a restart: the messages of this run are available, those of the earlier one are unknown.
-        let plane = Plane::alone(Clients::default(), SETTINGS, 8);
-        plane.publish(false, b"news", b"d", None, 5);
+        let plane = Plane::standalone(Rc::new(Clients::default()), SETTINGS, 8);
+        plane.publish(Message::new(b"news", b"d"), PublishOptions::default(), 5);
         let recent = plane.recent(&mut Cursor::from(position));
         assert_eq!((recent.gaps[0].first, recent.gaps[0].last), (1, None));
         assert_eq!(recent.frames.len(), 1);

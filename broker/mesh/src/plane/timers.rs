@@ -9,8 +9,8 @@ use std::{
 use carillon_system::clock;
 
 use crate::{
-    Lag, Nanos,
-    plane::{Local, Plane, PlaneEvent},
+    ACK_DELAY, Lag, Nanos,
+    plane::{FirstShard, Plane},
 };
 
 /// Interval of the checks for lagging peers and old messages.
@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// channels move it, too: with an old position, a client would later treat them as lost.
 const POSITION_INTERVAL: Nanos = 1_000_000_000;
 
-impl<L: Local> Plane<L> {
+impl<S: FirstShard> Plane<S> {
     /// Completes publishes at the end of their grace period.
     pub(crate) async fn keep_deadlines(self: Rc<Self>) {
         loop {
@@ -39,6 +39,19 @@ impl<L: Local> Plane<L> {
         }
     }
 
+    /// Sends the acknowledgements that no message has taken along in time.
+    pub(crate) async fn release_acks(self: Rc<Self>) {
+        loop {
+            let changed = self.hold_changed.notified();
+            if !self.holds_acks.get() {
+                changed.await;
+            } else if tokio::time::timeout(Duration::from_nanos(ACK_DELAY), changed).await.is_err() {
+                self.holds_acks.set(false);
+                self.state.borrow().streams.acknowledge();
+            }
+        }
+    }
+
     pub(crate) async fn tick(self: Rc<Self>) {
         let mut interval = tokio::time::interval(TICK);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -49,13 +62,7 @@ impl<L: Local> Plane<L> {
             let mut state = self.state.borrow_mut();
             state.exchange.tick(now);
             self.warn_of_lags(state.exchange.lags(now), &mut warned);
-            let by = state.exchange.me().1;
-            for (node, incarnation) in state.exchange.laggards(now) {
-                self.outlet.tell(PlaneEvent::Lags { by, node, incarnation });
-            }
-            if let Some((node, _)) = state.exchange.stuck(now) {
-                self.outlet.tell(PlaneEvent::Stuck { by, node });
-            }
+            state.exchange.events(now).for_each(|event| self.outlet.tell(event));
             drop(state);
             self.complete();
             if now.saturating_sub(told) >= POSITION_INTERVAL {

@@ -5,10 +5,10 @@ use std::{rc::Rc, time::Instant};
 use carillon_system::clock;
 use tokio::sync::Notify;
 
-use super::{Local, Plane, PlaneProgress, streams::Streams};
+use super::{FirstShard, Plane, streams::Streams};
 use crate::{NodeIncarnation, View, Voters};
 
-impl<L: Local> Plane<L> {
+impl<S: FirstShard> Plane<S> {
     /// Drops the state of the previous incarnation, except for messages that others may lack.
     pub(super) fn begin(self: &Rc<Self>, node: u64, incarnation: u64) {
         let (view, voters) = {
@@ -19,7 +19,7 @@ impl<L: Local> Plane<L> {
             (state.exchange.view().clone(), state.exchange.voters().clone())
         };
         if self.is_full.replace(false) {
-            self.local.set_full(false);
+            self.shard.set_full(false);
         }
         self.tell_progress();
         self.install(view, voters);
@@ -35,14 +35,12 @@ impl<L: Local> Plane<L> {
         {
             let mut state = self.state.borrow_mut();
             let state = &mut *state;
-            let has_new_voters = state.exchange.voters().index() != voters.index();
             let installed = state.exchange.install(view, voters, clock::now_ns());
             for key in installed.left {
                 state.streams.end(key);
                 state.left.insert(key, Instant::now());
             }
-            if has_new_voters {
-                // A new stream sends the new voters, even without traffic.
+            if installed.has_new_voters {
                 let targets = state.streams.targets();
                 targets.into_iter().for_each(|key| self.open_stream(&mut state.streams, key));
             }
@@ -61,17 +59,12 @@ impl<L: Local> Plane<L> {
     fn open_stream(self: &Rc<Self>, streams: &mut Streams, key: NodeIncarnation) {
         let has_more = Rc::new(Notify::new());
         let task = Rc::clone(self).send_to(key, Rc::clone(&has_more));
-        let writer = tokio::task::spawn_local(task).abort_handle();
+        let writer = self.shard.tasks().spawn_local("messages to a peer", task).abort_handle();
         streams.write_with(key, has_more, writer);
     }
 
     pub(super) fn tell_progress(&self) {
-        let state = self.state.borrow();
-        let progress = PlaneProgress {
-            incarnation: state.exchange.me().1,
-            epoch: state.exchange.view().epoch,
-            is_complete: state.exchange.is_complete(),
-        };
+        let progress = self.state.borrow().exchange.progress();
         self.outlet.progress().send_if_modified(|told| {
             let is_new = *told != progress;
             *told = progress;

@@ -72,6 +72,13 @@ impl Credentials {
     pub fn from_secret_file(file: &Contents, takes_old: bool) -> Result<Self, CredentialsError> {
         let setting = "--cluster-secret-file";
         let secret = file.read().map_err(|error| wrong(setting, file, error.to_string()))?;
+        // Released versions derive the key from these bytes. With other ones, an upgraded node would lose its cluster.
+        if carillon_proto::text::decode(&secret) != secret {
+            tracing::warn!(
+                "{setting} {file} is UTF-16 or has a byte-order mark, which is part of the secret; \
+                 give every node a copy of this very file"
+            );
+        }
         let secret = secret.trim_ascii();
         if secret.len() < SECRET_BYTES_MIN {
             return Err(CredentialsError::ShortSecret { file: file.clone(), len: secret.len() });

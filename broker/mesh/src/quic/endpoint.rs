@@ -5,17 +5,17 @@ use std::{
     io,
     net::{SocketAddr, UdpSocket},
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
     time::{Duration, Instant},
 };
 
-use carillon_system::lock::lock;
+use carillon_system::{Tasks, lock::lock};
 use quinn::{
     AsyncTimer, AsyncUdpSocket, EndpointConfig, Runtime, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
-use super::{Credentials, CredentialsError, handshakes::Handshakes};
+use super::{Credentials, CredentialsError, handshakes::Handshakes, socket::PeerSocket};
 
 /// Requested kernel buffers for each direction, in bytes. The default ones lose packets at full speed.
 const SOCKET_BUFFER_BYTES: usize = 4 * 1024 * 1024;
@@ -82,6 +82,8 @@ pub enum EndpointError {
 #[derive(Debug)]
 pub struct PeerEndpoint {
     pub(super) endpoint: quinn::Endpoint,
+    /// Ends with the endpoint, so that links do not keep the port.
+    pub(super) socket: Weak<PeerSocket>,
     pub(super) name: String,
     pub(super) handshakes: Arc<Handshakes>,
     transport: Arc<TransportConfig>,
@@ -97,6 +99,7 @@ impl PeerEndpoint {
         credentials: &Credentials,
         keys: &EndpointKeys,
         settings: EndpointSettings,
+        tasks: &Tasks,
     ) -> Result<Self, EndpointError> {
         let bind_error = |source| EndpointError::Bind { addr, source };
         let socket = UdpSocket::bind(addr).map_err(bind_error)?;
@@ -109,10 +112,18 @@ impl PeerEndpoint {
         config.cid_generator(move || {
             Box::new(quinn_proto::HashedConnectionIdGenerator::from_key(connection_id))
         });
-        let runtime = Arc::new(OnOneRuntime(tokio::runtime::Handle::current()));
-        let endpoint = quinn::Endpoint::new(config, Some(server), socket, runtime).map_err(bind_error)?;
+        let runtime = Arc::new(OnOneRuntime(tokio::runtime::Handle::current(), tasks.clone()));
+        let socket = Arc::new(PeerSocket::new(socket).map_err(bind_error)?);
+        let endpoint = quinn::Endpoint::new_with_abstract_socket(
+            config,
+            Some(server),
+            Arc::clone(&socket) as _,
+            runtime,
+        )
+        .map_err(bind_error)?;
         Ok(Self {
             endpoint,
+            socket: Arc::downgrade(&socket),
             name: credentials.name.clone(),
             handshakes: Arc::default(),
             transport,
@@ -194,7 +205,7 @@ fn size_buffers(socket: &UdpSocket) {
 
 /// Runs quinn's tasks on one runtime, whichever thread starts them.
 #[derive(Debug)]
-struct OnOneRuntime(tokio::runtime::Handle);
+struct OnOneRuntime(tokio::runtime::Handle, Tasks);
 
 impl Runtime for OnOneRuntime {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
@@ -203,11 +214,12 @@ impl Runtime for OnOneRuntime {
     }
 
     fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.0.spawn(future);
+        let _guard = self.0.enter();
+        self.1.spawn("QUIC", future);
     }
 
     fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let _guard = self.0.enter();
-        quinn::TokioRuntime.wrap_udp_socket(socket)
+        Ok(Arc::new(PeerSocket::new(socket)?))
     }
 }

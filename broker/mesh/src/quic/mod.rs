@@ -7,6 +7,7 @@ mod handshakes;
 mod identity;
 mod peer_name;
 mod secret;
+mod socket;
 mod stream;
 #[cfg(test)]
 mod tests;

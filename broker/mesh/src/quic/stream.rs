@@ -1,10 +1,9 @@
 //! Connections and their streams.
 
 use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::{Arc, Mutex},
-    time::Duration,
+    net::SocketAddr,
+    sync::{Arc, Mutex, Weak},
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -18,9 +17,8 @@ use carillon_proto::{
 use carillon_system::lock::lock;
 use prost::Message;
 use quinn::VarInt;
-use tokio::net::UdpSocket;
 
-use super::{PeerEndpoint, PeerError, StreamEnd, Violation};
+use super::{PeerEndpoint, PeerError, StreamEnd, Violation, socket::PeerSocket};
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -31,6 +29,12 @@ const FAILED_HANDSHAKE_TIME: Duration = Duration::from_millis(250);
 
 /// Limit for the streams of a link that are open without a request.
 const IDLE_STREAMS_MAX: usize = 8;
+
+/// How long a rejected datagram shows that a port is closed. Linux repeats its answer once a second.
+const REJECTION_TIME: Duration = Duration::from_millis(1100);
+
+/// Interval of the checks for the answer to a probe.
+const PROBE_PAUSE: Duration = Duration::from_millis(2);
 
 /// Number of chunks in one read.
 const CHUNKS: usize = 32;
@@ -58,6 +62,9 @@ pub struct Link {
     pub peer: Arc<PeerIdentity>,
     /// Streams whose requests are answered. The next request uses one of them: opening and closing a stream costs a datagram each.
     idle: Arc<Mutex<Vec<Channel>>>,
+    socket: Weak<PeerSocket>,
+    /// The end of the handshake. Earlier rejections belong to another process.
+    since: Instant,
 }
 
 /// An incoming connection that has not been accepted.
@@ -65,6 +72,7 @@ pub struct Link {
 pub struct Incoming {
     connection: quinn::Connection,
     answer: quinn::SendStream,
+    socket: Weak<PeerSocket>,
     /// The peer's first frame.
     pub hello: Hello,
 }
@@ -85,7 +93,7 @@ impl PeerEndpoint {
                         run: welcome.run,
                         version: welcome.version,
                     };
-                    Ok(Link::new(connection, peer))
+                    Ok(Link::new(connection, peer, self.socket.clone()))
                 }
                 Some(verdict::Kind::Refusal(refusal)) => Err(PeerError::Refused(refusal)),
                 None => Err(Violation::Unknown("answer").into()),
@@ -98,7 +106,7 @@ impl PeerEndpoint {
     /// authenticates the peer.
     pub async fn accept(&self) -> Option<impl Future<Output = Result<Incoming, PeerError>> + Send + 'static> {
         let incoming = self.endpoint.accept().await?;
-        let handshakes = Arc::clone(&self.handshakes);
+        let (handshakes, socket) = (Arc::clone(&self.handshakes), self.socket.clone());
         Some(async move {
             // Before the sender has proved its address, it gets only a small answer.
             if !incoming.remote_address_validated() {
@@ -113,7 +121,7 @@ impl PeerEndpoint {
                 let connection = incoming.await?;
                 let (answer, receive) = connection.accept_bi().await?;
                 let hello = Receiver::new(receive, HANDSHAKE_BYTES_MAX).receive().await?;
-                Ok(Incoming { connection, answer, hello })
+                Ok(Incoming { connection, answer, socket, hello })
             };
             let result = timeout(HANDSHAKE_TIME_MAX, handshake).await;
             if result.is_err() {
@@ -147,7 +155,7 @@ impl Incoming {
         let verdict = Verdict { kind: Some(verdict::Kind::Welcome(welcome)) };
         self.answer.write_chunk(encode_frame(&verdict)).await?;
         let _ = self.answer.finish();
-        Ok(Link::new(self.connection, peer))
+        Ok(Link::new(self.connection, peer, self.socket))
     }
 
     /// Rejects the connection with a reason.
@@ -163,8 +171,8 @@ impl Incoming {
 }
 
 impl Link {
-    fn new(connection: quinn::Connection, peer: PeerIdentity) -> Self {
-        Self { connection, peer: Arc::new(peer), idle: Arc::default() }
+    fn new(connection: quinn::Connection, peer: PeerIdentity, socket: Weak<PeerSocket>) -> Self {
+        Self { connection, peer: Arc::new(peer), idle: Arc::default(), socket, since: Instant::now() }
     }
 
     /// Sends a request and waits for its answer.
@@ -238,19 +246,16 @@ impl Link {
     /// Whether the peer's system rejects datagrams to its port (ICMP port unreachable, RFC 792): its process has
     /// ended. False if there is no such answer within this time.
     pub async fn is_port_closed(&self, time: Duration) -> bool {
-        let addr = self.addr();
-        let any: IpAddr =
-            if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let probe = async {
-            // The system reports this error only to a socket with a fixed destination, which that of QUIC has not.
-            let socket = UdpSocket::bind((any, 0)).await?;
-            socket.connect(addr).await?;
-            // Not a packet of QUIC: a running peer ignores it.
-            socket.send(&[0]).await?;
-            socket.recv(&mut [0]).await
+        let Some(socket) = self.socket.upgrade() else { return false };
+        let (addr, is_recent) = (self.addr(), |at: Instant| at > self.since && at.elapsed() < REJECTION_TIME);
+        // The link may have had nothing to send.
+        socket.probe(addr);
+        let rejected = async {
+            while !socket.rejected_at(addr).is_some_and(is_recent) {
+                tokio::time::sleep(PROBE_PAUSE).await;
+            }
         };
-        let answer = tokio::time::timeout(time, probe).await;
-        matches!(answer, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+        tokio::time::timeout(time, rejected).await.is_ok()
     }
 
     /// Whether both are the same connection.

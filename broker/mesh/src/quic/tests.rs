@@ -1,5 +1,7 @@
 //! Tests with two endpoints on loopback: authentication and limits.
 
+#![expect(clippy::disallowed_methods, reason = "the tests wait for their tasks")]
+
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_proto::peer::{
@@ -7,6 +9,7 @@ use carillon_proto::peer::{
     request,
 };
 use carillon_system::Contents;
+use carillon_system::Tasks;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use super::{
@@ -19,7 +22,7 @@ const ANY_PORT: ([u8; 4], u16) = ([127, 0, 0, 1], 0);
 fn endpoint(credentials: &Credentials) -> PeerEndpoint {
     let settings = EndpointSettings { idle: Duration::from_secs(10), keep_alive: Duration::from_secs(1) };
     let keys = EndpointKeys::random().expect("random numbers");
-    PeerEndpoint::bind(ANY_PORT.into(), credentials, &keys, settings).expect("a free port")
+    PeerEndpoint::bind(ANY_PORT.into(), credentials, &keys, settings, &Tasks::default()).expect("a free port")
 }
 
 /// Certificates of one authority for different names.

@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{disk::LOCK_FILE, private};
+use super::{layout::LOCK_FILE, private};
 
 /// Whether a running node uses a data folder.
 pub fn is_in_use(path: &Path) -> bool {
@@ -72,7 +72,7 @@ fn delete_older(aside: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::disk::{Disk, FORMAT_FILE},
+        super::{Disk, layout::FORMAT_FILE},
         *,
     };
 

@@ -1,10 +1,9 @@
 //! The data folder: locked, versioned, and checked when it is opened.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs::{self, File, TryLockError},
     io::{self, Write as _},
-    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -15,42 +14,22 @@ use tokio::sync::{oneshot, watch};
 
 use super::{
     journal::{JOURNAL_BYTES, Journal},
+    layout::{
+        ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_WITH_RULES, FORMAT_WITHOUT_JOURNAL, JOURNAL_FILE,
+        LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, write_format,
+    },
     private,
     segments::{SegmentError, Segments, StoredValues},
     sync_times::SyncTimes,
-    writer::{BLOBS_FOLDER, Batch, Keeper, Mark, Opened, Writer},
+    tree::{BATCH_KEY, END_KEY, Found, Unread, keys_with_prefix, read_store},
+    writer::{BLOBS_FOLDER, Batch, Mark, Opened, StoreWriter, Writer},
 };
-
-/// The format while a node is running: the journal may contain batches that the store lacks, and log entries are in files of their own.
-/// Older versions reject it. Format 2 had a journal only, and format 3 stored changes of keys as base64.
-const FORMAT: u32 = 4;
-/// The format after a graceful stop: the store is complete, as in versions without a journal.
-pub(super) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
-
-pub(super) const FORMAT_FILE: &str = "format";
-const NEW_FORMAT_FILE: &str = "format.new";
-pub(super) const LOCK_FILE: &str = "lock";
-/// The numbers of the last acknowledged batch, and of the last one that the store has synced.
-pub(super) const SYNCED_FILE: &str = "synced";
-const JOURNAL_FILE: &str = "journal";
-const STORE_FOLDER: &str = "store";
-/// The content of a data folder.
-const FILES: [&str; 5] = [FORMAT_FILE, LOCK_FILE, SYNCED_FILE, JOURNAL_FILE, STORE_FOLDER];
-/// sled's file in the store, which must be synced.
-const STORE_FILE: &str = "db";
 
 /// Written and removed before the store is opened: a store that fills the disk while it opens looks corrupt,
 /// and leaves half of its data.
 const ROOM_FILE: &str = "room";
 /// Two of sled's segments, and some space for the other files.
 const ROOM_BYTES: usize = 1200 * 1024;
-
-/// The number of the last batch in the store.
-pub(super) const BATCH_KEY: &[u8] = b"batch";
-/// The end of the log entries that belong to it.
-pub(super) const END_KEY: &[u8] = b"entries";
-/// The files of log entries, in the folder of the store.
-const ENTRIES_FOLDER: &str = "entries";
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +42,7 @@ pub enum DiskError {
     InUse(PathBuf),
     /// It has an unknown format.
     #[error(
-        "the data folder {} has format {found:?}; this version supports formats up to {FORMAT}",
+        "the data folder {} has format {found:?}; this version supports formats up to {FORMAT_WITH_RULES}",
         path.display()
     )]
     Format {
@@ -169,7 +148,7 @@ impl Disk {
         let store_file = File::open(path.join(STORE_FOLDER).join(STORE_FILE)).map_err(io_error)?;
         let blobs = path.join(STORE_FOLDER).join(BLOBS_FOLDER);
         let values = segments.values();
-        let mut keeper = Keeper { tree, blobs, file: store_file, mark, segments, in_tree };
+        let mut store_writer = StoreWriter { tree, blobs, file: store_file, mark, segments, in_tree };
         if !missed.is_empty() {
             for (key, value) in &missed {
                 match value {
@@ -178,15 +157,16 @@ impl Disk {
                 }
             }
             // When the store has all batches, the next record may overwrite any part of the journal.
-            keeper.settle(missed, last_batch).map_err(io_error)?;
+            store_writer.settle(missed, last_batch).map_err(io_error)?;
         }
-        if found_format != FORMAT {
+        if found_format < FORMAT {
             write_format(path, FORMAT).map_err(io_error)?;
         }
         let folder = path.to_owned();
         let lock = Arc::new(lock);
         let of_writer = Arc::clone(&lock);
-        let opened = Opened { folder, lock: of_writer, journal, keeper, last_batch, times: times.clone() };
+        let opened =
+            Opened { folder, lock: of_writer, journal, store_writer, last_batch, times: times.clone() };
         let writer = Writer::start(opened).map_err(io_error)?;
         Ok(Self {
             path: path.to_owned(),
@@ -196,6 +176,11 @@ impl Disk {
             times,
             _lock: lock,
         })
+    }
+
+    /// Makes versions that only have the first rules for keys reject this folder. Blocks until that is on disk.
+    pub(super) fn exclude_older_versions(&self) -> io::Result<()> {
+        write_format(&self.path, FORMAT_WITH_RULES)
     }
 
     /// The folder.
@@ -216,9 +201,12 @@ impl Disk {
     /// A log entry, or a part of a snapshot. It is read from its file, or removed from [`found`](Self::found), so that it needs no memory here.
     pub(super) fn take_bytes(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DiskError> {
         match self.values.get(key) {
-            Some(value) => {
-                value.read().map(Some).map_err(|source| DiskError::Io { path: self.path.clone(), source })
-            }
+            Some(value) => value.read().map(Some).map_err(|source| match source.kind() {
+                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                    DiskError::Corrupt { path: self.path.clone(), what: source.to_string() }
+                }
+                _ => DiskError::Io { path: self.path.clone(), source },
+            }),
             None => Ok(lock(&self.found).remove(key)),
         }
     }
@@ -337,7 +325,7 @@ fn check_format(path: &Path) -> Result<u32, DiskError> {
     let io_error = |source| DiskError::Io { path: path.to_owned(), source };
     match fs::read_to_string(path.join(FORMAT_FILE)) {
         Ok(text) => match text.trim().parse() {
-            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT).contains(&format) => Ok(format),
+            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT_WITH_RULES).contains(&format) => Ok(format),
             _ => Err(DiskError::Format { path: path.to_owned(), found: text.trim().to_owned() }),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -355,94 +343,6 @@ fn check_format(path: &Path) -> Result<u32, DiskError> {
     }
 }
 
-/// Writes the format of a folder atomically: an empty file would be an unknown format.
-pub(super) fn write_format(folder: &Path, format: u32) -> io::Result<()> {
-    let unnamed = folder.join(NEW_FORMAT_FILE);
-    let mut file = private::create_file(&unnamed)?;
-    file.write_all(format!("{format}\n").as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&unnamed, folder.join(FORMAT_FILE))?;
-    File::open(folder)?.sync_all()
-}
-
-/// Values by key.
-pub(super) type Found = BTreeMap<Vec<u8>, Vec<u8>>;
-
-pub(super) fn keys_with_prefix<'a, T>(
-    values: &'a BTreeMap<Vec<u8>, T>,
-    prefix: &'a [u8],
-) -> impl Iterator<Item = &'a Vec<u8>> {
-    values.range(prefix.to_vec()..).map(|(key, _)| key).take_while(move |key| key.starts_with(prefix))
-}
-
-/// Why a store cannot be read.
-enum Unread {
-    /// It is corrupt.
-    Corrupt(String),
-    /// The system returned an error, and the data may be intact: it must not be set aside.
-    Io(io::Error),
-}
-
-impl From<sled::Error> for Unread {
-    fn from(error: sled::Error) -> Self {
-        use io::ErrorKind::{InvalidData, InvalidInput, Other, UnexpectedEof};
-        match error {
-            // sled's texts for files that are too short or have other content.
-            sled::Error::Io(error)
-                if !matches!(error.kind(), InvalidData | InvalidInput | Other | UnexpectedEof) =>
-            {
-                Self::Io(error)
-            }
-            error => Self::Corrupt(error.to_string()),
-        }
-    }
-}
-
-/// Opens the store, reads all values and checks them.
-fn read_store(path: &Path) -> Result<(sled::Db, Found), Unread> {
-    // sled panics on some kinds of damage. The node must report them as an error.
-    catch_unwind(AssertUnwindSafe(|| {
-        let config = sled::Config::new()
-            .path(path)
-            .mode(sled::Mode::HighThroughput)
-            .cache_capacity(8 * 1024 * 1024)
-            // The store's thread flushes after each batch. Automatic flushes would only add wake-ups.
-            .flush_every_ms(None);
-        let tree = config.open()?;
-        let mut found = Found::new();
-        for pair in tree.iter() {
-            let (key, stored) = pair?;
-            let value = checked(&key, &stored).ok_or_else(|| {
-                let key = String::from_utf8_lossy(&key);
-                Unread::Corrupt(format!("the checksum of '{key}' does not match"))
-            })?;
-            found.insert(key.to_vec(), value.to_vec());
-        }
-        Ok((tree, found))
-    }))
-    .unwrap_or_else(|_| Err(Unread::Corrupt("cannot read the store's pages".to_owned())))
-}
-
-/// A value with a checksum over key and value.
-pub(super) fn sealed(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut stored = checksum(key, value).to_be_bytes().to_vec();
-    stored.extend_from_slice(value);
-    stored
-}
-
-fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Option<&'a [u8]> {
-    let (sum, value) = stored.split_first_chunk::<4>()?;
-    (u32::from_be_bytes(*sum) == checksum(key, value)).then_some(value)
-}
-
-fn checksum(key: &[u8], value: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&(key.len() as u64).to_be_bytes());
-    hasher.update(key);
-    hasher.update(value);
-    hasher.finalize()
-}
-
 #[cfg(test)]
 mod tests {
     use std::{
@@ -451,6 +351,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::store::tree::sealed;
 
     #[test]
     fn a_store_is_persistent_and_its_folder_is_locked() {

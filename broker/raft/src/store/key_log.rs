@@ -105,7 +105,11 @@ impl KeyLog {
             if proposals.is_empty() {
                 return Ok(());
             }
-            let batch = KeyBatch { now_ms: unix_ms(), proposals };
+            let batch = KeyBatch::new(unix_ms(), proposals);
+            if batch.rules() > self.keys.rules() {
+                let disk = self.disk.clone();
+                long_work::run(move || disk.exclude_older_versions()).await?;
+            }
             let entry = batch.encode_to_vec();
             let entry_bytes = entry.len();
             let mut changes = Batch::default();
@@ -128,11 +132,13 @@ impl KeyLog {
         let (keys, next, snapshots) = (self.keys.copy(), self.next, Arc::clone(&self.snapshots));
         let write = long_work::run(move || {
             let mut changes = Batch::default();
-            let keys = keys.map(|keys| lock(&snapshots).write(&keys, 0, &mut changes)).transpose()?;
+            let keys = keys.map(|keys| lock(&snapshots).write(&keys, || 0, &mut changes)).transpose()?;
             changes.put(SNAPSHOT_KEY, &KeyLogSnapshot { next, keys })?;
             Ok(changes)
         });
-        Shortening { task: tokio::spawn(write), next, bytes: self.bytes }
+        #[expect(clippy::disallowed_methods, reason = "`shorten` returns its panic")]
+        let task = tokio::spawn(write);
+        Shortening { task, next, bytes: self.bytes }
     }
 
     /// Replaces entries by the snapshot that contains them.
@@ -171,7 +177,7 @@ mod tests {
         let answer = Box::new(move |reply| answer.send(reply).unwrap());
         log.keys.propose(0, Protocol::Resp2, answer, |me, number| Proposal::new(me, number, request));
         log.write_all().await.unwrap();
-        answered.await.unwrap().unwrap().escape_ascii().to_string()
+        answered.await.unwrap().unwrap().reply.escape_ascii().to_string()
     }
 
     #[tokio::test]
@@ -193,5 +199,20 @@ mod tests {
         let mut log = open(12);
         assert_eq!((log.first, log.next), (2, 3));
         assert_eq!(ask(&mut log, "xlen s").await, ":3\\r\\n");
+    }
+
+    /// An older version would start without an error, and ignore every INCR in the log.
+    #[tokio::test]
+    async fn older_versions_reject_a_folder_with_newer_rules() {
+        let folder = tempfile::tempdir().unwrap();
+        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "5\n"), (3, false, "5\n")] {
+            let mut log =
+                KeyLog::open(&Disk::open(folder.path()).unwrap(), &NodeKeys::default(), incarnation).unwrap();
+            if changes {
+                ask(&mut log, "set k v").await;
+            }
+            drop(log);
+            assert_eq!(std::fs::read_to_string(folder.path().join("format")).unwrap(), format);
+        }
     }
 }

@@ -52,7 +52,7 @@ impl KeySnapshots {
     pub(super) fn write(
         &mut self,
         keys: &Replica,
-        together: usize,
+        together: impl Fn() -> usize,
         batch: &mut Batch,
     ) -> io::Result<StoredKeys> {
         self.last += 1;
@@ -63,7 +63,7 @@ impl KeySnapshots {
             bytes += part.len();
             own.put_encoded(&key, part);
             self.parts.insert(key);
-            if bytes >= together {
+            if bytes >= together() {
                 self.disk.write_now(std::mem::take(&mut own))?;
                 bytes = 0;
             }
@@ -92,7 +92,7 @@ mod tests {
             let mut decoder = RequestDecoder::new(line.len());
             let (request, _) = decoder.decode(line.as_bytes()).unwrap().unwrap();
             let proposals = vec![Proposal::new(proposer, number, request)];
-            keys.apply(&KeyBatch { now_ms: number, proposals }, |_| true);
+            keys.apply(&KeyBatch::new(number, proposals), |_| true);
         }
         keys.copy().unwrap()
     }
@@ -108,11 +108,11 @@ mod tests {
                 assert!(snapshots.read(stored).unwrap().parts().eq(keys.parts()));
             }
             let mut batch = Batch::default();
-            stored = Some(snapshots.write(&keys, 0, &mut batch).unwrap());
+            stored = Some(snapshots.write(&keys, || 0, &mut batch).unwrap());
             disk.write_now(batch).unwrap();
             assert!(snapshots.parts.len() > 1);
             // The node is killed before the next one is complete.
-            snapshots.write(&keys, 0, &mut Batch::default()).unwrap();
+            snapshots.write(&keys, || 0, &mut Batch::default()).unwrap();
         }
         let disk = Disk::open(folder.path()).unwrap();
         assert_eq!(disk.keys(PREFIX).len(), 2 * keys.parts().count());

@@ -12,7 +12,7 @@ use std::{
 
 use carillon_system::lock::lock;
 use openraft::{
-    OptionalSend, RaftLogReader,
+    LogIdOptionExt as _, OptionalSend, RaftLogReader,
     entry::RaftEntry as _,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
@@ -25,6 +25,7 @@ use super::{
     writer::{Batch, SETTLE_AFTER},
 };
 use crate::{
+    compaction::{self, Compaction, Positions},
     keys,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -82,17 +83,32 @@ impl LogStore {
             if let Some(encoded) = disk.take_bytes(&key)? {
                 let entry = keys::decode(&encoded.into())
                     .map_err(|error| corrupt(format!("{}: {error}", key.escape_ascii())))?;
-                memory.entries.insert(entry, digest);
+                if !memory.entries.push(entry, digest) {
+                    return Err(corrupt(format!("no log entry before {}", key.escape_ascii())));
+                }
                 memory.entries.shrink(|index| disk.values().get(&entry_key(index)));
             }
-        }
-        let gap = memory.entries.indexes().zip(memory.entries.indexes().skip(1)).find(|(a, b)| a + 1 != *b);
-        if let Some((before, after)) = gap {
-            return Err(corrupt(format!("no log entries between {before} and {after}")));
         }
         let synced = Arc::new(AtomicU64::new(memory.end()));
         let (memory, appended) = (Arc::new(Mutex::new(memory)), Arc::default());
         Ok(Self { disk: disk.clone(), memory, synced, appended })
+    }
+
+    /// Checks that the log continues the snapshot that ends with this entry, and has all committed entries.
+    pub(crate) fn check(&self, in_snapshot: Option<LogId>) -> Result<(), DiskError> {
+        let memory = self.memory();
+        let first = memory.entries.range(..).next().map(|slot| slot.log_id.index());
+        let missing = if memory.purged > in_snapshot {
+            in_snapshot.next_index()
+        } else if first > Some(memory.purged.next_index()) {
+            memory.purged.next_index()
+        } else if memory.committed > memory.last().max(in_snapshot) {
+            memory.last().next_index()
+        } else {
+            return Ok(());
+        };
+        let what = format!("log entry {missing} is missing");
+        Err(DiskError::Corrupt { path: self.disk.path().to_owned(), what })
     }
 
     /// A read-only view of its length.
@@ -126,35 +142,22 @@ impl LogReach {
         lock(&self.memory).end()
     }
 
-    /// Waits until the entries exceed this size. Meanwhile only the latest ones stay in memory.
-    pub(crate) async fn exceeds(&self, bytes: usize) {
+    /// Waits for new entries. Meanwhile, those that were written leave the memory.
+    pub(crate) async fn grown(&self) {
         loop {
-            let is_short = {
-                let mut memory = lock(&self.memory);
-                if memory.entries.bytes() > bytes {
-                    return;
-                }
-                memory.entries.shrink(|index| self.values.get(&entry_key(index)))
-            };
             let appended = self.appended.notified();
-            if is_short {
-                appended.await;
-            } else {
-                let _ = tokio::time::timeout(SETTLE_AFTER, appended).await;
+            if lock(&self.memory).entries.shrink(|index| self.values.get(&entry_key(index))) {
+                return appended.await;
+            }
+            if tokio::time::timeout(SETTLE_AFTER, appended).await.is_ok() {
+                return;
             }
         }
     }
 
-    /// Index up to which entries must go, so that the others have this size at most. The last one stays in any case.
-    pub(crate) fn excess(&self, bytes: usize) -> u64 {
-        let memory = lock(&self.memory);
-        let mut slots = memory.entries.range(..).rev();
-        let mut kept = slots.next().map_or(0, |last| last.bytes);
-        let first_gone = slots.find(|slot| {
-            kept += slot.bytes;
-            kept > bytes
-        });
-        first_gone.map_or(0, |slot| slot.log_id.index())
+    /// What to do about the size of the log.
+    pub(crate) fn next_step(&self, at: Positions) -> Compaction {
+        compaction::next_step(&lock(&self.memory).entries, at)
     }
 
     /// Index up to which every entry is certainly on disk.
@@ -245,7 +248,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 let digest = ValueDigest::of(&encoded);
                 batch.put_encoded(&entry_key(entry.index()), encoded);
                 last = entry.index();
-                memory.entries.insert(entry, Some(digest));
+                if !memory.entries.push(entry, Some(digest)) {
+                    return Err(io::Error::other(format!("log entry {last} does not follow the last one")));
+                }
             }
         }
         self.appended.notify_one();
@@ -263,7 +268,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut batch = Batch::default();
         let first_gone = last.map_or(0, |log_id| log_id.index() + 1);
         let gone = self.memory().entries.truncate(first_gone);
-        gone.into_iter().for_each(|index| batch.remove(&entry_key(index)));
+        gone.for_each(|index| batch.remove(&entry_key(index)));
         self.disk.write_and_wait(batch).await?;
         // All earlier entries have been written by now.
         self.synced.fetch_min(first_gone.saturating_sub(1), Ordering::AcqRel);
@@ -275,17 +280,24 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             let mut memory = self.memory();
             let gone = memory.entries.purge(through.index() + 1);
-            gone.into_iter().for_each(|index| batch.remove(&entry_key(index)));
+            gone.for_each(|index| batch.remove(&entry_key(index)));
             memory.purged = Some(through);
         }
         batch.put(PURGED_KEY, &through)?;
-        self.disk.write_and_wait(batch).await?;
-        // The snapshot that replaces these entries is on disk.
-        self.synced.fetch_max(through.index(), Ordering::AcqRel);
+        // openraft does nothing else until this returns: a leader with a slow disk would send no entries and no heartbeats. Later
+        // writes follow this one, and the disk reports its own failure.
+        let synced = Arc::clone(&self.synced);
+        self.disk.write(batch, move |result| {
+            if result.is_ok() {
+                // The snapshot that replaces these entries is on disk.
+                synced.fetch_max(through.index(), Ordering::AcqRel);
+            }
+        });
         Ok(())
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "a test needs no other tasks")]
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -318,7 +330,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut log = LogStore::open(&Disk::open(folder.path()).unwrap()).unwrap();
         let reach = log.reach();
-        tokio::spawn(async move { reach.exceeds(usize::MAX).await });
+        tokio::spawn(async move {
+            loop {
+                reach.grown().await;
+            }
+        });
         for index in 0..COUNT {
             log.blocking_append([entry(1, index)]).await.unwrap();
         }

@@ -1,12 +1,17 @@
 //! The entries of the log: the latest ones in memory, and where the earlier ones are on disk.
 
-use std::{collections::BTreeMap, io, ops::RangeBounds};
+use std::{
+    collections::VecDeque,
+    io,
+    ops::{Bound, Range, RangeBounds},
+};
 
 use bytes::Bytes;
 use openraft::entry::RaftEntry as _;
 
 use super::segments::{StoredValue, ValueDigest};
 use crate::{
+    compaction::LogSizes,
     keys, long_work,
     types::{Entry, LogId},
 };
@@ -14,12 +19,13 @@ use crate::{
 /// Size of the changes of keys that stay in memory. Nodes that lack more of the log get it from the disk.
 pub(super) const CACHED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+/// The entries, without a gap.
 #[derive(Debug, Default)]
-pub(super) struct LogEntries {
-    slots: BTreeMap<u64, Slot>,
-    /// Size of all changes of keys. Other entries are small.
-    bytes: usize,
-    /// Size of those in memory.
+pub(crate) struct LogEntries {
+    slots: VecDeque<Slot>,
+    /// Index of the first one.
+    first: u64,
+    /// Size of the changes of keys in memory.
     cached_bytes: usize,
     /// Long entries before this index are not in memory.
     cached_from: u64,
@@ -28,8 +34,10 @@ pub(super) struct LogEntries {
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
     pub(super) log_id: LogId,
-    /// Size of the change of keys, or 0.
+    /// Size of the change of keys, or 0. Other entries are small.
     pub(super) bytes: usize,
+    /// Size of all changes of keys up to this one.
+    through: u64,
     content: Content,
 }
 
@@ -61,8 +69,11 @@ pub(super) async fn load(slots: Vec<Slot>) -> io::Result<Vec<Entry>> {
 }
 
 impl LogEntries {
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    #[cfg(test)]
+    pub(crate) fn of(entries: impl Iterator<Item = Entry>) -> Self {
+        let mut log = Self::default();
+        entries.for_each(|entry| assert!(log.push(entry, None), "there is a gap"));
+        log
     }
 
     #[cfg(test)]
@@ -71,63 +82,110 @@ impl LogEntries {
     }
 
     pub(super) fn last(&self) -> Option<LogId> {
-        self.slots.last_key_value().map(|(_, slot)| slot.log_id)
+        self.slots.back().map(|slot| slot.log_id)
     }
 
-    pub(super) fn indexes(&self) -> impl Iterator<Item = u64> {
-        self.slots.keys().copied()
+    /// Size of the changes of keys that were in the log before the first entry.
+    fn start(&self) -> u64 {
+        self.slots.front().map_or(0, |first| first.through - first.bytes as u64)
     }
 
-    pub(super) fn range(&self, range: impl RangeBounds<u64>) -> impl DoubleEndedIterator<Item = &Slot> {
-        self.slots.range(range).map(|(_, slot)| slot)
+    /// The place of an index, or the nearest one.
+    fn place(&self, index: u64) -> usize {
+        (index.saturating_sub(self.first) as usize).min(self.slots.len())
     }
 
-    pub(super) fn insert(&mut self, entry: Entry, digest: Option<ValueDigest>) {
+    fn places(&self, range: impl RangeBounds<u64>) -> Range<usize> {
+        let from = match range.start_bound() {
+            Bound::Included(index) => self.place(*index),
+            Bound::Excluded(index) => self.place(index + 1),
+            Bound::Unbounded => 0,
+        };
+        let to = match range.end_bound() {
+            Bound::Included(index) => self.place(index.saturating_add(1)),
+            Bound::Excluded(index) => self.place(*index),
+            Bound::Unbounded => self.slots.len(),
+        };
+        from..to.max(from)
+    }
+
+    pub(super) fn range(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = &Slot> {
+        self.slots.range(self.places(range))
+    }
+
+    /// Appends an entry. Returns false if it does not follow the last one.
+    pub(super) fn push(&mut self, entry: Entry, digest: Option<ValueDigest>) -> bool {
+        let log_id = entry.log_id();
+        if self.slots.is_empty() {
+            self.first = log_id.index();
+        } else if log_id.index() != self.first + self.slots.len() as u64 {
+            return false;
+        }
         let bytes = keys::batch_of(&entry).map_or(0, Bytes::len);
-        let slot = Slot { log_id: entry.log_id(), bytes, content: Content::Cached(entry, digest) };
-        self.bytes += slot.bytes;
+        let through = self.slots.back().map_or(0, |last| last.through) + bytes as u64;
+        let slot = Slot { log_id, bytes, through, content: Content::Cached(entry, digest) };
         self.cached_bytes += slot.cached_bytes();
-        self.slots.insert(slot.log_id.index(), slot);
+        self.slots.push_back(slot);
+        true
     }
 
     /// Removes the entries from this index on. Returns their indexes.
-    pub(super) fn truncate(&mut self, first: u64) -> Vec<u64> {
+    pub(super) fn truncate(&mut self, first: u64) -> Range<u64> {
         self.cached_from = self.cached_from.min(first);
-        let removed = self.slots.split_off(&first);
-        self.forget(removed)
+        self.remove(self.place(first)..self.slots.len())
     }
 
     /// Removes the entries before this index. Returns their indexes.
-    pub(super) fn purge(&mut self, first: u64) -> Vec<u64> {
-        let kept = self.slots.split_off(&first);
-        let removed = std::mem::replace(&mut self.slots, kept);
-        self.forget(removed)
+    pub(super) fn purge(&mut self, first: u64) -> Range<u64> {
+        let removed = self.remove(0..self.place(first));
+        self.first = removed.end;
+        removed
     }
 
-    fn forget(&mut self, removed: BTreeMap<u64, Slot>) -> Vec<u64> {
-        self.bytes -= removed.values().map(|slot| slot.bytes).sum::<usize>();
-        self.cached_bytes -= removed.values().map(Slot::cached_bytes).sum::<usize>();
-        removed.into_keys().collect()
+    fn remove(&mut self, places: Range<usize>) -> Range<u64> {
+        let removed = self.first + places.start as u64..self.first + places.end as u64;
+        self.cached_bytes -= self.slots.drain(places).map(|slot| slot.cached_bytes()).sum::<usize>();
+        removed
     }
 
     /// Frees the memory of the earliest entries that are in their files. `stored` returns where an entry is. Returns false if some must be
     /// written first.
     pub(super) fn shrink(&mut self, stored: impl Fn(u64) -> Option<StoredValue>) -> bool {
         while self.cached_bytes > CACHED_BYTES_MAX {
-            let Some((index, slot)) = self.slots.range_mut(self.cached_from..).next() else { return true };
+            let place = self.place(self.cached_from);
+            let Some(slot) = self.slots.get_mut(place) else { return true };
             let bytes = slot.cached_bytes();
             if bytes > 0
                 && let Content::Cached(_, digest) = slot.content
             {
                 // An entry that replaced another one may not be in its file yet.
-                let Some(value) = stored(*index).filter(|value| Some(value.digest) == digest) else {
+                let Some(value) = stored(slot.log_id.index()).filter(|value| Some(value.digest) == digest)
+                else {
                     return false;
                 };
                 slot.content = Content::Stored(value);
                 self.cached_bytes -= bytes;
             }
-            self.cached_from = index + 1;
+            self.cached_from = slot.log_id.index() + 1;
         }
         true
+    }
+}
+
+/// Only changes of keys count: other entries are small.
+impl LogSizes for LogEntries {
+    fn bytes_after(&self, index: u64) -> u64 {
+        let through = |slot: Option<&Slot>| slot.map_or(0, |slot| slot.through);
+        let next = self.place(index + 1);
+        let before = next.checked_sub(1).map_or_else(|| self.start(), |at| through(self.slots.get(at)));
+        through(self.slots.back()).saturating_sub(before)
+    }
+
+    fn excess(&self, bytes: u64) -> u64 {
+        let end = self.slots.back().map_or(0, |last| last.through);
+        let start = |slot: &Slot| slot.through - slot.bytes as u64;
+        let gone = self.slots.partition_point(|slot| end - start(slot) > bytes);
+        let gone = gone.min(self.slots.len().saturating_sub(1));
+        gone.checked_sub(1).map_or(0, |last| self.slots[last].log_id.index())
     }
 }

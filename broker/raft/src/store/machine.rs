@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::{Batch as KeyBatch, NodeKeys, Proposer, Replica};
+use carillon_keys::{Batch as KeyBatch, NodeKeys, Proposer, Replica, Rules};
 use carillon_mesh::View;
 use carillon_system::lock::lock;
 use futures_util::{Stream, TryStreamExt as _};
@@ -35,7 +35,7 @@ use crate::{
 /// How long entries are applied before the other tasks of the thread have their turn. They extend leases.
 const TURN_TIME_MAX: Duration = Duration::from_millis(5);
 
-/// How much of another node's snapshot is written at a time. With small parts, a slow disk needs a minute for the syncs.
+/// How much of a snapshot is written at a time while the node waits for it. With small parts, a slow disk needs a minute for the syncs.
 const INSTALLED_BYTES: usize = 4 * 1024 * 1024;
 
 const SNAPSHOT_KEY: &[u8] = b"raft/snapshot";
@@ -57,8 +57,8 @@ struct Snapshot {
     keys: Option<StoredKeys>,
 }
 
-/// The replicated state at one time, for other nodes. It shares the entries of streams with the current state.
-#[derive(Clone, Debug)]
+/// The replicated state at one time, for other nodes. It shares the keys with the current state.
+#[derive(Clone, Debug, Default)]
 pub struct StateCopy {
     pub(crate) state: ClusterState,
     /// `None` if there was never a key.
@@ -70,27 +70,28 @@ pub struct StateCopy {
 struct Snapshots {
     disk: Disk,
     keys: KeySnapshots,
-    /// The last entry in the snapshot on disk.
-    last: Option<LogId>,
+    /// The position of the snapshot on disk.
+    on_disk: SnapshotMetaOf<TypeConfig>,
+    is_installing: Arc<AtomicBool>,
 }
 
 impl Snapshots {
-    /// Replaces the snapshot on disk, and writes at least `together` bytes of keys at a time. Blocks until that is done.
-    fn write(
-        &mut self,
-        meta: &SnapshotMetaOf<TypeConfig>,
-        copy: &StateCopy,
-        together: usize,
-    ) -> io::Result<()> {
+    /// Replaces the snapshot on disk. Blocks until that is done.
+    fn write(&mut self, meta: &SnapshotMetaOf<TypeConfig>, copy: &StateCopy) -> io::Result<()> {
         // The log may lack entries that a later snapshot has.
-        if self.last.is_some() && self.last >= meta.last_log_id {
+        if self.on_disk.last_log_id.is_some() && self.on_disk.last_log_id >= meta.last_log_id {
             return Ok(());
         }
+        if copy.keys.as_ref().is_some_and(|keys| keys.rules() > Rules::First) {
+            self.disk.exclude_older_versions()?;
+        }
         let mut batch = Batch::default();
+        // Usually in small parts: log entries and votes wait while one is written.
+        let together = || if self.is_installing.load(Ordering::Relaxed) { INSTALLED_BYTES } else { 0 };
         let keys = copy.keys.as_ref().map(|keys| self.keys.write(keys, together, &mut batch)).transpose()?;
         batch.put(SNAPSHOT_KEY, &Snapshot { meta: meta.clone(), state: copy.state.clone(), keys })?;
         self.disk.write_now(batch)?;
-        self.last = meta.last_log_id;
+        self.on_disk = meta.clone();
         Ok(())
     }
 }
@@ -106,6 +107,8 @@ pub struct StateMachine {
     views: mpsc::UnboundedSender<View>,
     keys: NodeKeys,
     has_started: Arc<AtomicBool>,
+    /// Another node's snapshot is being written, or waits for one of this node.
+    is_installing: Arc<AtomicBool>,
 }
 
 impl StateMachine {
@@ -115,7 +118,13 @@ impl StateMachine {
         let Snapshot { meta, state, keys: stored } = snapshot.unwrap_or_default();
         let of_keys = KeySnapshots::open(disk, KEYS_PREFIX);
         keys.replace(stored.map(|stored| of_keys.read(stored)).transpose()?);
-        let snapshots = Snapshots { disk: disk.clone(), keys: of_keys, last: meta.last_log_id };
+        let is_installing = Arc::default();
+        let snapshots = Snapshots {
+            disk: disk.clone(),
+            keys: of_keys,
+            on_disk: meta.clone(),
+            is_installing: Arc::clone(&is_installing),
+        };
         let state = watch::Sender::new(Arc::new(state));
         let reader = state.subscribe();
         let (views, followed) = mpsc::unbounded_channel();
@@ -127,9 +136,15 @@ impl StateMachine {
             views,
             keys: keys.clone(),
             has_started: Arc::default(),
+            is_installing,
         };
         machine.tell_view(0);
         Ok((machine, reader, followed))
+    }
+
+    /// The last applied entry.
+    pub(crate) fn applied(&self) -> Option<LogId> {
+        self.applied
     }
 
     /// Set it when openraft has started with this state machine.
@@ -138,6 +153,10 @@ impl StateMachine {
     }
 
     async fn apply_keys(&self, batch: KeyBatch) -> io::Result<()> {
+        if batch.rules() > self.keys.rules() {
+            let snapshots = Arc::clone(&self.snapshots);
+            long_work::run(move || lock(&snapshots).disk.exclude_older_versions()).await?;
+        }
         let state = Arc::clone(&self.state.borrow());
         if batch.may_take_long() {
             let keys = self.keys.clone();
@@ -184,8 +203,7 @@ impl RaftSnapshotBuilder<TypeConfig> for MachineBuilder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, StateCopy>, io::Error> {
         let (snapshots, meta, snapshot) = (Arc::clone(&self.snapshots), self.meta.clone(), self.copy.clone());
         long_work::run(move || {
-            // In small parts: log entries and votes wait while one is written.
-            lock(&snapshots).write(&meta, &snapshot, 0)?;
+            lock(&snapshots).write(&meta, &snapshot)?;
             Ok(openraft::Snapshot { meta, snapshot })
         })
         .await
@@ -249,12 +267,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         copy: StateCopy,
     ) -> Result<(), io::Error> {
         let (snapshots, own, of_copy) = (Arc::clone(&self.snapshots), self.keys.clone(), meta.clone());
+        self.is_installing.store(true, Ordering::Relaxed);
         let state = long_work::run(move || {
-            lock(&snapshots).write(&of_copy, &copy, INSTALLED_BYTES)?;
+            lock(&snapshots).write(&of_copy, &copy)?;
             own.replace(copy.keys);
             Ok(copy.state)
         })
         .await?;
+        self.is_installing.store(false, Ordering::Relaxed);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let before = self.state.send_replace(Arc::new(state)).view.epoch;
@@ -263,17 +283,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, StateCopy>>, io::Error> {
-        // The current state is as good as the last snapshot, and needs no read.
-        if self.applied.is_none() {
-            return Ok(None);
-        }
-        let mut builder = self.get_snapshot_builder().await;
-        if self.has_started.load(Ordering::Relaxed) {
-            // It is for another node. Meanwhile nothing is applied, so it must not wait for the disk.
-            let MachineBuilder { meta, copy, .. } = builder;
-            return Ok(Some(openraft::Snapshot { meta, snapshot: copy }));
-        }
-        // While openraft starts, it takes this for the snapshot on disk, and may remove the log entries that it contains.
-        builder.build_snapshot().await.map(Some)
+        let (meta, snapshot) = if self.has_started.load(Ordering::Relaxed) {
+            // It is for another node. The current state is as good as the last snapshot, and needs no disk.
+            let MachineBuilder { meta, copy, .. } = self.get_snapshot_builder().await;
+            (meta, copy)
+        } else {
+            // openraft asks which log entries it may remove. It does not read the content, because `open` has loaded it.
+            (lock(&self.snapshots).on_disk.clone(), StateCopy::default())
+        };
+        Ok(meta.last_log_id.is_some().then_some(openraft::Snapshot { meta, snapshot }))
     }
 }

@@ -11,17 +11,21 @@ mod disk;
 mod journal;
 mod key_log;
 mod key_snapshots;
+mod layout;
 mod log;
 mod log_entries;
 mod machine;
 mod private;
 mod segments;
 mod sync_times;
+mod tree;
 mod writer;
 
 pub use aside::{is_in_use, replace_folder, set_aside};
 pub use disk::{Disk, DiskError};
 pub use key_log::KeyLog;
 pub use log::{LogReach, LogStore};
+#[cfg(test)]
+pub(crate) use log_entries::LogEntries;
 pub use machine::{MachineBuilder, StateCopy, StateMachine, StateWatch, Views};
 pub use sync_times::SyncTimes;

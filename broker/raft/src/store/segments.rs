@@ -17,9 +17,9 @@ use carillon_system::lock::lock;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    disk::{Found, keys_with_prefix},
     journal::{Change, decode, encode, value_starts},
     private,
+    tree::{Found, keys_with_prefix},
 };
 
 /// The keys of these values start like this. They are removed in about the order in which they were written.
@@ -100,7 +100,8 @@ impl StoredValue {
         let mut value = vec![0; self.digest.len];
         self.file.read_exact_at(&mut value, self.start)?;
         if ValueDigest::of(&value) != self.digest {
-            return Err(io::Error::other(format!("a log entry in file {:016x} is damaged", self.segment)));
+            let what = format!("a log entry in file {:016x} is damaged", self.segment);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         Ok(value)
     }

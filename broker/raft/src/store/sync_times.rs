@@ -24,7 +24,10 @@ const TRIAL_BYTES: usize = 4096;
 struct Slowest {
     now: Duration,
     before: Duration,
+    latest: Duration,
     since: Option<Instant>,
+    /// The start of a write that has not ended.
+    unfinished: Option<Instant>,
 }
 
 impl Slowest {
@@ -40,12 +43,13 @@ impl Slowest {
 
     fn note(&mut self, took: Duration, at: Instant) {
         self.turn(at);
-        self.now = self.now.max(took);
+        (self.now, self.latest) = (self.now.max(took), took);
     }
 
     fn get(&mut self, at: Instant) -> Duration {
         self.turn(at);
-        self.now.max(self.before)
+        let unfinished = self.unfinished.map_or(Duration::ZERO, |start| at.saturating_duration_since(start));
+        self.now.max(self.before).max(unfinished)
     }
 }
 
@@ -84,9 +88,22 @@ impl SyncTimes {
         self.at_start_max
     }
 
-    /// The slowest sync of the last 30 to 60 seconds; zero without any.
+    /// The slowest sync of the last 30 to 60 seconds, or the age of one that has not ended; zero without any.
     pub fn slowest(&self) -> Duration {
         lock(&self.slowest).get(Instant::now())
+    }
+
+    /// The last sync that has ended.
+    pub fn latest(&self) -> Duration {
+        lock(&self.slowest).latest
+    }
+
+    /// Runs a write, which counts as a slow sync while it has not ended.
+    pub(super) fn watch<T>(&self, write: impl FnOnce() -> T) -> T {
+        lock(&self.slowest).unfinished = Some(Instant::now());
+        let written = write();
+        lock(&self.slowest).unfinished = None;
+        written
     }
 
     pub(super) fn note(&self, took: Duration) {
@@ -110,5 +127,13 @@ mod tests {
         slowest.note(ms(7), start + WINDOW + ms(1));
         assert_eq!(slowest.get(start + 2 * WINDOW + ms(1)), ms(7));
         assert_eq!(slowest.get(start + 9 * WINDOW), ms(0));
+    }
+
+    /// A node with a hung disk reported fast syncs.
+    #[test]
+    fn a_sync_that_has_not_ended_counts() {
+        let (start, mut slowest) = (Instant::now(), Slowest::default());
+        slowest.unfinished = Some(start);
+        assert_eq!(slowest.get(start + Duration::from_secs(9)), Duration::from_secs(9));
     }
 }

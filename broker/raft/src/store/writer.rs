@@ -1,7 +1,7 @@
 //! The two threads that write to the data folder.
 //!
 //! The writer appends each batch to the journal, and acknowledges it after one sync. Shortly afterwards, the
-//! keeper writes the batches to the store and syncs that; nobody waits for it.
+//! second thread writes the batches to the store and syncs that; nobody waits for it.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -11,7 +11,8 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel},
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel},
     },
     thread::JoinHandle,
     time::{Duration, Instant},
@@ -22,11 +23,12 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 use super::{
-    disk::{BATCH_KEY, END_KEY, FORMAT_WITHOUT_JOURNAL, LOCK_FILE, sealed, write_format},
     journal::{Change, Journal, encode},
+    layout::{FORMAT_WITHOUT_JOURNAL, LOCK_FILE, write_format},
     private,
     segments::Segments,
     sync_times::SyncTimes,
+    tree::{BATCH_KEY, END_KEY, sealed},
 };
 
 /// The folder of large values in that of the store.
@@ -35,9 +37,15 @@ pub(super) const BLOBS_FOLDER: &str = "blobs";
 /// Log entries up to this size are moved to the tree when the node stops.
 const MOVED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Limit for queued batches. Above it, the senders wait, and a leader whose disk hangs loses its followers. Each commit writes two batches, so
-/// this is enough for some seconds.
-const WAITING_MAX: usize = 8192;
+/// Limit for the memory of queued batches. A member whose disk cannot follow leaves the view before it reaches this. Above it, the disk has
+/// failed: the threads that send batches also extend leases, and must not wait.
+const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Memory of a queued batch besides its keys and values.
+const BATCH_BYTES: usize = 256;
+
+/// How long a stopping node waits for its last writes. A hung disk may never end them.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// The store takes over the journal's batches after this time at the latest. It limits how much is only in
 /// the journal, and how long the number of the last batch may not be on disk.
@@ -64,6 +72,11 @@ impl Batch {
     /// Removes a value.
     pub(super) fn remove(&mut self, key: &[u8]) {
         self.changes.push((key.to_vec(), None));
+    }
+
+    fn bytes(&self) -> usize {
+        let of = |(key, value): &Change| BATCH_BYTES / 2 + key.len() + value.as_ref().map_or(0, Vec::len);
+        BATCH_BYTES + self.changes.iter().map(of).sum::<usize>()
     }
 }
 
@@ -98,7 +111,7 @@ pub(super) struct Opened {
     /// The locked file. It identifies the folder after a move.
     pub(super) lock: Arc<File>,
     pub(super) journal: Journal,
-    pub(super) keeper: Keeper,
+    pub(super) store_writer: StoreWriter,
     pub(super) last_batch: u64,
     pub(super) times: SyncTimes,
 }
@@ -106,24 +119,26 @@ pub(super) struct Opened {
 /// The writer's thread and its queue. Batches that wait together are synced together.
 #[derive(Debug)]
 pub(super) struct Writer {
-    queue: Option<SyncSender<(Batch, Option<Done>)>>,
-    thread: Option<JoinHandle<()>>,
-    has_failed: watch::Receiver<bool>,
+    queue: Option<Sender<(Batch, Option<Done>)>>,
+    waiting_bytes: Arc<AtomicUsize>,
+    failure: Failure,
+    /// Closed when the thread has ended.
+    end: Mutex<Receiver<()>>,
 }
 
 impl Writer {
     pub(super) fn start(opened: Opened) -> io::Result<Self> {
-        let (queue, waiting) = sync_channel(WAITING_MAX);
-        let (tell, has_failed) = watch::channel(false);
-        let failure = Failure { first: Arc::default(), tell };
-        let Opened { folder, lock, journal, keeper, last_batch, times } = opened;
-        let told = keeper.mark.file.try_clone()?;
+        let (queue, waiting) = channel();
+        let waiting_bytes = Arc::new(AtomicUsize::new(0));
+        let failure = Failure { first: Arc::default(), tell: watch::Sender::new(false) };
+        let Opened { folder, lock, journal, store_writer, last_batch, times } = opened;
+        let told = store_writer.mark.file.try_clone()?;
         let (settle, to_settle) = channel();
         let (tell_settled, settled) = channel();
         let of_keeper = failure.clone();
-        let keeper = std::thread::Builder::new()
+        let store_writer = std::thread::Builder::new()
             .name("store-keeper".to_owned())
-            .spawn(move || keeper.run(&to_settle, &tell_settled, &of_keeper))?;
+            .spawn(move || store_writer.run(&to_settle, &tell_settled, &of_keeper))?;
         let writing = Writing {
             folder,
             lock,
@@ -131,21 +146,25 @@ impl Writer {
             told: Mark { file: told },
             last_batch,
             times,
-            failure,
+            failure: failure.clone(),
+            waiting_bytes: Arc::clone(&waiting_bytes),
             postponed: Vec::new(),
             pending: Pending::default(),
-            keeper: Some((settle, keeper)),
+            store_writer: Some((settle, store_writer)),
             settled,
             is_settling: false,
         };
-        let thread =
-            std::thread::Builder::new().name("store".to_owned()).spawn(move || writing.run(&waiting))?;
-        Ok(Self { queue: Some(queue), thread: Some(thread), has_failed })
+        let (running, end) = channel();
+        std::thread::Builder::new().name("store".to_owned()).spawn(move || {
+            writing.run(&waiting);
+            drop(running);
+        })?;
+        Ok(Self { queue: Some(queue), waiting_bytes, failure, end: Mutex::new(end) })
     }
 
     /// Becomes true when writing has failed, even if nobody waits for the failed write.
     pub(super) fn has_failed(&self) -> watch::Receiver<bool> {
-        self.has_failed.clone()
+        self.failure.tell.subscribe()
     }
 
     /// Writes a batch. Calls `done` when it is on disk.
@@ -159,10 +178,27 @@ impl Writer {
         self.send(batch, None);
     }
 
+    /// Never blocks.
     fn send(&self, batch: Batch, done: Option<Done>) {
         let Some(queue) = &self.queue else { return };
-        if let Err(std::sync::mpsc::SendError((_, Some(done)))) = queue.send((batch, done)) {
-            done(Err(io::Error::other("the writer of the data folder has stopped")));
+        let bytes = batch.bytes();
+        if self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX {
+            self.failure.set(&io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("the disk is too slow: more than {WAITING_BYTES_MAX} bytes wait to be written"),
+            ));
+        }
+        let refused = match self.failure.outcome() {
+            Ok(()) => match queue.send((batch, done)) {
+                Ok(()) => return,
+                Err(SendError((_, done))) => {
+                    (done, io::Error::other("the writer of the data folder has stopped"))
+                }
+            },
+            Err(error) => (done, error),
+        };
+        if let (Some(done), error) = refused {
+            done(Err(error));
         }
     }
 }
@@ -171,8 +207,11 @@ impl Drop for Writer {
     fn drop(&mut self) {
         // The thread ends with its queue, and then releases the folder.
         self.queue = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
+        if lock(&self.end).recv_timeout(CLOSE_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
+            tracing::warn!(
+                "the disk has not finished the last writes within {} s; leaving without them",
+                CLOSE_TIME_MAX.as_secs()
+            );
         }
     }
 }
@@ -193,11 +232,12 @@ struct Writing {
     last_batch: u64,
     times: SyncTimes,
     failure: Failure,
+    waiting_bytes: Arc<AtomicUsize>,
     /// Changes for the next batch, one for each key.
     postponed: Vec<Change>,
     pending: Pending,
-    /// The keeper's thread returns whether older versions can read the store.
-    keeper: Option<(Sender<Settle>, JoinHandle<bool>)>,
+    /// The thread of the store returns whether older versions can read the store.
+    store_writer: Option<(Sender<Settle>, JoinHandle<bool>)>,
     settled: Receiver<()>,
     /// The store is taking over the other half of the journal.
     is_settling: bool,
@@ -206,8 +246,9 @@ struct Writing {
 impl Writing {
     fn run(mut self, waiting: &Receiver<(Batch, Option<Done>)>) {
         while let Some(group) = self.next_group(waiting) {
-            let (mut changes, mut done) = (Vec::new(), Vec::new());
+            let (mut changes, mut done, mut bytes) = (Vec::new(), Vec::new(), 0);
             for (batch, tell) in group {
+                bytes += batch.bytes();
                 match tell {
                     Some(tell) => {
                         changes.append(&mut self.postponed);
@@ -218,8 +259,10 @@ impl Writing {
                 }
             }
             if !changes.is_empty() {
-                self.try_to(|writing| writing.commit(changes));
+                let times = self.times.clone();
+                times.watch(|| self.try_to(|writing| writing.commit(changes)));
             }
+            self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             for done in done {
                 done(self.failure.outcome());
             }
@@ -306,10 +349,10 @@ impl Writing {
             return Ok(());
         }
         self.journal.switch();
-        let Some((keeper, _)) = &self.keeper else { return Ok(()) };
+        let Some((store_writer, _)) = &self.store_writer else { return Ok(()) };
         self.is_settling = true;
         let stopped = |_| io::Error::other("the store's thread has stopped");
-        keeper.send(Settle { changes, last_batch: self.last_batch }).map_err(stopped)
+        store_writer.send(Settle { changes, last_batch: self.last_batch }).map_err(stopped)
     }
 
     fn wait_until_settled(&mut self) -> io::Result<()> {
@@ -331,8 +374,8 @@ impl Writing {
             writing.turn_over()?;
             writing.wait_until_settled()
         });
-        let is_readable = self.keeper.take().is_some_and(|(keeper, thread)| {
-            drop(keeper);
+        let is_readable = self.store_writer.take().is_some_and(|(store_writer, thread)| {
+            drop(store_writer);
             thread.join().unwrap_or_default()
         });
         // A folder that was set aside keeps its format: another one may have its place.
@@ -393,7 +436,7 @@ struct Settle {
 /// The owner of the store, with its own thread. It is the only writer, because sled's own asynchronous flush
 /// can fill its thread pool and deadlock.
 #[derive(Debug)]
-pub(super) struct Keeper {
+pub(super) struct StoreWriter {
     pub(super) tree: sled::Db,
     /// Where sled has a file for each large value.
     pub(super) blobs: PathBuf,
@@ -406,7 +449,7 @@ pub(super) struct Keeper {
     pub(super) in_tree: BTreeSet<Vec<u8>>,
 }
 
-impl Keeper {
+impl StoreWriter {
     fn run(mut self, to_settle: &Receiver<Settle>, settled: &Sender<()>, failure: &Failure) -> bool {
         while let Ok(settle) = to_settle.recv() {
             if failure.outcome().is_ok()
@@ -505,9 +548,9 @@ mod tests {
         let times = SyncTimes::measured(&File::create(folder.join("trial")).unwrap()).unwrap();
         let segments = Segments::open(&folder.join("entries"), None).unwrap();
         let blobs = folder.join("tree").join(BLOBS_FOLDER);
-        let keeper = Keeper { tree, blobs, file, mark, segments, in_tree: BTreeSet::new() };
+        let store_writer = StoreWriter { tree, blobs, file, mark, segments, in_tree: BTreeSet::new() };
         let lock = Arc::new(File::create(folder.join(LOCK_FILE)).unwrap());
-        Opened { folder: folder.to_owned(), lock, journal, keeper, last_batch: 0, times }
+        Opened { folder: folder.to_owned(), lock, journal, store_writer, last_batch: 0, times }
     }
 
     /// A node noticed the error only with the next write for which somebody waited, perhaps much later. Until
@@ -531,5 +574,29 @@ mod tests {
         batch.put(b"key", &2).unwrap();
         writer.write(batch, Box::new(|result| done.send(result).unwrap()));
         wait.await.unwrap().expect_err("nothing is written any more");
+    }
+
+    /// With 8,192 waiting batches, the thread that extends leases waited for the disk. Its clients stayed connected after the node had been
+    /// evicted.
+    #[test]
+    fn a_hung_disk_blocks_no_sender() {
+        let folder = tempfile::tempdir().unwrap();
+        let unsyncable = File::create(folder.path().join("file")).unwrap();
+        let writer = Writer::start(opened(folder.path(), unsyncable)).unwrap();
+        // The writer's thread waits in this call, as for a sync that never ends.
+        let (hang, hung) = channel::<()>();
+        let mut first = Batch::default();
+        first.put(b"key", &1).unwrap();
+        writer.write(first, Box::new(move |_| assert!(hung.recv().is_err(), "nothing is sent")));
+        let (done, outcomes) = channel();
+        let value = "x".repeat(1024 * 1024);
+        for _ in 0..=WAITING_BYTES_MAX / value.len() {
+            let (mut batch, done) = (Batch::default(), done.clone());
+            batch.put(b"key", &value).unwrap();
+            writer.write(batch, Box::new(move |outcome| done.send(outcome.is_ok()).unwrap()));
+        }
+        assert_eq!(outcomes.try_recv(), Ok(false), "the last one exceeds the limit");
+        assert!(*writer.has_failed().borrow());
+        drop(hang);
     }
 }

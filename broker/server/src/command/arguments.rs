@@ -38,6 +38,9 @@ pub(crate) fn objection(call: &Call<'_>, spec: &CommandSpec) -> Option<String> {
         | Id::Del
         | Id::Exists
         | Id::Mget
+        | Id::Mset
+        | Id::Msetnx
+        | Id::Touch
         | Id::Unlink
         | Id::Xadd
         | Id::Xdel

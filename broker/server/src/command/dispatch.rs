@@ -94,26 +94,16 @@ impl Call<'_> {
     }
 }
 
-/// Whether a request is PUBLISH or SPUBLISH. Such requests can be in flight together.
-pub(crate) fn is_publish(request: Request<'_>) -> bool {
-    let name = request.get(0).unwrap_or_default();
-    name.eq_ignore_ascii_case(b"publish") || name.eq_ignore_ascii_case(b"spublish")
-}
-
-/// Whether a request changes keys. Such requests can be in flight together, too.
-pub(crate) fn changes_keys(request: Request<'_>) -> bool {
-    command::find(request.arg(0)).is_some_and(CommandSpec::changes_keys)
-}
-
-/// Runs, queues or rejects a request.
+/// Runs, queues or rejects a request. `command` is the row for its first argument.
 pub(crate) fn run<'a>(
     shard: &'a std::rc::Rc<Shard>,
     connection: &'a std::rc::Rc<Connection>,
     request: Request<'a>,
+    command: Option<&'static CommandSpec>,
 ) -> Flow {
-    let publication = connection.session.borrow_mut().number(request);
+    let publication = connection.session.borrow_mut().number(command);
     let call = Call { shard, connection, request, is_queued: false, publication };
-    done(connection, admit(&call))
+    done(connection, admit(&call, command))
 }
 
 /// Runs a queued request of EXEC.
@@ -144,12 +134,11 @@ fn done(connection: &Connection, flow: Flow) -> Flow {
     flow
 }
 
-fn admit(call: &Call<'_>) -> Flow {
-    let name = call.arg(0);
-    if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
+fn admit(call: &Call<'_>, command: Option<&'static CommandSpec>) -> Flow {
+    if command.is_none() && (call.is(0, "post") || call.is(0, "host:")) {
         return Flow::Close(CloseReason::HttpRequest);
     }
-    if name.eq_ignore_ascii_case(b"quit") {
+    if command.is_some_and(|command| command.id == CommandId::Quit) {
         call.ok();
         return Flow::Close(CloseReason::Quit);
     }
@@ -158,7 +147,7 @@ fn admit(call: &Call<'_>) -> Flow {
     {
         return flow;
     }
-    let spec = match look_up(call.request) {
+    let spec = match resolve(command, call.request) {
         Ok(spec) => spec,
         Err((spec, text)) => {
             if spec.is_none() {
@@ -227,8 +216,16 @@ pub(crate) fn is_held_back<'a>(
     }
 }
 
-fn look_up(request: Request<'_>) -> Result<&'static CommandSpec, NotRunnable> {
-    let spec = command::find(request.arg(0)).ok_or_else(|| (None, unknown_command(request)))?;
+/// The command or subcommand of a request.
+pub(crate) fn look_up(request: Request<'_>) -> Result<&'static CommandSpec, NotRunnable> {
+    resolve(command::find(request.arg(0)), request)
+}
+
+fn resolve(
+    command: Option<&'static CommandSpec>,
+    request: Request<'_>,
+) -> Result<&'static CommandSpec, NotRunnable> {
+    let spec = command.ok_or_else(|| (None, missing_command(request)))?;
     let spec = match request.get(1) {
         Some(name) if !spec.subcommands.is_empty() => {
             spec.subcommand(name).ok_or_else(|| (None, unknown_subcommand(spec, name)))?
@@ -261,6 +258,15 @@ pub(crate) fn unknown_command(request: Request<'_>) -> Vec<u8> {
         args.extend_from_slice(b"' ");
     }
     text.append(&mut args);
+    text
+}
+
+/// Clients recognise Redis's error by its start. For a command that Redis has, an explanation follows.
+fn missing_command(request: Request<'_>) -> Vec<u8> {
+    let mut text = unknown_command(request);
+    if command::is_absent(repeated(request.arg(0), REPEATED_MAX)) {
+        text.extend_from_slice(b"(Carillon is a broker with strings and streams; docs/STREAMS.md says why)");
+    }
     text
 }
 

@@ -4,7 +4,10 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use carillon_proto::resp::{OwnedRequest, ProtocolError, Request, RequestDecoder};
+use carillon_proto::{
+    command::{CommandSpec, find},
+    resp::{OwnedRequest, ProtocolError, Request, RequestDecoder},
+};
 
 use crate::{
     Shard, access,
@@ -37,12 +40,13 @@ pub(crate) fn pass_over(
 /// and after a disconnect ioredis would send the same message again and again. Any browser can cause such a
 /// message if the application has raised `maxHttpBufferSize`.
 fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Request<'a>, len: usize) {
-    let publication = connection.session.borrow_mut().number(begun);
+    let command = begun.get(0).and_then(find);
+    let publication = connection.session.borrow_mut().number(command);
     let call = Call { shard, connection, request: begun, is_queued: false, publication };
     let bytes_max = shard.node.settings.argument_bytes_max;
     let is_plain =
         !access::needs_auth(shard, connection) && connection.session.borrow().transaction.is_none();
-    if is_plain && dispatch::is_publish(begun) {
+    if is_plain && command.is_some_and(CommandSpec::publishes) {
         tracing::warn!(
             client = connection.id,
             addr = connection.peer,
@@ -52,7 +56,7 @@ fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Reque
             "dropped a message that is too long; raise --payload-bytes-max"
         );
         call.reply(|reply| reply.integer(0));
-    } else if is_plain && keys::writes_value(begun) && dispatch::may_run(&call) {
+    } else if is_plain && command.is_some_and(keys::writes_value) && dispatch::may_run(&call) {
         // The options after the value are unknown.
         let args: Vec<_> = begun.args(0).chain([&b""[..]]).map(Bytes::copy_from_slice).collect();
         keys::run_without_value(shard, connection, OwnedRequest::from_args(&args).as_request(), len);

@@ -1,10 +1,10 @@
 //! Runs scripts. Each publish of a script is a publish of its client.
 
-use std::{rc::Rc, sync::atomic::Ordering};
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_proto::command;
-use carillon_script::{Failure, Publish, Run, Step, Value};
+use carillon_script::{Failure, Publish, Run, Script, Step, Value};
 
 use crate::{
     CloseReason, Shard, access,
@@ -18,11 +18,20 @@ pub(crate) const NOSCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.
 
 /// A script that a client wants to run.
 #[derive(Debug)]
-pub(crate) enum Wanted {
-    /// The script is available.
-    Known(Run),
-    /// Another node may have the script.
-    Unknown { digest: String, keys: Vec<Bytes>, args: Vec<Bytes>, is_read_only: bool },
+pub(crate) struct Wanted {
+    pub(crate) source: Source,
+    pub(crate) keys: Vec<Bytes>,
+    pub(crate) args: Vec<Bytes>,
+    pub(crate) is_read_only: bool,
+}
+
+/// Where a script is.
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// This node has it.
+    Known(Arc<Script>),
+    /// Another node may have the script with this digest.
+    Unknown(String),
 }
 
 /// Runs a script and replies. Returns a reason if the connection must end.
@@ -31,20 +40,28 @@ pub(crate) enum Wanted {
 /// number of receivers waits after each message. Other scripts continue at once, like a pipelining client.
 pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReason> {
     let (shard, connection) = (reader.shard, reader.connection);
-    let run = match wanted {
-        Wanted::Known(run) => run,
-        Wanted::Unknown { digest, keys, args, is_read_only } => {
-            let Some(script) = shard.node.scripts.fetch(&shard.node, digest).await else {
-                connection.reply_error(shard, NOSCRIPT);
-                return None;
-            };
-            if script.uses_keys() {
-                keys::run_script(shard, connection, &script, (&keys, &args), is_read_only);
-                return None;
-            }
-            Run::new(script, keys, args, is_read_only)
-        }
+    let Wanted { source, keys, args, is_read_only } = wanted;
+    let script = match source {
+        Source::Known(script) => Some(script),
+        Source::Unknown(digest) => shard.node.scripts.fetch(&shard.node, digest).await,
     };
+    let Some(script) = script else {
+        connection.reply_error(shard, NOSCRIPT);
+        return None;
+    };
+    if script.uses_keys() {
+        if script.publishes() {
+            // After the commit, its messages cannot wait for other nodes that are behind.
+            let held = shard.memory_account.part();
+            held.set(keys.iter().chain(&args).map(Bytes::len).sum());
+            wait_until_next_may_go(reader).await;
+        }
+        if !connection.is_closing() {
+            keys::run_script(shard, connection, &script, (&keys, &args), is_read_only);
+        }
+        return None;
+    }
+    let run = Run::new(script, keys, args, is_read_only);
     let is_held = shard.hub.borrow_mut().hold_messages_of_subscriber(connection.seat);
     let reason = run_to_its_end(reader, run).await;
     if is_held {
@@ -67,7 +84,8 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                     run.answer(Err(text));
                     continue;
                 }
-                self::publish(shard, connection, &publish);
+                connection.publish_for_script(shard, publish.as_message());
+                note_published(shard, connection, &publish);
                 held.set(run.held_bytes());
                 if publish.is_counted {
                     wait_until_answered(reader).await;
@@ -106,8 +124,8 @@ async fn wait_until_answered(reader: &Reader<'_>) {
 
 /// Waits until the connection may publish again: too many messages may be in flight, or other nodes behind.
 async fn wait_until_next_may_go(reader: &Reader<'_>) {
-    let is_relay_full = || reader.shard.node.relay_is_full.load(Ordering::Relaxed);
-    while !reader.connection.is_closing() && (reader.connection.has_many_in_flight() || is_relay_full()) {
+    let is_plane_full = || reader.shard.node.plane_is_full.load(Ordering::Relaxed);
+    while !reader.connection.is_closing() && (reader.connection.has_many_in_flight() || is_plane_full()) {
         reader.wait_for_room().await;
     }
 }
@@ -119,7 +137,7 @@ fn objection(shard: &Shard, connection: &Connection, publish: &Publish) -> Resul
     }
     let Some(spec) = command::find(&publish.command) else { return Ok(()) };
     let args: [&[u8]; 3] = [&publish.command, &publish.channel, &publish.payload];
-    let user = std::sync::Arc::clone(&connection.session.borrow().user);
+    let user = Arc::clone(&connection.session.borrow().user);
     user.check(spec, args.len(), |at| args[at]).map_err(|denied| {
         access::note_denied_in_script(shard, connection, spec, denied, &publish.channel);
         let text = denied.text(&user.name, spec);
@@ -127,9 +145,9 @@ fn objection(shard: &Shard, connection: &Connection, publish: &Publish) -> Resul
     })
 }
 
-fn publish(shard: &Rc<Shard>, connection: &Connection, publish: &Publish) {
-    let Publish { command, kind, channel, payload, .. } = publish;
-    connection.publish_for_script(shard, *kind, channel, payload);
+/// Counts a publish of a script, and shows it to MONITOR.
+pub(crate) fn note_published(shard: &Shard, connection: &Connection, publish: &Publish) {
+    let Publish { command, channel, payload, .. } = publish;
     let stats = shard.stats();
     stats.commands.add(1);
     if let Some(spec) = command::find(command) {

@@ -19,10 +19,10 @@ const SCRIPTS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Scripts by digest. A new one replaces the oldest; clients send a missing one again.
 #[derive(Debug, Default)]
-pub(crate) struct Scripts(Mutex<Kept>);
+pub(crate) struct Scripts(Mutex<Cached>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Cached {
     by_digest: HashMap<String, Arc<Script>>,
     /// From the oldest to the newest.
     order: VecDeque<Arc<Script>>,
@@ -59,11 +59,11 @@ impl Scripts {
 
     /// Removes all scripts.
     pub(crate) fn flush(&self) {
-        *lock(&self.0) = Kept::default();
+        *lock(&self.0) = Cached::default();
     }
 }
 
-impl Kept {
+impl Cached {
     fn keep(&mut self, script: &Arc<Script>) {
         if self.by_digest.insert(script.digest.clone(), Arc::clone(script)).is_some() {
             // Another shard has added it meanwhile.

@@ -22,7 +22,7 @@ const NAME_LEN_MAX: usize = 32;
 /// Limit for the clients whose first use of a command is logged. After that, the counter is enough.
 const CLIENTS_MAX: usize = 32;
 
-/// Commands that some libraries always send and do not need: node-redis and redis-py ask for notifications
+/// Commands that some libraries always send and do not need: ioredis, node-redis and redis-py ask for notifications
 /// when a server moves, and StackExchange.Redis for Sentinels.
 const EXPECTED: [&str; 2] = ["client|maint_notifications", "sentinel"];
 
@@ -40,6 +40,9 @@ struct Sent {
 impl UnknownCommands {
     /// Counts a command. Returns its name in the counters if this client has not sent it before.
     pub(crate) fn add(&self, name: &str, client: &str) -> Option<String> {
+        if EXPECTED.contains(&name) {
+            return None;
+        }
         let name: String = name.escape_default().take(NAME_LEN_MAX).collect();
         let mut all = lock(&self.0);
         let name = if all.len() < NAMES_MAX || all.contains_key(&name) { name } else { OTHERS.to_owned() };
@@ -52,7 +55,7 @@ impl UnknownCommands {
         if is_new {
             sent.clients.push(client.to_owned());
         }
-        (is_new && !EXPECTED.contains(&&*name)).then_some(name)
+        is_new.then_some(name)
     }
 
     /// The counters, by name.
@@ -96,7 +99,7 @@ mod tests {
         assert!(unknown.add("xread", "10.0.0.2 chat").is_some());
         assert!(unknown.add("get", "10.0.0.1 chat").is_some());
         assert_eq!(unknown.add("client|maint_notifications", "10.0.0.1 chat"), None);
-        assert_eq!(unknown.counts()[2], ("xread".into(), 3));
+        assert_eq!(unknown.counts(), [("get".into(), 1), ("xread".into(), 3)]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_keys::Reading;
 use carillon_proto::{command, resp::Encoder};
 use carillon_system::clock::unix_ms;
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
     CloseReason,
@@ -14,6 +14,13 @@ use crate::{
 
 /// The metric does not distinguish longer delays.
 const READ_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// The reply with which CLIENT UNBLOCK ends a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unblock {
+    Timeout,
+    Error,
+}
 
 /// Waits for entries and replies. Returns a reason if the connection must end.
 ///
@@ -26,8 +33,10 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     let (shard, connection) = (reader.shard, reader.connection);
     let keys = &shard.node.keys;
     let until = reading.block_ms.filter(|ms| *ms > 0).map(|ms| Instant::now() + Duration::from_millis(ms));
+    let (unblock, mut unblocked) = oneshot::channel();
     let (protocol, database, before) = {
         let mut session = connection.session.borrow_mut();
+        session.unblock = Some(unblock);
         (session.protocol, session.database, session.last_reading.take())
     };
     // Subscribed before the first look, so that no entry is missed.
@@ -40,7 +49,7 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
         return None;
     }
     let mut has_waited = false;
-    let has_found = loop {
+    let has_reply = loop {
         grown.mark_unchanged();
         let found = keys.read(|keys| {
             let view = keys.at(database, unix_ms());
@@ -66,13 +75,19 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
             // The sender lives as long as the node.
             _ = grown.changed() => has_waited = true,
             () = timeout => break false,
+            how = &mut unblocked => {
+                if how == Ok(Unblock::Error) {
+                    Encoder::new(&mut reply, protocol).error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                }
+                break how == Ok(Unblock::Error);
+            }
             ended = reader.wait_behind_command(until.is_none()) => match ended {
                 Some(reason) => return Some(reason),
                 None => break false,
             },
         }
     };
-    if !has_found {
+    if !has_reply {
         connection.session.borrow_mut().last_reading = Some(reading);
         Encoder::new(&mut reply, protocol).null_array();
     }

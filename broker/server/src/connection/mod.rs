@@ -2,13 +2,14 @@
 
 pub(crate) mod entries;
 pub(crate) mod error_loop;
+mod in_flight;
+mod patience;
 pub(crate) mod reader;
 pub(crate) mod session;
 pub(crate) mod task;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::VecDeque,
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -18,17 +19,22 @@ use std::{
 
 use bytes::Bytes;
 use carillon_acl::User;
-use carillon_hub::{ChannelKind, SHARED_BYTES_MIN, Seat};
+use carillon_hub::{Message, SHARED_BYTES_MIN, Seat};
 use carillon_keys::{Proposal, Proposer};
+use carillon_mesh::PublishOptions;
 use carillon_proto::{
+    command::CommandSpec,
     position::Publication,
-    resp::{Encoder, OwnedRequest, Request},
+    resp::{Encoder, OwnedRequest},
 };
 
 use crate::{
     CloseReason, Shard,
-    command::dispatch,
-    connection::session::Session,
+    connection::{
+        in_flight::{InFlight, Pending, PendingResult},
+        patience::Patience,
+        session::Session,
+    },
     listen::per_address::AddressSlot,
     observe::stats::CALLS_PER_TIMED,
     shard::{
@@ -37,13 +43,6 @@ use crate::{
     },
     transport::{Caller, Ends, Stream},
 };
-
-/// Limit for the requests of a connection that wait for other shards or nodes.
-const IN_FLIGHT_MAX: usize = 1024;
-
-/// Limit for their size, in bytes. With a higher limit, a publisher could fill the outboxes of slow subscribers
-/// before their shard applies backpressure.
-const BYTES_IN_FLIGHT_MAX: usize = 4 * 1024 * 1024;
 
 /// Limit for a change of keys, in bytes: enough for a file of 12 MB, which Socket.IO's Streams adapter sends in base64.
 pub(crate) const CHANGE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -96,6 +95,8 @@ pub(crate) struct Connection {
     pub(crate) is_leaving: Cell<bool>,
     /// Its task runs no commands until the client has read its output.
     pub(crate) waits_for_room: Cell<bool>,
+    /// Its task has run all commands, and waits for more.
+    pub(crate) waits_for_input: Cell<bool>,
     /// When its outbox exceeded the soft limit.
     pub(crate) slow_since: Cell<Option<Instant>>,
     /// Its host may not have acknowledged all data.
@@ -113,15 +114,11 @@ pub(crate) struct Connection {
     /// Size of incomplete and pending requests.
     pub(crate) unread_input: AccountedBytes,
     /// Bytes that it sent before it authenticated.
-    pub(crate) stranger_bytes: Cell<usize>,
-    /// Either publishes or changes of keys: a client that has read a message must find the keys that were changed before it.
-    in_flight: RefCell<VecDeque<InFlight>>,
-    /// Size of the payloads or changes in flight.
-    bytes_in_flight: Cell<usize>,
+    pub(crate) unauthenticated_bytes: Cell<usize>,
+    in_flight: RefCell<InFlight>,
+    patience: RefCell<Patience>,
     /// Size of the changes in flight, which wait in this node's memory.
     changes: AccountedBytes,
-    /// Number of the first entry of `in_flight`.
-    first_in_flight: Cell<u64>,
     /// Receivers of the last completed publish, for a script.
     pub(crate) last_receivers: Cell<u64>,
     /// After EXEC, messages for this client are held back until the publishes before this one have their replies.
@@ -130,28 +127,6 @@ pub(crate) struct Connection {
     /// It gets no more output, not even the rest of a message.
     pub(crate) is_cut_off: Cell<bool>,
     pub(crate) waker: RefCell<Option<Waker>>,
-}
-
-/// A publish or a change of keys that waits for other shards or nodes.
-#[derive(Debug)]
-struct InFlight {
-    legs_left: u32,
-    /// It is a change of keys, or an error between such changes.
-    changes_keys: bool,
-    result: PendingResult,
-    wants_reply: bool,
-    bytes: usize,
-    /// Its start, if its time is measured.
-    began: Option<Instant>,
-}
-
-/// The result of a request in flight, as far as it is known.
-#[derive(Debug)]
-enum PendingResult {
-    /// The receivers of a publish.
-    Receivers(u64),
-    /// The encoded reply.
-    Reply(Vec<u8>),
 }
 
 impl Connection {
@@ -180,6 +155,7 @@ impl Connection {
             is_write_blocked: Cell::new(false),
             is_leaving: Cell::new(false),
             waits_for_room: Cell::new(false),
+            waits_for_input: Cell::new(false),
             slow_since: Cell::new(None),
             may_be_unacknowledged: Cell::new(false),
             silent_since: Cell::new(None),
@@ -188,11 +164,10 @@ impl Connection {
             waits_for_subscribers: Cell::new(None),
             is_held_back: Cell::new(false),
             unread_input: memory_account.part(),
-            stranger_bytes: Cell::new(0),
+            unauthenticated_bytes: Cell::new(0),
             in_flight: RefCell::default(),
-            bytes_in_flight: Cell::new(0),
+            patience: RefCell::default(),
             changes: memory_account.part(),
-            first_in_flight: Cell::new(0),
             last_receivers: Cell::new(0),
             held_until: Cell::new(None),
             closing: Cell::new(None),
@@ -226,14 +201,14 @@ impl Connection {
             return;
         }
         let mut in_flight = self.in_flight.borrow_mut();
-        let Some(last) = in_flight.back() else {
+        let Some(changes_keys) = in_flight.changes_keys() else {
             drop((in_flight, session));
             return self.push(shard, write);
         };
-        let (mut reply, changes_keys) = (Vec::new(), last.changes_keys);
+        let mut reply = Vec::new();
         write(&mut Encoder::new(&mut reply, session.protocol));
-        in_flight.push_back(InFlight {
-            legs_left: 0,
+        in_flight.push(Pending {
+            parts_left: 0,
             changes_keys,
             result: PendingResult::Reply(reply),
             wants_reply: true,
@@ -279,51 +254,40 @@ impl Connection {
     ///
     /// As in Redis 7.2, a client that publishes to itself gets the reply before the message, if the reply is
     /// known at once.
-    pub(crate) fn publish(
-        &self,
-        shard: &Shard,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-        publication: Option<Publication>,
-    ) {
+    pub(crate) fn publish(&self, shard: &Shard, message: Message<'_>, publication: Option<Publication>) {
         let is_held = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
-        self.start_publish(shard, kind, channel, payload, publication, true);
+        self.start_publish(shard, message, publication, true);
         if is_held {
             shard.hub.borrow_mut().release_messages(self.seat);
         }
     }
 
     /// Publishes for a script, which gets the result instead of the client.
-    pub(crate) fn publish_for_script(
-        &self,
-        shard: &Shard,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-    ) {
-        self.start_publish(shard, kind, channel, payload, None, false);
+    pub(crate) fn publish_for_script(&self, shard: &Shard, message: Message<'_>) {
+        self.start_publish(shard, message, None, false);
     }
 
     fn start_publish(
         &self,
         shard: &Shard,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
+        message: Message<'_>,
         publication: Option<Publication>,
         is_command: bool,
     ) {
         let mut in_flight = self.in_flight.borrow_mut();
-        let number = self.first_in_flight.get() + in_flight.len() as u64;
+        let number = in_flight.next_number();
         let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
-        let (receivers, legs_left) = shard.publish(kind, channel, payload, publication, ticket);
-        self.wait_for_subscribers(shard.backpressure.take());
         let (wants_reply, came) = {
             let session = self.session.borrow();
             (is_command && session.wants_reply(), session.last_active)
         };
-        if legs_left == 0 && in_flight.is_empty() {
+        let continues = if wants_reply { self.patience.borrow_mut().publish() } else { is_command };
+        // Large messages gain nothing by sharing writes, and their rate depends on quick acknowledgements.
+        let is_patient = continues && message.payload.len() < SHARED_BYTES_MIN;
+        let (receivers, parts_left) =
+            shard.publish(message, PublishOptions { publication, is_patient }, ticket);
+        self.wait_for_subscribers(shard.backpressure.take());
+        if parts_left == 0 && in_flight.len() == 0 {
             drop(in_flight);
             self.last_receivers.set(receivers);
             if wants_reply {
@@ -332,15 +296,19 @@ impl Connection {
             return;
         }
         let began = number.is_multiple_of(CALLS_PER_TIMED).then_some(came);
-        self.bytes_in_flight.set(self.bytes_in_flight.get() + payload.len());
-        in_flight.push_back(InFlight {
-            legs_left,
+        in_flight.push(Pending {
+            parts_left,
             changes_keys: false,
             result: PendingResult::Receivers(receivers),
             wants_reply,
-            bytes: payload.len(),
+            bytes: message.payload.len(),
             began,
         });
+    }
+
+    /// Its replies so far are being written.
+    pub(crate) fn note_written(&self) {
+        self.patience.borrow_mut().written(self.requests_in_flight());
     }
 
     /// Proposes a change of keys of this size. Its reply follows those of earlier ones.
@@ -355,20 +323,20 @@ impl Connection {
             return self.reply_error(shard, text);
         }
         let mut in_flight = self.in_flight.borrow_mut();
-        let number = self.first_in_flight.get() + in_flight.len() as u64;
+        let number = in_flight.next_number();
         let session = self.session.borrow();
-        in_flight.push_back(InFlight {
-            legs_left: 1,
+        in_flight.push(Pending {
+            parts_left: 1,
             changes_keys: true,
             result: PendingResult::Reply(Vec::new()),
             wants_reply: session.wants_reply(),
             bytes,
             began: Some(session.last_active),
         });
-        self.bytes_in_flight.set(self.bytes_in_flight.get() + bytes);
         self.changes.set(self.changes.get() + bytes);
         let (node, index, seat, client) = (Arc::clone(&shard.node), shard.index, self.seat, self.id);
-        let answer = move |reply| node.inboxes[index].push(Envelope::Changed { seat, client, number, reply });
+        let answer =
+            move |applied| node.inboxes[index].push(Envelope::Changed { seat, client, number, applied });
         let database = session.database.into();
         let proposal = |me, number| Proposal { database, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, session.protocol, Box::new(answer), proposal);
@@ -383,35 +351,27 @@ impl Connection {
 
     /// A part of a publish is complete.
     pub(crate) fn delivered(&self, shard: &Shard, number: u64, more: u64) {
-        self.complete(shard, number, |result| {
-            if let PendingResult::Receivers(receivers) = result {
+        self.complete(shard, number, |request| {
+            if let PendingResult::Receivers(receivers) = &mut request.result {
                 *receivers += more;
             }
         });
     }
 
-    /// A change of keys has this reply. Without one, the connection ends, because the client would wait for ever.
-    pub(crate) fn changed(&self, shard: &Shard, number: u64, reply: Option<Vec<u8>>) {
-        match reply {
-            Some(reply) => {
-                shard.stats().count_reply(&reply);
-                self.complete(shard, number, |result| *result = PendingResult::Reply(reply));
-            }
-            None => self.close(CloseReason::Fenced),
-        }
+    /// A change of keys has this reply. It waits for this many parts of the publishes of a script.
+    pub(crate) fn changed(&self, shard: &Shard, number: u64, reply: Vec<u8>, parts: u32) {
+        shard.stats().count_reply(&reply);
+        self.complete(shard, number, |request| {
+            request.result = PendingResult::Reply(reply);
+            request.parts_left += parts;
+        });
     }
 
     /// A part of a request in flight is complete. Sends the replies that no longer have to wait.
-    fn complete(&self, shard: &Shard, number: u64, add: impl FnOnce(&mut PendingResult)) {
-        let mut in_flight = self.in_flight.borrow_mut();
-        let at = (number - self.first_in_flight.get()) as usize;
-        let Some(request) = in_flight.get_mut(at) else { return };
-        request.legs_left -= 1;
-        add(&mut request.result);
-        drop(in_flight);
-        while let Some(request) = self.next_completed() {
-            self.bytes_in_flight.set(self.bytes_in_flight.get() - request.bytes);
-            self.first_in_flight.set(self.first_in_flight.get() + 1);
+    fn complete(&self, shard: &Shard, number: u64, add: impl FnOnce(&mut Pending)) {
+        self.in_flight.borrow_mut().complete_part(number, add);
+        let next = || self.in_flight.borrow_mut().pop_complete();
+        while let Some(request) = next() {
             if let Some(began) = request.began {
                 let stats = shard.stats();
                 let time = if request.changes_keys { &stats.change_time } else { &stats.publish_time };
@@ -438,12 +398,6 @@ impl Connection {
         self.wake();
     }
 
-    fn next_completed(&self) -> Option<InFlight> {
-        let mut in_flight = self.in_flight.borrow_mut();
-        in_flight.front().filter(|request| request.legs_left == 0)?;
-        in_flight.pop_front()
-    }
-
     /// The next command of EXEC. After the last one, messages can follow the array.
     pub(crate) fn next_executing(&self, shard: &Shard) -> Option<OwnedRequest> {
         let mut session = self.session.borrow_mut();
@@ -451,14 +405,14 @@ impl Connection {
         let next = session.next_executing();
         drop(session);
         if next.is_none() {
-            self.held_until.set(Some(self.first_in_flight.get() + self.in_flight.borrow().len() as u64));
+            self.held_until.set(Some(self.in_flight.borrow().next_number()));
             self.release_if_answered(shard);
         }
         next
     }
 
     fn release_if_answered(&self, shard: &Shard) {
-        if self.held_until.get().is_some_and(|until| until <= self.first_in_flight.get()) {
+        if self.held_until.get().is_some_and(|until| self.in_flight.borrow().is_answered_before(until)) {
             self.held_until.set(None);
             shard.hub.borrow_mut().release_messages(self.seat);
             shard.schedule_flush();
@@ -483,22 +437,36 @@ impl Connection {
         }
     }
 
+    /// Tells the other end of a pipe that no reply is outstanding, if that is so.
+    pub(crate) fn report_answered(&self, shard: &Shard) {
+        if let Stream::Pipe(pipe) = &self.stream
+            && self.waits_for_input.get()
+            && self.requests_in_flight() == 0
+            && self.session.borrow().transaction.is_none()
+            && shard.hub.borrow().outbox(self.seat).is_empty()
+        {
+            pipe.set_answered();
+        }
+    }
+
     /// Number of requests that wait for other shards or nodes.
     pub(crate) fn requests_in_flight(&self) -> usize {
         self.in_flight.borrow().len()
     }
 
-    /// Whether a request can join those in flight. `is_publish` tells whether it is a publish.
-    pub(crate) fn can_join(&self, request: Request<'_>, is_publish: bool) -> bool {
-        match self.in_flight.borrow().front() {
-            None => true,
-            Some(first) if first.changes_keys => dispatch::changes_keys(request),
-            Some(_) => is_publish,
-        }
+    /// Whether a request with this command can join those in flight.
+    pub(crate) fn can_join(&self, command: Option<&CommandSpec>) -> bool {
+        let in_flight = self.in_flight.borrow();
+        let is_same_kind = match in_flight.changes_keys() {
+            None => return true,
+            Some(true) => command.is_some_and(CommandSpec::changes_keys),
+            Some(false) => command.is_some_and(CommandSpec::publishes),
+        };
+        is_same_kind && !in_flight.is_full()
     }
 
     /// Whether another publish or change must wait for earlier ones.
     pub(crate) fn has_many_in_flight(&self) -> bool {
-        self.requests_in_flight() >= IN_FLIGHT_MAX || self.bytes_in_flight.get() >= BYTES_IN_FLIGHT_MAX
+        self.in_flight.borrow().is_full()
     }
 }

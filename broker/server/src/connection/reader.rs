@@ -9,7 +9,10 @@ use std::{
 };
 
 use carillon_keys::Reading;
-use carillon_proto::resp::{ProtocolError, Request, RequestDecoder};
+use carillon_proto::{
+    command::{CommandSpec, find},
+    resp::{ProtocolError, RequestDecoder},
+};
 
 use crate::{
     CloseReason, Shard, access,
@@ -196,8 +199,10 @@ impl<'a> Reader<'a> {
             self.shard.stats().slowed.add(1);
             self.hold_back(tokio::time::sleep(pause)).await;
         }
-        let ready = self.wait(For::Input).await?;
-        if !ready {
+        self.connection.waits_for_input.set(self.input.is_empty());
+        let ready = self.wait(For::Input).await;
+        self.connection.waits_for_input.set(false);
+        if !ready? {
             return Ok(Some(Stop::NeedsInput));
         }
         let (stop, has_more) = match self.read_now() {
@@ -289,9 +294,9 @@ impl<'a> Reader<'a> {
         // CONFIG RESETSTAT resets the counters.
         self.errors.note(after.0.saturating_sub(before.0), after.1.saturating_sub(before.1), Instant::now);
         if access::needs_auth(&shard, self.connection) {
-            let sent = &self.connection.stranger_bytes;
+            let sent = &self.connection.unauthenticated_bytes;
             sent.set(sent.get() + count);
-            shard.close_if_stranger(self.connection, Instant::now());
+            shard.limit_unauthenticated(self.connection, Instant::now());
         }
         Ok((Some(stop), count == room))
     }
@@ -354,17 +359,14 @@ impl<'a> Reader<'a> {
             }
             let in_flight = self.connection.requests_in_flight();
             // Only publishes can be in flight together, or changes of keys. They keep their order with all other commands.
-            let is_relay_full = self.shard.node.relay_is_full.load(Ordering::Relaxed);
-            let must_wait = |request: Request<'_>| {
-                let is_publish = dispatch::is_publish(request);
-                is_publish && is_relay_full
-                    || in_flight > 0
-                        && (self.connection.has_many_in_flight()
-                            || !self.connection.can_join(request, is_publish))
+            let is_plane_full = self.shard.node.plane_is_full.load(Ordering::Relaxed);
+            let must_wait = |command: Option<&CommandSpec>| {
+                is_plane_full && command.is_some_and(CommandSpec::publishes)
+                    || !self.connection.can_join(command)
             };
             let queued = self.connection.next_executing(self.shard);
             let flow = if let Some(queued) = queued {
-                if must_wait(queued.as_request()) {
+                if must_wait(find(queued.as_request().arg(0))) {
                     let mut session = self.connection.session.borrow_mut();
                     if let Some(executing) = &mut session.executing {
                         executing.left.push_front(queued);
@@ -400,7 +402,12 @@ impl<'a> Reader<'a> {
                     used += len;
                     continue;
                 }
-                if must_wait(request) {
+                let command = find(request.arg(0));
+                let must_wait = must_wait(command);
+                if must_wait || !command.is_some_and(CommandSpec::publishes) {
+                    self.shard.note_awaited();
+                }
+                if must_wait {
                     return (used, Stop::MustWait);
                 }
                 let paused = self.shard.node.pause.now();
@@ -410,7 +417,7 @@ impl<'a> Reader<'a> {
                     return (used, Stop::Paused);
                 }
                 used += len;
-                dispatch::run(self.shard, self.connection, request)
+                dispatch::run(self.shard, self.connection, request, command)
             };
             match flow {
                 Flow::Continue => {}

@@ -9,11 +9,14 @@ use std::{
 use carillon_acl::User;
 use carillon_keys::{Reading, Watched};
 use carillon_proto::{
+    command::CommandSpec,
     position::Publication,
-    resp::{OwnedRequest, Protocol, Request},
+    resp::{OwnedRequest, Protocol},
 };
+use tokio::sync::oneshot;
 
-use crate::{command::dispatch::is_publish, shard::memory_account::AccountedBytes};
+use super::entries::Unblock;
+use crate::shard::memory_account::AccountedBytes;
 
 /// The state of a client between its commands.
 #[derive(Debug)]
@@ -45,6 +48,8 @@ pub(crate) struct Session {
     pub(crate) watched: Vec<Watched>,
     /// The last XREAD, if it has found nothing.
     pub(crate) last_reading: Option<Reading>,
+    /// Ends its last XREAD, if that still waits.
+    pub(crate) unblock: Option<oneshot::Sender<Unblock>>,
 }
 
 /// Subscriptions to events of a Sentinel, each with whether it is a pattern.
@@ -106,6 +111,7 @@ impl Session {
             next_publication: None,
             watched: Vec::new(),
             last_reading: None,
+            unblock: None,
         }
     }
 
@@ -125,8 +131,8 @@ impl Session {
 
     /// The number of this request, if it is a publish and the client numbers them. The client counts all that it sends,
     /// so a rejected one counts, too.
-    pub(crate) fn number(&mut self, request: Request<'_>) -> Option<Publication> {
-        let publication = self.next_publication.filter(|_| is_publish(request))?;
+    pub(crate) fn number(&mut self, command: Option<&CommandSpec>) -> Option<Publication> {
+        let publication = self.next_publication.filter(|_| command.is_some_and(CommandSpec::publishes))?;
         self.next_publication = Some(Publication { number: publication.number + 1, ..publication });
         Some(publication)
     }

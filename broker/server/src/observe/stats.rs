@@ -100,6 +100,8 @@ pub struct ShardStats {
     pub read_delay: Histogram,
     /// Turns with output.
     pub turns: Counter,
+    /// Sleeps of a busy shard, in which messages gather.
+    pub rests: Counter,
     /// Clients whose sockets accepted no more data at the last check, once a second.
     pub blocked: AtomicU64,
     /// Size of the largest outbox at that time.
@@ -163,6 +165,7 @@ impl ShardStats {
             change_time,
             read_delay,
             turns,
+            rests,
             blocked: _,
             largest_outbox: _,
             subscriptions: _,
@@ -181,6 +184,7 @@ impl ShardStats {
             delivered,
             resume_gaps,
             turns,
+            rests,
         ];
         counters.into_iter().chain(closed).for_each(Counter::reset);
         errors_by_code.reset();

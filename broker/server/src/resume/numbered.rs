@@ -1,23 +1,23 @@
 //! Messages with numbers, for connections that want them. See `docs/RESUME.md`.
 //!
-//! The relay assigns the numbers on the first shard's thread. From there, messages reach the other shards
+//! The data plane assigns the numbers on the first shard's thread. From there, messages reach the other shards
 //! through the same queues as everything else for these connections, so nothing overtakes: a shard gets a
 //! position only after the messages that it covers.
 
 use std::{
     rc::Rc,
-    sync::{Arc, atomic::Ordering},
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
-use carillon_hub::{ChannelKind, Message, Seat};
+use carillon_hub::{Message, Seat};
 use carillon_proto::{
     peer::PublishRef,
-    position::{Cursor, Gap, Label, Position, Recent},
+    position::{Cursor, Gap, Label, Recent},
 };
 use tokio::sync::oneshot;
 
-use crate::{Shard, connection::Connection, resume::replay::Step, shard::inbox::Envelope};
+use crate::{Shard, connection::Connection, resume::replay::ReplayProgress, shard::inbox::Envelope};
 
 /// A step of a replay ends after this time, so that other connections get their turn.
 const STEP_TIME_MAX: Duration = Duration::from_millis(1);
@@ -35,50 +35,10 @@ pub(crate) struct Recipient {
 }
 
 impl Shard {
-    /// Delivers a message with its number to connections that want numbers, on all shards. Only on the first
-    /// shard.
-    pub fn deliver_numbered(&self, label: Label, kind: ChannelKind, channel: &[u8], payload: &[u8]) {
-        let shards = self.node.numbered.load(Ordering::Relaxed);
-        if shards & 1 != 0 {
-            self.deliver_numbered_here(&label, kind, channel, payload);
-        }
-        let others = match shards & !1 {
-            0 => 0,
-            others => others & self.node.directory.interested(kind, channel),
-        };
-        if others == 0 {
-            return;
-        }
-        let message = Message::copied(kind, channel, payload);
-        for shard in (1..self.node.settings.shards).filter(|shard| others & (1 << shard) != 0) {
-            self.send(shard, Envelope::DeliverNumbered(message.clone(), label));
-        }
-    }
-
-    pub(crate) fn deliver_numbered_here(
-        &self,
-        label: &Label,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-    ) {
-        self.hub.borrow_mut().publish_numbered(kind, channel, payload, label);
-        self.note_backlog(payload.len());
+    pub(crate) fn deliver_numbered_here(&self, label: &Label, message: Message<'_>) {
+        self.hub.borrow_mut().publish_numbered(message, label);
+        self.note_backlog(message.payload.len());
         self.schedule_flush();
-    }
-
-    /// Sends the node's position to all connections that get numbers. Only on the first shard.
-    pub fn tell_position(self: &Rc<Self>, position: Position) {
-        let shards = self.node.numbered.load(Ordering::Relaxed);
-        let position = Arc::new(position);
-        for shard in (0..self.node.settings.shards).filter(|shard| shards & (1 << shard) != 0) {
-            let position = Arc::clone(&position);
-            self.run_on(shard, move |shard| {
-                if shard.hub.borrow_mut().tell_position_to_all(&position) {
-                    shard.schedule_flush();
-                }
-            });
-        }
     }
 
     /// Sets whether a connection without subscriptions gets messages with numbers.
@@ -108,17 +68,17 @@ impl Shard {
         connection: &Connection,
         cursor: Option<Cursor>,
         is_strict: bool,
-    ) -> oneshot::Receiver<Step> {
+    ) -> oneshot::Receiver<ReplayProgress> {
         let (answer, answered) = oneshot::channel();
         let place = Recipient { shard: self.index, seat: connection.seat, client: connection.id };
         self.node.on_shard(0, move |first| {
-            first.node.start_lone_relay(first);
-            let relay = first.relay.borrow().clone();
-            let Some(relay) = relay else { return };
+            first.start_standalone_plane();
+            let plane = first.plane.borrow().clone();
+            let Some(plane) = plane else { return };
             let (cursor, recent) = match cursor {
-                None => (Cursor::default(), Recent { end: Some(relay.position()), ..Recent::default() }),
+                None => (Cursor::default(), Recent { end: Some(plane.position()), ..Recent::default() }),
                 Some(mut cursor) => {
-                    let recent = relay.recent(&mut cursor);
+                    let recent = plane.recent(&mut cursor);
                     (cursor, recent)
                 }
             };
@@ -156,18 +116,18 @@ impl Shard {
         mut cursor: Cursor,
         recent: Recent,
         is_strict: bool,
-    ) -> Option<Step> {
+    ) -> Option<ReplayProgress> {
         let connection = self.connections.of_client(place.seat, place.client)?;
         if connection.is_closing() {
             return None;
         }
         if recent.is_early {
-            return Some(Step::Early(cursor));
+            return Some(ReplayProgress::Early(cursor));
         }
         if is_strict && !recent.gaps.is_empty() {
             let (client, gaps) = (connection.id, &recent.gaps);
             tracing::debug!(client, ?gaps, "a resuming client does not accept a gap");
-            return Some(Step::Missing(recent.gaps.len()));
+            return Some(ReplayProgress::Missing(recent.gaps.len()));
         }
         if let Some(gap) = recent.gaps.first() {
             self.log_gap(connection.id, gap, recent.gaps.len() as u64);
@@ -182,24 +142,22 @@ impl Shard {
                 cursor.next.extend(left.map(|(stamp, _)| (stamp.origin, stamp.number)));
                 drop(hub);
                 self.schedule_flush();
-                return Some(Step::More(cursor));
+                return Some(ReplayProgress::More(cursor));
             }
-            let Ok(message) = PublishRef::of_frame(&frame) else {
+            let Ok(PublishRef { message, publication, .. }) = PublishRef::of_frame(&frame) else {
                 // It was decoded on arrival, so the ring is corrupt, and this message is lost.
                 let gap = Gap { origin: stamp.origin, first: stamp.number, last: Some(stamp.number) };
                 hub.tell_gap(place.seat, &gap);
                 continue;
             };
-            let kind = ChannelKind::of(message.is_shard);
-            let label = Label { stamp, publication: message.publication };
-            hub.replay(place.seat, kind, message.channel, message.payload, &label);
+            hub.replay(place.seat, message, &Label { stamp, publication });
         }
         let step = match recent.end {
-            None => Step::More(cursor),
+            None => ReplayProgress::More(cursor),
             Some(position) => {
                 hub.tell_position(place.seat, &position);
                 hub.set_replaying(place.seat, false);
-                Step::Done
+                ReplayProgress::Done
             }
         };
         drop(hub);
@@ -208,12 +166,12 @@ impl Shard {
     }
 
     /// Sends an entry to a shard, after all earlier ones.
-    fn send(&self, shard: usize, envelope: Envelope) {
+    pub(crate) fn send(&self, shard: usize, envelope: Envelope) {
         self.outgoing.borrow_mut()[shard].push(envelope);
         self.schedule_flush();
     }
 
-    fn run_on(self: &Rc<Self>, shard: usize, action: impl FnOnce(&Rc<Self>) + Send + 'static) {
+    pub(crate) fn run_on(self: &Rc<Self>, shard: usize, action: impl FnOnce(&Rc<Self>) + Send + 'static) {
         if shard == self.index {
             action(self);
         } else {

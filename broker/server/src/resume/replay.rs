@@ -27,7 +27,7 @@ pub(crate) struct Replay {
 
 /// The result of a step.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum ReplayProgress {
     /// More messages follow from this cursor.
     More(Cursor),
     /// The node does not have the client's view yet.
@@ -59,18 +59,18 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
             }
         };
         match step {
-            Step::More(next) => cursor = Some(next),
-            Step::Early(same) if began.elapsed() < EARLY_TIME_MAX => {
+            ReplayProgress::More(next) => cursor = Some(next),
+            ReplayProgress::Early(same) if began.elapsed() < EARLY_TIME_MAX => {
                 (cursor, is_first) = (Some(same), true);
                 tokio::time::sleep(pause).await;
                 pause *= 2;
             }
-            Step::Early(_) => {
+            ReplayProgress::Early(_) => {
                 dispatch::unsubscribe_from_everything_in_turns(shard, connection).await;
                 return Some(b"-GAP the position has a newer view than this node\r\n".to_vec());
             }
-            Step::Done => return Some(b"+OK\r\n".to_vec()),
-            Step::Missing(origins) => {
+            ReplayProgress::Done => return Some(b"+OK\r\n".to_vec()),
+            ReplayProgress::Missing(origins) => {
                 dispatch::unsubscribe_from_everything_in_turns(shard, connection).await;
                 let text = format!("-GAP messages of {origins} origins are no longer stored\r\n");
                 return Some(text.into_bytes());

@@ -56,9 +56,9 @@ const VALUE_BYTES_MAX: usize = 256;
 
 /// The values that CONFIG SET has changed.
 #[derive(Debug, Default)]
-pub(crate) struct Keyless(Mutex<BTreeMap<&'static str, String>>);
+pub(crate) struct SettingsWithoutEffect(Mutex<BTreeMap<&'static str, String>>);
 
-impl Keyless {
+impl SettingsWithoutEffect {
     /// All settings with their values.
     pub(crate) fn all(&self) -> Vec<(&'static str, String)> {
         let set = lock(&self.0);
@@ -122,7 +122,7 @@ impl Form {
             }
             Self::Events if value.is_empty() => Ok(String::new()),
             Self::Events => {
-                Err("keyspace events are not supported: there are no keys; see docs/MIGRATION.md".to_owned())
+                Err("keyspace events are not supported: Carillon does not report changes of keys; see docs/MIGRATION.md".to_owned())
             }
         }
     }

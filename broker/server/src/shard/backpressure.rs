@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_hub::ChannelKind;
+use carillon_hub::Message;
 
 use crate::{
     Shard,
@@ -54,7 +54,7 @@ impl Backpressure {
     }
 
     /// Extends the wait to `until`: subscribers are far behind.
-    fn extend(&self, until: Instant) {
+    pub(super) fn extend(&self, until: Instant) {
         let until = until.min(Instant::now() + WAIT_MAX);
         self.until.set(self.until.get().max(Some(until)));
     }
@@ -89,10 +89,10 @@ impl OutboxLimit {
 
 impl Shard {
     /// Delivers a message to this shard's subscribers and returns their number.
-    pub(crate) fn deliver_here(&self, kind: ChannelKind, channel: &[u8], payload: &[u8]) -> u64 {
-        let receivers = self.hub.borrow_mut().publish(kind, channel, payload);
-        self.note_delivered(receivers, payload);
-        self.note_backlog(payload.len());
+    pub(crate) fn deliver_here(&self, message: Message<'_>) -> u64 {
+        let receivers = self.hub.borrow_mut().publish(message);
+        self.note_delivered(receivers, message.payload);
+        self.note_backlog(message.payload.len());
         receivers
     }
 
@@ -103,17 +103,6 @@ impl Shard {
         if backlog > bytes && limit.far_behind_bytes().is_some_and(|max| backlog as u64 > max) {
             self.backpressure.add(bytes, Instant::now());
         }
-    }
-
-    /// How long publishers should wait for subscribers of this node, since the last call.
-    pub fn take_backpressure(&self) -> Option<Duration> {
-        Some(self.backpressure.take()?.saturating_duration_since(Instant::now()))
-    }
-
-    /// Subscribers of another node are far behind: publishers of messages that are complete now wait for this
-    /// time.
-    pub fn extend_backpressure(&self, time: Duration) {
-        self.backpressure.extend(Instant::now() + time);
     }
 }
 

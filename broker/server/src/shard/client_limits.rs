@@ -81,7 +81,7 @@ impl Shard {
 
     /// Disconnects a client that has not authenticated, if it takes too long, sends too much, or does not
     /// read.
-    pub(crate) fn close_if_stranger(&self, connection: &Connection, now: Instant) {
+    pub(crate) fn limit_unauthenticated(&self, connection: &Connection, now: Instant) {
         let limits = &self.node.settings.live.limits;
         if !access::needs_auth(self, connection) {
             return;
@@ -91,7 +91,7 @@ impl Shard {
         let auth_s = limits.auth_s.get();
         let reason = if auth_s > 0 && now.saturating_duration_since(connected).as_secs() >= auth_s {
             CloseReason::AuthTimeout
-        } else if limits.unauthenticated_input_bytes.is_exceeded_by(connection.stranger_bytes.get()) {
+        } else if limits.unauthenticated_input_bytes.is_exceeded_by(connection.unauthenticated_bytes.get()) {
             CloseReason::UnauthenticatedInput
         } else if connection.is_write_blocked.get()
             && limits.unauthenticated_output_bytes.is_exceeded_by(waits)
@@ -150,7 +150,7 @@ impl Shard {
             let has_stopped = connection.unread_input.get() > 0
                 && !connection.was_heard.get()
                 && connection.heard.get().elapsed() >= STOPPED_TIME;
-            (bytes > 0 && (has_stopped || access::is_stranger(self, connection)), bytes)
+            (bytes > 0 && (has_stopped || access::is_unauthenticated(self, connection)), bytes)
         };
         let largest = connections.map(|one| (rank(&one), one)).max_by_key(|(rank, _)| *rank);
         let Some(((_, bytes), largest)) = largest else { return false };
@@ -178,13 +178,16 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
     let mut interval = tokio::time::interval(TICK);
     loop {
         interval.tick().await;
+        // Also without output, and if the thread that should fence the node is blocked.
+        shard.check_gate();
         let now = Instant::now();
         let (mut blocked, mut largest, mut subscriptions) = (0, 0, 0);
         for connection in shard.connections.all() {
             shard.close_if_slow(&connection, now);
             shard.close_if_idle(&connection, now);
             shard.close_if_handshake_is_late(&connection, now);
-            shard.close_if_stranger(&connection, now);
+            shard.limit_unauthenticated(&connection, now);
+            connection.report_answered(&shard);
             let hub = shard.hub.borrow();
             blocked += u64::from(connection.is_write_blocked.get());
             largest = largest.max(hub.outbox(connection.seat).pending_bytes() as u64);

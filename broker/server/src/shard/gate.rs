@@ -48,7 +48,7 @@ impl Gate {
 
     /// Whether the node accepts new connections.
     pub fn admits(&self) -> bool {
-        self.admits.load(Ordering::SeqCst)
+        self.admits.load(Ordering::SeqCst) && self.is_open()
     }
 
     /// Extends the lease.

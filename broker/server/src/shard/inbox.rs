@@ -3,8 +3,10 @@
 use std::{rc::Rc, sync::Mutex, time::Instant};
 
 use bytes::Bytes;
-use carillon_hub::{Message, Seat};
-use carillon_proto::position::{Label, Publication};
+use carillon_hub::{OwnedMessage, Seat};
+use carillon_keys::Applied;
+use carillon_mesh::PublishOptions;
+use carillon_proto::position::Label;
 use carillon_system::lock::lock;
 use tokio::sync::Notify;
 
@@ -24,9 +26,9 @@ pub enum Ticket {
         /// The number of the publish on that connection.
         number: u64,
     },
-    /// A message of another node, from the first shard's relay.
+    /// A message of another node, from the first shard's data plane.
     Peer {
-        /// The relay's index for that node.
+        /// The data plane's index for that node.
         slot: u64,
         /// The number of the message.
         number: u64,
@@ -49,13 +51,13 @@ pub(crate) type Action = Box<dyn FnOnce(&Rc<Shard>) + Send>;
 /// An entry of the queue.
 pub(crate) enum Envelope {
     /// A message for the shard's subscribers. The shard answers with their number.
-    Deliver(Message, Ticket),
+    Deliver(OwnedMessage, Ticket),
     /// A message of a departed node, for connections that existed when it left.
-    DeliverMissing(Message, Instant),
+    DeliverMissing(OwnedMessage, Instant),
     /// A message with its number, for connections that want numbers. They are already counted.
-    DeliverNumbered(Message, Label),
+    DeliverNumbered(OwnedMessage, Label),
     /// A message for the other nodes, sent to the first shard.
-    Relay(Message, Option<Publication>, Ticket),
+    ToPeers(OwnedMessage, PublishOptions, Ticket),
     /// The result: a part of a publish is complete, with this number of receivers. Its publisher waits until
     /// the given time for subscribers that are far behind.
     Delivered(Ticket, u64, Option<Instant>),
@@ -67,8 +69,8 @@ pub(crate) enum Envelope {
         client: u64,
         /// The number of the change on that connection.
         number: u64,
-        /// The encoded reply.
-        reply: Option<Vec<u8>>,
+        /// The reply, and what must be published before it.
+        applied: Option<Applied>,
     },
     /// A new connection for the shard.
     Adopt(Socket),
@@ -84,7 +86,7 @@ impl std::fmt::Debug for Envelope {
             Self::Deliver(..) => "Deliver",
             Self::DeliverMissing(..) => "DeliverMissing",
             Self::DeliverNumbered(..) => "DeliverNumbered",
-            Self::Relay(..) => "Relay",
+            Self::ToPeers(..) => "ToPeers",
             Self::Delivered(..) => "Delivered",
             Self::Changed { .. } => "Changed",
             Self::Adopt(_) => "Adopt",

@@ -10,7 +10,7 @@ pub(crate) mod inbox;
 pub(crate) mod memory_account;
 pub(crate) mod pause;
 pub(crate) mod publish;
-pub(crate) mod relay;
+mod rest;
 pub(crate) mod sock_diag;
 pub(crate) mod turn;
 
@@ -26,11 +26,12 @@ use std::{
 
 use carillon_acl::Users;
 use carillon_hub::{Hub, Seat};
+use carillon_mesh::Plane;
 use carillon_proto::pipe::Form;
 use tokio::{runtime::LocalOptions, time::Instant};
 
 use crate::{
-    CloseReason, Node, Relay, ShardStats, access,
+    CloseReason, Node, ShardStats, access,
     connection::{self, Connection},
     observe::monitor::{self, Monitors},
     shard::{
@@ -39,6 +40,7 @@ use crate::{
         drain::DrainPlan,
         inbox::Envelope,
         memory_account::MemoryAccount,
+        rest::Pace,
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
     },
     transport::{Socket, Stream},
@@ -66,8 +68,8 @@ pub struct Shard {
     /// Entries for the other shards, sent at the end of the turn.
     pub(crate) outgoing: RefCell<Vec<Vec<Envelope>>>,
     flusher: RefCell<Option<Waker>>,
-    /// The relay to other nodes, on the first shard of a node that has one.
-    pub(crate) relay: RefCell<Option<Rc<dyn Relay>>>,
+    /// The data plane, on the first shard of a node that has one.
+    pub(crate) plane: RefCell<Option<Rc<Plane<Self>>>>,
     /// Number of connections that get messages with numbers.
     pub(crate) numbered: Cell<usize>,
     /// How often this shard has closed its connections because of fencing.
@@ -76,6 +78,7 @@ pub struct Shard {
     /// The kernel does not support the queries of `hosts`: use `TCP_USER_TIMEOUT` instead.
     pub(crate) leaves_hosts_to_kernel: Cell<bool>,
     pub(crate) turn: Cell<Turn>,
+    pace: RefCell<Pace>,
     pub(crate) waiting: Waiting,
     pub(crate) backpressure: Backpressure,
 }
@@ -100,8 +103,10 @@ impl Shard {
     /// Runs until the node stops.
     pub(crate) fn run(index: usize, node: Arc<Node>) {
         let _end = End { node: Arc::clone(&node), index };
+        let resting = Arc::clone(&node);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
+            .on_thread_park(move || rest::take(&resting.stats[index]))
             .build_local(LocalOptions::default())
             .expect("a shard needs an epoll descriptor; raise the limit on open files");
         let shard = Rc::new(Self {
@@ -116,24 +121,26 @@ impl Shard {
             memory_account: MemoryAccount::default(),
             outgoing: RefCell::new((0..node.settings.shards).map(|_| Vec::new()).collect()),
             flusher: RefCell::default(),
-            relay: RefCell::default(),
+            plane: RefCell::default(),
             numbered: Cell::new(0),
             fences: Cell::new(0),
             has_work: Cell::new(false),
             leaves_hosts_to_kernel: Cell::new(false),
             turn: Cell::default(),
+            pace: RefCell::new(Pace::new(node.is_member, std::time::Instant::now())),
             waiting: Waiting::default(),
             backpressure: Backpressure::default(),
             node,
         });
         runtime.block_on(async {
-            tokio::task::spawn_local(flush_turns(Rc::clone(&shard)));
-            tokio::task::spawn_local(client_limits::tick(Rc::clone(&shard)));
-            tokio::task::spawn_local(hosts::watch(Rc::clone(&shard)));
+            let tasks = &shard.node.tasks;
+            tasks.spawn_local_endless("output", flush_turns(Rc::clone(&shard)));
+            tasks.spawn_local_endless("client limits", client_limits::tick(Rc::clone(&shard)));
+            tasks.spawn_local("hosts of clients", hosts::watch(Rc::clone(&shard)));
             receive(&shard).await;
         });
         // Breaks a reference cycle.
-        shard.relay.take();
+        shard.plane.take();
     }
 
     /// Counters of this shard.
@@ -173,7 +180,7 @@ impl Shard {
         let later =
             others.into_iter().enumerate().map(move |(place, one)| (plan.other(place, counts.1), one));
         let leaving: Vec<_> = planned.chain(later).collect();
-        tokio::task::spawn_local(async move {
+        self.node.tasks.spawn_local("drain", async move {
             let start = tokio::time::Instant::now();
             for (at, connection) in leaving {
                 if start.elapsed() < at {
@@ -276,8 +283,8 @@ impl Shard {
         if self.waiting.let_continue() {
             self.schedule_flush();
         }
-        if let Some(relay) = &*self.relay.borrow() {
-            relay.flush();
+        if let Some(plane) = &*self.plane.borrow() {
+            plane.flush();
         }
         // The other shards come first: they can work while this one writes.
         for (shard, batch) in self.outgoing.borrow_mut().iter_mut().enumerate() {
@@ -299,6 +306,7 @@ impl Shard {
         }
         for &seat in &*seats {
             if let Some(connection) = self.connections.get(seat) {
+                connection.note_written();
                 if connection.is_write_blocked.get() {
                     // Its task already waits for the socket.
                     self.close_if_outbox_is_full(&connection);
@@ -308,6 +316,7 @@ impl Shard {
             }
         }
         self.stats().turns.add(1);
+        self.plan_rest(&turn);
         if let Turn { start: Some(start), delivered, .. } = turn {
             self.stats().delivery_time.record(start.elapsed(), delivered);
         }
@@ -317,26 +326,24 @@ impl Shard {
     fn open(self: &Rc<Self>, envelope: Envelope) {
         match envelope {
             Envelope::Deliver(message, ticket) => {
-                let receivers = self.deliver_here(message.kind, &message.channel, &message.payload);
+                let receivers = self.deliver_here(message.as_message());
                 let answer = Envelope::Delivered(ticket, receivers, self.backpressure.take());
                 self.outgoing.borrow_mut()[ticket.shard()].push(answer);
             }
             Envelope::DeliverMissing(message, by) => {
-                self.deliver_missing_here(message.kind, &message.channel, &message.payload, by);
+                self.deliver_missing_here(message.as_message(), by);
             }
             Envelope::DeliverNumbered(message, label) => {
-                self.deliver_numbered_here(&label, message.kind, &message.channel, &message.payload);
+                self.deliver_numbered_here(&label, message.as_message());
             }
-            Envelope::Relay(message, publication, ticket) => {
-                if let Some(relay) = &*self.relay.borrow() {
-                    relay.publish(message.kind, &message.channel, &message.payload, publication, ticket);
+            Envelope::ToPeers(message, options, ticket) => {
+                if let Some(plane) = &*self.plane.borrow() {
+                    plane.publish(message.as_message(), options, ticket);
                 }
             }
-            Envelope::Delivered(ticket, receivers, until) => self.complete_leg(ticket, receivers, until),
-            Envelope::Changed { seat, client, number, reply } => {
-                if let Some(connection) = self.connections.of_client(seat, client) {
-                    connection.changed(self, number, reply);
-                }
+            Envelope::Delivered(ticket, receivers, until) => self.complete_part(ticket, receivers, until),
+            Envelope::Changed { seat, client, number, applied } => {
+                self.changed(seat, client, number, applied);
             }
             Envelope::Adopt(socket) => self.adopt(socket),
             Envelope::Monitor(line) => monitor::append(self, &line),
@@ -375,6 +382,10 @@ impl Shard {
         let connection = Rc::new(connection);
         connection.is_leaving.set(self.is_draining.get());
         self.connections.insert(Rc::clone(&connection));
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "a panic ends only this connection, and is reported there"
+        )]
         tokio::task::spawn_local(connection::task::serve(Rc::clone(self), connection));
     }
 }
@@ -400,10 +411,10 @@ async fn flush_turns(shard: Rc<Shard>) {
             gather_until(&shard, last + Duration::from_millis(interval)).await;
             last = Instant::now();
         }
-        let relay = shard.relay.borrow().clone();
-        if let Some(relay) = relay {
+        let plane = shard.plane.borrow().clone();
+        if let Some(plane) = plane {
             for _ in 0..TURNS_FOR_PEERS {
-                relay.flush();
+                plane.flush();
                 run_after_ready_tasks().await;
             }
         }

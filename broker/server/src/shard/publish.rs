@@ -1,16 +1,20 @@
-//! Sends a publish to this shard, the other shards and the other nodes.
+//! Sends a publish to this shard, the other shards and the other nodes, and delivers theirs.
 
 use std::{
     rc::Rc,
     sync::{Arc, atomic::Ordering},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use carillon_hub::{ChannelKind, Message, Seat};
-use carillon_proto::position::Publication;
+use carillon_hub::{Message, OwnedMessage, Seat};
+use carillon_keys::Applied;
+use carillon_mesh::{FirstShard, Plane, PublishOptions};
+use carillon_proto::position::{Label, Position};
+use carillon_system::Tasks;
 
 use crate::{
-    Node, Relay, Shard,
+    CloseReason, Node, Shard,
+    command::script,
     shard::inbox::{Envelope, Ticket},
 };
 
@@ -19,72 +23,54 @@ impl Shard {
     /// the number of other shards that will answer `ticket`.
     pub(crate) fn publish(
         &self,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-        publication: Option<Publication>,
+        message: Message<'_>,
+        options: PublishOptions,
         ticket: Ticket,
     ) -> (u64, u32) {
-        let receivers = self.deliver_here(kind, channel, payload);
+        let receivers = self.deliver_here(message);
         self.stats().published.add(1);
-        let mut legs = self.hand_to_shards(kind, channel, payload, ticket);
-        if self.node.has_relay.load(Ordering::Relaxed) {
-            legs += 1;
-            self.hand_to_nodes(kind, channel, payload, publication, ticket);
+        if !options.is_patient {
+            self.note_awaited();
         }
-        (receivers, legs)
+        let mut parts = self.hand_to_shards(message, ticket);
+        if self.node.has_plane.load(Ordering::Relaxed) {
+            parts += 1;
+            self.hand_to_nodes(message, options, ticket);
+        }
+        (receivers, parts)
     }
 
-    /// Delivers a message of another node on this shard, and passes it to the other shards. Returns the
-    /// number of receivers here, and the number of shards that will answer `ticket`.
-    pub fn deliver(&self, kind: ChannelKind, channel: &[u8], payload: &[u8], ticket: Ticket) -> (u64, u32) {
-        let receivers = self.deliver_here(kind, channel, payload);
-        (receivers, self.hand_to_shards(kind, channel, payload, ticket))
+    /// A change of keys is committed. The messages of its script are published even if its client has left: others may wait for them.
+    pub(crate) fn changed(&self, seat: Seat, client: u64, number: u64, applied: Option<Applied>) {
+        let connection = self.connections.of_client(seat, client);
+        let Some(Applied { reply, published }) = applied else {
+            // The client would wait for ever.
+            return connection.iter().for_each(|connection| connection.close(CloseReason::Fenced));
+        };
+        let (ticket, mut parts, mut until) =
+            (Ticket::Client { shard: self.index, seat, client, number }, 0, None);
+        for message in &published {
+            parts += self.publish(message.as_message(), PublishOptions::default(), ticket).1;
+            until = until.max(self.backpressure.take());
+        }
+        if let Some(connection) = connection {
+            published.iter().for_each(|message| script::note_published(self, &connection, message));
+            connection.wait_for_subscribers(until);
+            connection.changed(self, number, reply, parts);
+        }
     }
 
-    /// Delivers a message of a departed node, which another node has provided, to subscribers with older
-    /// connections. It does not count them.
-    ///
-    /// `by` is the time at which this node installed the view without the departed one. The lease of that
-    /// node had expired before, so it had sent everything earlier. A client with a later subscription may
-    /// have received the message from that node, and must not get it again.
-    pub fn deliver_missing(&self, kind: ChannelKind, channel: &[u8], payload: &[u8], by: Instant) {
-        self.deliver_missing_here(kind, channel, payload, by);
-        let interested = self.node.directory.interested(kind, channel) & !(1 << self.index);
-        if interested == 0 {
-            return;
-        }
-        let message = Message::copied(kind, channel, payload);
-        for (shard, batch) in self.outgoing.borrow_mut().iter_mut().enumerate() {
-            if interested & (1 << shard) != 0 {
-                batch.push(Envelope::DeliverMissing(message.clone(), by));
-            }
-        }
-        self.schedule_flush();
-    }
-
-    pub(crate) fn deliver_missing_here(
-        &self,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-        by: Instant,
-    ) {
+    pub(crate) fn deliver_missing_here(&self, message: Message<'_>, by: Instant) {
         let was_there = |seat: Seat| {
             self.connections.get(seat).is_none_or(|connection| connection.session.borrow().connected <= by)
         };
-        let receivers = self.hub.borrow_mut().publish_to(kind, channel, payload, was_there);
-        self.note_delivered(receivers, payload);
-    }
-
-    /// The other nodes have a message: a part of it is complete.
-    pub fn complete(self: &Rc<Self>, ticket: Ticket, receivers: u64) {
-        self.complete_leg(ticket, receivers, self.backpressure.deadline());
+        let receivers = self.hub.borrow_mut().publish_to(message, was_there);
+        self.note_delivered(receivers, message.payload);
     }
 
     /// A part of a message is complete. Its publisher waits until the given time for subscribers that are far
     /// behind.
-    pub(crate) fn complete_leg(self: &Rc<Self>, ticket: Ticket, receivers: u64, until: Option<Instant>) {
+    pub(crate) fn complete_part(self: &Rc<Self>, ticket: Ticket, receivers: u64, until: Option<Instant>) {
         match ticket {
             Ticket::Client { shard, .. } if shard != self.index => {
                 self.outgoing.borrow_mut()[shard].push(Envelope::Delivered(ticket, receivers, until));
@@ -98,16 +84,11 @@ impl Shard {
             }
             Ticket::Peer { slot, number } => {
                 until.into_iter().for_each(|until| self.backpressure.add_until(until));
-                if let Some(relay) = &*self.relay.borrow() {
-                    relay.counted(slot, number, receivers);
+                if let Some(plane) = &*self.plane.borrow() {
+                    plane.counted(slot, number, receivers);
                 }
             }
         }
-    }
-
-    /// Sets the relay to other nodes.
-    pub fn set_relay(&self, relay: Rc<dyn Relay>) {
-        *self.relay.borrow_mut() = Some(relay);
     }
 
     /// The node of this shard.
@@ -115,15 +96,15 @@ impl Shard {
         &self.node
     }
 
-    fn hand_to_shards(&self, kind: ChannelKind, channel: &[u8], payload: &[u8], ticket: Ticket) -> u32 {
+    fn hand_to_shards(&self, message: Message<'_>, ticket: Ticket) -> u32 {
         if self.node.settings.shards == 1 {
             return 0;
         }
-        let others = self.node.directory.interested(kind, channel) & !(1 << self.index);
+        let others = self.node.directory.interested(message.kind, message.channel) & !(1 << self.index);
         if others == 0 {
             return 0;
         }
-        let message = Message::copied(kind, channel, payload);
+        let message = OwnedMessage::from(message);
         let mut outgoing = self.outgoing.borrow_mut();
         for (shard, batch) in outgoing.iter_mut().enumerate() {
             if others & (1 << shard) != 0 {
@@ -134,23 +115,129 @@ impl Shard {
         others.count_ones()
     }
 
-    fn hand_to_nodes(
-        &self,
-        kind: ChannelKind,
-        channel: &[u8],
-        payload: &[u8],
-        publication: Option<Publication>,
-        ticket: Ticket,
-    ) {
+    fn hand_to_nodes(&self, message: Message<'_>, options: PublishOptions, ticket: Ticket) {
         if self.index == 0 {
-            if let Some(relay) = &*self.relay.borrow() {
-                relay.publish(kind, channel, payload, publication, ticket);
+            if let Some(plane) = &*self.plane.borrow() {
+                plane.publish(message, options, ticket);
             }
         } else {
-            let message = Message::copied(kind, channel, payload);
-            self.outgoing.borrow_mut()[0].push(Envelope::Relay(message, publication, ticket));
+            let message = OwnedMessage::from(message);
+            self.outgoing.borrow_mut()[0].push(Envelope::ToPeers(message, options, ticket));
         }
         self.schedule_flush();
+    }
+
+    /// Starts the data plane of a single node, unless there is one. Only on the first shard.
+    pub(crate) fn start_standalone_plane(self: &Rc<Self>) {
+        if let Some(settings) = self.node.standalone_plane.get()
+            && !self.node.has_plane.load(Ordering::SeqCst)
+        {
+            self.set_plane(Plane::standalone(Rc::clone(self), *settings, rand::random_range(1..u64::MAX)));
+            self.node.has_plane.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Connects the first shard with the data plane.
+    pub fn set_plane(&self, plane: Rc<Plane<Self>>) {
+        *self.plane.borrow_mut() = Some(plane);
+    }
+}
+
+/// The data plane runs on the first shard's thread, so that messages of other nodes are delivered there without a wake-up.
+impl FirstShard for Shard {
+    type Ticket = Ticket;
+
+    fn deliver(&self, message: Message<'_>, slot: u64, number: u64) -> (u64, u32) {
+        (self.deliver_here(message), self.hand_to_shards(message, Ticket::Peer { slot, number }))
+    }
+
+    /// `by` is the time at which this node installed the view without the departed one. The lease of that
+    /// node had expired before, so it had sent everything earlier. A client with a later subscription may
+    /// have received the message from that node, and must not get it again.
+    fn deliver_missing(&self, message: Message<'_>, by: Instant) {
+        self.deliver_missing_here(message, by);
+        let interested = self.node.directory.interested(message.kind, message.channel) & !(1 << self.index);
+        if interested == 0 {
+            return;
+        }
+        let message = OwnedMessage::from(message);
+        for (shard, batch) in self.outgoing.borrow_mut().iter_mut().enumerate() {
+            if interested & (1 << shard) != 0 {
+                batch.push(Envelope::DeliverMissing(message.clone(), by));
+            }
+        }
+        self.schedule_flush();
+    }
+
+    fn wants_numbers(&self) -> bool {
+        self.node.numbered.load(Ordering::Relaxed) != 0
+    }
+
+    fn deliver_numbered(&self, label: Label, message: Message<'_>) {
+        let shards = self.node.numbered.load(Ordering::Relaxed);
+        if shards & 1 != 0 {
+            self.deliver_numbered_here(&label, message);
+        }
+        let others = match shards & !1 {
+            0 => 0,
+            others => others & self.node.directory.interested(message.kind, message.channel),
+        };
+        if others == 0 {
+            return;
+        }
+        let message = OwnedMessage::from(message);
+        for shard in (1..self.node.settings.shards).filter(|shard| others & (1 << shard) != 0) {
+            self.send(shard, Envelope::DeliverNumbered(message.clone(), label));
+        }
+    }
+
+    fn tell_position(self: &Rc<Self>, position: Position) {
+        let shards = self.node.numbered.load(Ordering::Relaxed);
+        let position = Arc::new(position);
+        for shard in (0..self.node.settings.shards).filter(|shard| shards & (1 << shard) != 0) {
+            let position = Arc::clone(&position);
+            self.run_on(shard, move |shard| {
+                if shard.hub.borrow_mut().tell_position_to_all(&position) {
+                    shard.schedule_flush();
+                }
+            });
+        }
+    }
+
+    fn complete(self: &Rc<Self>, ticket: Ticket, receivers: u64) {
+        self.complete_part(ticket, receivers, self.backpressure.deadline());
+    }
+
+    fn schedule_flush(&self) {
+        Shard::schedule_flush(self);
+    }
+
+    fn note_awaited(&self) {
+        Shard::note_awaited(self);
+    }
+
+    fn has_lease(&self) -> bool {
+        self.node.gate.is_open()
+    }
+
+    fn set_full(&self, is_full: bool) {
+        if self.node.plane_is_full.swap(is_full, Ordering::SeqCst) && !is_full {
+            self.node.on_each_shard(|shard| {
+                shard.connections.all().iter().for_each(|connection| connection.wake());
+            });
+        }
+    }
+
+    fn tasks(&self) -> &Tasks {
+        &self.node.tasks
+    }
+
+    fn take_backpressure(&self) -> Option<Duration> {
+        Some(self.backpressure.take()?.saturating_duration_since(Instant::now()))
+    }
+
+    fn extend_backpressure(&self, time: Duration) {
+        self.backpressure.extend(Instant::now() + time);
     }
 }
 
@@ -194,8 +281,8 @@ mod tests {
         let by = Instant::now();
         let mut late = [subscribe("SUBSCRIBE", "c"), subscribe("SUBSCRIBE", "c")];
         node.on_shard(0, move |shard| {
-            shard.deliver_missing(ChannelKind::Channel, b"c", b"old", by);
-            shard.deliver(ChannelKind::Channel, b"c", b"new", Ticket::Peer { slot: 0, number: 1 });
+            shard.deliver_missing(Message::new(b"c", b"old"), by);
+            shard.deliver(Message::new(b"c", b"new"), 0, 1);
         });
         let message = |payload: &str| format!("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\n{payload}\r\n");
         for client in &mut early {

@@ -67,6 +67,8 @@ pub(crate) struct Turn {
     read: usize,
     /// Bytes of long replies.
     replied: usize,
+    /// A client waits for the result of a request of this turn.
+    pub(super) is_awaited: bool,
 }
 
 impl Turn {
@@ -134,6 +136,11 @@ impl Shard {
     /// How many bytes the next read may have.
     pub(crate) fn read_room(&self) -> usize {
         if self.turn.get().read < READ_IN_A_TURN_BYTES_MAX { READ_BYTES } else { SHORT_READ_BYTES }
+    }
+
+    /// A client waits for the result of the current request.
+    pub(crate) fn note_awaited(&self) {
+        self.turn.set(Turn { is_awaited: true, ..self.turn.get() });
     }
 
     /// Counts replies of this size.

@@ -1,5 +1,5 @@
 //! The subscriptions of all shards and of other nodes.
 
-pub(crate) mod index;
-pub(crate) mod remote;
-pub(crate) mod survey;
+pub(crate) mod census;
+pub(crate) mod directory;
+pub(crate) mod lists;

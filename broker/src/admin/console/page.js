@@ -1,9 +1,13 @@
 // The console: one stream of events, each with everything that is shown. It changes nothing.
 
 const RECONNECT_MS = 1000;
+/** A node sends an event each second. A paused or unreachable one leaves the stream open. */
+const SILENCE_MS_MAX = 5000;
+const CHART_SECONDS = 120;
 const $ = (id) => document.getElementById(id);
 const SVG = "http://www.w3.org/2000/svg";
 const number = new Intl.NumberFormat("en");
+const compact = new Intl.NumberFormat("en", { notation: "compact" });
 
 /** Creates an element with text or children. Text from clients is never parsed as HTML. */
 function make(tag, attributes = {}, ...children) {
@@ -15,8 +19,18 @@ function make(tag, attributes = {}, ...children) {
 }
 
 const cell = (text, kind = "") => make("td", { class: kind, title: String(text) }, String(text));
-const fill = (id, rows, columns) =>
-  $(id).tBodies[0].replaceChildren(...(rows.length ? rows : [make("tr", {}, make("td", { class: "quiet", colspan: columns }, "none"))]));
+
+/** Why a table or a list is empty, by its id. */
+const EMPTY = {
+  nodes: "This node has not joined a cluster yet.",
+  names: "No client has subscribed to a channel or a pattern.",
+  clients: "No client is connected.",
+  closes: "No connection has been closed since the start.",
+  events: "No node has joined or left since the start.",
+};
+
+const fill = (id, rows, columns, why = EMPTY[id] ?? "") =>
+  $(id).tBodies[0].replaceChildren(...(rows.length ? rows : [make("tr", {}, make("td", { class: "quiet", colspan: columns }, why))]));
 
 function bytes(count) {
   if (count < 1024) return `${count} B`;
@@ -86,19 +100,41 @@ function showNodes(nodes) {
     cell(number.format(node.clients), "n"), cell(number.format(node.published), "n"), cell(number.format(node.delivered), "n"))), 6);
 }
 
+/** Up to six round numbers, from 0 to at least `most`. */
+function ticks(most) {
+  const power = 10 ** Math.max(0, Math.floor(Math.log10(most / 5)));
+  const step = power * [1, 2, 5, 10].find((factor) => 5 * factor * power >= most);
+  return Array.from({ length: Math.ceil(most / step) + 1 }, (_, index) => index * step);
+}
+
 function showChart(told) {
   const lists = Object.values(told.overviews).filter(Boolean).map((overview) => overview.rates.map((rate) => rate.delivered));
   const length = Math.max(0, ...lists.map((list) => list.length));
   const sums = Array.from({ length }, (_, back) => lists.reduce((sum, list) => sum + (list.at(back - length) ?? 0), 0));
-  const most = Math.max(1, ...sums);
-  const points = sums.map((sum, at) => `${(480 * (120 - length + at + 1)) / 120} ${116 - (110 * sum) / most}`);
-  $("chart").replaceChildren(make("path", { d: points.length ? `M ${points.join(" L ")}` : "" }));
+  // In pixels, so that the labels keep their size.
+  const { width, height } = $("chart").getBoundingClientRect();
+  const [left, right, top, bottom] = [44, width - 14, 26, height - 22];
+  const rates = ticks(Math.max(1, ...sums));
+  const x = (secondsAgo) => right - ((right - left) * secondsAgo) / CHART_SECONDS;
+  const y = (rate) => bottom - ((bottom - top) * rate) / rates.at(-1);
+  const points = sums.map((sum, at) => `${x(length - 1 - at)} ${y(sum)}`);
+  $("chart").replaceChildren(
+    make("text", { x: 0, y: 11, class: "start" }, "messages/s"),
+    ...rates.flatMap((rate) => [
+      make("line", { x1: left, x2: right, y1: y(rate), y2: y(rate) }),
+      make("text", { x: left - 6, y: y(rate) + 4, class: "end" }, compact.format(rate)),
+    ]),
+    ...[1, 0.75, 0.5, 0.25, 0].map((part) => part * CHART_SECONDS).flatMap((ago) => [
+      make("line", { x1: x(ago), x2: x(ago), y1: bottom, y2: bottom + 5 }),
+      make("text", { x: x(ago), y: height - 4 }, ago ? `${ago} s ago` : "now"),
+    ]),
+    make("path", { d: points.length ? `M ${points.join(" L ")}` : "" }));
   $("chart-now").textContent = number.format(sums.at(-1) ?? 0);
   $("chart-most").textContent = number.format(sums.length ? Math.max(...sums) : 0);
 }
 
-/** The sort order of names, and the data of the last event. */
-const names = { by: "messages", told: undefined };
+/** The sort order of names, the data of the last event, and the number of events. */
+const names = { by: "messages", told: undefined, events: 0 };
 
 function showNames(told) {
   names.told = told;
@@ -113,8 +149,11 @@ function showNames(told) {
   }
   const other = names.by === "messages" ? "subscribers" : "messages";
   const order = (one, two) => (two[names.by] ?? 0) - (one[names.by] ?? 0) || (two[other] ?? 0) - (one[other] ?? 0);
+  // Nodes list names only while a console is open, so the first events have none.
+  const isEarly = names.events <= 2 || Object.values(told.overviews).some((overview) => overview?.largest_clients.some((client) => client.subscriptions));
   fill("names", [...all.values()].sort(order).slice(0, 15).map((row) => make("tr", {}, cell(row.name, "name"), cell(row.kind, "spare"),
-    cell(row.messages == null ? "…" : number.format(row.messages), "n"), cell(number.format(row.subscribers), "n"))), 4);
+    cell(row.messages == null ? "…" : number.format(row.messages), "n"), cell(number.format(row.subscribers), "n"))), 4,
+  isEarly ? "The nodes are counting subscriptions …" : EMPTY.names);
 }
 
 for (const button of document.querySelectorAll("[data-sort]")) {
@@ -163,16 +202,30 @@ function showLog(id, told, field) {
   const line = (event) => make("li", {},
     make("time", { datetime: new Date(event.at_ms).toISOString() }, new Date(event.at_ms).toLocaleTimeString("en-GB")),
     make("span", { class: "who" }, event.node), make("span", {}, event.text));
-  $(id).replaceChildren(...(all.length ? all.slice(0, 60).map(line) : [make("li", { class: "empty" }, "nothing yet")]));
+  $(id).replaceChildren(...(all.length ? all.slice(0, 60).map(line) : [make("li", { class: "empty" }, EMPTY[id])]));
 }
 
+/** Without its node, the page knows nothing about any node. */
+function showStale(why) {
+  $("summary").textContent = `no answer from this node (${why}), retrying`;
+  $("summary").className = "bad";
+  $("main").classList.add("stale");
+  for (const row of document.querySelectorAll("[data-node]")) row.cells[1].replaceWith(cell("unknown"));
+}
+
+let silence;
+
 function show(told) {
+  clearTimeout(silence);
+  silence = setTimeout(showStale, SILENCE_MS_MAX, "it is silent");
+  $("main").classList.remove("stale");
   const nodes = nodesOf(told);
   $("main").hidden = false;
   showSummary(told, nodes);
   showPicture(nodes);
   showNodes(nodes);
   showChart(told);
+  names.events += 1;
   showNames(told);
   showClients(told);
   showStreams(told);
@@ -183,6 +236,7 @@ function show(told) {
 
 /** Shows the token form and waits until it is submitted. */
 function login(rejected) {
+  clearTimeout(silence);
   $("login").hidden = false;
   $("main").hidden = true;
   $("summary").textContent = rejected ? "the node rejected this token" : "this node requires a token";
@@ -222,8 +276,8 @@ for (;;) {
   try {
     await follow();
   } catch (error) {
-    $("summary").textContent = `no answer from this node (${error.message.trim()}), retrying`;
-    $("summary").className = "bad";
+    clearTimeout(silence);
+    showStale(error.message.trim());
   }
   await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
 }

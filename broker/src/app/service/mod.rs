@@ -2,7 +2,7 @@
 
 mod reload;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_config::{Settings, Sources};
 use carillon_server::{Log, Node};
@@ -25,8 +25,18 @@ pub fn check(settings: &Settings) -> Result<(), RunError> {
 
 /// Runs a node on this thread, which must have no runtime. See [`serve`].
 pub fn serve_here(settings: &Settings, sources: Option<Sources>, log: Log) -> Result<(), RunError> {
+    serve_here_with(settings, sources, log, |_, _| {})
+}
+
+/// Like [`serve_here`]. Calls `started` with the first address for clients and that of the admin port.
+pub fn serve_here_with(
+    settings: &Settings,
+    sources: Option<Sources>,
+    log: Log,
+    started: impl FnOnce(Option<SocketAddr>, SocketAddr),
+) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(serve(settings, sources, log));
+    let ended = runtime.block_on(serve(settings, sources, log, started));
     // A DNS lookup cannot be cancelled, and takes half a minute if the server does not answer.
     runtime.shutdown_timeout(LAST_LOOKUPS_TIME_MAX);
     ended
@@ -34,25 +44,34 @@ pub fn serve_here(settings: &Settings, sources: Option<Sources>, log: Log) -> Re
 
 /// Runs a node until a signal or SHUTDOWN stops it. At SIGHUP it reloads its `sources`, if it has any;
 /// otherwise it ignores that signal. `log` changes the log level.
-pub(crate) async fn serve(settings: &Settings, sources: Option<Sources>, log: Log) -> Result<(), RunError> {
+pub(crate) async fn serve(
+    settings: &Settings,
+    sources: Option<Sources>,
+    log: Log,
+    started: impl FnOnce(Option<SocketAddr>, SocketAddr),
+) -> Result<(), RunError> {
     // Several nodes in one process are not a systemd service.
     let is_service = sources.is_some();
     let watched = sources.map(|sources| reload::Watched::begin(sources, settings));
     let prepared = Prepared::new(settings.clone(), log).await?;
-    tokio::spawn(stop_on_signal(Arc::clone(&prepared.node))?);
+    let tasks = &prepared.node.tasks;
+    tasks.spawn("signals", stop_on_signal(Arc::clone(&prepared.node))?);
     if let Some(watched) = watched {
-        let (node, member) = (Arc::clone(&prepared.node), prepared.operators.member.clone());
-        tokio::spawn(watched.follow(node, prepared.users.clone(), member)?);
+        let (node, member) = (Arc::clone(&prepared.node), prepared.admin_api.member.clone());
+        tasks.spawn("configuration", watched.follow(node, prepared.users.clone(), member)?);
     }
     if is_service {
         tell_systemd(sd_notify::NotifyState::Ready);
         let node = Arc::clone(&prepared.node);
-        tokio::spawn(async move {
+        tasks.spawn("systemd", async move {
             node.stopped().await;
             tell_systemd(sd_notify::NotifyState::Stopping);
         });
     }
-    prepared.run().await
+    let (clients, admin) = (&prepared.client_addrs, prepared.admin.addr);
+    let client = clients.plain.first().copied().or(clients.tls);
+    // In this order, the node logs its start first.
+    tokio::join!(biased; prepared.run(), async { started(client, admin) }).0
 }
 
 /// Notifies systemd of the node's state, if systemd has started it.

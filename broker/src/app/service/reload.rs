@@ -14,7 +14,7 @@ use carillon_system::Contents;
 use ring::digest::{SHA256, digest};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::app::{member::MemberNode, ports, users, users::Keeper};
+use crate::app::{member::MemberNode, ports, users, users::NodeUsers};
 
 /// Interval of the checks. Kubernetes itself needs a minute to update a secret in a pod.
 ///
@@ -70,7 +70,7 @@ impl Watched {
     pub(super) fn follow(
         self,
         node: Arc<Node>,
-        keeper: Keeper,
+        keeper: NodeUsers,
         member: Option<Arc<MemberNode>>,
     ) -> io::Result<impl Future<Output = ()>> {
         let mut hangup = signal(SignalKind::hangup())?;
@@ -183,7 +183,7 @@ fn reload(sources: &Sources, node: &Node) {
 }
 
 /// Applies the passwords from the files. Open connections continue.
-async fn reload_passwords(settings: &Settings, node: &Node, keeper: &Keeper, default: &mut Option<User>) {
+async fn reload_passwords(settings: &Settings, node: &Node, keeper: &NodeUsers, default: &mut Option<User>) {
     match users::default_user(settings) {
         Ok(now) if default.as_ref().map(User::describe) == Some(now.describe()) => {}
         Ok(now) => {

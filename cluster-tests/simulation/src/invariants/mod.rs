@@ -1,10 +1,13 @@
 //! The invariants, one in each file. The judge sees all events, but no decisions of the nodes.
 
+mod bounds;
 mod completion;
 mod delivery;
 mod disks;
 mod entries;
+mod fencing;
 mod flapping;
+mod keeping_up;
 mod leases;
 mod links;
 mod positions;
@@ -28,6 +31,7 @@ use disks::OlderDisks;
 use entries::Entries;
 pub(crate) use entries::LATE;
 use flapping::Fences;
+use keeping_up::KeepingUp;
 use leases::Leases;
 use links::Links;
 use positions::Positions;
@@ -85,6 +89,7 @@ pub struct Judge {
     recovery: Recovery,
     older_disks: OlderDisks,
     entries: Entries,
+    keeping_up: KeepingUp,
 }
 
 impl Judge {
@@ -103,6 +108,7 @@ impl Judge {
             recovery: Recovery::new(settings),
             older_disks: OlderDisks::default(),
             entries: Entries::default(),
+            keeping_up: KeepingUp::new(settings),
         }
     }
 
@@ -132,10 +138,10 @@ impl Judge {
         self.tally.faults += 1;
     }
 
-    /// A node got an older disk whose log ends here. The cluster knows that it had entries up to `kept`.
-    pub(crate) fn disk_was_put_back(&mut self, node: u64, log_end: u64, kept: u64) {
+    /// A node got an older disk whose log ends here. The cluster knows that it had entries up to `durable`.
+    pub(crate) fn disk_was_put_back(&mut self, node: u64, log_end: u64, durable: u64) {
         self.is_excused = true;
-        self.older_disks.put_back(node, log_end, kept);
+        self.older_disks.put_back(node, log_end, durable);
     }
 
     /// Raft has violated its own guarantees.
@@ -269,6 +275,25 @@ impl Judge {
         self.verdict(at, "entries", result);
         let same = if is_same { Ok(()) } else { Err("nodes have different keys".to_owned()) };
         self.verdict(at, "entries", same);
+    }
+
+    /// Called once a second with the number of committed entries.
+    pub(crate) fn committed(&mut self, at: Nanos, entries: u64) {
+        self.keeping_up.committed(at, entries);
+    }
+
+    /// A node that serves has applied so many entries, and has them on disk.
+    pub(crate) fn serves_with(&mut self, at: Nanos, node: u64, entries: u64) {
+        let result = self.keeping_up.serves(at, node, entries);
+        self.verdict(at, "keeping up", result);
+    }
+
+    pub(crate) fn keeps_log(&mut self, at: Nanos, node: u64, bytes: u64) {
+        self.verdict(at, "bounds", bounds::log(node, bytes));
+    }
+
+    pub(crate) fn has_clients(&mut self, at: Nanos, node: u64, late: Nanos, tick: Nanos) {
+        self.verdict(at, "fencing", fencing::has_clients(node, late, tick));
     }
 
     pub(crate) fn healed(&mut self, at: Nanos) {

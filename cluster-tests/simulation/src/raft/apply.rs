@@ -134,6 +134,7 @@ impl<C> Raft<C> {
         for index in done {
             self.effects.push(Effect::Committed { node: id, index });
         }
+        self.compact(node);
         self.finish_change(now, node);
     }
 

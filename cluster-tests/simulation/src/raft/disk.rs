@@ -15,25 +15,36 @@ pub struct DiskTimes {
     pub spike_chance: f64,
     /// The length of a spike.
     pub spike: Nanos,
+    /// When the disk is fast again: syncs that hang then end.
+    pub until: Nanos,
 }
 
 impl Default for DiskTimes {
     fn default() -> Self {
-        Self { sync: MILLISECOND / 2, jitter: MILLISECOND / 2, spike_chance: 0.0, spike: 0 }
+        Self {
+            sync: MILLISECOND / 2,
+            jitter: MILLISECOND / 2,
+            spike_chance: 0.0,
+            spike: 0,
+            until: Nanos::MAX,
+        }
     }
 }
 
 impl DiskTimes {
     /// A disk with a constant time for writes.
     pub fn constant(sync: Nanos) -> Self {
-        Self { sync, jitter: 0, spike_chance: 0.0, spike: 0 }
+        Self { sync, jitter: 0, ..Self::default() }
     }
 
-    fn draw(&self, rng: &mut Rng) -> Nanos {
-        if self.spike_chance > 0.0 && rng.f64() < self.spike_chance {
-            return self.sync + self.spike;
-        }
-        self.sync + below(rng, self.jitter)
+    /// When a sync ends that begins at `from`.
+    fn end(&self, from: Nanos, rng: &mut Rng) -> Nanos {
+        let more = if self.spike_chance > 0.0 && rng.f64() < self.spike_chance {
+            self.spike
+        } else {
+            below(rng, self.jitter)
+        };
+        (from + self.sync + more).min(self.until.max(from))
     }
 }
 
@@ -51,10 +62,10 @@ impl Disk {
     pub(super) fn write(&mut self, from: Nanos, rng: &mut Rng) -> Nanos {
         if from >= self.end {
             self.begin = from;
-            self.end = from + self.times.draw(rng);
+            self.end = self.times.end(from, rng);
         } else if from >= self.begin {
             self.begin = self.end;
-            self.end += self.times.draw(rng);
+            self.end = self.times.end(self.end, rng);
         }
         self.end
     }

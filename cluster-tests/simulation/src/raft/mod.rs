@@ -12,6 +12,7 @@
 //! data.
 
 mod apply;
+mod compaction;
 mod disk;
 mod election;
 mod event;
@@ -269,6 +270,11 @@ impl<C> Raft<C> {
     /// The number of entries that a node has applied.
     pub fn applied(&self, id: u64) -> u64 {
         self.node(id).applied
+    }
+
+    /// The number of entries that a node knows as committed.
+    pub fn known_committed(&self, id: u64) -> u64 {
+        self.node(id).committed
     }
 
     /// The number of entries in a node's log.

@@ -31,6 +31,9 @@ pub(super) struct Node<C> {
     /// The numbers of committed and applied entries.
     pub(super) committed: u64,
     pub(super) applied: u64,
+    /// The numbers of entries in its last snapshot, and of those that it has removed.
+    pub(super) in_snapshot: u64,
+    pub(super) removed: u64,
     /// The commit index after a restart.
     pub(super) saved: u64,
     /// The next application comes from a snapshot.
@@ -116,6 +119,8 @@ impl<C> Node<C> {
             configs: Vec::new(),
             committed: 0,
             applied: 0,
+            in_snapshot: 0,
+            removed: 0,
             saved: 0,
             has_snapshot: false,
             is_apply_planned: false,
@@ -200,7 +205,7 @@ impl<C> Node<C> {
         self.pre_votes = PreVotes::default();
         self.vote = self.synced_vote;
         self.truncate(self.synced);
-        (self.committed, self.applied) = (0, 0);
+        (self.committed, self.applied, self.in_snapshot, self.removed) = (0, 0, 0, 0);
         (self.has_snapshot, self.is_apply_planned) = (false, false);
         (self.contact, self.touched, self.has_lease) = (None, None, false);
         (self.is_behind, self.leader) = (false, None);

@@ -85,7 +85,7 @@ impl<C> Raft<C> {
         let lacks = progress.matched != Some(len);
         let next = if is_free { progress.next } else { progress.matched.unwrap_or(0) };
         // If many committed entries are missing, they are sent as a snapshot.
-        let is_snapshot = is_free && committed > next + snapshot_lag;
+        let is_snapshot = is_free && (committed > next + snapshot_lag || next < of.removed.min(committed));
         let end = match (is_free, is_snapshot) {
             (false, _) => next,
             (true, true) => committed,

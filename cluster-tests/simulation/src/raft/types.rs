@@ -220,6 +220,8 @@ pub struct RaftSettings {
     pub apply_lag: (Nanos, Nanos),
     /// Size of an entry on the network.
     pub entry_bytes: u64,
+    /// Size of an entry on disk. With a large one, a few entries a second fill the log like a busy stream.
+    pub stored_entry_bytes: u64,
 }
 
 impl Default for RaftSettings {
@@ -239,6 +241,7 @@ impl Default for RaftSettings {
             batch: 1000,
             apply_lag: (0, 2 * MILLISECOND),
             entry_bytes: 300,
+            stored_entry_bytes: 300,
         }
     }
 }

@@ -44,6 +44,14 @@ impl World {
         }
     }
 
+    /// The shards check the lease themselves, with or without output.
+    pub(super) fn check_gate(&mut self, host: usize) {
+        let (local, process) = (self.local(host), self.hosts[host].process.as_ref());
+        if process.is_some_and(|process| process.is_open && local >= process.lease_until) {
+            self.close_clients(host);
+        }
+    }
+
     /// Moves the clients of these hosts to others at once.
     pub(super) fn leave_clients(&mut self, hosts: &[usize]) {
         for client in &mut self.clients {

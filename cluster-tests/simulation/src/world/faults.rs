@@ -1,7 +1,9 @@
 //! Applies the faults of a script.
 
+use carillon_cluster::Input;
+
 use super::{
-    Happening, World,
+    Happening, SETTLING, World,
     script::{Fault, FaultKind, Moment},
 };
 use crate::{
@@ -10,6 +12,9 @@ use crate::{
     raft::{DiskTimes, Payload},
     trace_line,
 };
+
+/// The period of Linux's limit for processor time.
+const THROTTLE_PERIOD: Nanos = 100 * MILLISECOND;
 
 /// Active faults, by their index in the script.
 #[derive(Debug, Default)]
@@ -60,12 +65,8 @@ impl World {
                 self.take_down(*host);
                 self.forget_disk(*host);
             }
-            FaultKind::Leave(host) => {
-                self.hosts[*host].is_wanted = false;
-                if self.hosts[*host].pause.since().is_none() {
-                    self.begin_to_leave(*host);
-                }
-            }
+            FaultKind::Leave(host) => self.terminate(*host, false),
+            FaultKind::Retire(hosts) => hosts.iter().for_each(|host| self.terminate(*host, true)),
             FaultKind::OldDisk(host) => {
                 let id = self.hosts[*host].id;
                 if id != 0 {
@@ -73,8 +74,21 @@ impl World {
                     self.active.copies.push((index, id, copy));
                 }
             }
-            FaultKind::SlowDisk(host, sync) => self.set_disk(*host, DiskTimes::constant(*sync)),
+            FaultKind::SlowDisk(host, sync) => {
+                let until = (self.now + lasts).min(SETTLING + self.settings.faults);
+                self.set_disk(*host, DiskTimes { until, ..DiskTimes::constant(*sync) });
+            }
             FaultKind::LateApply(host, lag) => self.set_apply_lag(*host, (0, *lag)),
+            FaultKind::Throttle(..) => self.throttle(index, false),
+            FaultKind::Block(host) => {
+                self.hosts[*host].process.iter_mut().for_each(|process| process.is_blocked = true);
+            }
+            FaultKind::FullDisk(host) => {
+                self.hosts[*host].process.iter_mut().for_each(|process| process.role.has_failed = true);
+                self.input(*host, Input::Role);
+                self.run_core(*host);
+                self.take_down(*host);
+            }
             FaultKind::Clock(host, rate) => self.hosts[*host].clock.set_rate(self.now, *rate),
             FaultKind::Quiet(hosts) => hosts.iter().for_each(|host| self.hosts[*host].is_quiet = true),
             FaultKind::Busy(host) => self.hosts[*host].is_busy = true,
@@ -105,8 +119,16 @@ impl World {
         }
         match &kind {
             FaultKind::Pause(hosts) => hosts.iter().for_each(|host| self.go_on(*host)),
-            FaultKind::Kill(hosts) => hosts.iter().for_each(|host| self.bring_up(*host)),
-            FaultKind::Wipe(host) | FaultKind::Leave(host) => self.bring_up(*host),
+            FaultKind::Kill(hosts) | FaultKind::Retire(hosts) => {
+                hosts.iter().for_each(|host| self.bring_up(*host));
+            }
+            FaultKind::Wipe(host) | FaultKind::Leave(host) | FaultKind::FullDisk(host) => {
+                self.bring_up(*host);
+            }
+            FaultKind::Throttle(host, _) => self.go_on(*host),
+            FaultKind::Block(host) => {
+                self.hosts[*host].process.iter_mut().for_each(|process| process.is_blocked = false);
+            }
             FaultKind::CutAndKill(host, _) => {
                 self.paint_paths();
                 self.bring_up(*host);
@@ -117,9 +139,9 @@ impl World {
                     self.take_down(*host);
                     self.raft.put_back(id, copy);
                     let states = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.state));
-                    let kept = states.filter_map(|state| state.kept.get(&id).copied()).max();
+                    let durable = states.filter_map(|state| state.durable.get(&id).copied()).max();
                     let log_end = self.raft.log_len(id).saturating_sub(1);
-                    self.judge.disk_was_put_back(id, log_end, kept.unwrap_or_default());
+                    self.judge.disk_was_put_back(id, log_end, durable.unwrap_or_default());
                     self.bring_up(*host);
                 }
             }
@@ -148,6 +170,22 @@ impl World {
         self.judge.healed(self.now);
     }
 
+    /// Begins the part of a period in which a throttled process runs, or the other one.
+    pub(super) fn throttle(&mut self, index: usize, runs: bool) {
+        let FaultKind::Throttle(host, percent) = self.script[index].kind else { return };
+        if !self.active.faults.contains(&index) {
+            return;
+        }
+        let part = if runs {
+            self.go_on(host);
+            percent
+        } else {
+            self.pause(host);
+            100 - percent
+        };
+        self.queue.push(self.now + THROTTLE_PERIOD * part / 100, (None, Happening::Throttle(index, !runs)));
+    }
+
     fn pause(&mut self, host: usize) {
         if self.hosts[host].is_alive {
             self.hosts[host].pause.begin(self.now);
@@ -159,6 +197,7 @@ impl World {
         if self.hosts[host].pause.since().is_none() {
             return;
         }
+        self.hosts[host].runs_since = self.now;
         for happening in self.hosts[host].pause.end() {
             self.queue.push(self.now, (Some(host), happening));
         }
@@ -184,8 +223,11 @@ impl World {
     /// Whether a fault prevents a process from running.
     pub(super) fn is_held_down(&self, host: usize) -> bool {
         self.active.faults.iter().any(|index| match &self.script[*index].kind {
-            FaultKind::Kill(hosts) => hosts.contains(&host),
-            FaultKind::Wipe(down) | FaultKind::Leave(down) | FaultKind::CutAndKill(down, _) => *down == host,
+            FaultKind::Kill(hosts) | FaultKind::Retire(hosts) => hosts.contains(&host),
+            FaultKind::Wipe(down)
+            | FaultKind::Leave(down)
+            | FaultKind::FullDisk(down)
+            | FaultKind::CutAndKill(down, _) => *down == host,
             _ => false,
         })
     }
@@ -266,6 +308,19 @@ impl World {
                 self.judge.stands_still(self.now, host);
             }
         }
+        self.judge.committed(self.now, self.raft.committed());
+        for &host in &serving {
+            let local = self.local(host);
+            let (id, Some(process)) = (self.hosts[host].id, &self.hosts[host].process) else { continue };
+            self.judge.keeps_log(self.now, id, self.raft.kept_bytes(id));
+            if local < process.lease_until {
+                self.judge.serves_with(self.now, id, process.applied.min(self.raft.synced(id)));
+            } else if self.hosts[host].pause.since().is_none() {
+                // A process that was paused first has to notice that its lease has expired.
+                let late = (local - process.lease_until).min(self.now - self.hosts[host].runs_since);
+                self.judge.has_clients(self.now, id, late, self.settings.tick);
+            }
+        }
         if self.settings.has_streams && !serving.is_empty() {
             let host = serving[self.rng.usize(..serving.len())];
             self.read_entries(host);
@@ -297,14 +352,14 @@ impl World {
                 return format!("host {index}: node {}, alive: {}\n", host.id, host.is_alive);
             };
             format!(
-                "host {index}: node {}, serves: {}, incarnation {}, view {:?}, voters {:?}, leads: {}, leader_term {:?}, linked {:?}\n",
+                "host {index}: node {}, serves: {}, incarnation {}, view {:?}, voters {:?}, leads: {}, leader {:?}, linked {:?}\n",
                 host.id,
                 process.is_open,
-                process.life.incarnation(),
+                process.core.incarnation(),
                 process.exchange.view(),
-                process.voters.configurations(),
-                process.is_leader,
-                process.leader_term,
+                process.role.voters.configurations(),
+                process.role.is_leader,
+                process.role.leader,
                 self.linked(index)
             )
         });

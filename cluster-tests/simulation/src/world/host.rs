@@ -1,15 +1,24 @@
 //! A host, and the process that runs on it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use carillon_cluster::{Absences, LeaderLeases, LeaderTerm, Lifecycle};
+use carillon_cluster::{Core, CoreSettings, Input};
 use carillon_keys::NodeKeys;
-use carillon_mesh::{Ask, Exchange, Nanos as LocalNanos, NodeIncarnation, OriginReport, Voters};
-use carillon_raft::{ClusterState, KeptLogs, OwnLog, Role};
+use carillon_mesh::{Exchange, Nanos as LocalNanos, NodeIncarnation};
+use carillon_proto::peer::{CompletionQueryRequest, DataOpen};
+use carillon_raft::{ClusterState, DurableLogs, Outcome, OwnLog, Role};
 use fastrand::Rng;
 
-use super::{Happening, WorldSettings, keys::KeysRequest};
+use super::{
+    Happening, NodeEvent, WorldSettings,
+    calls::{Asker, Call},
+    keys::Forwarding,
+    log::Writer,
+    streams::{StreamId, StreamSide},
+};
 use crate::{Clock, Nanos, Pause, SECOND, network::Path, raft::DiskTimes};
+
+pub(super) const CLUSTER_ID: &str = "c";
 
 #[derive(Debug)]
 pub(super) struct Host {
@@ -20,6 +29,8 @@ pub(super) struct Host {
     pub(super) run: u32,
     pub(super) clock: Clock,
     pub(super) pause: Pause<Happening>,
+    /// The end of its last pause.
+    pub(super) runs_since: Nanos,
     pub(super) process: Option<Process>,
     /// Number of active faults.
     pub(super) faults: u32,
@@ -36,9 +47,9 @@ pub(super) struct Host {
     pub(super) healthy_since: Nanos,
     /// Whether its process should run.
     pub(super) is_wanted: bool,
-    /// The next attempt of a new node to join, and the number of attempts.
-    pub(super) next_join: Nanos,
-    pub(super) joins: u32,
+    /// Requests without a reply, by number.
+    pub(super) calls: BTreeMap<u32, Call>,
+    pub(super) last_call: u32,
 }
 
 impl Host {
@@ -49,6 +60,7 @@ impl Host {
             run: 0,
             clock: Clock::new(rng.u64(SECOND..1_000_000 * SECOND), 0),
             pause: Pause::default(),
+            runs_since: 0,
             process: None,
             faults: 0,
             is_quiet: false,
@@ -58,104 +70,95 @@ impl Host {
             full_since: None,
             healthy_since: 0,
             is_wanted: false,
-            next_join: 0,
-            joins: 0,
+            calls: BTreeMap::new(),
+            last_call: 0,
         }
+    }
+
+    /// The process, for code that runs in it.
+    pub(super) fn running(&mut self) -> &mut Process {
+        self.process.as_mut().expect("events of a process end with it")
     }
 }
 
 /// The memory of a process.
 #[derive(Debug)]
 pub(super) struct Process {
-    pub(super) exchange: Exchange<Nanos>,
-    pub(super) life: Lifecycle,
+    pub(super) core: Core,
+    pub(super) inbox: VecDeque<Input<Asker>>,
+    /// The task of the core does not run.
+    pub(super) is_blocked: bool,
+    pub(super) timers: BTreeMap<NodeEvent, Nanos>,
+    pub(super) links: BTreeMap<u64, u32>,
+    /// The last linked run of each node's process.
+    pub(super) runs: BTreeMap<u64, u32>,
+    /// `None` until it is asked to stop.
+    pub(super) leaves_for_good: Option<bool>,
+    pub(super) role: Role,
     pub(super) state: ClusterState,
     /// Number of applied entries.
     pub(super) applied: u64,
-    pub(super) kept: KeptLogs,
+    pub(super) logs: DurableLogs,
     pub(super) own_log: OwnLog,
-    pub(super) leader_term: Option<LeaderTerm>,
-    pub(super) is_leader: bool,
-    pub(super) voters: Voters,
-    pub(super) voters_index: u64,
-    pub(super) voters_term: u64,
-    /// Since when it has counted majorities among these voters.
-    pub(super) voters_since: Nanos,
-    pub(super) leases: Option<LeaderLeases>,
-    /// Time stamps that it has sent as this leader.
+    /// Entries that it has proposed, by index, with their outcome once they are applied.
+    pub(super) writes: BTreeMap<u64, (Writer, Outcome)>,
+    /// Time stamps that it has sent as the leader.
     pub(super) stamps: BTreeSet<LocalNanos>,
-    pub(super) absences: Absences,
-    /// The last linked run of each node's process.
-    pub(super) runs: BTreeMap<u64, u32>,
-    /// Proposals of this leader, with the waiting nodes.
-    pub(super) proposals: BTreeMap<u64, Proposal>,
-    /// The end of the lease, on the local clock.
     pub(super) lease_until: LocalNanos,
     pub(super) is_open: bool,
     pub(super) open_since: Nanos,
-    /// Streams to others: the number of the attempt, and whether messages flow.
-    pub(super) targets: BTreeMap<NodeIncarnation, Target>,
-    /// Streams from others: the accepted attempt.
-    pub(super) sources: BTreeMap<NodeIncarnation, u64>,
-    /// Streams that others opened in a view that is not installed here yet.
-    pub(super) early: Vec<Early>,
-    pub(super) attempts: u64,
-    /// Questions about departed nodes without an answer, by number.
-    pub(super) asks: BTreeMap<u32, Ask>,
-    pub(super) questions: u32,
-    pub(super) enter_serial: u32,
-    /// Whether the last request to enter was sent.
-    pub(super) is_asked: bool,
-    /// Questions of others that wait for a view.
-    pub(super) waiting: Vec<(LocalNanos, usize, u32, Ask)>,
-    pub(super) wake_at: Option<Nanos>,
-    pub(super) deadline_at: Option<Nanos>,
-    pub(super) advance_at: Option<Nanos>,
-    pub(super) is_leaving: bool,
-    pub(super) receivers: Vec<u64>,
-    /// Messages that contain a report.
-    pub(super) telling: BTreeMap<u64, OriginReport>,
+    pub(super) exchange: Exchange<Nanos>,
+    /// Since when it has counted majorities among the present voters.
+    pub(super) voters_since: Nanos,
+    /// The peers that get messages, each with its stream.
+    pub(super) targets: BTreeMap<NodeIncarnation, Option<StreamSide>>,
+    /// Streams from others.
+    pub(super) sources: BTreeMap<NodeIncarnation, StreamSide>,
+    /// Number of streams that it has opened.
+    pub(super) streams: u64,
+    /// Streams and questions of others that wait for a view.
+    pub(super) early: Vec<(StreamId, DataOpen)>,
+    pub(super) queries: Vec<(Asker, CompletionQueryRequest)>,
     pub(super) keys: NodeKeys,
-    pub(super) keys_request: KeysRequest,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Target {
-    pub(super) attempt: u64,
-    pub(super) is_flowing: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Early {
-    pub(super) from: usize,
-    pub(super) attempt: u64,
-    pub(super) origin: NodeIncarnation,
-    pub(super) epoch: u64,
-    pub(super) receiver: u64,
-}
-
-/// The nodes that wait for a leader's proposal.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Proposal {
-    Join { host: usize, serial: u32 },
-    Enter { host: usize, incarnation: u64, log_end: u64, serial: u32 },
-    Keys { host: usize, serial: u32 },
-    Other,
+    pub(super) forwarding: Forwarding,
+    /// When the node sent the present request about keys.
+    pub(super) asked_at: LocalNanos,
 }
 
 impl Process {
-    /// The role for the leader's autopilot.
-    pub(super) fn role(&self, term: u64, id: u64) -> Role {
-        Role {
-            term,
-            leader: self.leader_term.map(|leader_term| leader_term.leader),
-            is_leader: self.is_leader,
-            voters: self.voters.clone(),
-            voters_index: self.voters_index,
-            voters_term: self.voters_term,
-            last_applied: self.applied.saturating_sub(1),
-            reachable: [id].into(),
-            ..Role::default()
+    /// A process whose log ends here at its start. The name of a node is the number of its host.
+    pub(super) fn new(node: u64, host: usize, log_end: u64, settings: &WorldSettings) -> Self {
+        let WorldSettings { times, renewal, dead_after, .. } = *settings;
+        let (cluster_id, name) = (CLUSTER_ID.to_owned(), host.to_string());
+        let core = CoreSettings { node, cluster_id, name, addr: String::new(), times, renewal, dead_after };
+        Self {
+            core: Core::new(core),
+            inbox: VecDeque::new(),
+            is_blocked: false,
+            timers: BTreeMap::new(),
+            links: BTreeMap::new(),
+            runs: BTreeMap::new(),
+            leaves_for_good: None,
+            role: Role::default(),
+            state: ClusterState::default(),
+            applied: 0,
+            logs: DurableLogs::default(),
+            own_log: OwnLog::found(log_end),
+            writes: BTreeMap::new(),
+            stamps: BTreeSet::new(),
+            lease_until: 0,
+            is_open: false,
+            open_since: 0,
+            exchange: Exchange::new(settings.exchange),
+            voters_since: 0,
+            targets: BTreeMap::new(),
+            sources: BTreeMap::new(),
+            streams: 0,
+            early: Vec::new(),
+            queries: Vec::new(),
+            keys: NodeKeys::default(),
+            forwarding: Forwarding::None,
+            asked_at: 0,
         }
     }
 }

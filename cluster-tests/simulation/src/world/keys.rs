@@ -1,17 +1,21 @@
-//! Clients that add entries to a stream and read it. Nodes bring the entries to the leader like `cluster/src/node/keys.rs` of the broker.
+//! Clients that add entries to a stream and read it. Nodes bring the entries to the leader like `cluster/src/shell/keys.rs` of the broker.
 
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use carillon_keys::{Batch, NodeKeys, Proposal, Proposer};
+use carillon_keys::{Applied, Batch, NodeKeys, Proposal, Proposer};
 use carillon_mesh::View;
-use carillon_proto::resp::{Encoder, OwnedRequest, Protocol, Value, ValueDecoder};
+use carillon_proto::{
+    peer::{KeysRequest, reply, request::Kind},
+    resp::{Encoder, OwnedRequest, Protocol, Value, ValueDecoder},
+};
 use carillon_raft::{Command, EncodedBatch};
 use prost::Message as _;
 
 use super::{
-    NodeEvent, World, host,
-    message::{Answer, Question},
+    World,
+    calls::{Asker, Call},
+    log::Writer,
 };
 use crate::{MILLISECOND, Nanos, SECOND, invariants::LATE};
 
@@ -23,7 +27,7 @@ const BATCH_BYTES_MAX: usize = 200;
 
 /// The state of a node's request to the leader. There is one at a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum KeysRequest {
+pub(super) enum Forwarding {
     #[default]
     None,
     /// The question with this number has no answer yet.
@@ -114,8 +118,8 @@ impl World {
         self.entries.added += 1;
         let number = if is_late { self.entries.added | LATE } else { self.entries.added };
         let replies = Arc::clone(&self.entries.replies);
-        let answer = move |reply: Option<Vec<u8>>| {
-            if let Some(reply) = reply {
+        let answer = move |applied| {
+            if let Some(Applied { reply, .. }) = applied {
                 let text = String::from_utf8(reply).expect("ids are text");
                 let id = text.lines().nth(1).unwrap_or_else(|| panic!("{text} is not an id"));
                 replies.lock().expect("no panic before").push((id.to_owned(), number));
@@ -130,57 +134,49 @@ impl World {
 
     /// Brings the requests of a node's clients to the leader.
     pub(super) fn forward_keys(&mut self, host: usize) {
+        let local = self.local(host);
         let Some(process) = &mut self.hosts[host].process else { return };
-        let Some(leader) = process.leader_term.map(|leader_term| leader_term.leader) else { return };
+        let Some(leader) = process.role.leader else { return };
         let proposals = process.keys.unapplied(BATCH_BYTES_MAX);
-        if process.keys_request != KeysRequest::None || proposals.is_empty() {
+        if process.forwarding != Forwarding::None || proposals.is_empty() {
             return;
         }
-        process.questions += 1;
-        let serial = process.questions;
-        process.keys_request = KeysRequest::Asked(serial);
-        if self.ask_node(host, leader, Question::Keys(serial, proposals)) {
-            self.plan(host, self.now + ANSWER_TIME_MAX, NodeEvent::Unanswered(serial));
-        } else {
-            self.end_keys_request(host, KeysRequest::Asked(serial));
-        }
-    }
-
-    /// The node repeats what it has not applied, with its next request.
-    pub(super) fn end_keys_request(&mut self, host: usize, request: KeysRequest) {
-        if let Some(process) = &mut self.hosts[host].process
-            && process.keys_request == request
-        {
-            process.keys_request = KeysRequest::None;
-        }
+        process.asked_at = local;
+        let request = Kind::Keys(KeysRequest { batch: Batch::new(0, proposals).encode_to_vec().into() });
+        let number = self.call(host, leader, request, ANSWER_TIME_MAX, Call::Keys);
+        self.hosts[host].running().forwarding = Forwarding::Asked(number);
     }
 
     /// The leader writes the requests of a node's clients to the log.
-    pub(super) fn write_keys(&mut self, host: usize, from: usize, serial: u32, proposals: Vec<Proposal>) {
-        let batch = Batch { now_ms: self.local(host) / MILLISECOND, proposals };
+    pub(super) fn write_keys(&mut self, host: usize, asker: Asker, request: KeysRequest) {
+        let proposals = Batch::decode(request.batch).expect("a node has encoded it").proposals;
+        let batch = Batch::new(self.local(host) / MILLISECOND, proposals);
         let command = Command::Keys(EncodedBatch(batch.encode_to_vec().into()));
-        let leads = self.hosts[host].process.as_ref().is_some_and(|process| process.is_leader);
-        if !leads || !self.propose(host, command, host::Proposal::Keys { host: from, serial }) {
-            self.reply(host, from, Answer::KeysWritten(serial, None));
-        }
+        let proposed = self.raft.propose(self.now, self.hosts[host].id, command);
+        self.begin_write(host, Writer::Keys(asker), proposed);
     }
 
-    /// The leader has written the entry with this index, or none.
-    pub(super) fn keys_written(&mut self, host: usize, serial: u32, index: Option<u64>) {
-        let Some(process) = &mut self.hosts[host].process else { return };
-        if process.keys_request == KeysRequest::Asked(serial) {
-            process.keys_request = index.map_or(KeysRequest::None, KeysRequest::Written);
+    /// A request has ended. If it has failed, the next one repeats what the node has not applied.
+    pub(super) fn keys_written(&mut self, host: usize, number: u32, reply: Option<&reply::Kind>) {
+        let process = self.hosts[host].running();
+        if process.forwarding == Forwarding::Asked(number) {
+            process.forwarding = match reply {
+                Some(reply::Kind::Keys(written)) => Forwarding::Written(written.index),
+                _ => Forwarding::None,
+            };
             self.keys_applied(host);
         }
     }
 
     /// Sends the next requests if those of the last one are applied.
     pub(super) fn keys_applied(&mut self, host: usize) {
+        let (local, own_delay) = (self.local(host), self.hosts[host].disk.sync + 2 * self.settings.delay);
         let Some(process) = &mut self.hosts[host].process else { return };
-        if let KeysRequest::Written(index) = process.keys_request
+        if let Forwarding::Written(index) = process.forwarding
             && process.applied > index
         {
-            process.keys_request = KeysRequest::None;
+            process.forwarding = Forwarding::None;
+            process.core.note_change(local - process.asked_at, 0, own_delay);
             self.forward_keys(host);
         }
     }

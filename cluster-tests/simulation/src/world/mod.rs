@@ -1,21 +1,22 @@
-//! A cluster of simulated nodes. All decisions come from the broker's own code: the exchange of messages, the
-//! member's lifecycle, the leader's leases, the autopilot and the replicated state. The rest is simulated:
-//! network, disks, clocks, Raft, clients, and the faults of a script.
+//! A cluster of simulated nodes. Each runs the broker's own `Core`, `Exchange` and replicated state. The rest is simulated: network, disks,
+//! clocks, Raft, clients, and the faults of a script.
 
+mod body;
+mod calls;
 mod clients;
 mod faults;
 mod host;
 mod keys;
-mod leader;
-mod member;
-mod message;
+mod log;
+mod messages;
+mod processes;
 mod script;
 mod streams;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use carillon_cluster::LeaseTimes;
-use carillon_mesh::{ExchangeSettings, RecentBounds};
+use carillon_mesh::{ExchangeSettings, NodeIncarnation, RecentBounds};
 use carillon_raft::{APPEND_TIME_MAX, Command, LeaseBudget, RaftTimes};
 use fastrand::Rng;
 
@@ -26,9 +27,9 @@ use crate::{
     raft::{DiskTimes, Effect as RaftEffect, Event as RaftEvent, Raft, RaftSettings},
     trace::{Keep, Trace},
 };
+use calls::Message;
 use host::Host;
 pub(crate) use keys::Entry;
-use message::Message;
 pub use script::{Cue, Fault, FaultKind, Moment, script};
 
 /// The sizes and times of a world.
@@ -88,6 +89,7 @@ impl WorldSettings {
                     jitter: 9 * MILLISECOND,
                     spike_chance: 0.1,
                     spike: 150 * MILLISECOND,
+                    ..DiskTimes::default()
                 },
                 ..settings
             },
@@ -96,7 +98,8 @@ impl WorldSettings {
         let raft = RaftSettings { succession: (seed / 2).is_multiple_of(2), ..settings.raft };
         let settings = Self { raft, ..settings };
         if (seed / 20).is_multiple_of(2) {
-            return settings;
+            // Some megabytes a second: a slow member reaches the limit of the leader's log.
+            return Self { raft: RaftSettings { stored_entry_bytes: 1 << 20, ..settings.raft }, ..settings };
         }
         // A node that was away for a short time gets a snapshot.
         Self { raft: RaftSettings { snapshot_lag: 1 + seed / 40 % 3, ..settings.raft }, ..settings }
@@ -155,6 +158,8 @@ enum Happening {
         generation: u32,
         message: Message,
     },
+    /// A message of the process with this number to itself.
+    Own(u32, Message),
     Raft(RaftEvent<Command>),
     /// An event for the run of a process with this number.
     Node(u32, NodeEvent),
@@ -164,26 +169,31 @@ enum Happening {
     Awake(usize),
     Begin(usize),
     End(usize),
+    /// The process of this fault runs, or waits.
+    Throttle(usize, bool),
     Die(usize),
     Restore,
     Look,
 }
 
 /// A planned event of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum NodeEvent {
     Tick,
     Wake,
     Deadline,
+    /// Acknowledgements have waited long enough for a message.
+    ReleaseAcks,
     Advance,
     Publish,
-    /// A question had no answer.
-    Unanswered(u32),
+    /// The time for the request with this number is over.
+    Timeout(u32),
     /// A new node looks for its cluster.
     Join,
-    Stop,
+    /// A stopping node leaves the view, for good or not.
+    Leave(bool),
     /// The stream to an incarnation is opened again.
-    Reopen(u64, u64),
+    Reopen(NodeIncarnation),
 }
 
 /// The world.
@@ -204,7 +214,6 @@ pub struct World {
     active: faults::Active,
     net: Vec<NetEffect<Message>>,
     raft_effects: Vec<RaftEffect<Command>>,
-    actions: Vec<carillon_cluster::Action>,
     /// What happened, for people and for comparison.
     pub trace: Trace,
     /// The judge.
@@ -237,7 +246,6 @@ impl World {
             active: faults::Active::default(),
             net: Vec::new(),
             raft_effects: Vec::new(),
-            actions: Vec::new(),
             trace: Trace::new(keep),
             judge: Judge::new(&settings),
             incarnations: 0,
@@ -299,6 +307,7 @@ impl World {
             {
                 self.receive(host, from, message);
             }
+            Happening::Own(run, message) if self.hosts[host].run == run => self.receive(host, host, message),
             Happening::Raft(event) => self.raft.handle(self.now, event),
             Happening::Node(run, event) if self.hosts[host].run == run && self.hosts[host].is_alive => {
                 self.node_event(host, event);
@@ -314,6 +323,7 @@ impl World {
             Happening::Awake(host) => self.awake(host),
             Happening::Begin(index) => self.begin_fault(index),
             Happening::End(index) => self.end_fault(index),
+            Happening::Throttle(index, runs) => self.throttle(index, runs),
             // The fault may end before its second part.
             Happening::Die(host) if self.is_held_down(host) => self.take_down(host),
             Happening::Restore => self.restore(),
@@ -325,11 +335,14 @@ impl World {
         }
     }
 
-    /// Processes effects until there are none.
+    /// Processes effects and inputs until there are none.
     fn pump(&mut self) {
         loop {
             self.raft.take_effects(&mut self.raft_effects);
-            if self.raft_effects.is_empty() && self.net.is_empty() {
+            if self.raft_effects.is_empty()
+                && self.net.is_empty()
+                && !(0..self.hosts.len()).any(|host| self.run_core(host))
+            {
                 return;
             }
             for effect in std::mem::take(&mut self.net) {
@@ -361,8 +374,8 @@ impl World {
                 self.send(from, to, crate::network::Stream::Single, bytes, Message::Raft(message));
             }
             RaftEffect::Applied { node, from, to, is_snapshot } => self.applied(node, from, to, is_snapshot),
-            RaftEffect::Committed { node, index } => self.committed(node, index),
-            RaftEffect::Lost { node, index } => self.proposal_lost(node, index),
+            RaftEffect::Committed { node, index } => self.decided(node, index, true),
+            RaftEffect::Lost { node, index } => self.decided(node, index, false),
             RaftEffect::Role { node } => self.role_changed(node),
         }
     }
@@ -381,6 +394,14 @@ impl World {
     fn plan(&mut self, host: usize, at: Nanos, event: NodeEvent) {
         let run = self.hosts[host].run;
         self.queue.push(at, (Some(host), Happening::Node(run, event)));
+    }
+
+    /// The host on which a node runs, if it does.
+    fn host_with(&self, node: u64) -> Option<usize> {
+        self.host_of
+            .get(&node)
+            .copied()
+            .filter(|host| self.hosts[*host].id == node && self.hosts[*host].process.is_some())
     }
 
     fn local(&self, host: usize) -> Nanos {

@@ -66,6 +66,8 @@ pub enum FaultKind {
     CutAndKill(usize, usize),
     /// A process stops gracefully, and restarts at the end.
     Leave(usize),
+    /// Processes with ephemeral disks stop gracefully. New nodes replace them at the end.
+    Retire(Vec<usize>),
     /// A process dies, and returns with an empty disk.
     Wipe(usize),
     /// A process dies, and returns with the disk from the start of the fault.
@@ -74,6 +76,12 @@ pub enum FaultKind {
     SlowDisk(usize, Nanos),
     /// A node applies the log with this delay.
     LateApply(usize, Nanos),
+    /// A process runs for this many percent of each period, like a container at its limit.
+    Throttle(usize, u64),
+    /// The task that extends the lease and fences the node is blocked. The shards continue.
+    Block(usize),
+    /// A disk is full: its node stops, and cannot start until the end.
+    FullDisk(usize),
     /// A clock deviates by this many parts per million.
     Clock(usize, i32),
     /// The clients of these hosts do not publish.
@@ -115,6 +123,18 @@ pub fn script(settings: &WorldSettings, seed: u64) -> Vec<Fault> {
         let at = rng.u64(..settings.faults);
         faults.extend(story(settings, &mut rng, at));
     }
+    faults.extend(slow_member(settings, &mut rng));
+    if !has_lost_disk && rng.u32(..4) == 0 {
+        // A deployment replaces a majority of the pods at once.
+        let kind =
+            FaultKind::Retire(rng.choose_multiple(0..settings.first_hosts, settings.first_hosts / 2 + 1));
+        faults.push(Fault {
+            at: rng.u64(..settings.faults),
+            cue: None,
+            lasts: lasts(settings, &mut rng),
+            kind,
+        });
+    }
     faults.sort_by_key(|fault| fault.at);
     faults
 }
@@ -130,6 +150,23 @@ fn cut_while_growing(settings: &WorldSettings, rng: &mut Rng, arrivals: &[Fault]
     let cue = Cue { moment: Moment::Enters(newcomer), after: below(rng, 50 * MILLISECOND) };
     let lasts = rng.u64(5 * SECOND..30 * SECOND);
     Some(Fault { at: last.at, cue: Some(cue), lasts, kind: FaultKind::Partition(cut) })
+}
+
+/// A member that answers but cannot keep up, for two reasons one after the other.
+fn slow_member(settings: &WorldSettings, rng: &mut Rng) -> [Fault; 2] {
+    let (host, mut next) = (rng.usize(..settings.first_hosts), rng.u64(..settings.faults));
+    [(); 2].map(|()| {
+        let kind = match rng.u32(..6) {
+            0 => FaultKind::Thin(host, rng.u64(200..5_000)),
+            1 | 2 => FaultKind::SlowDisk(host, up_to(rng, 600 * SECOND)),
+            3 => FaultKind::Throttle(host, rng.u64(1..50)),
+            4 => FaultKind::Block(host),
+            _ => FaultKind::FullDisk(host),
+        };
+        let (at, lasts) = (next, rng.u64(SECOND..30 * SECOND));
+        next += lasts + MILLISECOND;
+        Fault { at, cue: None, lasts, kind }
+    })
 }
 
 /// Number of stories in each script.
@@ -224,6 +261,12 @@ fn cue(rng: &mut Rng, kind: &FaultKind, hosts: usize) -> Option<Cue> {
     Some(Cue { moment, after: below(rng, longest) })
 }
 
+/// A duration of any order of magnitude, from a millisecond on.
+fn up_to(rng: &mut Rng, longest: Nanos) -> Nanos {
+    let magnitude = (longest / MILLISECOND) as f64;
+    (MILLISECOND as f64 * magnitude.powf(rng.f64())) as Nanos
+}
+
 fn any(rng: &mut Rng, hosts: usize) -> FaultKind {
     let one = rng.usize(..hosts);
     let other = (one + rng.usize(1..hosts)) % hosts;
@@ -249,8 +292,9 @@ fn any(rng: &mut Rng, hosts: usize) -> FaultKind {
         80..84 => FaultKind::Leave(one),
         84..86 => FaultKind::Wipe(one),
         86..87 => FaultKind::OldDisk(one),
-        87..90 => FaultKind::SlowDisk(one, below(rng, 200 * MILLISECOND)),
-        90..94 => FaultKind::LateApply(one, below(rng, 4 * SECOND)),
+        // Up to a disk that hangs, and a node without processor time.
+        87..90 => FaultKind::SlowDisk(one, up_to(rng, 60 * SECOND)),
+        90..94 => FaultKind::LateApply(one, up_to(rng, 30 * SECOND)),
         94..96 => FaultKind::Clock(one, rng.i32(-300..300)),
         96..98 => FaultKind::Move((0..hosts).collect()),
         _ => FaultKind::Quiet(some(rng, hosts)),
@@ -261,7 +305,9 @@ impl FaultKind {
     /// The affected hosts.
     pub(super) fn hosts(&self, all: usize) -> Vec<usize> {
         match self {
-            Self::Partition(hosts) | Self::Pause(hosts) | Self::Kill(hosts) => hosts.clone(),
+            Self::Partition(hosts) | Self::Pause(hosts) | Self::Kill(hosts) | Self::Retire(hosts) => {
+                hosts.clone()
+            }
             Self::Link(one, other)
             | Self::OneWay(one, other)
             | Self::ThinLink(one, other, _)
@@ -272,6 +318,9 @@ impl FaultKind {
             | Self::Wipe(host)
             | Self::OldDisk(host)
             | Self::SlowDisk(host, _)
+            | Self::Throttle(host, _)
+            | Self::Block(host)
+            | Self::FullDisk(host)
             | Self::LateApply(host, _)
             | Self::Clock(host, _) => vec![*host],
             Self::Far(_) => (0..all).collect(),

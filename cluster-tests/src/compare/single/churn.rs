@@ -7,10 +7,10 @@ use std::{
 
 use super::{
     exchange::{Batch, connect},
-    procs::Usage,
     rounds::Sample,
 };
 use crate::Server;
+use crate::compare::procs::Usage;
 
 /// Warm-up, which is not measured.
 const WARMUP: Duration = Duration::from_millis(300);

@@ -4,10 +4,10 @@ use std::{net::TcpStream, thread, time::Duration};
 
 use super::{
     exchange::{Batch, connect},
-    procs,
     rounds::Sample,
 };
 use crate::Server;
+use crate::compare::procs;
 
 const CONNECTIONS: usize = 1000;
 

@@ -4,14 +4,13 @@
 mod churn;
 mod exchange;
 mod idle;
-mod procs;
 mod rounds;
 mod scenario;
 mod table;
 
 use std::path::PathBuf;
 
-use super::rows::Pace;
+use super::Pace;
 use crate::{Server, raise_open_files_limit};
 
 /// A server that is compared.

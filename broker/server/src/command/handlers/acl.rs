@@ -160,7 +160,7 @@ pub(super) fn save(call: &Call<'_>) -> Flow {
 
 fn file(
     call: &Call<'_>,
-    ask: impl FnOnce(&dyn crate::UserStore) -> crate::Answer<Result<(), StoreError>>,
+    ask: impl FnOnce(&dyn crate::UserStore) -> crate::FutureAnswer<Result<(), StoreError>>,
 ) -> Flow {
     let Some(store) = call.shard.node.access.store() else {
         return call.error(StoreError::NoFile.text());

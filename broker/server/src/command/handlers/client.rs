@@ -7,7 +7,7 @@ use carillon_proto::resp::{Encoder, Protocol, parse_integer};
 use crate::{
     CloseReason, Shard,
     command::dispatch::{Call, Flow},
-    connection::{Connection, session::Replies},
+    connection::{Connection, entries::Unblock, session::Replies},
     shard::pause::Paused,
 };
 
@@ -107,6 +107,35 @@ pub(super) fn pause(call: &Call<'_>) -> Flow {
 pub(super) fn unpause(call: &Call<'_>) -> Flow {
     call.shard.node.pause.end();
     call.ok()
+}
+
+/// [CLIENT UNBLOCK](https://redis.io/docs/latest/commands/client-unblock/).
+pub(super) fn unblock(call: &Call<'_>) -> Flow {
+    let how = match call.len() {
+        3 => Unblock::Timeout,
+        4 if call.is(3, "TIMEOUT") => Unblock::Timeout,
+        4 if call.is(3, "ERROR") => Unblock::Error,
+        4 => return call.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
+        _ => {
+            return call.error(
+                "ERR unknown subcommand or wrong number of arguments for 'unblock'. Try CLIENT HELP.",
+            );
+        }
+    };
+    let Some(id) = parse_integer(call.arg(2)) else {
+        return call.error("ERR value is not an integer or out of range");
+    };
+    let protocol = call.connection.session.borrow().protocol;
+    let unblocked = on_every_shard(call.shard, move |shard| {
+        let found =
+            shard.connections.all().into_iter().find(|connection| Ok(connection.id) == u64::try_from(id));
+        let waiting = found.and_then(|connection| connection.session.borrow_mut().unblock.take());
+        waiting.is_some_and(|waiting| waiting.send(how).is_ok())
+    });
+    Flow::defer(async move {
+        let was_waiting = unblocked.await.contains(&true);
+        encoded(protocol, |reply| reply.integer(u8::from(was_waiting)))
+    })
 }
 
 pub(super) fn info(call: &Call<'_>) -> Flow {

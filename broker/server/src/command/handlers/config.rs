@@ -42,7 +42,7 @@ fn settings(node: &Node) -> Vec<(&'static str, String)> {
         ("requirepass", requirepass(node)),
         ("slave-read-only", "yes".into()),
     ];
-    let mut all: Vec<_> = rows.chain(others).chain(node.keyless.all()).collect();
+    let mut all: Vec<_> = rows.chain(others).chain(node.without_effect.all()).collect();
     all.sort_unstable();
     all
 }
@@ -191,7 +191,7 @@ struct NewSettings {
     /// Index in `OUTBOX_CLASSES`, hard limit, soft limit, seconds.
     outbox_limits: Vec<(usize, [u64; 3])>,
     /// Settings without effect.
-    keyless: Vec<(&'static str, String)>,
+    without_effect: Vec<(&'static str, String)>,
 }
 
 impl NewSettings {
@@ -200,7 +200,7 @@ impl NewSettings {
             settings: node.settings.live.current(),
             rows: Vec::new(),
             outbox_limits: Vec::new(),
-            keyless: Vec::new(),
+            without_effect: Vec::new(),
         }
     }
 
@@ -220,7 +220,7 @@ impl NewSettings {
         }
         if let Some((name, form)) = without_effect::find(name) {
             let value = form.read(&String::from_utf8_lossy(value), parse_redis_bytes)?;
-            self.keyless.push((name, value));
+            self.without_effect.push((name, value));
             return Ok(true);
         }
         let Some(row) = rows.next() else { return Ok(false) };
@@ -232,8 +232,8 @@ impl NewSettings {
     }
 
     fn apply_and_tell(mut self, node: &Node, client: u64, addr: &str) {
-        for (name, value) in std::mem::take(&mut self.keyless) {
-            node.keyless.set(name, value);
+        for (name, value) in std::mem::take(&mut self.without_effect) {
+            node.without_effect.set(name, value);
         }
         self.apply(&node.settings.live, |name, old, new| {
             tracing::info!(client, addr, name, old, new, "CONFIG SET");

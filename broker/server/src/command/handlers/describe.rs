@@ -2,7 +2,7 @@
 
 use carillon_hub::Glob;
 use carillon_proto::{
-    command::{self, COMMANDS, CommandSpec, KeyAccess, Keys},
+    command::{self, COMMANDS, CommandSpec, Flags, KeyAccess, Keys},
     resp::Encoder,
 };
 
@@ -64,12 +64,12 @@ pub(super) fn list(call: &Call<'_>) -> Flow {
 
 pub(super) fn getkeys(call: &Call<'_>) -> Flow {
     let len = call.len() - 2;
-    let spec = match command::find(call.arg(2)) {
-        Some(spec) if spec.subcommands.is_empty() => spec,
-        Some(_) => return call.error("ERR The command has no key arguments"),
-        None => return call.error("ERR Invalid command specified"),
-    };
-    if spec.keys.access == KeyAccess::OnlyRoutes {
+    let spec = command::find(call.arg(2)).and_then(|spec| match call.request.get(3) {
+        Some(name) if !spec.subcommands.is_empty() => spec.subcommand(name),
+        _ => Some(spec),
+    });
+    let Some(spec) = spec else { return call.error("ERR Invalid command specified") };
+    if spec.keys.is_empty() {
         return call.error("ERR The command has no key arguments");
     }
     if !spec.accepts(len) {
@@ -77,6 +77,9 @@ pub(super) fn getkeys(call: &Call<'_>) -> Flow {
     }
     let arg = |at: usize| call.arg(at + 2);
     let keys: Vec<&[u8]> = spec.keys.positions(len, arg).map(arg).collect();
+    if keys.is_empty() && !spec.flags.contains(Flags::NO_MANDATORY_KEYS) {
+        return call.error("ERR Invalid arguments specified for command");
+    }
     call.reply(|reply| {
         reply.array(keys.len());
         keys.iter().for_each(|key| reply.bulk(key));
@@ -86,19 +89,23 @@ pub(super) fn getkeys(call: &Call<'_>) -> Flow {
 /// HELP of every command with subcommands, from the table.
 pub(super) fn help(call: &Call<'_>) -> Flow {
     let Some(container) = command::find(call.arg(0)) else { return call.error("ERR syntax error") };
-    let title = format!(
-        "{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-        container.name.to_ascii_uppercase()
-    );
-    call.reply(|reply| {
-        reply.array(1 + container.subcommands.len() * 2);
-        reply.simple(&title);
-        for spec in container.subcommands {
-            let (_, name) = spec.name.split_once('|').unwrap_or_default();
-            reply.simple(&name.to_ascii_uppercase());
-            reply.simple(&format!("    {}", spec.summary));
-        }
-    })
+    let subcommands: Vec<_> = container
+        .subcommands
+        .iter()
+        .map(|spec| (&spec.name[container.name.len() + 1..], spec.summary))
+        .collect();
+    call.reply(|reply| write_help(reply, container.name, &subcommands))
+}
+
+/// The reply to HELP, from the names and summaries of the subcommands.
+pub(super) fn write_help(reply: &mut Encoder<'_>, command: &str, subcommands: &[(&str, &str)]) {
+    let command = command.to_ascii_uppercase();
+    reply.array(1 + subcommands.len() * 2);
+    reply.simple(&format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
+    for (name, summary) in subcommands {
+        reply.simple(&name.to_ascii_uppercase());
+        reply.simple(&format!("    {summary}"));
+    }
 }
 
 fn describe(reply: &mut Encoder<'_>, spec: &CommandSpec) {
@@ -108,9 +115,7 @@ fn describe(reply: &mut Encoder<'_>, spec: &CommandSpec) {
     let flags: Vec<&str> = spec.flags.names().collect();
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.simple(flag));
-    reply.integer(spec.keys.first);
-    reply.integer(spec.keys.last);
-    reply.integer(spec.keys.step);
+    spec.keys.fixed_range().into_iter().for_each(|number| reply.integer(number));
     let categories: Vec<&str> = spec.categories.names().collect();
     reply.set(categories.len());
     categories.iter().for_each(|category| reply.simple(&format!("@{category}")));
@@ -123,57 +128,54 @@ fn describe(reply: &mut Encoder<'_>, spec: &CommandSpec) {
 
 /// Key specifications, which replace the older first, last and step.
 fn describe_keys(reply: &mut Encoder<'_>, keys: Keys) {
-    if keys.first == 0 && !keys.follow_streams {
-        return reply.set(0);
-    }
-    reply.set(1);
-    reply.map(3);
-    reply.bulk("flags");
-    let flags: &[&str] = match keys.access {
-        KeyAccess::OnlyRoutes => &["not_key"],
-        KeyAccess::Names => &["RO"],
-        KeyAccess::Reads => &["RO", "access"],
-        KeyAccess::Writes => &["RW", "update"],
-        KeyAccess::ReadsAndWrites => &["RW", "access", "update"],
-        KeyAccess::Sets => &["RW", "access", "update", "variable_flags"],
+    let range = |last, step, limit| ("range", [("lastkey", last), ("keystep", step), ("limit", limit)]);
+    // The last key is relative to the first.
+    let specs = match keys {
+        Keys::Nothing => Vec::new(),
+        Keys::Range { first, last, step, access } => {
+            vec![(access, Some(first), range(if last < 0 { last } else { last - first }, step, 0))]
+        }
+        Keys::Pair(source, destination) => {
+            vec![(source, Some(1), range(0, 1, 0)), (destination, Some(2), range(0, 1, 0))]
+        }
+        Keys::Streams => vec![(KeyAccess::Reads, None, range(-1, 1, 2))],
+        Keys::OfScript(access) => {
+            vec![(access, Some(2), ("keynum", [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))]
+        }
     };
-    reply.set(flags.len());
-    flags.iter().for_each(|flag| reply.simple(flag));
-    reply.bulk("begin_search");
+    reply.set(specs.len());
+    for (access, index, (kind, fields)) in specs {
+        reply.map(3);
+        reply.bulk("flags");
+        reply.set(access.names().len());
+        access.names().iter().for_each(|flag| reply.simple(flag));
+        if let Some(index) = index {
+            begin_step(reply, "begin_search", "index", 1);
+            reply.bulk("index");
+            reply.integer(index);
+        } else {
+            begin_step(reply, "begin_search", "keyword", 2);
+            reply.bulk("keyword");
+            reply.bulk("STREAMS");
+            reply.bulk("startfrom");
+            reply.integer(1);
+        }
+        begin_step(reply, "find_keys", kind, fields.len());
+        for (name, value) in fields {
+            reply.bulk(name);
+            reply.integer(value);
+        }
+    }
+}
+
+/// A step of the search for keys. Its fields follow.
+fn begin_step(reply: &mut Encoder<'_>, name: &str, kind: &str, fields: usize) {
+    reply.bulk(name);
     reply.map(2);
     reply.bulk("type");
-    if keys.follow_streams {
-        reply.bulk("keyword");
-        reply.bulk("spec");
-        reply.map(2);
-        reply.bulk("keyword");
-        reply.bulk("STREAMS");
-        reply.bulk("startfrom");
-        reply.integer(1);
-    } else {
-        reply.bulk("index");
-        reply.bulk("spec");
-        reply.map(1);
-        reply.bulk("index");
-        reply.integer(keys.first);
-    }
-    // Relative to the first key. The keys after STREAMS are the first half of the arguments.
-    let (last, step, limit) = match keys {
-        Keys { follow_streams: true, .. } => (-1, 1, 2),
-        Keys { first, last, step, .. } => (if last < 0 { last } else { last - first }, step, 0),
-    };
-    reply.bulk("find_keys");
-    reply.map(2);
-    reply.bulk("type");
-    reply.bulk("range");
+    reply.bulk(kind);
     reply.bulk("spec");
-    reply.map(3);
-    reply.bulk("lastkey");
-    reply.integer(last);
-    reply.bulk("keystep");
-    reply.integer(step);
-    reply.bulk("limit");
-    reply.integer(limit);
+    reply.map(fields);
 }
 
 fn document_all(reply: &mut Encoder<'_>, specs: Vec<&CommandSpec>) {

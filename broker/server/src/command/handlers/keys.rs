@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use carillon_keys::{Proposal, Reading, View, Watched};
 use carillon_proto::{
-    command::{CommandId, CommandSpec, find},
+    command::{CommandId, CommandSpec},
     resp::{Encoder, OwnedRequest, Request},
 };
 use carillon_script::Script;
@@ -20,7 +20,7 @@ use carillon_system::clock::unix_ms;
 use crate::{
     Shard,
     command::{
-        dispatch::{Call, Flow},
+        dispatch::{Call, Flow, look_up},
         precheck::denial,
     },
     connection::{CHANGE_BYTES_MAX, Connection},
@@ -42,7 +42,7 @@ pub(super) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
     if spec.changes_keys() {
         let request = call.request;
         let bytes = request.args(0).map(|arg| arg.len() + ARGUMENT_BYTES).sum();
-        if bytes > CHANGE_BYTES_MAX && writes_value(request) {
+        if bytes > CHANGE_BYTES_MAX && writes_value(spec) {
             run_without_value(call.shard, call.connection, request, bytes);
             return Flow::Continue;
         }
@@ -60,10 +60,9 @@ pub(super) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
     })
 }
 
-/// Whether a request writes a value, as Socket.IO's Streams adapter does without handling errors.
-pub(crate) fn writes_value(request: Request<'_>) -> bool {
-    let writing = ["xadd", "set", "setex", "psetex"];
-    writing.iter().any(|name| request.arg(0).eq_ignore_ascii_case(name.as_bytes()))
+/// Whether a command writes a value, as Socket.IO's Streams adapter does without handling errors.
+pub(crate) fn writes_value(spec: &CommandSpec) -> bool {
+    matches!(spec.id, CommandId::Xadd | CommandId::Set | CommandId::Setex | CommandId::Psetex)
 }
 
 /// Runs a request whose value is too long, and gives the usual reply: the value is evicted at once. An error would end a Socket.IO server.
@@ -96,10 +95,11 @@ fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<
         let session = call.connection.session.borrow();
         (session.protocol, session.database)
     };
+    let seed = call.shard.stats().commands.get();
     let encode = move |request: Request<'_>, now_ms: u64| {
         let mut reply = Vec::new();
         let encoder = &mut Encoder::new(&mut reply, protocol);
-        node.keys.read(|keys| read(&keys.at(database, now_ms), request, encoder));
+        node.keys.read(|keys| read(&keys.at(database, now_ms).with_seed(seed), request, encoder));
         reply
     };
     if !call.shard.node.is_member {
@@ -160,7 +160,7 @@ pub(super) fn run_together(call: &Call<'_>, requests: &[OwnedRequest], watched: 
         .iter()
         .map(|request| {
             let call = queued(request.as_request());
-            let spec = find(call.arg(0)).filter(|spec| spec.is_about_keys())?;
+            let spec = look_up(call.request).ok().filter(|spec| spec.is_about_keys())?;
             denial(&call, spec).is_none().then_some(spec)
         })
         .collect();
@@ -190,8 +190,8 @@ pub(crate) fn run_script(
     is_read_only: bool,
 ) {
     let user = Arc::clone(&connection.session.borrow().user);
-    let is_denied = !connection.is_unchecked.get() && !user.may_use_all_keys(&script.commands);
-    let denied = "NOPERM Scripts with keys need the right to all keys, and to each command in the script";
+    let is_denied = !connection.is_unchecked.get() && !user.may_run_anywhere(&script.commands);
+    let denied = "NOPERM Scripts with keys need the right to all keys, to each command in the script, and to all channels if they publish";
     let name = if is_read_only { "EVAL_RO" } else { "EVAL" };
     let count = keys.len().to_string().into();
     let head = [Bytes::from_static(name.as_bytes()), script.source.clone(), count];

@@ -7,8 +7,8 @@ mod cluster;
 mod config;
 mod describe;
 mod info;
-mod keyless;
 pub(crate) mod keys;
+mod maintenance;
 mod process;
 mod publish;
 mod pubsub;
@@ -73,7 +73,10 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         Id::ClientKill => client::kill(call),
         Id::ClientNoEvict | Id::ClientNoTouch => client::on_or_off(call),
         Id::ClientPause => client::pause(call),
-        Id::ClientTracking => keyless::tracking(call),
+        Id::ClientTracking => maintenance::tracking(call),
+        Id::ClientTrackinginfo => maintenance::trackinginfo(call),
+        Id::ClientGetredir => call.reply(|reply| reply.integer(-1)),
+        Id::ClientUnblock => client::unblock(call),
         Id::ClientUnpause => client::unpause(call),
         Id::ClientReply => client::reply(call),
         Id::Asking
@@ -110,28 +113,48 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         Id::Unwatch => transaction::unwatch(call),
         Id::Monitor => session::monitor(call),
         Id::Shutdown => session::shutdown(call),
-        Id::Dbsize
+        Id::Append
+        | Id::Copy
+        | Id::Dbsize
+        | Id::Decr
+        | Id::Decrby
         | Id::Del
         | Id::Exists
         | Id::Expire
         | Id::Expireat
+        | Id::Expiretime
         | Id::Flushall
         | Id::Flushdb
         | Id::Get
         | Id::Getdel
         | Id::Getex
+        | Id::Getrange
+        | Id::Getset
+        | Id::Incr
+        | Id::Incrby
+        | Id::Incrbyfloat
         | Id::Keys
         | Id::Mget
+        | Id::Mset
+        | Id::Msetnx
+        | Id::ObjectEncoding
         | Id::Persist
         | Id::Pexpire
         | Id::Pexpireat
+        | Id::Pexpiretime
         | Id::Psetex
         | Id::Pttl
+        | Id::Randomkey
         | Id::Rename
+        | Id::Renamenx
         | Id::Scan
         | Id::Set
         | Id::Setex
         | Id::Setnx
+        | Id::Setrange
+        | Id::Strlen
+        | Id::Substr
+        | Id::Touch
         | Id::Ttl
         | Id::Type
         | Id::Unlink
@@ -153,12 +176,12 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         Id::ScriptFlush => script::script_flush(call),
         Id::ScriptKill => call.error("NOTBUSY No scripts in execution right now."),
         Id::ScriptLoad => script::script_load(call),
-        Id::SlowlogGet => keyless::slowlog_get(call),
-        Id::LatencyDoctor => keyless::latency_doctor(call),
-        Id::LatencyGraph => keyless::latency_graph(call),
-        Id::MemoryStats => keyless::memory_stats(call),
-        Id::MemoryUsage => keyless::memory_usage(call),
-        Id::Wait => keyless::wait(call),
+        Id::SlowlogGet => maintenance::slowlog_get(call),
+        Id::LatencyDoctor => maintenance::latency_doctor(call),
+        Id::LatencyGraph => maintenance::latency_graph(call),
+        Id::MemoryStats => maintenance::memory_stats(call),
+        Id::MemoryUsage => maintenance::memory_usage(call),
+        Id::Wait => maintenance::wait(call),
         Id::FunctionFlush => session::flush(call, 2, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
         Id::AclHelp
         | Id::ClientHelp
@@ -168,6 +191,7 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         | Id::LatencyHelp
         | Id::MemoryHelp
         | Id::ModuleHelp
+        | Id::ObjectHelp
         | Id::PubsubHelp
         | Id::ScriptHelp
         | Id::SlowlogHelp
@@ -189,12 +213,13 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         | Id::MemoryPurge
         | Id::Module
         | Id::ModuleList
+        | Id::Object
         | Id::Pubsub
         | Id::Script
         | Id::Slowlog
         | Id::SlowlogLen
         | Id::SlowlogReset
-        | Id::Xinfo => keyless::fixed(call, spec),
+        | Id::Xinfo => maintenance::fixed(call, spec),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
         handlers::client::encoded,
     },
     connection::DeferredReply,
-    subscriptions::survey::Survey,
+    subscriptions::lists::ListRequest,
 };
 
 /// Limits for one question to the other nodes: number of names, and their bytes.
@@ -24,7 +24,7 @@ pub(super) fn channels(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
             "ERR unknown subcommand or wrong number of arguments for '{name}'. Try PUBSUB HELP."
         ));
     }
-    survey(call, Survey::Names(kind, call.request.get(2).map(Bytes::copy_from_slice)))
+    list(call, ListRequest::Names(kind, call.request.get(2).map(Bytes::copy_from_slice)))
 }
 
 /// NUMSUB and SHARDNUMSUB. An array in both protocol versions.
@@ -78,15 +78,15 @@ fn question_len(names: &[Bytes]) -> usize {
 /// NUMPAT: the number of different patterns, not of subscriptions.
 pub(super) fn numpat(call: &Call<'_>) -> Flow {
     if call.shard.node.census.get().is_some() {
-        return survey(call, Survey::Patterns);
+        return list(call, ListRequest::Patterns);
     }
     let patterns = call.shard.node.directory.len(SubscriptionKind::Pattern);
     call.reply(|reply| reply.integer(patterns))
 }
 
-fn survey(call: &Call<'_>, survey: Survey) -> Flow {
+fn list(call: &Call<'_>, list: ListRequest) -> Flow {
     let sharer = call.shard.hub.borrow().sharer();
-    let reply = call.shard.node.survey(survey, sharer);
+    let reply = call.shard.node.list(list, sharer);
     Flow::defer(async move { DeferredReply::Shared(reply.await) })
 }
 

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_proto::resp::parse_integer;
-use carillon_script::{Run, Script};
+use carillon_script::Script;
 
 use crate::command::{
     dispatch::{Call, Flow},
-    handlers::keys::run_script,
-    script::{NOSCRIPT, Wanted},
+    script::{NOSCRIPT, Source, Wanted},
     unknown,
 };
 
@@ -23,7 +22,7 @@ pub(super) fn eval(call: &Call<'_>, is_read_only: bool) -> Flow {
         Err(text) => return call.error(text),
     };
     match load(call, 1) {
-        Ok(script) => run(call, script, keys, args, is_read_only),
+        Ok(script) => Flow::Script(Wanted { source: Source::Known(script), keys, args, is_read_only }),
         Err(text) => call.error(text),
     }
 }
@@ -39,19 +38,12 @@ pub(super) fn evalsha(call: &Call<'_>, is_read_only: bool) -> Flow {
         Err(text) => return call.error(text),
     };
     let node = &call.shard.node;
-    match node.scripts.get(digest) {
-        Some(script) => run(call, script, keys, args, is_read_only),
-        None if node.census.get().is_none() => call.error(NOSCRIPT),
-        None => Flow::Script(Wanted::Unknown { digest: digest.to_owned(), keys, args, is_read_only }),
-    }
-}
-
-fn run(call: &Call<'_>, script: Arc<Script>, keys: Vec<Bytes>, args: Vec<Bytes>, is_read_only: bool) -> Flow {
-    if script.uses_keys() {
-        run_script(call.shard, call.connection, &script, (&keys, &args), is_read_only);
-        return Flow::Continue;
-    }
-    Flow::Script(Wanted::Known(Run::new(script, keys, args, is_read_only)))
+    let source = match node.scripts.get(digest) {
+        Some(script) => Source::Known(script),
+        None if node.census.get().is_none() => return call.error(NOSCRIPT),
+        None => Source::Unknown(digest.to_owned()),
+    };
+    Flow::Script(Wanted { source, keys, args, is_read_only })
 }
 
 pub(super) fn script_load(call: &Call<'_>) -> Flow {

@@ -16,7 +16,7 @@ use crate::{
     access,
     command::{
         dispatch::{self, Call, Flow},
-        handlers::{info::field, session},
+        handlers::{describe, info::field, session},
         unknown,
     },
     connection::session::SentinelNames,
@@ -29,6 +29,19 @@ const NAME_BYTES_MAX: usize = 256;
 
 /// A fixed number: clients use it to judge whether a Sentinel is isolated, and an isolated node does not answer.
 const OTHER_SENTINELS: &str = "2";
+
+/// The subcommands of SENTINEL: the name, the length of a request, and the text for HELP.
+const SUBCOMMANDS: [(&str, usize, &str); 9] = [
+    ("ckquorum", 3, "Answers OK: a node without a majority does not answer."),
+    ("get-master-addr-by-name", 3, "Returns the announced address, for any name."),
+    ("help", 2, "Lists the subcommands."),
+    ("master", 3, "Describes the announced address as the master with this name."),
+    ("masters", 2, "Lists the announced address as the only master."),
+    ("myid", 2, "Returns the id that belongs to the announced address."),
+    ("replicas", 3, "Lists the announced address as the only replica."),
+    ("sentinels", 3, "Answers an empty list: clients keep the addresses that they have."),
+    ("slaves", 3, "The same as REPLICAS."),
+];
 
 /// Runs a request on the Sentinel port. Returns `None` for commands that are the same on both ports.
 pub(crate) fn run(call: &Call<'_>) -> Option<Flow> {
@@ -49,7 +62,7 @@ pub(crate) fn run(call: &Call<'_>) -> Option<Flow> {
         b"sentinel" => sentinel(call),
         b"subscribe" | b"psubscribe" if call.len() > 1 => subscribe(call, &name),
         b"unsubscribe" | b"punsubscribe" => unsubscribe(call, &name),
-        b"info" => call.reply(|reply| reply.verbatim(information(call))),
+        b"info" => call.reply(|reply| reply.bulk(information(call))),
         b"role" => call.reply(|reply| {
             reply.array(2);
             reply.bulk("sentinel");
@@ -81,13 +94,9 @@ fn sentinel(call: &Call<'_>) -> Flow {
         return call.error("ERR wrong number of arguments for 'sentinel' command");
     };
     let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-    let len = match &*name {
-        "masters" | "myid" => 2,
-        "ckquorum" | "get-master-addr-by-name" | "master" | "replicas" | "sentinels" | "slaves" => 3,
-        _ => {
-            let shown = String::from_utf8_lossy(call.arg(1));
-            return call.error(format!("ERR unknown subcommand '{shown}'. Try SENTINEL HELP."));
-        }
+    let Some((_, len, _)) = SUBCOMMANDS.into_iter().find(|(known, ..)| *known == name) else {
+        let shown = String::from_utf8_lossy(call.arg(1));
+        return call.error(format!("ERR unknown subcommand '{shown}'. Try SENTINEL HELP."));
     };
     if call.len() != len {
         return call.error(format!("ERR wrong number of arguments for 'sentinel|{name}' command"));
@@ -105,41 +114,68 @@ fn sentinel(call: &Call<'_>) -> Flow {
             reply.array(1);
             master(reply, discovery.master.as_bytes(), &target);
         }
+        "help" => describe::write_help(reply, "sentinel", &SUBCOMMANDS.map(|(name, _, text)| (name, text))),
         "myid" => reply.bulk(&target.id),
         "ckquorum" => {
             reply.simple("OK 3 usable Sentinels. Quorum and failover authorization can be reached");
+        }
+        "replicas" | "slaves" => {
+            reply.array(1);
+            replica(reply, &target);
         }
         _ => reply.array(0),
     })
 }
 
-/// The fields of Redis, which are all strings.
 fn master(reply: &mut Encoder<'_>, name: &[u8], target: &Target) {
+    let fields = [
+        ("config-epoch", "1"),
+        ("num-slaves", "1"),
+        ("num-other-sentinels", OTHER_SENTINELS),
+        ("quorum", "2"),
+        ("failover-timeout", "180000"),
+        ("parallel-syncs", "1"),
+    ];
+    server(reply, name, target, "master", &fields);
+}
+
+/// The server is also its own replica, for clients that read from one.
+fn replica(reply: &mut Encoder<'_>, target: &Target) {
     let port = target.port.to_string();
     let fields = [
-        ("name", name),
-        ("ip", target.host.as_bytes()),
-        ("port", port.as_bytes()),
-        ("runid", target.id.as_bytes()),
-        ("flags", b"master"),
-        ("link-pending-commands", b"0"),
-        ("link-refcount", b"1"),
-        ("last-ping-sent", b"0"),
-        ("last-ok-ping-reply", b"0"),
-        ("last-ping-reply", b"0"),
-        ("down-after-milliseconds", b"30000"),
-        ("info-refresh", b"0"),
-        ("role-reported", b"master"),
-        ("role-reported-time", b"0"),
-        ("config-epoch", b"1"),
-        ("num-slaves", b"0"),
-        ("num-other-sentinels", OTHER_SENTINELS.as_bytes()),
-        ("quorum", b"2"),
-        ("failover-timeout", b"180000"),
-        ("parallel-syncs", b"1"),
+        ("master-link-down-time", "0"),
+        ("master-link-status", "ok"),
+        ("master-host", &target.host),
+        ("master-port", &port),
+        ("slave-priority", "100"),
+        ("slave-repl-offset", "0"),
+        ("replica-announced", "1"),
     ];
-    reply.map(fields.len());
-    for (name, value) in fields {
+    server(reply, format!("{}:{port}", target.host).as_bytes(), target, "slave", &fields);
+}
+
+/// The fields of Redis, which are all strings.
+fn server(reply: &mut Encoder<'_>, name: &[u8], target: &Target, role: &str, of_role: &[(&str, &str)]) {
+    let port = target.port.to_string();
+    let fields = [
+        ("ip", &*target.host),
+        ("port", &port),
+        ("runid", &target.id),
+        ("flags", role),
+        ("link-pending-commands", "0"),
+        ("link-refcount", "1"),
+        ("last-ping-sent", "0"),
+        ("last-ok-ping-reply", "0"),
+        ("last-ping-reply", "0"),
+        ("down-after-milliseconds", "30000"),
+        ("info-refresh", "0"),
+        ("role-reported", role),
+        ("role-reported-time", "0"),
+    ];
+    reply.map(1 + fields.len() + of_role.len());
+    reply.bulk("name");
+    reply.bulk(name);
+    for (name, value) in fields.iter().chain(of_role) {
         reply.bulk(name);
         reply.bulk(value);
     }
@@ -209,7 +245,7 @@ fn information(call: &Call<'_>) -> String {
         text.push_str("# Sentinel\r\n");
         field(&mut text, "sentinel_masters", 1);
         field(&mut text, "sentinel_tilt", 0);
-        let state = format!("name={master},status=ok,address={host}:{port},slaves=0,sentinels=3");
+        let state = format!("name={master},status=ok,address={host}:{port},slaves=1,sentinels=3");
         field(&mut text, "master0", state);
     }
     text

@@ -24,7 +24,7 @@ pub(super) const REDIS_VERSION: &str = "7.2.0";
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 const HELLO_NEEDS_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
-     HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
+     HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
      the same time";
 
 /// PONG. A RESP2 subscriber gets it in the format of a message.
@@ -171,7 +171,7 @@ pub(super) fn reset(call: &Call<'_>) -> Flow {
         session.last_command = "reset";
         session.replies = Replies::On;
         drop(session);
-        access::look_again(&shard, &connection);
+        access::check_rights_again(&shard, &connection);
         shard.hub.borrow_mut().set_protocol(seat, Protocol::Resp2);
         b"+RESET\r\n".to_vec()
     })

@@ -1,0 +1,42 @@
+//! `carillon set-aside`.
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::Path,
+    process::ExitCode,
+};
+
+use carillon_raft::store;
+
+use super::status::fail;
+
+/// Renames a data folder. Asks first if a person can answer, unless `is_forced`.
+///
+/// It does not check whether the folder is corrupt: opening a store writes to it.
+pub fn set_aside(data_dir: &Path, is_forced: bool) -> ExitCode {
+    let folder = data_dir.display();
+    let has_person = io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal();
+    if has_person && !is_forced && !is_confirmed(data_dir) {
+        return fail(&format!("{folder} is unchanged; --force renames it without the question"));
+    }
+    if store::is_in_use(data_dir) {
+        return fail(&format!("a running node uses {folder}; stop it first"));
+    }
+    match store::set_aside(data_dir) {
+        Ok(aside) => {
+            eprintln!("carillon: {folder} is now {}", aside.display());
+            ExitCode::SUCCESS
+        }
+        Err(error) => fail(&format!("cannot set {folder} aside: {error}")),
+    }
+}
+
+fn is_confirmed(data_dir: &Path) -> bool {
+    eprint!(
+        "The node will start without the users, streams and strings in {}.\n\
+         This is only needed if it has reported a corrupt folder. Rename the folder? [y/N] ",
+        data_dir.display()
+    );
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}

@@ -1,0 +1,187 @@
+//! The leader's answers about membership. Most need a write to the log: [`answer`] starts it, and [`finish`] gets its result.
+
+use carillon_proto::peer::{
+    DoneReply, EnterRequest, JoinReply, JoinRequest, Refusal, VERSION, reply, request,
+};
+use carillon_raft::{Command, Member, Outcome, WriteError, lost_entries};
+
+use super::{Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, majority};
+
+/// Answers a request, or starts the write that it needs.
+pub(super) fn answer<A>(
+    leader: Option<&mut Leader>,
+    asker: A,
+    request: request::Kind,
+    cx: &mut Context<'_, A>,
+) {
+    let Some(leader) = leader else {
+        return cx.outputs.push(refuse(asker, not_leader(cx.settings.node, &cx.settings.name, cx.facts)));
+    };
+    let output = match request {
+        request::Kind::Lease(request) => Output::Reply(
+            asker,
+            leader.grant(&request, cx).map_or_else(reply::Kind::Refusal, reply::Kind::Lease),
+        ),
+        request::Kind::Accuse(report) => {
+            leader.note_lag(&report, cx.facts.now);
+            Output::Reply(asker, reply::Kind::Done(DoneReply::default()))
+        }
+        request::Kind::Join(request) => match admit(request, cx) {
+            Ok(command) => write(command, Purpose::Admit(asker)),
+            Err(refusal) => refuse(asker, refusal),
+        },
+        request::Kind::Enter(request) => {
+            let (key, log_end) = ((request.node, request.incarnation), request.log_end);
+            match enter(leader, request, cx) {
+                Ok(command) => write(command, Purpose::Enter { asker, key, log_end }),
+                Err(refusal) => refuse(asker, refusal),
+            }
+        }
+        request::Kind::Leave(EnterRequest { node, incarnation, is_fenced: true, .. }) => {
+            write(Command::Leave { node, incarnation, by_itself: false }, Purpose::Fenced(asker))
+        }
+        request::Kind::Leave(request @ EnterRequest { node, incarnation, .. }) => {
+            let (command, term) = (Command::Leave { node, incarnation, by_itself: true }, cx.facts.role.term);
+            match leader.begin_leave(&request, cx) {
+                Ok(()) => write(command, Purpose::Leave { asker, term }),
+                Err(refusal) => refuse(asker, refusal),
+            }
+        }
+        _ => refuse(asker, Refusal::lasting("the leader does not answer this request")),
+    };
+    cx.outputs.push(output);
+}
+
+/// Continues after a write. This node may no longer be the leader.
+pub(super) fn finish<A>(
+    leader: Option<&mut Leader>,
+    purpose: Purpose<A>,
+    result: Result<Outcome, WriteError>,
+    cx: &mut Context<'_, A>,
+) {
+    let Facts { state, role, .. } = *cx.facts;
+    let output = match purpose {
+        Purpose::Admit(asker) => match result {
+            Ok(Outcome::Admitted(node)) => {
+                tracing::info!(node, name = state.name_of(node), "admitted a new member");
+                Output::Write(LogChange::Replicate(node), PendingWrite(Purpose::Replicate(asker, node)))
+            }
+            Ok(outcome) => refuse(asker, Refusal::temporary(outcome.to_string())),
+            Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
+        },
+        // If this write has failed, the autopilot repeats it.
+        Purpose::Replicate(asker, node) => {
+            let others = state.members.iter().filter(|(member, _)| **member != node);
+            let addrs = others.map(|(_, member)| member.addr.clone()).collect();
+            let cluster_id = cx.settings.cluster_id.clone();
+            Output::Reply(asker, reply::Kind::Join(JoinReply { cluster_id, node, addrs }))
+        }
+        Purpose::Enter { asker, key: (node, incarnation), log_end } => {
+            // A new leader has now applied the reports to earlier ones. Reports in its memory can be newer than the request.
+            let logs = log_end.zip(state.durable.get(&node)).filter(|_| node != cx.settings.node);
+            match logs.and_then(|(end, durable)| lost_entries(node, end, *durable)) {
+                Some(reason) => write(
+                    Command::Leave { node, incarnation, by_itself: false },
+                    Purpose::Reject { asker, node, reason },
+                ),
+                None => view_changed(asker, result, cx.facts),
+            }
+        }
+        Purpose::Reject { asker, node, reason } => refuse(asker, older_disk(node, reason)),
+        Purpose::Fenced(asker) => view_changed(asker, result, cx.facts),
+        Purpose::Leave { asker, term } => {
+            if let Some(leader) = leader.filter(|_| term == role.term) {
+                leader.end_leave();
+            }
+            view_changed(asker, result, cx.facts)
+        }
+        Purpose::Round { term } => {
+            if let Some(leader) = leader.filter(|_| term == role.term) {
+                leader.end_duty(result, cx);
+            }
+            return;
+        }
+    };
+    cx.outputs.push(output);
+}
+
+/// The answer of the node with this id and name if it is not the leader. It contains the leader's address, if that is known.
+pub(crate) fn not_leader(node: u64, name: &str, facts: &Facts<'_>) -> Refusal {
+    let lost = majority::report(node, name, facts);
+    // Raft keeps the last leader until another is elected.
+    let leader = facts.role.leader.filter(|leader| lost.is_none() || facts.links.contains_key(leader));
+    match leader.and_then(|leader| facts.state.members.get(&leader)) {
+        Some(leader) => {
+            Refusal { leader_addr: leader.addr.clone(), ..Refusal::temporary("another node is the leader") }
+        }
+        None => Refusal::temporary(lost.unwrap_or_else(|| "no leader is known".to_owned())),
+    }
+}
+
+fn admit<A>(JoinRequest { name, addr }: JoinRequest, cx: &Context<'_, A>) -> Result<Command, Refusal> {
+    // A leader that has just lost its majority still counts as the leader, but its information is outdated.
+    if let Some(lost) = majority::report(cx.settings.node, &cx.settings.name, cx.facts) {
+        return Err(Refusal::temporary(lost));
+    }
+    let state = cx.facts.state;
+    if let Some(taken) = state.named(&name).filter(|taken| state.view.members.contains_key(taken)) {
+        return Err(Refusal::temporary(format!(
+            "the name '{name}' belongs to node {taken}, which is alive or was a moment ago; give each node its own --name"
+        )));
+    }
+    Ok(Command::Admit { member: Member { name, addr } })
+}
+
+/// Adds a node to the view. Rejects one with an older disk, which must join as a new node. Also rejects one that a member of the view cannot
+/// reach, or that lacks much of the log: it would have to leave again, and disconnect its clients each time. Older versions do not send what
+/// these checks need.
+fn enter<A>(leader: &Leader, request: EnterRequest, cx: &Context<'_, A>) -> Result<Command, Refusal> {
+    let EnterRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
+    let Facts { state, role, links, logs, now, .. } = *cx.facts;
+    let is_own = node == cx.settings.node;
+    if let Some(reason) =
+        log_end.filter(|_| !is_own).and_then(|end| logs.lost_to_leader(node, role.term, end))
+    {
+        return Err(older_disk(node, reason));
+    }
+    let missing = linked.map(|linked| state.view.without_link(node, &linked.nodes)).unwrap_or_default();
+    if !missing.is_empty() && !state.view.has(node, incarnation) {
+        let names: Vec<String> =
+            missing.iter().map(|other| format!("node {other} ('{}')", state.name_of(*other))).collect();
+        return Err(Refusal::untouched(format!(
+            "no link to {}; a node can enter the view when it has a link to each member",
+            names.join(" and ")
+        )));
+    }
+    if let Some(lag) = applied.and_then(|applied| leader.leases().lag_at_entry(applied, now)) {
+        return Err(Refusal::untouched(lag));
+    }
+    // A node that has just started does not know how far its log is committed, but this leader may have a report. A delayed request can be
+    // older than that report.
+    let durable = kept.max(logs.durable(node)).min(log_end.unwrap_or(u64::MAX));
+    let version = if is_own { VERSION } else { links.get(&node).copied().unwrap_or_default() };
+    Ok(Command::Enter { node, incarnation, addr, durable, version })
+}
+
+fn older_disk(node: u64, reason: String) -> Refusal {
+    tracing::error!(node, reason, "rejected a node that asked to enter the view");
+    Refusal { is_removed: true, ..Refusal::lasting(reason) }
+}
+
+fn view_changed<A>(asker: A, result: Result<Outcome, WriteError>, facts: &Facts<'_>) -> Output<A> {
+    match result {
+        Ok(_) => Output::Reply(asker, reply::Kind::Done(DoneReply { epoch: facts.state.view.epoch })),
+        Err(WriteError::Refused(text)) => {
+            refuse(asker, Refusal { is_removed: true, ..Refusal::lasting(text) })
+        }
+        Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
+    }
+}
+
+fn write<A>(command: Command, purpose: Purpose<A>) -> Output<A> {
+    Output::Write(LogChange::State(command), PendingWrite(purpose))
+}
+
+fn refuse<A>(asker: A, refusal: Refusal) -> Output<A> {
+    Output::Reply(asker, reply::Kind::Refusal(refusal))
+}

@@ -1,0 +1,54 @@
+//! Whether a node reaches a majority of the voters.
+
+use carillon_mesh::Voters;
+
+use super::Facts;
+
+/// The unreachable voters, if the others are not a majority. Otherwise empty.
+fn missing(voters: &Voters, is_reached: impl Fn(u64) -> bool) -> Vec<u64> {
+    if voters.have_majority(&is_reached) {
+        return Vec::new();
+    }
+    voters.all().iter().copied().filter(|voter| !is_reached(*voter)).collect()
+}
+
+/// A text that names the missing voters, if the node with this id and name reaches no majority.
+pub(crate) fn report(me: u64, own_name: &str, facts: &Facts<'_>) -> Option<String> {
+    let Facts { state, role, links, .. } = *facts;
+    let missing = missing(&role.voters, |voter| voter == me || links.contains_key(&voter));
+    if missing.is_empty() {
+        return None;
+    }
+    let name = |node: &u64| match state.members.get(node) {
+        Some(member) => format!("'{}' (node {node})", member.name),
+        None => format!("node {node}"),
+    };
+    let names: Vec<String> = missing.iter().map(name).collect();
+    Some(format!(
+        "the majority of the voters is lost: {} of {} cannot be reached from \
+         '{}': {}; start them with their old disks, or form a new cluster if \
+         most of these disks are lost for good (runbook \"Lost majority\")",
+        missing.len(),
+        role.voters.all().len(),
+        own_name,
+        names.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::missing;
+
+    fn of(voters: &[u64], reached: &[u64]) -> Vec<u64> {
+        missing(&voters.iter().copied().collect(), |voter| reached.contains(&voter))
+    }
+
+    #[test]
+    fn missing_members_are_named_without_a_majority() {
+        assert!(of(&[1, 2, 3], &[1, 2]).is_empty());
+        assert_eq!(of(&[1, 2, 3], &[1]), [2, 3]);
+        assert_eq!(of(&[1, 2, 3, 4], &[1, 2]), [3, 4], "half is no majority");
+        assert!(of(&[1, 2, 3, 4, 5], &[1, 3, 5]).is_empty());
+        assert!(of(&[], &[]).is_empty(), "who votes is not known yet");
+    }
+}

@@ -1,0 +1,172 @@
+//! Answers questions about the subscriptions of this node's clients. There may be millions of names, and the
+//! thread that answers requests also extends the lease. Another thread therefore creates the lists, one at a
+//! time, and they are sent in parts.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use carillon_hub::{Glob, digest};
+use carillon_mesh::quic::{Channel, PeerError, StreamEnd};
+use carillon_proto::{
+    limits::PEER_FRAME_BYTES_MAX,
+    peer::{Counts, Names, NamesPart, Refusal, Reply, encode_frame, reply},
+};
+
+use super::{ClusterNode, Subscriptions, rpc_server::refuse};
+
+/// A part is sent when its names reach this size.
+const PART_BYTES: usize = 64 * 1024;
+
+/// A part is sent after this time, even without names, so that the asking node continues to wait.
+const PART_TIME: Duration = Duration::from_millis(10);
+
+/// Highest overhead of a name in a frame.
+const NAME_OVERHEAD: usize = 8;
+
+/// Limit for the names whose subscribers are counted at once on this thread.
+const COUNTED_AT_ONCE: usize = 256;
+
+/// A list of names for another node.
+#[derive(Debug)]
+pub(super) struct DirectoryCursor {
+    clients: Arc<dyn Subscriptions>,
+    kind: u32,
+    /// Empty for all names.
+    pattern: Bytes,
+    as_digests: bool,
+    /// The next part of the node's names.
+    next: usize,
+    /// Unsent names of the previous part.
+    left: Vec<Box<[u8]>>,
+}
+
+impl DirectoryCursor {
+    pub(super) fn new(clients: Arc<dyn Subscriptions>, kind: u32, pattern: &Bytes, as_digests: bool) -> Self {
+        let pattern = pattern.clone();
+        Self { clients, kind, pattern, as_digests, next: 0, left: Vec::new() }
+    }
+
+    /// The next names, or none for now.
+    fn next_part(&mut self) -> NamesPart {
+        let glob = (!self.pattern.is_empty()).then(|| Glob::new(&self.pattern));
+        let (mut part, mut bytes, start) = (NamesPart::default(), 0, Instant::now());
+        while bytes < PART_BYTES {
+            let Some(name) = self.left.pop() else {
+                let Some(names) = self.clients.names(self.kind, self.next) else {
+                    part.is_last = true;
+                    break;
+                };
+                (self.left, self.next) = (names, self.next + 1);
+                if start.elapsed() >= PART_TIME {
+                    break;
+                }
+                continue;
+            };
+            if glob.as_ref().is_some_and(|glob| !glob.matches(&name)) {
+                continue;
+            }
+            if self.as_digests {
+                part.digests.push(digest(&name));
+                bytes += size_of::<u64>();
+            } else {
+                bytes += name.len() + NAME_OVERHEAD;
+                part.names.push(name.into());
+            }
+        }
+        part
+    }
+}
+
+impl ClusterNode {
+    /// Works on a list on another thread. Others wait in order: one core is enough for all of them.
+    async fn list<T: Send + 'static>(
+        &self,
+        mut cursor: DirectoryCursor,
+        work: impl FnOnce(&mut DirectoryCursor) -> T + Send + 'static,
+    ) -> Result<(DirectoryCursor, T), PeerError> {
+        let _one_at_a_time = self.census.lock().await;
+        let listed = tokio::task::spawn_blocking(move || {
+            let result = work(&mut cursor);
+            (cursor, result)
+        });
+        listed.await.map_err(|_| StreamEnd::Stopping.into())
+    }
+
+    /// Sends names in parts. If it must wait for its turn, it first sends a part without names: a node that
+    /// sends nothing in time counts as one without subscribers.
+    pub(super) async fn tell_in_parts(
+        &self,
+        mut cursor: DirectoryCursor,
+        channel: &mut Channel,
+    ) -> Result<(), PeerError> {
+        loop {
+            let mut listed = std::pin::pin!(self.list(cursor, |cursor| {
+                let part = cursor.next_part();
+                let is_last = part.is_last;
+                (frame(part), is_last)
+            }));
+            let in_time = tokio::time::timeout(PART_TIME, &mut listed).await;
+            let (rest, (part, is_last)) = if let Ok(listed) = in_time {
+                listed?
+            } else {
+                channel.sender.write_chunk(frame(NamesPart::default())).await?;
+                listed.await?
+            };
+            channel.sender.write_chunk(part).await?;
+            if is_last {
+                return Ok(());
+            }
+            cursor = rest;
+        }
+    }
+
+    /// Sends all names in one frame, for older versions, or an error if they do not fit.
+    pub(super) async fn tell_at_once(
+        &self,
+        cursor: DirectoryCursor,
+        channel: &mut Channel,
+    ) -> Result<(), PeerError> {
+        let (_, frame) = self
+            .list(cursor, |cursor| {
+                let (mut names, mut bytes) = (Vec::new(), 0);
+                loop {
+                    let part = cursor.next_part();
+                    bytes += part.names.iter().map(|name| name.len() + NAME_OVERHEAD).sum::<usize>();
+                    names.extend(part.names);
+                    let kind = if bytes > PEER_FRAME_BYTES_MAX - PART_BYTES {
+                        refuse(Refusal::lasting(
+                            "the subscription names do not fit into one answer; upgrade the node that asks",
+                        ))
+                    } else if part.is_last {
+                        reply::Kind::Names(Names { names: std::mem::take(&mut names) })
+                    } else {
+                        continue;
+                    };
+                    return encode_frame(&Reply { kind: Some(kind) });
+                }
+            })
+            .await?;
+        channel.sender.write_chunk(frame).await?;
+        Ok(())
+    }
+
+    /// Counts the subscribers of each name.
+    pub(super) async fn count_subscribers(&self, kind: u32, names: Vec<Bytes>) -> reply::Kind {
+        let clients = Arc::clone(&self.clients);
+        if names.len() <= COUNTED_AT_ONCE {
+            return reply::Kind::Counts(Counts { counts: clients.subscribers(kind, &names) });
+        }
+        let counted = tokio::task::spawn_blocking(move || clients.subscribers(kind, &names)).await;
+        match counted {
+            Ok(counts) => reply::Kind::Counts(Counts { counts }),
+            Err(error) => refuse(Refusal::temporary(error.to_string())),
+        }
+    }
+}
+
+fn frame(part: NamesPart) -> Bytes {
+    encode_frame(&Reply { kind: Some(reply::Kind::Part(part)) })
+}

@@ -1,0 +1,110 @@
+//! Checks whether disk and network are fast enough for elections, and warns early.
+
+use std::{sync::Arc, time::Duration};
+
+use carillon_mesh::quic::Link;
+use carillon_raft::LeaseBudget;
+use carillon_system::lock::lock;
+
+use super::ClusterNode;
+use crate::status::DelaysStatus;
+
+/// Interval of the checks.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// Interval of repeated warnings.
+const REPEAT: Duration = Duration::from_secs(60);
+
+/// The speed of this node's disk and links, and the required speed of the disk.
+#[derive(Clone, Copy, Debug)]
+pub struct Delays {
+    /// The slowest sync of the last 30 to 60 seconds.
+    pub disk_sync: Duration,
+    /// The slowest sync with which a leader's death disconnects no clients; `None` if no disk would be fast
+    /// enough.
+    pub disk_sync_max: Option<Duration>,
+    /// The longest round trip to a node of the view.
+    pub round_trip: Duration,
+}
+
+impl Delays {
+    /// Whether a leader's death disconnects no clients.
+    pub fn are_fine(&self) -> bool {
+        self.disk_sync_max.is_some_and(|max| self.disk_sync <= max)
+    }
+}
+
+impl ClusterNode {
+    /// The speed of disk and links; `None` before the node belongs to a cluster.
+    pub fn delays(&self) -> Option<Delays> {
+        let raft = &self.membership.get()?.raft;
+        let round_trip = self.peers_in_view().iter().map(Link::round_trip).max().unwrap_or_default();
+        let budget = LeaseBudget {
+            lease_ms: self.settings.times.lease / 1_000_000,
+            renewal_ms: self.settings.renewal.as_millis() as u64,
+        };
+        Some(Delays {
+            disk_sync: raft.sync_times().slowest(),
+            disk_sync_max: raft.times().disk_sync_max(round_trip, budget),
+            round_trip,
+        })
+    }
+
+    /// Only on the leader: how long changes of the cluster have waited without a commit.
+    pub fn commit_wait(&self) -> Duration {
+        self.membership.get().map_or(Duration::ZERO, |membership| membership.raft.commit_wait())
+    }
+
+    /// Records the time of a change of keys, which shows a slow leader.
+    pub(super) fn note_change(&self, took: Duration, bytes: usize) {
+        let Some(membership) = self.membership.get() else { return };
+        let nearest = self.links.all().iter().map(Link::round_trip).min().unwrap_or_default();
+        let own_delay = membership.raft.sync_times().latest() + nearest;
+        lock(&membership.core).note_change(took.as_nanos() as u64, bytes, own_delay.as_nanos() as u64);
+    }
+
+    /// The data for `/status`.
+    pub(super) fn delays_for_status(&self) -> Option<DelaysStatus> {
+        let (delays, times) = (self.delays()?, self.membership.get()?.raft.times());
+        Some(DelaysStatus {
+            disk_sync_ms: delays.disk_sync.as_millis() as u64,
+            disk_sync_ms_max: delays.disk_sync_max.map(|max| max.as_millis() as u64),
+            round_trip_us: delays.round_trip.as_micros() as u64,
+            election_ms_min: times.election_min_ms,
+            election_ms_max: times.election_max_ms,
+            commit_wait_ms: self.commit_wait().as_millis() as u64,
+        })
+    }
+
+    /// Warns if disk or network are too slow, or if Raft cannot commit.
+    pub(super) async fn watch_delays(self: Arc<Self>) {
+        let mut interval = tokio::time::interval(ROUND);
+        let (mut slow_told, mut stuck_told) = (None, None);
+        let eviction = Duration::from_nanos(self.settings.times.eviction);
+        loop {
+            let now = interval.tick().await;
+            let is_due = |told: Option<tokio::time::Instant>| told.is_none_or(|at| now - at >= REPEAT);
+            let Some(delays) = self.delays() else { continue };
+            if !delays.are_fine() && is_due(slow_told) {
+                slow_told = Some(now);
+                tracing::warn!(
+                    disk_sync_ms = delays.disk_sync.as_millis() as u64,
+                    disk_sync_ms_max = delays.disk_sync_max.map(|max| max.as_millis() as u64),
+                    round_trip_ms = delays.round_trip.as_millis() as u64,
+                    "disk or network are too slow for the lease: if the leader dies, nodes \
+                     may disconnect their clients before a new leader is elected; use a \
+                     faster volume, or raise --lease-ms and --eviction-ms on every node"
+                );
+            }
+            let wait = self.commit_wait();
+            if wait > eviction && is_due(stuck_told) {
+                stuck_told = Some(now);
+                tracing::warn!(
+                    waits_ms = wait.as_millis() as u64,
+                    "Raft cannot commit: no node can join, leave or be \
+                     evicted; check disks and links of the other voters"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! What the membership needs from the rest of its node.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use carillon_keys::NodeKeys;
+use carillon_proto::pipe::ClientEnd;
+use carillon_system::Tasks;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+
+/// Admits clients while the node has a lease.
+pub trait ClientPort {
+    /// The end of the lease, on the clock of leases.
+    fn lease_until(&self) -> u64;
+    /// Extends the lease.
+    fn prolong(&self, until_ns: u64);
+    /// Starts to accept clients.
+    fn open(&self);
+    /// Ends the lease, disconnects every client, and accepts no more.
+    fn fence(&self);
+    /// Number of clients.
+    fn count(&self) -> usize;
+    /// Connects a client from the process of another node; `None` if this node does not accept it.
+    fn connect(&self) -> Option<ClientEnd>;
+}
+
+/// What a census of another node can ask.
+pub trait Subscriptions: Debug + Send + Sync {
+    /// The number of subscribers of each name on this node. `kind` has the values of
+    /// [`QueryRequest`](carillon_proto::peer::QueryRequest).
+    fn subscribers(&self, kind: u32, names: &[Bytes]) -> Vec<u64>;
+    /// A part of the names with subscribers on this node; `None` after the last part.
+    fn names(&self, kind: u32, part: usize) -> Option<Vec<Box<[u8]>>>;
+    /// The clients of this node that get messages of a channel, as JSON. `kind` says whether it is a shard
+    /// channel.
+    fn listeners(&self, kind: u32, channel: Bytes) -> BoxFuture<'static, Value>;
+}
+
+/// The client plane of this node.
+pub trait LocalNode: ClientPort + Subscriptions + 'static {
+    /// The keys of this node, which Raft's log changes.
+    fn keys(&self) -> &NodeKeys;
+    /// The tasks of this node.
+    fn tasks(&self) -> &Tasks;
+    /// The text of a script that this node has.
+    fn script(&self, digest: &str) -> Option<Bytes>;
+    /// The console's data about this node, as JSON.
+    fn overview(&self) -> BoxFuture<'static, Value>;
+}

@@ -1,0 +1,92 @@
+//! Reports when a node reaches no majority of the voters. The cluster then does nothing, and only an operator
+//! knows whether the missing nodes will return or have lost their disks.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use carillon_system::lock::lock;
+
+use super::{
+    ClusterNode,
+    Condition::{Draining, Entering, Joining, Serving},
+};
+use crate::core::{Input, majority};
+
+/// How often a node looks.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// How long an ephemeral node waits for the majority of the voters before it looks for their successors.
+const ORPHANED_AFTER: Duration = Duration::from_secs(10);
+
+/// The report that no majority of the voters is reachable, while that is so.
+#[derive(Debug, Default)]
+pub(super) struct LostMajority(Mutex<Option<String>>);
+
+impl LostMajority {
+    fn report(&self) -> Option<String> {
+        lock(&self.0).clone()
+    }
+
+    /// Returns whether the report has changed.
+    fn set(&self, report: Option<String>) -> bool {
+        let mut known = lock(&self.0);
+        let is_new = *known != report;
+        *known = report;
+        is_new
+    }
+}
+
+impl ClusterNode {
+    /// A text that names the missing voters, if no majority is reachable from here.
+    fn lost_majority(&self) -> Option<String> {
+        self.with_facts(self.membership.get()?, |facts| {
+            majority::report(self.node(), &self.settings.name, facts)
+        })
+    }
+
+    /// Why the node does not serve, as text; `None` while it serves or drains.
+    pub fn why_not(&self) -> Option<String> {
+        match &*self.condition.borrow() {
+            Serving | Draining => None,
+            Joining(why) | Entering(why) => match self.majority.report() {
+                Some(lost) => Some(format!("{why}; {lost}")),
+                None => Some(why.clone()),
+            },
+        }
+    }
+
+    /// Logs that no majority of the voters is reachable, after the eviction time. Elections and short
+    /// interruptions are not reported.
+    pub(super) async fn watch_majority(self: Arc<Self>) {
+        let patience = Duration::from_nanos(self.settings.times.eviction);
+        let mut since = None;
+        loop {
+            tokio::time::sleep(ROUND).await;
+            let Some(why) = self.lost_majority() else {
+                since = None;
+                if self.majority.set(None) {
+                    tracing::info!("the majority of the voters is reachable again");
+                }
+                continue;
+            };
+            let lost_for = since.get_or_insert_with(Instant::now).elapsed();
+            if lost_for >= patience && self.majority.set(Some(why.clone())) {
+                tracing::error!(why, "this cluster serves no clients");
+            }
+            // Silent voters may still have the cluster's data. If most are gone, new nodes have taken their places.
+            if lost_for >= ORPHANED_AFTER
+                && self.settings.is_ephemeral
+                && self.count_blank().await * 2 >= self.role().voters.all().len()
+                && self.lost_majority().is_some()
+            {
+                tracing::warn!(
+                    "new nodes have replaced the majority of the voters, and disks are ephemeral: starting over as a new node"
+                );
+                self.input(Input::Removed);
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Runs the [`Core`](crate::Core): collects its inputs, and executes its outputs.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use carillon_mesh::{PlaneCommand, PlaneEvent, quic::PeerError};
+use carillon_proto::peer::{reply, request};
+use carillon_raft::{Outcome, RaftNode, WriteError};
+use carillon_system::{clock, lock::lock};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{ClusterNode, Membership};
+use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Output, heir};
+
+/// Timeout for a transfer of leadership.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Without a deadline, an input wakes the core.
+const FAR: Duration = Duration::from_secs(3600);
+
+/// Waits for the leader's reply.
+pub(super) type Asker = oneshot::Sender<reply::Kind>;
+
+impl ClusterNode {
+    /// Keeps this node in the view as far as possible. Returns when it can no longer be a member.
+    pub(super) async fn run_core(
+        self: &Arc<Self>,
+        membership: &Membership,
+        mut inbox: mpsc::UnboundedReceiver<Input<Asker>>,
+        events: &mut mpsc::UnboundedReceiver<PlaneEvent>,
+    ) -> Ended {
+        let (mut views, mut role) = (membership.raft.views(), membership.role.clone());
+        let (mut progress, mut links) = (self.progress.clone(), self.links.subscribe());
+        let (mut input, mut outputs) = (Input::Links, Vec::new());
+        role.mark_changed();
+        loop {
+            let wake = self.with_facts(membership, |facts| {
+                let mut core = lock(&membership.core);
+                core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
+                core.next_wake()
+            });
+            if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
+                return ended;
+            }
+            let wait = wake.map_or(FAR, |at| Duration::from_nanos(at.saturating_sub(clock::now_ns())));
+            input = tokio::select! {
+                Some(view) = views.recv() => {
+                    Self::count(&self.counters.views);
+                    tracing::info!(epoch = view.epoch, members = ?view.members.keys().collect::<Vec<_>>(), "view");
+                    Input::View(view)
+                }
+                Ok(()) = role.changed() => Input::Role,
+                Ok(()) = links.changed() => Input::Links,
+                Some(event) = events.recv() => Input::Plane(event),
+                Ok(()) = progress.changed() => Input::Progress(*progress.borrow_and_update()),
+                Some(input) = inbox.recv() => input,
+                () = tokio::time::sleep(wait) => Input::Wake,
+            };
+        }
+    }
+
+    /// Passes an input to the core, unless the member has ended.
+    pub(super) fn input(&self, input: Input<Asker>) {
+        let _ = self.inputs.send(input);
+    }
+
+    pub(super) fn with_facts<T>(&self, membership: &Membership, decide: impl FnOnce(&Facts<'_>) -> T) -> T {
+        let raft = &membership.raft;
+        // In this order: the state must be at least as new as the positions in the role.
+        let (role, state) = (self.role(), self.state().unwrap_or_default());
+        let links = self.links.versions();
+        let log = LogPositions { end: raft.log_end(), durable: raft.durable(), applied: raft.applied() };
+        decide(&Facts {
+            now: clock::now_ns(),
+            role: &role,
+            state: &state,
+            links: &links,
+            log,
+            logs: raft.logs(),
+        })
+    }
+
+    /// Returns the reason if the member has ended.
+    fn execute(self: &Arc<Self>, raft: &RaftNode, output: Output<Asker>) -> Option<Ended> {
+        match output {
+            Output::Begin(incarnation) => {
+                self.clients.keys().begin(self.node(), incarnation);
+                let _ = self.plane.send(PlaneCommand::Begin { node: self.node(), incarnation });
+            }
+            Output::Install(view, voters) => drop(self.plane.send(PlaneCommand::Install { view, voters })),
+            Output::Prolong(until) => self.clients.prolong(until),
+            Output::Open => {
+                self.clients.open();
+                let view = self.view();
+                tracing::info!(
+                    epoch = view.epoch,
+                    members = view.members.len(),
+                    "in the view: ready for clients"
+                );
+            }
+            Output::Fence(why) => self.fence(&why),
+            Output::Show(condition) => self.set_condition(condition),
+            Output::Ask { to, request, time_max, pending } => {
+                let node = Arc::clone(self);
+                self.tasks().spawn("question to the leader", async move {
+                    node.input(Input::Reply(pending, node.ask(to, request, time_max).await));
+                });
+            }
+            Output::Reply(asker, reply) => drop(asker.send(reply)),
+            Output::Write(change, pending) => {
+                let (node, raft) = (Arc::clone(self), raft.clone());
+                self.tasks().spawn("change of the membership", async move {
+                    node.input(Input::Written(pending, write(&raft, change).await));
+                });
+            }
+            Output::Transfer(heir) => {
+                let raft = raft.clone();
+                self.tasks()
+                    .spawn("transfer of leadership", async move { raft.transfer_leadership(heir).await });
+            }
+            Output::NoteDurable { node, index } => raft.logs().note(node, index),
+            Output::LogAccepted => raft.entered(),
+            Output::Elected => Self::count(&self.counters.elections_won),
+            Output::Evicted => Self::count(&self.counters.evictions),
+            Output::Left { .. } => self.left.notify_one(),
+            Output::End(ended) => return Some(ended),
+        }
+        None
+    }
+
+    /// Fences this node: stops deliveries, acknowledgements and replies.
+    fn fence(&self, why: &str) {
+        let clients = self.clients.count();
+        self.clients.fence();
+        // Ends the requests about keys of these clients.
+        self.clients.keys().begin(self.node(), 0);
+        Self::count(&self.counters.fences);
+        let _ = self.plane.send(PlaneCommand::Fence);
+        tracing::warn!(
+            why,
+            clients,
+            "fenced: disconnected all clients and closed the port until this node is back in the view"
+        );
+    }
+
+    /// Asks the leader. If a lease is late, Raft checks whether the leader's process has ended.
+    async fn ask(
+        &self,
+        leader: u64,
+        request: request::Kind,
+        time_max: Duration,
+    ) -> Result<reply::Kind, PeerError> {
+        let raft = self.raft.get().filter(|_| matches!(request, request::Kind::Lease(_)));
+        let mut answer = pin!(self.ask_as_leader(leader, request, time_max));
+        let Some(raft) = raft else { return answer.await };
+        let round_trip = self.links.get(leader).map(|link| link.round_trip()).unwrap_or_default();
+        match tokio::time::timeout((self.settings.renewal / 2).max(2 * round_trip), &mut answer).await {
+            Ok(answer) => answer,
+            Err(_) => tokio::join!(answer, raft.replace_ended_leader()).0,
+        }
+    }
+
+    /// Starts to drain, which is the last condition. Returns when another node leads, if one can.
+    pub async fn drain(&self) {
+        self.condition.send_replace(Condition::Draining);
+        self.input(Input::Drain);
+        if let Some(membership) = self.membership.get()
+            && heir(&self.role(), &self.view()).is_some()
+        {
+            let mut role = membership.role.clone();
+            let follows = role.wait_for(|role| !role.is_leader && role.leader.is_some());
+            let _ = tokio::time::timeout(TRANSFER_TIME_MAX, follows).await;
+        }
+    }
+
+    /// Leaves the view gracefully, after the clients are disconnected and all replies are sent. [`run`](Self::run) must continue meanwhile.
+    pub async fn leave(&self) {
+        if self.incarnation() == 0 {
+            return;
+        }
+        self.input(Input::Leave { is_final: self.settings.is_ephemeral });
+        tokio::select! {
+            () = self.left.notified() => {}
+            () = self.inputs.closed() => {}
+        }
+    }
+}
+
+async fn write(raft: &RaftNode, change: LogChange) -> Result<Outcome, WriteError> {
+    match change {
+        LogChange::State(command) => return raft.write(command).await,
+        LogChange::Replicate(node) => {
+            let name = raft.state().borrow().name_of(node).to_owned();
+            raft.add_learner(node, name).await?;
+        }
+        LogChange::Voters(voters) => raft.set_voters(voters, true).await?,
+        LogChange::Unlearn(node) => raft.remove_learner(node).await?,
+    }
+    Ok(Outcome::Done)
+}

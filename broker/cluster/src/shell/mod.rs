@@ -1,0 +1,306 @@
+//! A node of a cluster: its tasks, and the state that they share.
+//!
+//! Each file has one task, with the state that only this task changes. `member.rs` runs the [`Core`], which makes
+//! the decisions about membership.
+
+mod bootstrap;
+mod census;
+mod connections;
+mod consent;
+mod delays;
+mod foreign_clusters;
+mod guests;
+mod keys;
+mod local_node;
+mod majority;
+mod member;
+mod rpc_server;
+mod start;
+mod status;
+mod users;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use carillon_mesh::{
+    Lag, Links, PlaneCommand, PlaneInlet, PlaneProgress, View,
+    quic::{Link, PeerEndpoint, PeerError},
+};
+use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
+use carillon_raft::{ClusterState, RaftNode, Role};
+use carillon_system::{Tasks, lock::lock};
+use tokio::sync::{Notify, mpsc, watch};
+
+use self::{
+    connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
+    member::Asker,
+};
+pub use self::{
+    delays::Delays,
+    local_node::{ClientPort, LocalNode, Subscriptions},
+    start::StartError,
+    users::UsersError,
+};
+use crate::{Condition, Core, Identity, Input, LeaseTimes, discovery};
+
+/// Settings of a node's membership.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// The node's name.
+    pub name: String,
+    /// The address for other nodes: host and port.
+    pub advertise: String,
+    /// The addresses of peers: `host:port` each.
+    pub peers: Vec<String>,
+    /// Number of nodes that form a cluster.
+    pub expect: u32,
+    /// Lease and eviction time.
+    pub times: LeaseTimes,
+    /// Interval of the requests for a lease.
+    pub renewal: Duration,
+    /// Absence after which a member is removed permanently.
+    pub dead_after: Duration,
+    /// The node's disk does not outlive its process.
+    pub is_ephemeral: bool,
+}
+
+/// Counters since the start of the process.
+#[derive(Debug, Default)]
+pub struct Counters {
+    /// Views installed.
+    pub views: AtomicU64,
+    /// How often this node was fenced.
+    pub fences: AtomicU64,
+    /// Nodes that it has evicted as the leader.
+    pub evictions: AtomicU64,
+    /// Elections that it has won.
+    pub elections_won: AtomicU64,
+    /// Lost links.
+    pub links_lost: AtomicU64,
+}
+
+/// A cluster node.
+#[derive(Debug)]
+pub struct ClusterNode {
+    /// Its settings.
+    pub settings: ClusterSettings,
+    /// A random number that identifies this run.
+    pub run: u64,
+    endpoint: PeerEndpoint,
+    /// The links to the other nodes.
+    pub links: Arc<Links>,
+    clients: Arc<dyn LocalNode>,
+    plane: mpsc::UnboundedSender<PlaneCommand>,
+    progress: watch::Receiver<PlaneProgress>,
+    /// The lag of each peer.
+    pub lags: watch::Receiver<BTreeMap<u64, Lag>>,
+    /// Set once the node belongs to a cluster.
+    membership: OnceLock<Membership>,
+    /// Set once Raft runs, which can be earlier.
+    raft: OnceLock<RaftNode>,
+    /// The way to the core. Each sender waits for an answer, or answers the core, so there are as few inputs as streams and tasks.
+    inputs: mpsc::UnboundedSender<Input<Asker>>,
+    /// The other end, until the node runs.
+    inbox: Mutex<Option<mpsc::UnboundedReceiver<Input<Asker>>>>,
+    condition: watch::Sender<Condition>,
+    /// Signals that the stopping node has left the view, or has given up.
+    left: Notify,
+    /// Its counters.
+    pub counters: Counters,
+    peers: KnownPeers,
+    consent: Consent,
+    majority: LostMajority,
+    foreign: ForeignClusters,
+    /// Held while names are listed for another node.
+    census: tokio::sync::Mutex<()>,
+    /// Chooses the other nodes in turn that serve clients of this process.
+    next_host: AtomicUsize,
+}
+
+/// The parts that exist only in a cluster.
+#[derive(Debug)]
+struct Membership {
+    identity: Identity,
+    raft: RaftNode,
+    role: watch::Receiver<Role>,
+    /// Only `member.rs` passes inputs to it.
+    core: Mutex<Core>,
+}
+
+impl ClusterNode {
+    /// A node without a cluster.
+    pub fn new(
+        settings: ClusterSettings,
+        run: u64,
+        endpoint: PeerEndpoint,
+        links: Arc<Links>,
+        clients: Arc<dyn LocalNode>,
+        plane: mpsc::UnboundedSender<PlaneCommand>,
+        inlet: &PlaneInlet,
+    ) -> Arc<Self> {
+        let (inputs, inbox) = mpsc::unbounded_channel();
+        Arc::new(Self {
+            settings,
+            run,
+            endpoint,
+            links,
+            clients,
+            plane,
+            progress: inlet.progress.clone(),
+            lags: inlet.lags.clone(),
+            membership: OnceLock::new(),
+            raft: OnceLock::new(),
+            inputs,
+            inbox: Mutex::new(Some(inbox)),
+            condition: watch::Sender::new(Condition::Joining("just started".to_owned())),
+            left: Notify::new(),
+            counters: Counters::default(),
+            peers: KnownPeers::default(),
+            consent: Consent::default(),
+            majority: LostMajority::default(),
+            foreign: ForeignClusters::default(),
+            census: tokio::sync::Mutex::default(),
+            next_host: AtomicUsize::default(),
+        })
+    }
+
+    /// Whether the node serves, or the reason why not.
+    pub fn condition(&self) -> watch::Receiver<Condition> {
+        self.condition.subscribe()
+    }
+
+    /// The replicated state; `None` before the node belongs to a cluster.
+    pub fn state(&self) -> Option<Arc<ClusterState>> {
+        Some(Arc::clone(&self.membership.get()?.raft.state().borrow()))
+    }
+
+    /// A watch of the replicated state; `None` before the node belongs to a cluster.
+    pub fn follow_state(&self) -> Option<watch::Receiver<Arc<ClusterState>>> {
+        Some(self.membership.get()?.raft.state())
+    }
+
+    /// The node's role in Raft.
+    pub fn role(&self) -> Role {
+        self.membership.get().map(|membership| membership.role.borrow().clone()).unwrap_or_default()
+    }
+
+    /// The node's identity, if it has one.
+    pub fn identity(&self) -> Option<&Identity> {
+        self.membership.get().map(|membership| &membership.identity)
+    }
+
+    /// The current incarnation; 0 for none.
+    pub fn incarnation(&self) -> u64 {
+        self.membership.get().map_or(0, |membership| lock(&membership.core).incarnation())
+    }
+
+    /// The end of the lease, on the clock of leases.
+    pub fn lease_until(&self) -> u64 {
+        self.clients.lease_until()
+    }
+
+    /// Links to the other nodes of the view.
+    pub fn peers_in_view(&self) -> Vec<Link> {
+        let Some(state) = self.state() else { return Vec::new() };
+        let me = self.node();
+        state
+            .view
+            .members
+            .keys()
+            .filter(|node| **node != me)
+            .filter_map(|node| self.links.get(*node))
+            .collect()
+    }
+
+    fn tasks(&self) -> &Tasks {
+        self.clients.tasks()
+    }
+
+    fn node(&self) -> u64 {
+        self.identity().map_or(0, |identity| identity.node)
+    }
+
+    fn view(&self) -> View {
+        self.state().map(|state| state.view.clone()).unwrap_or_default()
+    }
+
+    /// Increments a counter.
+    fn count(counter: &AtomicU64) {
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn set_condition(&self, condition: Condition) {
+        self.condition.send_if_modified(|now| {
+            let is_new = *now != condition;
+            if is_new && *now != Condition::Draining {
+                *now = condition;
+                return true;
+            }
+            false
+        });
+    }
+
+    fn hello(&self, is_link: bool) -> Hello {
+        let identity = self.identity();
+        Hello {
+            version: VERSION,
+            version_oldest: VERSION_OLDEST,
+            cluster_id: identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default(),
+            node: identity.map_or(0, |identity| identity.node),
+            run: self.run,
+            name: self.settings.name.clone(),
+            is_link,
+        }
+    }
+
+    fn welcome(&self, version: u32) -> Welcome {
+        let hello = self.hello(false);
+        Welcome { version, cluster_id: hello.cluster_id, node: hello.node, run: hello.run, name: hello.name }
+    }
+
+    /// Sends a request to the leader, which may be this node.
+    async fn ask_leader(&self, request: request::Kind, time: Duration) -> Result<reply::Kind, PeerError> {
+        match self.role().leader {
+            None => Err(PeerError::Refused(Refusal::untouched("no leader is known"))),
+            Some(leader) => self.ask_as_leader(leader, request, time).await,
+        }
+    }
+
+    /// Sends a request to a node that should be the leader, which may be this node.
+    async fn ask_as_leader(
+        &self,
+        leader: u64,
+        request: request::Kind,
+        time: Duration,
+    ) -> Result<reply::Kind, PeerError> {
+        if leader == self.node() && matches!(request, request::Kind::Keys(_)) {
+            // It cannot be lost on its way, and repeating it would make a slow disk slower.
+            Ok(self.answer_as_leader(request).await)
+        } else if leader == self.node() {
+            tokio::time::timeout(time, self.answer_as_leader(request))
+                .await
+                .map_err(|_| PeerError::Timeout(time))
+        } else {
+            match self.links.get(leader) {
+                Some(link) => link.call(request, time).await,
+                None => Err(PeerError::NoLink(leader)),
+            }
+        }
+        .and_then(|reply| match reply {
+            reply::Kind::Refusal(refusal) => Err(PeerError::Refused(refusal)),
+            reply => Ok(reply),
+        })
+    }
+
+    /// Opens a temporary connection to an address, for a few questions.
+    async fn visit(&self, addr: &str) -> Result<Link, PeerError> {
+        let addr = discovery::resolve_one(addr).await?;
+        self.endpoint.dial(addr, &self.hello(false)).await
+    }
+}

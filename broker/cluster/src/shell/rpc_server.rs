@@ -1,0 +1,142 @@
+//! Answers requests of other nodes.
+
+use std::time::{Duration, Instant};
+
+use carillon_mesh::{PlaneCommand, quic::PeerIdentity};
+use carillon_proto::peer::{
+    CompletionQueryRequest, DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal,
+    WhoReply, query_request, reply, request,
+};
+use carillon_raft::serve_rpc;
+use tokio::sync::oneshot;
+
+use super::ClusterNode;
+use crate::core::{Input, not_leader};
+
+/// How long the node waits for the view of a question.
+const VIEW_TIME_MAX: Duration = Duration::from_secs(1);
+
+impl ClusterNode {
+    /// Answers a request of another node.
+    pub(super) async fn answer(&self, peer: &PeerIdentity, request: request::Kind) -> reply::Kind {
+        let Some(membership) = self.membership.get() else {
+            return match request {
+                request::Kind::Who(()) => reply::Kind::Who(self.who_reply()),
+                request::Kind::Form(JoinRequest { name, addr }) => {
+                    match self.consent.give_to(&name, addr, Instant::now()) {
+                        Ok(()) => reply::Kind::Done(DoneReply::default()),
+                        Err(other) => refuse(Refusal::temporary(format!(
+                            "'{}' has agreed that '{other}' forms the cluster",
+                            self.settings.name
+                        ))),
+                    }
+                }
+                _ => refuse(Refusal::temporary("this node is not in a cluster yet")),
+            };
+        };
+        let is_member = self.is_member(peer);
+        match request {
+            request::Kind::Who(()) => reply::Kind::Who(self.who_reply()),
+            request::Kind::Join(_) => self.answer_as_leader(request).await,
+            request::Kind::Form(_) => refuse(Refusal::temporary("this node is in a cluster")),
+            request::Kind::Status(()) => {
+                reply::Kind::Status(NodeStatus { json: serde_json::json!(self.status().await).to_string() })
+            }
+            _ if !is_member => refuse(Refusal::lasting("only members of the cluster may send this request")),
+            request::Kind::Raft(request) => match serve_rpc(&membership.raft, request).await {
+                Ok(body) => reply::Kind::Raft(RaftPayload { body }),
+                Err(error) => refuse(Refusal::temporary(error)),
+            },
+            request::Kind::Query(query) => self.answer_query(query).await,
+            request::Kind::CompletionQuery(query) => self.answer_completion_query(query).await,
+            request::Kind::CompletionFetch(fetch) => {
+                let (answer, wait) = oneshot::channel();
+                let _ = self.plane.send(PlaneCommand::CompletionFetch(fetch, answer));
+                reply::Kind::CompletionFetch(wait.await.unwrap_or_default())
+            }
+            request::Kind::Lease(_)
+            | request::Kind::Enter(_)
+            | request::Kind::Leave(_)
+            | request::Kind::Accuse(_)
+            | request::Kind::Users(_)
+            | request::Kind::Keys(_) => self.answer_as_leader(request).await,
+        }
+    }
+
+    /// Whether a peer belongs to the same cluster.
+    pub(super) fn is_member(&self, peer: &PeerIdentity) -> bool {
+        self.identity().is_some_and(|own| peer.cluster_id == own.cluster_id && peer.node != 0)
+    }
+
+    /// Answers a request for the leader, or returns the leader's address.
+    pub(super) async fn answer_as_leader(&self, request: request::Kind) -> reply::Kind {
+        let Some(membership) = self.membership.get() else {
+            return refuse(Refusal::temporary("this node is not in a cluster yet"));
+        };
+        let is_leader = membership.role.borrow().is_leader;
+        match request {
+            request::Kind::Users(request) if is_leader => self.answer_users(&request).await,
+            request::Kind::Keys(request) if is_leader => self.answer_keys(request).await,
+            request::Kind::Users(_) | request::Kind::Keys(_) => refuse(
+                self.with_facts(membership, |facts| not_leader(self.node(), &self.settings.name, facts)),
+            ),
+            request => {
+                let (asker, reply) = oneshot::channel();
+                self.input(Input::Request(asker, request));
+                reply.await.unwrap_or_else(|_| refuse(Refusal::temporary("this node is stopping")))
+            }
+        }
+    }
+
+    fn who_reply(&self) -> WhoReply {
+        WhoReply {
+            name: self.settings.name.clone(),
+            cluster_id: self.identity().map(|identity| identity.cluster_id.clone()).unwrap_or_default(),
+            expect: self.settings.expect,
+            run: self.run,
+            addr: self.settings.advertise.clone(),
+        }
+    }
+
+    async fn answer_query(&self, query: QueryRequest) -> reply::Kind {
+        match query.what {
+            Some(query_request::What::Counts(Names { names })) => {
+                self.count_subscribers(query.kind, names).await
+            }
+            // Answered elsewhere, because there can be several answers.
+            Some(query_request::What::Matching(_)) => {
+                refuse(Refusal::lasting("subscription names need a stream of their own"))
+            }
+            Some(query_request::What::Listeners(channel)) => {
+                let listeners = self.clients.listeners(query.kind, channel).await;
+                reply::Kind::Status(NodeStatus { json: listeners.to_string() })
+            }
+            Some(query_request::What::Overview(())) => {
+                let overview = self.overview().await;
+                reply::Kind::Status(NodeStatus { json: overview.to_string() })
+            }
+            Some(query_request::What::Script(digest)) => {
+                reply::Kind::Names(Names { names: self.clients.script(&digest).into_iter().collect() })
+            }
+            None => refuse(Refusal::lasting("this version does not know the request")),
+        }
+    }
+
+    async fn answer_completion_query(&self, query: CompletionQueryRequest) -> reply::Kind {
+        let mut progress = self.progress.clone();
+        let installed = progress.wait_for(|progress| progress.epoch >= query.epoch);
+        if !matches!(tokio::time::timeout(VIEW_TIME_MAX, installed).await, Ok(Ok(_))) {
+            return refuse(Refusal::temporary("this node does not have that view yet"));
+        }
+        let (answer, wait) = oneshot::channel();
+        let _ = self.plane.send(PlaneCommand::CompletionQuery(query, answer));
+        match wait.await {
+            Ok(held) => reply::Kind::CompletionQuery(held),
+            Err(_) => refuse(Refusal::temporary("this node is stopping")),
+        }
+    }
+}
+
+pub(super) fn refuse(refusal: Refusal) -> reply::Kind {
+    reply::Kind::Refusal(refusal)
+}

@@ -1,0 +1,196 @@
+//! The status of the node and its cluster.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_mesh::PlaneCommand;
+use carillon_proto::peer::{NodeStatus, QueryRequest, query_request, reply, request};
+use carillon_system::{clock, lock::lock};
+use futures_util::future::BoxFuture;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::{ClusterNode, Condition};
+use crate::status::{ClusterStatus, ForeignStatus, MemberStatus, MessagesStatus, PeerStatus, Status};
+
+/// Timeout for the status of another node.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+
+impl ClusterNode {
+    /// The content of `/nodes`: this node's [`status`](Self::status), with the status of each member under
+    /// `"status"`; `null` if a member does not answer.
+    pub async fn nodes(&self) -> Status {
+        let mut nodes = self.status().await;
+        let own = &nodes.own_part();
+        let asked = nodes.members.iter_mut().flatten().map(|member| async move {
+            member.status = Some(match self.other_node(member) {
+                None => own.clone(),
+                Some(node) => self.status_of(node).await,
+            });
+        });
+        futures_util::future::join_all(asked).await;
+        nodes
+    }
+
+    /// The id of a member, unless it is this node.
+    fn other_node(&self, member: &MemberStatus) -> Option<u64> {
+        member.peer.as_ref().map(|peer| peer.id).filter(|id| *id != self.node())
+    }
+
+    /// The clients on the other nodes of the view that get messages of a channel. Each node has its name and
+    /// its subscribers, or `null` if it does not answer. Older versions do not answer.
+    pub async fn listeners(&self, kind: u32, channel: Bytes) -> Vec<Value> {
+        let state = self.state().unwrap_or_default();
+        let others = state.view.members.keys().filter(|node| **node != self.node());
+        let asked = others.map(|node| {
+            let what = Some(query_request::What::Listeners(channel.clone()));
+            let name = state.members.get(node).map(|member| member.name.clone());
+            async move {
+                let query = request::Kind::Query(QueryRequest { kind, what, ..QueryRequest::default() });
+                let subscribers = self.ask_for_json(*node, query).await;
+                json!({"name": name, "subscribers": subscribers})
+            }
+        });
+        futures_util::future::join_all(asked).await
+    }
+
+    /// The data for the console: [`nodes`](Self::nodes), and an overview of each node by name; `null` if it
+    /// does not answer. Each node gets one request for both.
+    pub async fn console(&self) -> Value {
+        let mut nodes = self.status().await;
+        let own = &nodes.own_part();
+        let asked = nodes.members.iter_mut().flatten().map(|member| async move {
+            let (status, overview) = match self.other_node(member) {
+                None => (own.clone(), self.clients.overview().await),
+                Some(node) => self.overview_of(node).await,
+            };
+            member.status = Some(status);
+            (member.name.clone(), overview)
+        });
+        let overviews = Value::from_iter(futures_util::future::join_all(asked).await);
+        json!({"nodes": nodes, "overviews": overviews})
+    }
+
+    /// This node's part.
+    pub(super) async fn overview(&self) -> Value {
+        let mut overview = self.clients.overview().await;
+        overview["status"] = self.status().await.own_part();
+        overview
+    }
+
+    /// The status and the overview of another node.
+    async fn overview_of(&self, node: u64) -> (Value, Value) {
+        let query = QueryRequest { what: Some(query_request::What::Overview(())), ..QueryRequest::default() };
+        let mut overview = self.ask_for_json(node, request::Kind::Query(query)).await.unwrap_or_default();
+        // Older versions need a separate request for it.
+        let status = match overview.get_mut("status") {
+            Some(status) => status.take(),
+            None => self.status_of(node).await,
+        };
+        (status, overview)
+    }
+
+    /// The status of another node, without its members.
+    async fn status_of(&self, node: u64) -> Value {
+        let mut status = self.ask_for_json(node, request::Kind::Status(())).await.unwrap_or_default();
+        if let Some(status) = status.as_object_mut() {
+            status.remove("members");
+        }
+        status
+    }
+
+    async fn ask_for_json(&self, node: u64, question: request::Kind) -> Option<Value> {
+        match self.links.get(node)?.call(question, ANSWER_TIME_MAX).await {
+            Ok(reply::Kind::Status(NodeStatus { json })) => serde_json::from_str(&json).ok(),
+            _ => None,
+        }
+    }
+
+    /// The content of `/status`.
+    pub fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            let (role, state, me) = (self.role(), self.state().unwrap_or_default(), self.node());
+            let report = {
+                let (answer, wait) = oneshot::channel();
+                let _ = self.plane.send(PlaneCommand::Report(answer));
+                wait.await.unwrap_or_default()
+            };
+            let condition = self.condition.borrow().clone();
+            let label = match &condition {
+                Condition::Joining(_) => "joining",
+                Condition::Entering(_) => "entering",
+                Condition::Serving => "serving",
+                Condition::Draining => "draining",
+            };
+            let why = self.why_not();
+            let (now, lags) = (clock::now_ns(), self.lags.borrow().clone());
+            let members = state
+                .members
+                .iter()
+                .map(|(node, member)| {
+                    let link = self.links.get(*node);
+                    let lag = lags.get(node);
+                    let incarnation = state.view.members.get(node);
+                    let heard = incarnation.and_then(|incarnation| {
+                        lock(&self.membership.get()?.core).last_request(*node, *incarnation)
+                    });
+                    let peer = PeerStatus {
+                        id: *node,
+                        addr: member.addr.clone(),
+                        voter: role.voters.contains(*node),
+                        link_up: link.is_some() || *node == me,
+                        rtt_us: link.map(|link| link.round_trip().as_micros() as u64),
+                        lag: lag.map(|lag| lag.messages),
+                        lag_ms: lag.map(|lag| lag.time / 1_000_000),
+                        lease_asked_ms_ago: heard.map(|heard| now.saturating_sub(heard) / 1_000_000),
+                    };
+                    MemberStatus {
+                        name: member.name.clone(),
+                        in_view: incarnation.is_some(),
+                        peer: Some(peer),
+                        status: None,
+                    }
+                })
+                .collect();
+            let role_label = if role.is_leader {
+                "leader"
+            } else if me == 0 {
+                "none"
+            } else if !role.voters.contains(me) {
+                "learner"
+            } else if role.leader.is_some() {
+                "follower"
+            } else {
+                "candidate"
+            };
+            let foreign = self.foreign().into_iter().map(|(cluster_id, one)| ForeignStatus {
+                cluster_id,
+                name: one.name,
+                addr: one.addr,
+            });
+            let (name, in_view) = (self.settings.name.clone(), condition == Condition::Serving);
+            let mut status = Status::new(name, label, in_view, self.clients.count(), self.clients.keys());
+            status.members = Some(members);
+            status.cluster = Some(ClusterStatus {
+                node: me,
+                cluster_id: state.cluster_id.clone(),
+                reason: why,
+                incarnation: self.incarnation(),
+                epoch: state.view.epoch,
+                lease_ms_left: self.clients.lease_until().saturating_sub(now) / 1_000_000,
+                role: role_label,
+                leader: role.leader,
+                term: role.term,
+                voters: role.voters.all().clone(),
+                delays: self.delays_for_status(),
+                foreign_clusters: foreign.collect(),
+                messages: MessagesStatus {
+                    published: report.published,
+                    unanswered: report.unanswered,
+                    received: report.received,
+                },
+            });
+            status
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! The versions of what an entry of the log does to the keys.
+
+use carillon_proto::command::{CommandId as Id, CommandSpec};
+
+use crate::KeyError;
+
+/// The commands of [`Rules::First`].
+const FIRST_COMMANDS: &[Id] = &[
+    Id::Dbsize,
+    Id::Del,
+    Id::Eval,
+    Id::EvalRo,
+    Id::Exists,
+    Id::Expire,
+    Id::Expireat,
+    Id::Flushall,
+    Id::Flushdb,
+    Id::Get,
+    Id::Getdel,
+    Id::Getex,
+    Id::Keys,
+    Id::Mget,
+    Id::Persist,
+    Id::Pexpire,
+    Id::Pexpireat,
+    Id::Psetex,
+    Id::Pttl,
+    Id::Rename,
+    Id::Scan,
+    Id::Set,
+    Id::Setex,
+    Id::Setnx,
+    Id::Ttl,
+    Id::Type,
+    Id::Unlink,
+    Id::Xadd,
+    Id::Xdel,
+    Id::Xlen,
+    Id::Xrange,
+    Id::Xread,
+    Id::Xrevrange,
+    Id::Xsetid,
+    Id::Xtrim,
+    Id::XinfoGroups,
+    Id::XinfoStream,
+];
+
+/// How requests run. Each [batch](crate::Batch) names its rules, so that nodes of different versions apply it in the same way, also years
+/// later. Released rules never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+pub enum Rules {
+    /// Those of version 7 of the peer protocol.
+    First = 0,
+    /// Those of version 8: an eviction removes only the excess, there are counters and the other commands about strings, scripts with keys
+    /// can publish, and cursors have 53 bits.
+    Second = 1,
+}
+
+impl Rules {
+    /// The rules of this version.
+    pub const NEWEST: Self = Self::Second;
+
+    /// Fails unless these rules have the command.
+    pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
+        match self {
+            _ if FIRST_COMMANDS.contains(&command.id) => Ok(()),
+            _ if !command.is_about_keys() => Err(KeyError::UnknownCommand),
+            Self::First => Err(KeyError::NeedsUpgrade(command.name)),
+            Self::Second => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_command_needs_new_rules() {
+        let count =
+            |rules: Rules| carillon_proto::command::all().filter(|row| rules.admit(row).is_ok()).count();
+        assert_eq!([Rules::First, Rules::Second].map(count), [37, 57]);
+    }
+}

@@ -1,0 +1,234 @@
+//! What nodes say to each other about messages.
+//!
+//! | origin | frame | receiver |
+//! |---|---|---|
+//! | [`open_stream`](Exchange::open_stream) | `DataOpen` → | [`accept_stream`](Exchange::accept_stream) |
+//! | [`resume_stream`](Exchange::resume_stream) | ← `DataPosition` | |
+//! | | `DataStart` → | [`start_stream`](Exchange::start_stream) |
+//! | [`send`](Exchange::send) | `Publish` → | [`receive`](Exchange::receive) |
+//! | [`take_ack`](Exchange::take_ack) | ← `Ack` | [`next_ack`](Exchange::next_ack) |
+//!
+//! Each error ends the stream, and the origin opens another one. Questions about departed nodes are requests of their own.
+
+use bytes::Bytes;
+use carillon_proto::{
+    message::Message,
+    peer::{
+        Ack, CompletionFetchReply, CompletionFetchRequest, CompletionQueryReply, CompletionQueryRequest,
+        DataOpen, DataPosition, DataStart, PublishRef, reply, request,
+    },
+    position::Publication,
+};
+
+use super::{Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport};
+use crate::{
+    Arrival, Inbound, Nanos,
+    quic::{PeerError, StreamEnd, Violation},
+};
+
+/// How long an acknowledgement may wait for a message with which it can share a datagram.
+pub const ACK_DELAY: Nanos = 2_000_000;
+
+/// With a shorter grace period, a node that holds an acknowledgement could count as silent.
+const GRACE_FOR_PATIENCE_MIN: Nanos = 10 * ACK_DELAY;
+
+/// What is known about the publisher of a message.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PublishOptions {
+    /// How it numbers this message.
+    pub publication: Option<Publication>,
+    /// It continues without its reply.
+    pub is_patient: bool,
+}
+
+impl<T> Exchange<T> {
+    /// The first frame of a stream to a peer.
+    pub fn open_stream(&self, to: NodeIncarnation) -> DataOpen {
+        DataOpen {
+            epoch: self.view.epoch,
+            origin: self.node,
+            incarnation: self.incarnation,
+            receiver_incarnation: to.1,
+        }
+    }
+
+    /// The answer to the first frame of a stream; `None` while it must wait for a later view.
+    pub fn accept_stream(&self, open: &DataOpen) -> Option<Result<DataPosition, StreamEnd>> {
+        if self.view.epoch < open.epoch && !self.view.has(open.origin, open.incarnation) {
+            return None;
+        }
+        let key = (open.origin, open.incarnation);
+        if open.receiver_incarnation != self.incarnation || !self.origins.contains_key(&key) {
+            return Some(Err(StreamEnd::NotInView));
+        }
+        let last = self.inbound(key).map(Inbound::last);
+        Some(Ok(DataPosition { has_started: last.is_some(), last: last.unwrap_or_default() }))
+    }
+
+    /// Where to continue for a peer with this position. If that is impossible, the peer is given up.
+    pub fn resume_stream(
+        &mut self,
+        to: NodeIncarnation,
+        position: &DataPosition,
+        now: Nanos,
+    ) -> Result<DataStart, Violation> {
+        let position = position.has_started.then_some(position.last);
+        let (first, acked) = self.resume(to, position, now).ok_or(Violation::Position(position))?;
+        Ok(DataStart { first, acked: Some(acked), voters: self.voters_from(first) })
+    }
+
+    /// An origin says where it continues.
+    pub fn start_stream(&mut self, from: NodeIncarnation, start: &DataStart) -> Result<(), Violation> {
+        if !self.start(from, start.first) {
+            return Err(Violation::Gap {
+                last: self.inbound(from).map_or(0, Inbound::last),
+                first: start.first,
+            });
+        }
+        self.note_report(from, OriginReport { voters: start.voters, stable: 0 });
+        if let Some(origin) = self.origins.get_mut(&from) {
+            origin.repeats_after = Some(start.acked.unwrap_or(u64::MAX));
+        }
+        Ok(())
+    }
+
+    /// Numbers a message of a client of this node, and stores its frame in [`outbound`](Self::outbound). `None` outside of a view.
+    pub fn send(
+        &mut self,
+        message: Message<'_>,
+        PublishOptions { publication, is_patient }: PublishOptions,
+        ticket: T,
+        now: Nanos,
+    ) -> Option<u64> {
+        let OriginReport { voters, stable } = self.report();
+        let is_patient = is_patient && self.settings.grace >= GRACE_FOR_PATIENCE_MIN;
+        let frame = self.frames.encode(&PublishRef { message, voters, publication, stable, is_patient });
+        self.sends_until = now + 2 * ACK_DELAY;
+        self.publish(frame, ticket, now)
+    }
+
+    /// Delivers and stores message `number` of an origin, unless it is a duplicate. `deliver` returns the number of subscribers so far, and
+    /// the number of shards that will [`count`](Self::count) theirs.
+    pub fn receive(
+        &mut self,
+        from: NodeIncarnation,
+        number: u64,
+        frame: Bytes,
+        has_lease: bool,
+        deliver: impl FnOnce(&PublishRef<'_>) -> (u64, u32),
+    ) -> Result<(), PeerError> {
+        // Checked here, not only by a timer: the process may have just continued after a pause.
+        if !has_lease {
+            return Err(StreamEnd::NoLease.into());
+        }
+        let inbound = self.inbound(from).ok_or(StreamEnd::NotInView)?;
+        match inbound.arrival(number) {
+            None => return Err(Violation::Gap { last: inbound.last(), first: number }.into()),
+            Some(Arrival::Duplicate) => return Ok(()),
+            Some(Arrival::Next) => {}
+        }
+        let message = PublishRef::of_frame(&frame)?;
+        let (receivers, shards_left) = deliver(&message);
+        self.note_report(from, OriginReport { voters: message.voters, stable: message.stable });
+        if !message.is_patient
+            && let Some(origin) = self.origins.get_mut(&from)
+        {
+            origin.awaited = number;
+        }
+        let frame = self.frames.compact(frame);
+        self.keep(from, frame, receivers, shards_left);
+        Ok(())
+    }
+
+    /// Whether acknowledgements may wait for this node's next message, for [`ACK_DELAY`] at most. A node that rarely publishes would only
+    /// wake up once more.
+    pub fn may_hold_acks(&self, now: Nanos) -> bool {
+        let is_awaited =
+            |origin: &Origin| origin.inbound.as_ref().is_some_and(|inbound| inbound.acked() < origin.awaited);
+        now < self.sends_until && !self.origins.values().any(is_awaited)
+    }
+
+    /// Fills in the next acknowledgement for an origin. Returns false if there is none. Only for a node with a lease.
+    pub fn next_ack(&mut self, to: NodeIncarnation, ack: &mut Ack) -> bool {
+        let Some(origin) = self.origins.get_mut(&to) else { return false };
+        let Some(inbound) = &mut origin.inbound else { return false };
+        let mut is_due = inbound.take_ack(&mut ack.receivers).is_some();
+        ack.through = inbound.acked();
+        if let Some(after) = origin.repeats_after.take() {
+            ack.receivers =
+                inbound.counts_after(after.min(ack.through - ack.receivers.len() as u64)).collect();
+            is_due = ack.through > 0;
+        }
+        is_due
+    }
+
+    /// Processes an acknowledgement of a peer.
+    pub fn take_ack(&mut self, from: NodeIncarnation, ack: &Ack) -> Result<(), Violation> {
+        if self.ack(from, ack.through, &ack.receivers) {
+            Ok(())
+        } else {
+            Err(Violation::Acknowledgement(ack.through))
+        }
+    }
+
+    /// Which messages of a departed node are here. The view of the request must be installed.
+    pub fn answer_query(&self, request: &CompletionQueryRequest) -> CompletionQueryReply {
+        let Held { last } = self.holds((request.origin, request.incarnation));
+        CompletionQueryReply { has_started: last.is_some(), last: last.unwrap_or_default() }
+    }
+
+    /// Messages of a departed node; none if they were dropped.
+    pub fn answer_fetch(&self, request: &CompletionFetchRequest) -> CompletionFetchReply {
+        let frames = self.missing((request.origin, request.incarnation), request.first);
+        CompletionFetchReply { first: request.first, frames: frames.unwrap_or_default() }
+    }
+
+    /// Processes the reply to a question about a departed node, or its absence. `deliver` gets each missing message with its number.
+    pub fn take_reply(
+        &mut self,
+        ask: &Ask,
+        reply: Option<reply::Kind>,
+        has_lease: bool,
+        now: Nanos,
+        mut deliver: impl FnMut(u64, &PublishRef<'_>),
+    ) {
+        match reply {
+            Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last })) => {
+                self.told(ask, Held { last: has_started.then_some(last) }, now);
+            }
+            Some(reply::Kind::CompletionFetch(CompletionFetchReply { first, frames }))
+                if has_lease || frames.is_empty() =>
+            {
+                let has_given = !frames.is_empty();
+                for (number, frame) in (first..).zip(frames) {
+                    if self.is_missing(ask, number) {
+                        let Ok(message) = PublishRef::of_frame(&frame) else {
+                            return self.unanswered(ask, now);
+                        };
+                        deliver(number, &message);
+                        self.keep_missing(ask.about, frame);
+                    }
+                }
+                self.given(ask, has_given, now);
+            }
+            _ => self.unanswered(ask, now),
+        }
+    }
+}
+
+impl Ask {
+    /// The request for the asked node.
+    pub fn request(&self) -> request::Kind {
+        let (origin, incarnation) = self.about;
+        match self.what {
+            AskFor::Held => request::Kind::CompletionQuery(CompletionQueryRequest {
+                epoch: self.epoch,
+                origin,
+                incarnation,
+            }),
+            AskFor::Messages(first) => {
+                request::Kind::CompletionFetch(CompletionFetchRequest { origin, incarnation, first })
+            }
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The files of a data folder, and the versions of its format.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    path::Path,
+};
+
+use super::private;
+
+/// The format while a node is running: the journal may contain batches that the store lacks, and log entries are in files of their own.
+/// Older versions reject it. Format 2 had a journal only, and format 3 stored changes of keys as base64.
+pub(super) const FORMAT: u32 = 4;
+/// The same with keys that follow the second [rules](carillon_keys::Rules). A folder keeps it: older versions would replay its log wrongly.
+pub(super) const FORMAT_WITH_RULES: u32 = 5;
+/// The format after a graceful stop: the store is complete, as in versions without a journal.
+pub(super) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
+
+pub(super) const FORMAT_FILE: &str = "format";
+const NEW_FORMAT_FILE: &str = "format.new";
+pub(super) const LOCK_FILE: &str = "lock";
+/// The numbers of the last acknowledged batch, and of the last one that the store has synced.
+pub(super) const SYNCED_FILE: &str = "synced";
+pub(super) const JOURNAL_FILE: &str = "journal";
+pub(super) const STORE_FOLDER: &str = "store";
+/// The content of a data folder.
+pub(super) const FILES: [&str; 5] = [FORMAT_FILE, LOCK_FILE, SYNCED_FILE, JOURNAL_FILE, STORE_FOLDER];
+/// sled's file in the store, which must be synced.
+pub(super) const STORE_FILE: &str = "db";
+/// The files of log entries, in the folder of the store.
+pub(super) const ENTRIES_FOLDER: &str = "entries";
+
+/// Writes the format of a folder atomically: an empty file would be an unknown format.
+pub(super) fn write_format(folder: &Path, format: u32) -> io::Result<()> {
+    if fs::read_to_string(folder.join(FORMAT_FILE))
+        .is_ok_and(|text| text.trim().parse() == Ok(FORMAT_WITH_RULES))
+    {
+        return Ok(());
+    }
+    let unnamed = folder.join(NEW_FORMAT_FILE);
+    let mut file = private::create_file(&unnamed)?;
+    file.write_all(format!("{format}\n").as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&unnamed, folder.join(FORMAT_FILE))?;
+    File::open(folder)?.sync_all()
+}

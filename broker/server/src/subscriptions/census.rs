@@ -1,0 +1,31 @@
+//! Questions about the subscriptions on other nodes.
+
+use std::{future::Future, pin::Pin};
+
+use bytes::Bytes;
+use carillon_hub::SubscriptionKind;
+
+/// An answer that needs other nodes.
+pub type FutureAnswer<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Asks every other node of the view. Omits unreachable nodes, whose subscribers are gone, too. The error
+/// names a reachable node without an answer, and the reason.
+pub trait Census: std::fmt::Debug + Send + Sync {
+    /// The number of subscribers of each name on all other nodes.
+    fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Result<Vec<u64>, String>>;
+
+    /// Names with subscribers on other nodes that match `pattern`, if it is set. The result may contain
+    /// duplicates. Each node may return `bytes_max`.
+    fn names(
+        &self,
+        kind: SubscriptionKind,
+        pattern: Option<Bytes>,
+        bytes_max: usize,
+    ) -> FutureAnswer<Result<Vec<Bytes>, String>>;
+
+    /// Digests of the patterns with subscribers on other nodes. The result may contain duplicates.
+    fn patterns(&self) -> FutureAnswer<Result<Vec<u64>, String>>;
+
+    /// The text of the script with this digest, if another node has it.
+    fn script(&self, digest: String) -> FutureAnswer<Option<Bytes>>;
+}

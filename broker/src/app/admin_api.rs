@@ -1,0 +1,111 @@
+//! The answers of the admin port.
+
+use std::sync::Arc;
+
+use carillon_cluster::{ClusterNode, Condition, Status};
+use carillon_config::{Given, row};
+use carillon_hub::{ChannelKind, SubscriptionKind};
+use carillon_server::Node;
+use serde_json::{Value, json};
+
+use super::{clients::number_of, member::MemberNode, recorder::Recorder};
+use crate::admin::{Metric, Source};
+
+/// Provides the answers of the admin port.
+pub(super) struct AdminApi {
+    pub(super) name: String,
+    pub(super) node: Arc<Node>,
+    pub(super) member: Option<Arc<MemberNode>>,
+    pub(super) recorder: Arc<Recorder>,
+}
+
+impl AdminApi {
+    pub(super) fn cluster(&self) -> Option<Arc<ClusterNode>> {
+        self.member.as_ref().and_then(|member| member.cluster.borrow().clone())
+    }
+
+    /// The status without a membership.
+    fn own_status(&self) -> Status {
+        let condition = if self.node.is_stopping() { "draining" } else { "serving" };
+        Status::new(self.name.clone(), condition, self.member.is_none(), self.node.clients(), &self.node.keys)
+    }
+}
+
+impl Source for AdminApi {
+    fn readiness(&self) -> Result<(), String> {
+        if self.node.is_stopping() {
+            return Err("the node is stopping".to_owned());
+        }
+        if self.member.is_none() {
+            return Ok(());
+        }
+        let Some(cluster) = self.cluster() else { return Err("just started".to_owned()) };
+        let condition = cluster.condition().borrow().clone();
+        match condition {
+            Condition::Serving => Ok(()),
+            Condition::Joining(why) | Condition::Entering(why) => Err(cluster.why_not().unwrap_or(why)),
+            Condition::Draining => Err("the node is draining".to_owned()),
+        }
+    }
+
+    fn metrics(&self) -> Vec<Metric> {
+        self.numbers()
+    }
+
+    fn stop(&self) {
+        tracing::info!("drain requested");
+        self.node.stop();
+    }
+
+    async fn status(&self) -> Value {
+        json!(match self.cluster() {
+            Some(cluster) => cluster.status().await,
+            None => self.own_status(),
+        })
+    }
+
+    async fn nodes(&self) -> Value {
+        json!(match self.cluster() {
+            Some(cluster) => cluster.nodes().await,
+            None => self.own_status().with_itself_as_member(),
+        })
+    }
+
+    async fn console(&self) -> Value {
+        if let Some(cluster) = self.cluster() {
+            return cluster.console().await;
+        }
+        json!({"nodes": self.nodes().await, "overviews": {&self.name: self.recorder.overview().await}})
+    }
+
+    async fn clients(&self, count: usize) -> Value {
+        json!({"name": self.name, "clients": self.node.largest_clients(count).await})
+    }
+
+    async fn subscribers(&self, channel: String, is_shard_channel: bool) -> Value {
+        let (kind, subscriptions) = if is_shard_channel {
+            (ChannelKind::Shard, SubscriptionKind::ShardChannel)
+        } else {
+            (ChannelKind::Channel, SubscriptionKind::Channel)
+        };
+        let own = self.node.subscribers(kind, channel.as_bytes()).await;
+        let mut nodes = vec![json!({"name": self.name, "subscribers": own})];
+        if let Some(cluster) = self.cluster() {
+            nodes.extend(cluster.listeners(number_of(subscriptions), channel.into()).await);
+        }
+        json!({"nodes": nodes})
+    }
+
+    fn set_log_level(&self, level: &str) -> Result<(), String> {
+        let row = row("log-level").ok_or("there is no such setting")?;
+        let value = row.kind.parse(&Given::Text(level.to_owned()));
+        let value = value.ok_or_else(|| format!("'{level}' is invalid; use {}", row.kind.allowed()))?;
+        let live = &self.node.settings.live;
+        let mut wanted = live.current();
+        row.set(&mut wanted, value);
+        live.change(&wanted, &[row], |changed| {
+            tracing::info!(setting = changed.name, old = changed.old, new = changed.new, "changed");
+        });
+        Ok(())
+    }
+}

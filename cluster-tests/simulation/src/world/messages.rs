@@ -1,0 +1,231 @@
+//! Publishers and subscribers around the broker's [`Exchange`](carillon_mesh::Exchange), and what the judge learns about them.
+
+use carillon_cluster::Input;
+use carillon_mesh::{
+    Ask, CompletionStep, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View, Voters,
+};
+use carillon_proto::{message::Message, peer::reply};
+
+use super::{NodeEvent, World, calls::Call};
+use crate::{MILLISECOND, Nanos, SECOND, trace_line};
+
+/// The content of all simulated messages. Only its length matters.
+static CONTENT: [u8; 4096] = [0; 4096];
+
+/// Timeout for an answer about a departed node.
+const ANSWER_TIME_MAX: Nanos = SECOND;
+
+impl World {
+    /// Drops the state of the previous incarnation.
+    pub(super) fn begin_exchange(&mut self, host: usize, incarnation: u64) {
+        self.hosts[host].full_since = None;
+        let (id, local, process) = (self.hosts[host].id, self.local(host), self.hosts[host].running());
+        process.exchange.begin(id, incarnation, local);
+        process.targets.clear();
+        process.sources.clear();
+        let (view, voters) = (process.exchange.view().clone(), process.exchange.voters().clone());
+        self.install(host, view, voters);
+    }
+
+    pub(super) fn install(&mut self, host: usize, view: View, voters: Voters) {
+        let (local, process) = (self.local(host), self.hosts[host].running());
+        let mut installed = process.exchange.install(view, voters, local);
+        for key in &installed.left {
+            process.targets.remove(key);
+            process.sources.remove(key);
+        }
+        if installed.has_new_voters {
+            process.voters_since = self.now;
+            installed.joined.extend(process.targets.keys());
+        }
+        installed.joined.into_iter().for_each(|key| self.open_stream(host, key));
+        self.accept_streams(host);
+        self.answer_queries(host);
+        self.advance(host);
+        self.complete(host);
+        self.tell_progress(host);
+        self.tell_position(host);
+    }
+
+    pub(super) fn tell_progress(&mut self, host: usize) {
+        let process = self.hosts[host].running();
+        process.inbox.push_back(Input::Progress(process.exchange.progress()));
+    }
+
+    /// A client of this node publishes.
+    pub(super) fn publish(&mut self, host: usize) {
+        let local = self.local(host);
+        let size = if self.rng.u32(..8) == 0 { self.rng.usize(..4096) } else { 64 };
+        let is_quiet = self.hosts[host].is_quiet;
+        let Some(process) = &mut self.hosts[host].process else { return };
+        if is_quiet || !process.is_open || local >= process.lease_until {
+            return;
+        }
+        if process.exchange.outbound().is_full() {
+            // Publishers wait until there is room. For a slow peer, they wait for the grace period at most.
+            let since = *self.hosts[host].full_since.get_or_insert(self.now);
+            return self.check_wait(host, since);
+        }
+        self.hosts[host].full_since = None;
+        let Some(process) = &mut self.hosts[host].process else { return };
+        let message = Message::new(b"", &CONTENT[..size]);
+        let options = PublishOptions { publication: None, is_patient: size == 64 };
+        let Some(number) = process.exchange.send(message, options, self.now, local) else { return };
+        let origin = process.exchange.me();
+        self.judge.published(self.now, host, origin, number);
+        self.deliver(host, origin, number);
+        self.acknowledge_all(host);
+        self.send_messages(host);
+        self.complete(host);
+    }
+
+    /// The subscribers of a node get a message.
+    pub(super) fn deliver(&mut self, host: usize, origin: NodeIncarnation, number: u64) {
+        self.trace.mix(number ^ origin.0 << 40 ^ (host as u64) << 56);
+        self.check_lease(host);
+        self.judge.delivered(self.now, host, origin, number);
+        self.deliver_to_clients(host, origin, number);
+    }
+
+    /// Reports complete publishes.
+    pub(super) fn complete(&mut self, host: usize) {
+        let (local, now) = (self.local(host), self.now);
+        let Some(process) = &mut self.hosts[host].process else { return };
+        let mut completions = Vec::new();
+        process.exchange.complete(local, &mut completions);
+        // Waiting publishers continue, also between two attempts of this simulated one.
+        if process.exchange.outbound().has_room() {
+            self.hosts[host].full_since = None;
+        }
+        let Some(process) = &mut self.hosts[host].process else { return };
+        let (origin, may_act) = (process.exchange.me(), local < process.lease_until && process.is_open);
+        let given_up: Vec<NodeIncarnation> =
+            process.exchange.given_up().filter(|key| process.targets.contains_key(key)).collect();
+        for key in given_up {
+            process.targets.remove(&key);
+            let node = origin.0;
+            trace_line!(self.trace, now, node, "gives up {key:?}");
+        }
+        let deadline = process.exchange.outbound().deadline();
+        self.set_timer(host, NodeEvent::Deadline, deadline);
+        if completions.is_empty() || !may_act {
+            return;
+        }
+        self.check_lease(host);
+        let Some(process) = &self.hosts[host].process else { return };
+        let last = process.exchange.outbound().first_unanswered() - 1;
+        let first = last + 1 - completions.len() as u64;
+        for (number, (sent, _)) in (first..).zip(completions) {
+            self.judge.answered(now, origin, number);
+            self.check_wait(host, sent);
+        }
+    }
+
+    /// Clients get a message. Their node must have a valid lease, because the others may have continued
+    /// without it.
+    fn check_lease(&mut self, host: usize) {
+        let (id, local) = (self.hosts[host].id, self.local(host));
+        let Some(process) = &self.hosts[host].process else { return };
+        if process.is_open && local >= process.lease_until {
+            self.judge.acted_without_lease(self.now, id, local - process.lease_until);
+        }
+    }
+
+    /// A publish must not wait for a slow or dead peer for too long.
+    fn check_wait(&mut self, host: usize, sent: Nanos) {
+        let waited = self.now - sent;
+        if waited <= self.settings.exchange.grace + 20 * MILLISECOND + 4 * self.settings.delay {
+            return;
+        }
+        let is_healthy = |of: usize| {
+            let host = &self.hosts[of];
+            // The node itself, and long enough after earlier faults.
+            host.faults == 0 && host.is_alive && host.healthy_since + 20 * SECOND < sent
+        };
+        let Some(process) = &self.hosts[host].process else { return };
+        let (view, voters) = (process.exchange.view(), process.exchange.voters());
+        let is_there = |node: u64| {
+            view.members.contains_key(&node)
+                && self.host_of.get(&node).is_some_and(|of| {
+                    let peer = self.hosts[*of].process.as_ref();
+                    is_healthy(*of)
+                        && peer.is_some_and(|peer| {
+                            peer.is_open && peer.open_since < sent && peer.exchange.view() == view
+                        })
+                })
+        };
+        let are_same_voters = process.voters_since + SECOND < sent;
+        if is_healthy(host) && are_same_voters && voters.have_majority(is_there) {
+            let node = self.hosts[host].id;
+            self.judge.waited(self.now, node, waited);
+        }
+    }
+
+    /// Performs regular tasks.
+    pub(super) fn tick(&mut self, host: usize) {
+        let local = self.local(host);
+        let Some(process) = &mut self.hosts[host].process else { return };
+        process.exchange.tick(local);
+        process.inbox.extend(process.exchange.events(local).map(Input::Plane));
+        self.complete(host);
+        self.tell_position(host);
+    }
+
+    /// Asks about departed nodes.
+    pub(super) fn advance(&mut self, host: usize) {
+        let (local, now) = (self.local(host), self.now);
+        for step in self.hosts[host].running().exchange.advance(local) {
+            let process = self.hosts[host].running();
+            let me = process.exchange.me();
+            match step {
+                CompletionStep::Ask(ask) => {
+                    _ = self.call(host, ask.to, ask.request(), ANSWER_TIME_MAX, Call::Departed(ask));
+                }
+                CompletionStep::Complete(key, taken) => {
+                    let last = process.exchange.holds(key).last;
+                    trace_line!(
+                        self.trace,
+                        now,
+                        me.0,
+                        "completed {key:?} up to {last:?}, {taken} from other nodes"
+                    );
+                    self.judge.completed(now, me, key, last);
+                    self.tell_position(host);
+                }
+                CompletionStep::Lost((node, _), reason) => {
+                    // Rings are large enough for what any node may lack, except one without clients whose fence is blocked.
+                    if reason == LossReason::Forgotten && (process.is_open || !process.is_blocked) {
+                        self.judge.protocol(
+                            now,
+                            format!("a message of node {node} was dropped before host {host} had it"),
+                        );
+                    }
+                    self.input(host, Input::Plane(PlaneEvent::Hole { by: me.1, node, reason }));
+                }
+            }
+        }
+        let next = self.hosts[host].running().exchange.next_ask();
+        self.set_timer(host, NodeEvent::Advance, next);
+    }
+
+    /// Answers the questions about departed nodes whose view is installed.
+    pub(super) fn answer_queries(&mut self, host: usize) {
+        let process = self.hosts[host].running();
+        let due = process.queries.extract_if(.., |(_, query)| query.epoch <= process.exchange.view().epoch);
+        for (asker, held) in
+            due.map(|(asker, query)| (asker, process.exchange.answer_query(&query))).collect::<Vec<_>>()
+        {
+            self.reply(host, asker, reply::Kind::CompletionQuery(held));
+        }
+    }
+
+    /// Processes the reply about a departed node, or its absence.
+    pub(super) fn take_missing(&mut self, host: usize, ask: &Ask, reply: Option<reply::Kind>) {
+        let (local, process, mut numbers) = (self.local(host), self.hosts[host].running(), Vec::new());
+        process
+            .exchange
+            .take_reply(ask, reply, local < process.lease_until, local, |number, _| numbers.push(number));
+        numbers.into_iter().for_each(|number| self.deliver(host, ask.about, number));
+        self.advance(host);
+    }
+}

@@ -1,0 +1,204 @@
+//! A member that answers but cannot keep up with the log: it leaves the view, costs the others nothing, and returns when it can.
+
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use carillon_cluster_tests::{Cluster, ClusterSettings, EntryLoad, PATIENCE, SlowDisk, Wire, eventually};
+use carillon_proto::resp::Value;
+
+use crate::ms;
+
+/// The load: more than the slow member can follow.
+const BYTES_PER_S: u64 = 4_000_000;
+
+/// Limits for the other nodes, whatever the slow member does.
+const DISK_MAX: u64 = 250_000_000;
+const MEMORY_MAX: u64 = 200_000_000;
+
+/// Longest time without a reply at a healthy node, with a slow follower.
+const WAIT_MAX: Duration = Duration::from_millis(1500);
+
+/// Shortest duration of the fault: `CARILLON_TEST_SECONDS`, or these seconds.
+fn duration(seconds: u64) -> Duration {
+    let given = std::env::var("CARILLON_TEST_SECONDS").ok().and_then(|seconds| seconds.parse().ok());
+    Duration::from_secs(given.unwrap_or(seconds))
+}
+
+fn size_of(folder: &Path) -> u64 {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let size = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => size_of(&entry.path()),
+        Ok(metadata) => metadata.len(),
+        // The node has just deleted it.
+        Err(_) => 0,
+    };
+    entries.map(size).sum()
+}
+
+fn memory_of(pid: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
+    kib.unwrap_or_default() * 1024
+}
+
+/// The member that becomes slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Slow {
+    Leader,
+    Follower,
+}
+
+/// Slows a member down during the load, and then makes it fast again.
+fn slow_down(
+    which: Slow,
+    seconds: u64,
+    slow_down: impl FnOnce(&mut Cluster, usize),
+    recover: impl FnOnce(&mut Cluster, usize),
+) {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    let folder = cluster.folder().to_owned();
+    for index in 0..3 {
+        let disk = SlowDisk::prepare(&folder, &format!("disk{index}")).expect("cc can be run");
+        cluster.nodes[index].set_slow_disk(disk);
+    }
+    cluster.start();
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let slow = if which == Slow::Leader { leader } else { (leader + 1) % 3 };
+    let healthy: Vec<usize> = (0..3).filter(|node| *node != slow).collect();
+    let addrs: Vec<_> = healthy.iter().map(|node| cluster.nodes[*node].client).collect();
+    // It never sends anything, so only the node itself can notice that its lease has expired.
+    let mut subscriber = Wire::connect(cluster.nodes[slow].client);
+    subscriber.ask(&["subscribe", "news"]);
+    let load = EntryLoad::start(&addrs, BYTES_PER_S);
+    cluster.wait("the load runs", || (load.take().count > 0).then_some(()));
+    slow_down(&mut cluster, slow);
+    let (start, mut disk, mut memory) = (Instant::now(), 0, 0);
+    let mut left = None;
+    while start.elapsed() < duration(seconds) || left.is_none() && start.elapsed() < PATIENCE {
+        std::thread::sleep(ms(250));
+        for node in &healthy {
+            disk = disk.max(size_of(&cluster.nodes[*node].data));
+            memory = memory.max(cluster.nodes[*node].pid().map_or(0, memory_of));
+        }
+        if left.is_none() && cluster.nodes[slow].readiness().is_err() {
+            left = Some(start.elapsed());
+        }
+    }
+    let replies = load.take();
+    eprintln!(
+        "{replies:?}; a healthy node's disk had at most {} MB, its memory {} MB; the slow member left after {left:?}",
+        disk / 1_000_000,
+        memory / 1_000_000
+    );
+    recover(&mut cluster, slow);
+    let healed = Instant::now();
+    cluster.wait_until_serving(&[0, 1, 2]);
+    eprintln!("the slow member serves again after {:?}", healed.elapsed());
+    drop(load);
+    assert!(disk <= DISK_MAX, "a healthy node's folder had {disk} bytes");
+    assert!(memory <= MEMORY_MAX, "a healthy node's process had {memory} bytes");
+    // Until a slow leader is replaced, the entries of all clients wait for it.
+    let wait_max = if which == Slow::Leader { cluster.settings.eviction } else { WAIT_MAX };
+    assert!(
+        replies.longest_wait <= wait_max,
+        "a client of a healthy node waited for {:?}",
+        replies.longest_wait
+    );
+    assert!(left.is_some(), "the slow member stayed in the view");
+    assert!(subscriber.try_receive().is_err(), "its subscriber was disconnected");
+    let last = |node: usize| {
+        Wire::connect(cluster.nodes[node].client).ask(&["xrevrange", "load", "+", "-", "count", "1"])
+    };
+    let expected = last(healthy[0]);
+    assert!(matches!(&expected, Value::Array(entries) if entries.len() == 1), "{expected:?}");
+    assert!(eventually(Duration::from_secs(5), || (last(slow) == expected).then_some(())).is_some());
+}
+
+fn with_8_mbit(which: Slow, seconds: u64) {
+    slow_down(
+        which,
+        seconds,
+        |cluster, slow| cluster.network.set_access(slow, 8_000_000),
+        |cluster, _| cluster.network.heal(),
+    );
+}
+
+fn with_syncs_of(sync: Duration, which: Slow) {
+    slow_down(
+        which,
+        8,
+        |cluster, slow| cluster.nodes[slow].set_sync_delay(sync),
+        |cluster, slow| cluster.nodes[slow].set_sync_delay(Duration::ZERO),
+    );
+}
+
+fn with_3_percent_of_a_core(which: Slow) {
+    slow_down(
+        which,
+        8,
+        |cluster, slow| cluster.nodes[slow].set_throttle(Some(3)),
+        |cluster, slow| cluster.nodes[slow].set_throttle(None),
+    );
+}
+
+#[test]
+fn a_follower_with_8_mbit_harms_only_itself() {
+    // Long enough to exceed what the leader keeps for it.
+    with_8_mbit(Slow::Follower, 40);
+}
+
+#[test]
+fn a_leader_with_8_mbit_harms_only_itself() {
+    with_8_mbit(Slow::Leader, 8);
+}
+
+#[test]
+fn a_follower_with_syncs_of_a_second_harms_only_itself() {
+    with_syncs_of(Duration::from_secs(1), Slow::Follower);
+}
+
+#[test]
+fn a_leader_with_syncs_of_a_second_harms_only_itself() {
+    with_syncs_of(Duration::from_secs(1), Slow::Leader);
+}
+
+#[test]
+fn a_follower_with_a_hung_disk_harms_only_itself() {
+    with_syncs_of(SlowDisk::HUNG, Slow::Follower);
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_harms_only_itself() {
+    with_syncs_of(SlowDisk::HUNG, Slow::Leader);
+}
+
+#[test]
+fn a_follower_with_3_percent_of_a_core_harms_only_itself() {
+    with_3_percent_of_a_core(Slow::Follower);
+}
+
+#[test]
+fn a_leader_with_3_percent_of_a_core_harms_only_itself() {
+    with_3_percent_of_a_core(Slow::Leader);
+}
+
+/// The node continued without the task, and said that it was ready.
+#[test]
+fn a_panic_in_any_task_ends_only_that_node() {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    let folder = cluster.folder().to_owned();
+    cluster.nodes.iter_mut().for_each(|node| node.allow_panics(&folder));
+    cluster.start();
+    let _load = EntryLoad::start(&cluster.client_addrs(), BYTES_PER_S / 10);
+    for node in (0..3).cycle().take(12) {
+        assert_ne!(cluster.nodes[node].panic(), Some(0));
+        let reply = Wire::connect(cluster.nodes[(node + 1) % 3].client).ask(&["set", "key", "value"]);
+        assert_eq!(reply, Value::Simple("OK".to_owned()));
+        cluster.nodes[node].start();
+        cluster.wait_until_serving(&[0, 1, 2]);
+    }
+}

@@ -1,0 +1,48 @@
+//! Text files as editors and shells save them. Windows PowerShell 5 writes UTF-16, and Notepad can begin UTF-8 with a byte-order mark.
+
+use std::borrow::Cow;
+
+const MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// The text of a file in UTF-8, without a byte-order mark. Other bytes stay as they are: a password can be any bytes.
+pub fn decode(file: &[u8]) -> Cow<'_, [u8]> {
+    let converted = match file {
+        [0xff, 0xfe, text @ ..] | text @ [1..0x80, 0, 1..0x80, 0, ..] => utf16(text, u16::from_le_bytes),
+        [0xfe, 0xff, text @ ..] | text @ [0, 1..0x80, 0, 1..0x80, ..] => utf16(text, u16::from_be_bytes),
+        _ => None,
+    };
+    converted.map_or(Cow::Borrowed(without_mark(file)), |text| Cow::Owned(text.into_bytes()))
+}
+
+fn utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (units, []) = text.as_chunks() else { return None };
+    char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
+}
+
+fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix(MARK).unwrap_or(text)
+}
+
+/// A PEM file for a parser that silently skips each block with anything before `-----BEGIN`. Joined files have a mark before each block.
+pub fn pem(file: &[u8]) -> Vec<u8> {
+    let text = decode(file);
+    let lines = text.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));
+    lines.flat_map(|line| [without_mark(line).trim_ascii(), b"\n"]).flatten().copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_that_are_no_text_stay() {
+        for bytes in [&b"\xff\xfe\x00\xd8ab"[..], b"\xff\xfeodd", b"gr\xfcn", b"a\0", b""] {
+            assert_eq!(decode(bytes), bytes);
+        }
+    }
+
+    #[test]
+    fn joined_pem_files_lose_all_their_marks() {
+        assert_eq!(pem("\u{feff}one \n\u{feff}\ttwo".as_bytes()), b"one\ntwo\n");
+    }
+}
