@@ -8,7 +8,7 @@
 
 import { createServer } from 'node:http';
 import { createAdapter } from '@socket.io/redis-adapter';
-import { Broker, connect } from 'carillon';
+import { Broker, connect, drain } from 'carillon';
 import express from 'express';
 import { Server } from 'socket.io';
 
@@ -50,7 +50,7 @@ io.on('connection', (socket) => {
 http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhost:${http.address().port}`));
 
 process.once('SIGTERM', async () => {
-  await io.close();
+  await drain(io, { overMs: 5_000 });
   await carillon.close();
   await broker?.close();
 });

@@ -8,9 +8,11 @@ import type { Connection } from './connection.js';
 import { Dialer, backoffMs } from './dialer.js';
 import { CarillonError, type ErrorCode, handled, textOf } from './error.js';
 import type { Settings } from './options.js';
-import { Requests, commandOf } from './requests.js';
+import type { Position } from './position.js';
+import { Requests } from './requests.js';
 import type { Reply, Word } from './resp.js';
 import { type Gap, type Kind, type Settled, type Subscriber, Subscriptions } from './subscriptions.js';
+import { type Argument, commandOf, toText, toWord } from './words.js';
 
 export type Status = 'connecting' | 'ready' | 'reconnecting' | 'end';
 
@@ -24,7 +26,7 @@ export interface Stats {
   gaps: number;
   /** Duplicate messages that were dropped. */
   duplicates: number;
-  /** Publishes that were sent again because the reply was missing. */
+  /** Publishes and other changes that were sent again because the reply was missing. */
   repeated: number;
   /** Commands without a reply that were not sent again. */
   unanswered: number;
@@ -74,6 +76,11 @@ export abstract class Client extends EventEmitter {
     return this.#connection?.server;
   }
 
+  /** @internal For the adapter, as are the events `copy` and `position`. */
+  get position(): Position {
+    return this.subscriptions.position;
+  }
+
   /** @internal Sends a command for this package. */
   ask(words: readonly Word[]): Promise<Reply> {
     return this.requests.send(words);
@@ -95,6 +102,15 @@ export abstract class Client extends EventEmitter {
         await pause(REPORT_MS, undefined, { ref: false });
       }
     }
+  }
+
+  /** The keys of each reply to SCAN, from a cursor to the end. */
+  protected async *scanPages(cursor: Argument, options: readonly Argument[]): AsyncGenerator<string[]> {
+    do {
+      const [next, keys] = toText(await this.command(['SCAN', cursor, ...options].map(toWord))) as [string, string[]];
+      cursor = next;
+      yield keys;
+    } while (cursor !== '0');
   }
 
   /** Subscribes after all earlier commands. `settled` is called once: when a server has confirmed all names or rejected one. */
@@ -211,6 +227,8 @@ export abstract class Client extends EventEmitter {
         }
       },
       duplicate: () => (this.stats.duplicates += 1),
+      copy: (channel, payload) => this.#notify('copy', channel, payload),
+      positioned: () => this.#notify('position'),
       gap: (gap: Gap) => {
         this.stats.gaps += 1;
         this.#notify('gap', gap);

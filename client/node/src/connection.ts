@@ -113,7 +113,7 @@ export class Connection {
       return;
     }
     this.#waiting.push({ answered, confirmations, replies, blockMs });
-    if (this.#output.push(bytes) === 1) process.nextTick(() => this.#flush());
+    if (this.#output.push(bytes) === 1) process.nextTick(() => this.flush());
   }
 
   /** Ends the connection. Only the first reason is used. */
@@ -139,10 +139,11 @@ export class Connection {
     if (ping instanceof Error && !/^NOPERM/.test(ping.message)) throw ping;
   }
 
-  #flush(): void {
+  /** Writes the commands now, not at the end of the tick. */
+  flush(): void {
     const output = this.#output;
     this.#output = [];
-    if (this.#end) return;
+    if (this.#end || output.length === 0) return;
     const size = output.reduce((sum, bytes) => sum + bytes.length, 0);
     if (output.length === 1 || size <= JOINED_BYTES_MAX) {
       this.#socket.write(output.length === 1 ? output[0]! : Buffer.concat(output, size));

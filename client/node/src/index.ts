@@ -7,6 +7,7 @@ import { type Options, settingsOf } from './options.js';
 export { Broker, type BrokerStatus, type ClientOptions } from './broker.js';
 export { Carillon } from './carillon.js';
 export type { Stats, Status } from './client.js';
+export { type Drainable, type DrainOptions, drain } from './drain.js';
 export { CarillonError, type ErrorCode } from './error.js';
 export type { Options } from './options.js';
 export type { Reply } from './resp.js';

@@ -1,9 +1,11 @@
+import { Readable } from 'node:stream';
 import { Client } from './client.js';
+import { type Arguments, IOREDIS_METHODS, type IoredisResults, defineMethods } from './commands.js';
 import { handled } from './error.js';
 import type { Reply } from './resp.js';
 import type { Kind, Settled } from './subscriptions.js';
 import { Transaction } from './transaction.js';
-import { type Argument, inPairs, toText, toWord } from './words.js';
+import { type Argument, inPairs, named, toText, toWord } from './words.js';
 
 type Callback = (error: Error | null, reply?: Reply) => void;
 /** Names as separate arguments or as lists. A function as the last argument is a callback. */
@@ -11,6 +13,9 @@ type Names = (Argument | readonly Argument[] | Callback)[];
 
 /** Each message is emitted twice, as in ioredis: with strings, and with Buffers. */
 const EVENTS = { channel: 'message', pattern: 'pmessage', shard: 'smessage' } as const;
+
+type Methods = { [Name in keyof IoredisResults]: (...args: (Arguments | Callback)[]) => Promise<IoredisResults[Name]> };
+export interface IoredisClient extends Methods {}
 
 /**
  * A client with the pub/sub methods and events of ioredis. Socket.IO's adapters accept it instead of `new Redis()`.
@@ -74,8 +79,8 @@ export class IoredisClient extends Client {
     return this.call('PING');
   }
 
-  get(key: Argument): Promise<Reply> {
-    return this.call('GET', key);
+  get(key: Argument, callback?: Callback): Promise<Reply> {
+    return this.call('GET', key, callback);
   }
 
   /** With the options of SET, such as `"PX", 5000`. */
@@ -85,6 +90,11 @@ export class IoredisClient extends Client {
 
   del(...keys: (Argument | readonly Argument[])[]): Promise<Reply> {
     return this.call('DEL', ...keys);
+  }
+
+  /** A stream of lists of keys. There is no `scanIterator` here: packages take a client with that method for node-redis. */
+  scanStream({ match, count, type }: { match?: string; count?: number; type?: string } = {}): Readable {
+    return Readable.from(this.scanPages('0', named({ MATCH: match, COUNT: count, TYPE: type })));
   }
 
   /** Resolves with the id of the entry. */
@@ -150,6 +160,9 @@ export class IoredisClient extends Client {
     return settle(promise, callback);
   }
 }
+
+// The last argument can be a callback.
+defineMethods(IoredisClient.prototype, IOREDIS_METHODS, (client, command, args) => client.call(command, args.slice(0, -1), args.at(-1)));
 
 /** The adapters do not handle rejections, which must not end the process. */
 function settle<T extends Reply>(promise: Promise<T>, callback?: Callback): Promise<T> {

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { CarillonError } from './error.js';
+import { missingBroker, platform, platformFile } from './platform.js';
 
 export interface NativeSetting {
   name: string;
@@ -40,18 +41,18 @@ interface Native {
   start(settings: NativeSetting[]): Promise<NativeNode>;
 }
 
-/** The file name of the module for this platform, as in `build.sh`. */
-function moduleName(): string {
-  const { header } = process.report.getReport() as unknown as { header: { glibcVersionRuntime?: string } };
-  const libc = process.platform !== 'linux' ? '' : header.glibcVersionRuntime ? '-gnu' : '-musl';
-  return `carillon-${process.platform}-${process.arch}${libc}.node`;
+/** A module that `native/build.sh` has compiled comes before that of the platform's package. */
+function moduleFile(): string | undefined {
+  const compiled = path.join(__dirname, '..', 'prebuilt', `carillon-${platform()}.node`);
+  return existsSync(compiled) ? compiled : platformFile('carillon.node');
 }
 
 let loaded: Native | undefined;
 
 export function native(): Native {
   if (loaded) return loaded;
-  const file = process.env.CARILLON_NATIVE ?? path.join(__dirname, '..', 'prebuilt', moduleName());
+  const file = process.env.CARILLON_NATIVE ?? moduleFile();
+  if (file === undefined) throw new CarillonError('INVALID', missingBroker());
   if (!existsSync(file)) {
     throw new CarillonError('INVALID', `there is no broker for this platform at ${file}; client/node/native/build.sh in Carillon's repository builds it`);
   }

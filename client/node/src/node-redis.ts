@@ -1,9 +1,10 @@
 import { Client } from './client.js';
+import { type Arguments, NODE_REDIS_METHODS, type NodeRedisResults, defineMethods } from './commands.js';
 import { handled } from './error.js';
 import type { Reply } from './resp.js';
 import type { Kind, Settled } from './subscriptions.js';
 import { Transaction } from './transaction.js';
-import { type Argument, inPairs, toText, toWord } from './words.js';
+import { type Argument, inPairs, named, toText, toWord } from './words.js';
 
 /** Both arguments are Buffers if the last argument of `subscribe` is `true`. */
 type Listener<IsBuffer extends boolean> = (message: IsBuffer extends true ? Buffer : string, channel: IsBuffer extends true ? Buffer : string) => unknown;
@@ -39,6 +40,40 @@ export interface StreamMessages {
   name: string;
   messages: StreamMessage[];
 }
+
+/** When a key expires: `{ type: "EX", value: 5 }`, or `{ EX: 5 }` as in node-redis 4. */
+export interface Expiry {
+  type?: 'EX' | 'PX' | 'EXAT' | 'PXAT' | 'KEEPTTL' | 'PERSIST';
+  value?: number;
+  EX?: number;
+  PX?: number;
+  EXAT?: number;
+  PXAT?: number;
+  KEEPTTL?: boolean;
+  PERSIST?: boolean;
+}
+
+export interface SetOptions extends Omit<Expiry, 'type' | 'value' | 'PERSIST'> {
+  expiration?: Expiry | 'KEEPTTL';
+  condition?: 'NX' | 'XX';
+  NX?: boolean;
+  XX?: boolean;
+  GET?: boolean;
+}
+
+export interface ScanOptions {
+  MATCH?: string;
+  COUNT?: number;
+  TYPE?: string;
+}
+
+export interface ScriptOptions {
+  keys?: readonly Argument[];
+  arguments?: readonly Argument[];
+}
+
+type Methods = { [Name in keyof NodeRedisResults]: (...args: Arguments[]) => Promise<NodeRedisResults[Name]> };
+export interface NodeRedisClient extends Methods {}
 
 /**
  * A client with the pub/sub methods and events of node-redis (`createClient`).
@@ -109,8 +144,43 @@ export class NodeRedisClient extends Client {
     return this.sendCommand(['GET', key]);
   }
 
-  set(key: Argument, value: Argument, { EX, PX }: { EX?: number; PX?: number } = {}): Promise<Reply> {
-    return this.sendCommand(['SET', key, value, ...named({ EX, PX })]);
+  set(key: Argument, value: Argument, { expiration, condition, NX, XX, GET, ...expiry }: SetOptions = {}): Promise<Reply> {
+    const expires = expiration === 'KEEPTTL' ? [expiration] : expiryWords(expiration ?? expiry);
+    return this.sendCommand(['SET', key, value, ...expires, ...(condition ? [condition] : []), ...named({ NX, XX, GET })]);
+  }
+
+  getEx(key: Argument, expiry: Expiry): Promise<Reply> {
+    return this.sendCommand(['GETEX', key, ...expiryWords(expiry)]);
+  }
+
+  copy(source: Argument, destination: Argument, { DB, REPLACE }: { DB?: number; REPLACE?: boolean } = {}): Promise<Reply> {
+    return this.sendCommand(['COPY', source, destination, ...named({ DB, REPLACE })]);
+  }
+
+  objectEncoding(key: Argument): Promise<Reply> {
+    return this.sendCommand(['OBJECT', 'ENCODING', key]);
+  }
+
+  async scan(cursor: Argument, { MATCH, COUNT, TYPE }: ScanOptions = {}): Promise<{ cursor: string; keys: string[] }> {
+    const [next, keys] = (await this.sendCommand(['SCAN', cursor, ...named({ MATCH, COUNT, TYPE })])) as [string, string[]];
+    return { cursor: next, keys };
+  }
+
+  /** Yields lists of keys, as node-redis does from version 5 on. */
+  scanIterator({ cursor = '0', MATCH, COUNT, TYPE }: ScanOptions & { cursor?: Argument } = {}): AsyncGenerator<string[]> {
+    return this.scanPages(cursor, named({ MATCH, COUNT, TYPE }));
+  }
+
+  eval(script: Argument, { keys = [], arguments: args = [] }: ScriptOptions = {}): Promise<Reply> {
+    return this.sendCommand(['EVAL', script, keys.length, ...keys, ...args]);
+  }
+
+  evalSha(digest: Argument, { keys = [], arguments: args = [] }: ScriptOptions = {}): Promise<Reply> {
+    return this.sendCommand(['EVALSHA', digest, keys.length, ...keys, ...args]);
+  }
+
+  scriptLoad(script: Argument): Promise<Reply> {
+    return this.sendCommand(['SCRIPT', 'LOAD', script]);
   }
 
   del(keys: Argument | readonly Argument[]): Promise<Reply> {
@@ -125,6 +195,14 @@ export class NodeRedisClient extends Client {
 
   async xRange(key: Argument, start: Argument, end: Argument, { COUNT }: { COUNT?: number } = {}): Promise<StreamMessage[]> {
     return messagesOf(await this.sendCommand(['XRANGE', key, start, end, ...named({ COUNT })]));
+  }
+
+  async xRevRange(key: Argument, end: Argument, start: Argument, { COUNT }: { COUNT?: number } = {}): Promise<StreamMessage[]> {
+    return messagesOf(await this.sendCommand(['XREVRANGE', key, end, start, ...named({ COUNT })]));
+  }
+
+  xTrim(key: Argument, strategy: 'MAXLEN' | 'MINID', threshold: Argument, { strategyModifier = '=', LIMIT }: { strategyModifier?: '=' | '~'; LIMIT?: number } = {}): Promise<Reply> {
+    return this.sendCommand(['XTRIM', key, strategy, strategyModifier, threshold, ...named({ LIMIT })]);
   }
 
   /** BLOCK needs a separate client, because later commands wait for it. */
@@ -213,6 +291,8 @@ export class NodeRedisClient extends Client {
   }
 }
 
+defineMethods(NodeRedisClient.prototype, NODE_REDIS_METHODS, (client, command, args) => client.sendCommand([command, ...args]));
+
 /** Throws if a name is invalid, for instance because a setting of the application is missing. It would prevent all later subscriptions. */
 function textsOf(names: Names): string[] {
   return ([names].flat() as unknown[]).map((name) => {
@@ -221,9 +301,9 @@ function textsOf(names: Names): string[] {
   });
 }
 
-/** The words of all options that have a value: each name, then its value. */
-function named(options: Record<string, number | undefined>): Argument[] {
-  return Object.entries(options).flatMap(([name, value]) => (value === undefined ? [] : [name, value]));
+function expiryWords({ type, value, EX, PX, EXAT, PXAT, KEEPTTL, PERSIST }: Expiry): Argument[] {
+  if (!type) return named({ EX, PX, EXAT, PXAT, KEEPTTL, PERSIST });
+  return named({ [type]: value ?? true });
 }
 
 function messagesOf(entries: Reply): StreamMessage[] {

@@ -12,12 +12,14 @@ export interface Options {
   name?: string;
 
   /**
-   * What to do with a publish if the connection breaks before its reply. The server may have delivered it.
+   * What to do with a publish or another change if the connection breaks before its reply. The server may have executed it.
    *
-   * - `repeat` (default): sends it again. Subscribers with this client receive it once; those with another library can receive it twice.
-   * - `fail`: does not send it again. It arrives once or not at all.
+   * - `repeat` (default): sends it again if that is safe, as for PUBLISH and SET; commands such as INCR fail. Subscribers with this client
+   *   receive a message once; those with another library can receive it twice.
+   * - `repeat-all`: sends it again in any case, as ioredis does. It can run twice.
+   * - `fail`: does not send it again. It runs once or not at all.
    */
-  unanswered?: 'repeat' | 'fail';
+  unanswered?: 'repeat' | 'repeat-all' | 'fail';
 
   /** Maximum size of all commands that wait for a server or a reply, in bytes. Above it, commands fail. Default: 64 MiB. */
   queueBytesMax?: number;
@@ -74,8 +76,8 @@ export function settingsOf(options: Options): Settings {
     }
   }
   const settings: Settings = { ...DEFAULTS, ...Object.fromEntries(given) };
-  if (settings.unanswered !== 'fail' && settings.unanswered !== 'repeat') {
-    throw new CarillonError('INVALID', `the option unanswered is '${String(settings.unanswered)}'; it must be 'repeat' or 'fail'`);
+  if (!['repeat-all', 'repeat', 'fail'].includes(settings.unanswered)) {
+    throw new CarillonError('INVALID', `the option unanswered is '${String(settings.unanswered)}'; it must be 'repeat-all', 'repeat' or 'fail'`);
   }
   return settings;
 }

@@ -12,6 +12,17 @@ export class Position {
   /** The number of the last message of each origin. */
   #last = new Map<string, number>();
 
+  /** The origin of the message that is being delivered. */
+  origin = '';
+
+  get epoch(): number {
+    return this.#epoch;
+  }
+
+  get last(): ReadonlyMap<string, number> {
+    return this.#last;
+  }
+
   /** Records a message. Returns false for a duplicate. */
   note(origin: Buffer, number: number): boolean {
     const name = nameOf(origin);
@@ -19,6 +30,7 @@ export class Position {
     if (last !== undefined && number <= last) return false;
     if (last === undefined && this.#last.size === ORIGINS_MAX) throw tooMany('messages');
     this.#last.set(name, number);
+    this.origin = name;
     return true;
   }
 

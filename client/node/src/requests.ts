@@ -5,10 +5,12 @@ import type { Connection } from './connection.js';
 import { CarillonError, type ErrorCode, handled } from './error.js';
 import type { Settings } from './options.js';
 import { Queue } from './queue.js';
+import { type Effect, effectOf } from './repeats.js';
 import { type Reply, type Word, encode } from './resp.js';
+import { type StreamEvent, StreamEvents } from './stream-events.js';
+import { StreamRead } from './stream-read.js';
+import { commandOf } from './words.js';
 
-/** Commands that change nothing, and can always be repeated. */
-const READS = new Set(['PUBSUB', 'PING', 'ECHO', 'TIME', 'INFO', 'GET', 'EXISTS', 'XREAD', 'XRANGE', 'XLEN']);
 const PUBLISHES = new Set(['PUBLISH', 'SPUBLISH']);
 /** Commands that carry an event. Socket.IO's adapters ignore their replies, so the client reports a refusal. */
 const EVENTS = new Set([...PUBLISHES, 'XADD']);
@@ -20,7 +22,13 @@ const REQUEST_BYTES = 256;
 interface Request {
   bytes: Buffer;
   replies: number;
-  isRead: boolean;
+  command: string;
+  effect: Effect;
+  read: StreamRead | undefined;
+  event: StreamEvent | undefined;
+  /** It is a transaction after WATCH, which is valid only on the same connection. */
+  isWatched: boolean;
+  wasSent: boolean;
   /** How many publishes it has: a transaction can have several. */
   publishes: number;
   hasEvent: boolean;
@@ -62,6 +70,13 @@ export class Requests {
   #nextNumber = 1;
   /** The number that the server assigns to the next publish; `undefined` before it is set, `null` if the server does not support it. */
   #serverNumber: number | null | undefined;
+  readonly #events = new StreamEvents();
+  /** Events without a reply from the last server. Nothing is sent until the client has looked for them in their streams. */
+  #doubtful: StreamEvent[] = [];
+  /** The last XREAD, if it waited at `$` and found nothing. */
+  #emptyRead: StreamRead | undefined;
+  /** The connection that watches keys for the next transaction. */
+  #watching: Connection | undefined;
   #isClosed = false;
   /** The client closes after the commands that it has. */
   #isFinishing = false;
@@ -82,7 +97,7 @@ export class Requests {
     return this.#send(commandOf(words), encode(words), 1, [words]);
   }
 
-  /** Sends commands as a transaction. If the connection breaks, the complete transaction is sent again. */
+  /** Sends commands as a transaction. If the connection breaks, it is sent again completely or not at all. */
   sendTogether(commands: readonly (readonly Word[])[]): Promise<Reply> {
     const all = [['MULTI'], ...commands, ['EXEC']];
     return this.#send('EXEC', Buffer.concat(all.map(encode)), all.length, commands);
@@ -101,7 +116,23 @@ export class Requests {
     const blockMs = command === 'XREAD' || command === 'XREADGROUP' ? blockMsOf(commands[0]!) : 0;
     const unsuitable = names.find((name) => UNSUITABLE.has(name));
     const promise = new Promise<Reply>((resolve, reject) => {
-      const request = { bytes, replies, isRead: READS.has(command), publishes, hasEvent, blockMs, number: undefined, deadline: performance.now() + this.#settings.queueMsMax, resolve, reject };
+      const request: Request = {
+        bytes,
+        replies,
+        command,
+        effect: effectOf(commands),
+        read: command === 'XREAD' && blockMs > 0 ? StreamRead.of(commands[0]!) : undefined,
+        event: command === 'XADD' ? this.#events.eventOf(commands[0]!) : undefined,
+        isWatched: false,
+        wasSent: false,
+        publishes,
+        hasEvent,
+        blockMs,
+        number: undefined,
+        deadline: performance.now() + this.#settings.queueMsMax,
+        resolve,
+        reject,
+      };
       if (this.#isClosed || this.#isFinishing) {
         reject(new CarillonError('CLOSED', 'the client was closed'));
       } else if (unsuitable) {
@@ -126,8 +157,13 @@ export class Requests {
   /** Sends on this connection from now on. */
   attach(connection: Connection): void {
     this.#connection = connection;
-    this.#serverNumber = this.#settings.unanswered === 'repeat' ? undefined : null;
-    this.pump();
+    this.#serverNumber = this.#settings.unanswered === 'fail' ? null : undefined;
+    if (this.#doubtful.length === 0) return this.pump();
+    void this.#events.find(this.#doubtful, connection).then(() => {
+      if (connection.hasEnded) return;
+      this.#doubtful = [];
+      this.pump();
+    });
   }
 
   /** The connection is gone, and has failed all that it had not answered. */
@@ -168,15 +204,39 @@ export class Requests {
         next();
         continue;
       }
-      if (!this.#connection || this.#connection.isBusy || this.#owner.mustWait()) {
+      if (!this.#connection || this.#connection.isBusy || this.#doubtful.length > 0 || this.#owner.mustWait()) {
         this.#timer ??= setTimeout(() => this.#expire(), Math.max(0, next.deadline - performance.now())).unref();
         return;
       }
       this.#unsent.shift();
-      const request = next;
-      if (request.publishes > 0) this.#setNumber(request);
-      this.#connection.write(request.bytes, (reply) => this.#answered(request, reply), 0, request.replies, request.blockMs);
+      this.#write(next, this.#connection);
     }
+  }
+
+  #write(request: Request, connection: Connection): void {
+    const { read, event } = request;
+    if (event?.id) return this.#resolve(request, event.id);
+    if (!this.#keepsWatch(request, connection)) {
+      // The keys may have changed unnoticed. Redis aborts a transaction with this reply.
+      connection.send(['UNWATCH'], () => this.pump());
+      return this.#resolve(request, null);
+    }
+    if (request.wasSent && request.effect !== 'read') this.#owner.repeats();
+    request.wasSent = true;
+    if (request.publishes > 0) this.#setNumber(request);
+    if (this.#emptyRead) read?.continueAfter(this.#emptyRead);
+    const bytes = read ? encode(read.prepare(connection)) : request.bytes;
+    connection.write(bytes, (reply) => this.#answered(request, reply), 0, request.replies, request.blockMs);
+  }
+
+  /** Follows WATCH. Returns false for a transaction whose keys were watched by another connection. */
+  #keepsWatch(request: Request, connection: Connection): boolean {
+    const [{ command }, watching] = [request, this.#watching];
+    if (request.wasSent) return true;
+    if (command === 'WATCH') this.#watching ??= connection;
+    else if (command === 'EXEC' || command === 'UNWATCH' || command === 'DISCARD') this.#watching = undefined;
+    request.isWatched = request.replies > 1 && watching !== undefined;
+    return !request.isWatched || watching === connection;
   }
 
   /** The server counts the publishes of a connection (docs/RESUME.md of Carillon). This sets the counter when its value is not the next one. */
@@ -197,22 +257,36 @@ export class Requests {
   }
 
   #answered(request: Request, reply: Reply): void {
-    const isUnanswered = reply instanceof CarillonError && reply.code !== 'REPLY';
-    if (isUnanswered && (request.isRead || this.#settings.unanswered === 'repeat') && !this.#isClosed) {
-      if (!request.isRead) this.#owner.repeats();
-      this.#again.push(request);
-      return;
-    }
-    this.#bytes -= costOf(request);
-    if (isUnanswered) {
-      this.#fail(request, 'UNANSWERED', reply.message);
-    } else if (reply instanceof CarillonError) {
+    if (!(reply instanceof CarillonError)) {
+      if (request.event && Buffer.isBuffer(reply)) this.#events.stored(request.event, reply);
+      if (request.command === 'XREAD') this.#emptyRead = reply === null ? request.read : undefined;
+      this.#resolve(request, reply);
+    } else if (reply.code === 'REPLY') {
+      this.#bytes -= costOf(request);
       request.reject(reply);
       if (request.hasEvent) this.#owner.failed(reply);
+    } else if (this.#mayRepeat(request)) {
+      if (request.event) this.#doubtful.push(request.event);
+      this.#again.push(request);
+      return;
     } else {
-      request.resolve(reply);
+      this.#bytes -= costOf(request);
+      this.#fail(request, 'UNANSWERED', reply.message);
     }
     if (this.#unsent.length > 0) this.pump();
+  }
+
+  #mayRepeat({ effect, read, event, isWatched }: Request): boolean {
+    const { unanswered } = this.#settings;
+    if (this.#isClosed || isWatched) return false;
+    if (unanswered === 'repeat-all') return true;
+    if (effect === 'read') return read?.isRepeatable ?? true;
+    return unanswered === 'repeat' && (effect === 'repeatable' || event !== undefined);
+  }
+
+  #resolve(request: Request, reply: Reply): void {
+    this.#bytes -= costOf(request);
+    request.resolve(reply);
   }
 
   #expire(): void {
@@ -230,11 +304,6 @@ export class Requests {
     request.reject(error);
     this.#owner.failed(error);
   }
-}
-
-/** The name of a command in upper case. */
-export function commandOf(words: readonly Word[]): string {
-  return String(words[0]).toUpperCase();
 }
 
 /** The value of BLOCK in XREAD and XREADGROUP. Redis waits without a limit if it is 0. */

@@ -78,7 +78,7 @@ export interface BrokerSettings {
   dataDir?: string;
   /** Threads that serve clients. Default: `1`. */
   shards?: number;
-  /** Shortest time between two writes to clients and other nodes, in milliseconds. Messages of that time are sent together, which costs less processor time but delays them. 0 sends them at once. Default: `0`. */
+  /** Shortest time between two writes to clients and other nodes, in milliseconds. Messages of that time are sent together, which costs less processor time but delays them. With 0, only a busy node gathers messages, for up to 2 ms. Default: `0`. */
   flushIntervalMs?: number;
   /** Bytes of recent messages from all nodes that clients can resume from. 0 keeps only what the nodes need themselves. Default: `32MiB`. */
   recentBytesMax?: number | string;

@@ -1,8 +1,8 @@
 // The subscriptions of a client, which survive its connections.
 //
 // With Carillon, subscriptions resume after the last received message, at any node (docs/RESUME.md). A plain Redis stores no messages, so
-// the client reports a gap. Only one command is in progress at a time, and the next one contains all changes since. This keeps the order of
-// SUBSCRIBE and UNSUBSCRIBE for the same name.
+// the client reports a gap. Changes are sent without waiting for earlier replies, the oldest first. A command runs alone only if its result
+// decides what to send next.
 
 import type { Connection } from './connection.js';
 import { CarillonError } from './error.js';
@@ -20,6 +20,10 @@ const WORDS = {
 
 /** Maximum number of names in a command. A node accepts 4,096 arguments, including the position. */
 const BATCH_MAX = 1_000;
+/** Maximum number of commands without a reply. Further changes wait, and are combined. */
+const COMMANDS_MAX = 1_024;
+/** This many changes of a tick are written at once, because the application may stay busy. Further ones share commands at its end. */
+const IMMEDIATE_MAX = 32;
 /** If a command with several names fails, the names are divided into this many commands, until the faulty name is alone. */
 const PARTS = 16;
 /** A name is dropped after the server has ended this many connections when asked for it alone. */
@@ -48,6 +52,10 @@ export interface Subscriber {
   /** `pattern` is null if the subscription is to the channel itself. */
   message(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void;
   duplicate(): void;
+  /** A duplicate that its publisher has sent again. It has its own place in the position. */
+  copy(channel: Buffer, payload: Buffer): void;
+  /** The server has sent its position. */
+  positioned(): void;
   /** Messages may be missing before this point. */
   gap(gap: Gap): void;
   /** All messages that were missed during a disconnect have arrived. */
@@ -77,25 +85,34 @@ interface Name {
   isWanted: boolean;
   /** Whether the last command for this name was a SUBSCRIBE. */
   isRequested: boolean;
-  /** Whether that command has no reply yet. */
-  isPending: boolean;
+  /** One element for each of its commands without a reply: the callers that wait for that reply. */
+  pending: Settled[][];
   /** The previous connection was subscribed to it, so that messages were missed. */
   isInterrupted: boolean;
   /** Maximum number of names in its next command. It decreases with each failure. */
   batchMax: number;
+  /** A connection ended before its SUBSCRIBE was confirmed, perhaps because of this name. */
+  isSuspect: boolean;
   rejections: number;
+  /** The callers whose change is not sent yet. */
   waiting: Settled[];
 }
 
 export class Subscriptions {
   readonly #subscriber: Subscriber;
   readonly #names = new Map<string, Name>();
-  /** Names that need a SUBSCRIBE or UNSUBSCRIBE: `isWanted` and `isRequested` differ. */
+  /** Names that need a SUBSCRIBE or UNSUBSCRIBE: `isWanted` and `isRequested` differ. The oldest change comes first. */
   readonly #due = new Set<Name>();
   #position = new Position();
   #publications = new Publications();
   #connection: Connection | undefined;
-  #isBusy = false;
+  /** Number of commands without a reply. */
+  #inFlight = 0;
+  /** How many of them are about interrupted subscriptions. */
+  #restoring = 0;
+  /** No command may follow the last one before its reply. */
+  #isAlone = false;
+  #changesInTick = 0;
   /** Whether the server numbers its messages. Assumed until it rejects CARILLON SUBSCRIBE. */
   #isNumbered = true;
   #isResuming = false;
@@ -119,6 +136,10 @@ export class Subscriptions {
     return this.#names.size;
   }
 
+  get position(): Position {
+    return this.#position;
+  }
+
   /** Whether there are unsent changes. */
   get isDue(): boolean {
     return this.#due.size > 0;
@@ -136,11 +157,9 @@ export class Subscriptions {
     for (const text of names) {
       const name = this.#names.get(kind + text) ?? newName(kind, text);
       this.#names.set(kind + text, name);
-      this.#want(name, true);
-      name.waiting.push(one);
-      if (name.isRequested && !name.isPending) for (const done of name.waiting.splice(0)) done();
+      this.#change(name, true, one);
     }
-    this.#next();
+    this.#sendChanges();
   }
 
   /** Unsubscribes. `settled` is called when the server has confirmed it, or immediately without a connection. */
@@ -148,15 +167,33 @@ export class Subscriptions {
     const one = afterAll(names.length, settled);
     for (const text of names) {
       const name = this.#names.get(kind + text);
-      if (!name) {
-        one();
-        continue;
-      }
-      this.#want(name, false);
-      name.waiting.push(one);
-      if (!name.isRequested && !name.isPending) this.#forget(name);
+      if (name) this.#change(name, false, one);
+      else one();
     }
+    this.#sendChanges();
+  }
+
+  #change(name: Name, isWanted: boolean, settled: Settled): void {
+    this.#want(name, isWanted);
+    name.waiting.push(settled);
+    if (this.#due.has(name)) return;
+    const last = name.pending.at(-1);
+    if (last) for (const done of name.waiting.splice(0)) last.push(done);
+    else if (isWanted) for (const done of name.waiting.splice(0)) done();
+    else this.#forget(name);
+  }
+
+  #sendChanges(): void {
+    this.#changesInTick += 1;
+    if (this.#changesInTick === 1) {
+      process.nextTick(() => {
+        this.#changesInTick = 0;
+        this.#next();
+      });
+    }
+    if (this.#changesInTick > IMMEDIATE_MAX) return;
     this.#next();
+    this.#connection?.flush();
   }
 
   #want(name: Name, isWanted: boolean): void {
@@ -185,12 +222,14 @@ export class Subscriptions {
   /** Called when the connection is lost. `servers` is the number of servers that may have the missed messages. */
   detach(connection: Connection, servers: number, reason: CarillonError): void {
     this.#connection = undefined;
-    this.#isBusy = false;
+    this.#inFlight = this.#restoring = 0;
+    this.#isAlone = false;
     this.#isSearching &&= reason.code !== 'GAP';
-    const asked = [...this.#names.values()].filter((name) => name.isPending && name.isRequested);
+    const asked = [...this.#names.values()].filter((name) => name.pending.length > 0 && name.isRequested);
     for (const name of this.#names.values()) {
-      name.isInterrupted ||= name.isRequested && !name.isPending;
-      name.isRequested = name.isPending = false;
+      name.isInterrupted ||= name.isRequested && name.pending.length === 0;
+      name.isRequested = false;
+      name.waiting = takeCallers(name);
       this.#want(name, name.isWanted);
       if (!name.isWanted) this.#forget(name);
     }
@@ -217,28 +256,29 @@ export class Subscriptions {
     for (const name of [...this.#names.values()]) this.#forget(name, new CarillonError('CLOSED', 'the client was closed'));
   }
 
-  /** Sends the next command, unless one is in progress. */
+  /** Sends all changes that need not wait for a reply. */
   #next(): void {
-    const batch = this.#connection && !this.#connection.hasEnded && !this.#isBusy ? this.#batch() : [];
-    if (batch.length > 0) {
-      if (batch[0]!.isWanted) this.#subscribe(batch);
-      else this.#unsubscribe(batch);
+    while (this.#connection && !this.#connection.hasEnded && !this.#isAlone && this.#inFlight < COMMANDS_MAX) {
+      const first = this.#first();
+      if (!first) break;
+      // The first reply shows whether the server numbers its messages.
+      const isAlone = first.isSuspect || this.#isSearching || (this.#isNumbered && !this.#hasConfirmed);
+      if (isAlone && this.#inFlight > 0) break;
+      this.#isAlone = isAlone;
+      if (first.isWanted) this.#subscribe(this.#batch(first));
+      else this.#unsubscribe(this.#batch(first));
     }
     if (this.#due.size === 0) this.#subscriber.sent();
   }
 
-  /** The names of the next command: first those to unsubscribe, then interrupted subscriptions, then new ones. */
-  #batch(): Name[] {
-    let first: Name | undefined;
-    for (const name of this.#due) {
-      if (!name.isWanted) {
-        first = name;
-        break;
-      }
-      if (!first || (name.isInterrupted && !first.isInterrupted)) first = name;
-    }
-    if (!first || (this.#isSearching && first.isWanted && !first.isInterrupted)) return [];
-    const { isWanted, isInterrupted, kind, batchMax } = first;
+  /** The name that has waited longest. Interrupted subscriptions are older than all changes. */
+  #first(): Name | undefined {
+    for (const name of this.#due) if (name.isInterrupted) return name;
+    return this.#isSearching ? undefined : this.#due.values().next().value;
+  }
+
+  /** The names that can share a command with this one. */
+  #batch({ isWanted, isInterrupted, kind, batchMax }: Name): Name[] {
     const isOfOneKind = !isWanted || !this.#isNumbered;
     const batch: Name[] = [];
     for (const name of this.#due) {
@@ -251,14 +291,14 @@ export class Subscriptions {
 
   #resume(names: Name[]): void {
     const isStrict = this.#strictLeft > 0;
-    this.#isResuming = true;
+    this.#isResuming = this.#isAlone = true;
     const last = [...(isStrict ? ['COMPLETE'] : []), ...this.#position.words()];
     const commands: Word[][] = [];
     for (let index = 0; index < names.length; index += BATCH_MAX) {
       const isLast = index + BATCH_MAX >= names.length;
       commands.push(['CARILLON', 'SUBSCRIBE', ...(isLast ? last : ['MORE']), ...numbered(names.slice(index, index + BATCH_MAX))]);
     }
-    this.#ask(names, commands, 0, (error) => {
+    this.#send(names, true, commands, 0, (error) => {
       this.#resumesLost = 0;
       if (!error) return;
       this.#isResuming = false;
@@ -288,14 +328,14 @@ export class Subscriptions {
     const isNumbered = this.#isNumbered;
     const { subscribe } = WORDS[names[0]!.kind];
     const words = isNumbered ? ['CARILLON', 'SUBSCRIBE', ...numbered(names)] : [subscribe, ...names.map(({ name }) => name)];
-    this.#ask(names, [words], isNumbered ? 0 : names.length, (error) => {
+    this.#send(names, true, [words], isNumbered ? 0 : names.length, (error) => {
       if (!error) return;
       if (isNumbered && !isRefusal(error)) {
         // A plain Redis, or a user without permission for this command.
         this.#isNumbered = false;
       } else if (names.length > 1) {
         divide(names);
-      } else {
+      } else if (names[0]!.pending.length === 0) {
         const [{ kind, name }] = names as [Name];
         this.#refuse(names[0]!, `the server rejected the subscription to the ${kind} '${shorten(name)}': ${error.message}`);
       }
@@ -304,33 +344,17 @@ export class Subscriptions {
 
   #unsubscribe(names: Name[]): void {
     const { unsubscribe } = WORDS[names[0]!.kind];
-    this.#send(names, false, [[unsubscribe, ...names.map(({ name }) => name)]], names.length, () => {
-      for (const name of names) if (!name.isWanted) this.#forget(name);
-    });
+    this.#send(names, false, [[unsubscribe, ...names.map(({ name }) => name)]], names.length);
   }
 
-  /** Sends commands that subscribe. `done` handles an error of the server, and can send further commands. */
-  #ask(names: Name[], commands: Word[][], confirmations: number, done: Settled): void {
-    this.#send(names, true, commands, confirmations, (error) => {
-      for (const name of names) {
-        if (!error) {
-          this.#confirm(name);
-          continue;
-        }
-        name.isRequested = false;
-        this.#want(name, name.isWanted);
-        if (!name.isWanted) this.#forget(name);
-      }
-      done(error);
-      if (!this.#isBusy) this.#confirmed();
-    });
-  }
-
-  #send(names: Name[], isRequested: boolean, commands: Word[][], confirmations: number, answered: Settled): void {
-    this.#isBusy = true;
+  /** Sends commands that count as one. `answered` handles an error of the server, and can send further commands. */
+  #send(names: Name[], isRequested: boolean, commands: Word[][], confirmations: number, answered?: Settled): void {
+    const restoring = Number(names[0]!.isInterrupted);
+    this.#inFlight += 1;
+    this.#restoring += restoring;
     for (const name of names) {
       name.isRequested = isRequested;
-      name.isPending = true;
+      name.pending.push(name.waiting.splice(0));
       this.#want(name, name.isWanted);
     }
     let error: CarillonError | undefined;
@@ -341,22 +365,51 @@ export class Subscriptions {
       if (reply instanceof CarillonError) error ??= reply;
       left -= 1;
       if (left > 0) return;
-      this.#isBusy = false;
-      for (const name of names) name.isPending = false;
-      answered(error);
+      this.#inFlight -= 1;
+      this.#restoring -= restoring;
+      this.#isAlone = false;
+      for (const name of names) {
+        const callers = name.pending.shift() ?? [];
+        if (!isRequested) this.#unsubscribed(name, callers);
+        else if (error) this.#putBack(name, callers);
+        else this.#confirm(name, callers);
+      }
+      answered?.(error);
+      if (this.#restoring === 0) this.#confirmed();
       this.#next();
     };
     for (const words of commands) this.#connection!.send(words, take, confirmations);
   }
 
-  #confirm(name: Name): void {
+  #unsubscribed(name: Name, callers: Settled[]): void {
+    if (!name.isWanted && name.pending.length === 0) this.#forget(name);
+    for (const done of callers) done();
+  }
+
+  /** A SUBSCRIBE has failed. Its callers wait for the next command with this name. */
+  #putBack(name: Name, callers: Settled[]): void {
+    if (name.pending[0]) {
+      name.pending[0] = callers.concat(name.pending[0]);
+      return;
+    }
+    name.waiting = callers.concat(name.waiting);
+    name.isRequested = false;
+    this.#want(name, name.isWanted);
+    if (!name.isWanted) this.#forget(name);
+  }
+
+  #confirm(name: Name, callers: Settled[]): void {
     this.#hasConfirmed = true;
     name.batchMax = BATCH_MAX;
+    name.isSuspect = false;
     name.rejections = 0;
-    // Messages of this name are missing until the client resumes.
-    if (this.#isSearching) return;
+    if (this.#isSearching) {
+      // Messages of this name are missing until the client resumes.
+      name.waiting = callers.concat(name.waiting);
+      return;
+    }
     name.isInterrupted = false;
-    if (name.isWanted) for (const done of name.waiting.splice(0)) done();
+    for (const done of callers) done();
   }
 
   #confirmed(): void {
@@ -386,9 +439,10 @@ export class Subscriptions {
         const [by, channel, payload] = [listOf(items[3]), bytesOf(items.at(-2)), bytesOf(items.at(-1))];
         this.#followsMessage = true;
         const isNew = this.#position.note(bytesOf(items[1]), numberOf(items[2]));
-        const isCopy = items.length > 6 && !this.#publications.note(numberOf(items[4]), numberOf(items[5]));
+        const isCopy = items.length > 6 && !this.#publications.note(numberOf(items[4]), numberOf(items[5]), performance.now());
         if (!isNew || isCopy) {
           this.#subscriber.duplicate();
+          if (isNew) this.#subscriber.copy(channel, payload);
           break;
         }
         for (const pattern of by) {
@@ -406,6 +460,7 @@ export class Subscriptions {
         break;
       case 'carillon-position':
         this.#position.take(numberOf(items[1]), listOf(items[2]));
+        this.#subscriber.positioned();
         if (this.#isResuming && this.#missed) {
           if (this.#missed.hasMoreGaps) this.#reportGap('forgotten');
           else if (!this.#missed.isReported) this.#subscriber.resumed();
@@ -424,12 +479,12 @@ export class Subscriptions {
     this.#subscriber.gap({ since, until, cause });
   }
 
-  /** Called with the names of the command during which the connection was lost. */
+  /** Called with the names that were not confirmed when the connection was lost. */
   #suspect(names: Name[]): void {
     const [name] = names;
-    if (names.length > 1) {
-      divide(names);
-    } else if (name && this.#hasConfirmed && ++name.rejections === REJECTIONS_MAX) {
+    divide(names);
+    for (const suspect of names) suspect.isSuspect = true;
+    if (name && names.length === 1 && this.#hasConfirmed && ++name.rejections === REJECTIONS_MAX) {
       // Without any confirmed name, the server may end every connection, so this name need not be the cause.
       this.#refuse(name, `the servers close the connection when the client subscribes to the ${name.kind} '${shorten(name.name)}'; see their logs`);
     }
@@ -445,12 +500,17 @@ export class Subscriptions {
     // It may have been subscribed again meanwhile.
     if (this.#names.get(name.kind + name.name) === name) this.#names.delete(name.kind + name.name);
     this.#due.delete(name);
-    for (const done of name.waiting.splice(0)) done(error);
+    for (const done of takeCallers(name)) done(error);
   }
 }
 
 function newName(kind: Kind, name: string): Name {
-  return { kind, name, isWanted: true, isRequested: false, isPending: false, isInterrupted: false, batchMax: BATCH_MAX, rejections: 0, waiting: [] };
+  return { kind, name, isWanted: true, isRequested: false, pending: [], isInterrupted: false, batchMax: BATCH_MAX, isSuspect: false, rejections: 0, waiting: [] };
+}
+
+/** Removes and returns all callers that wait for a name, in order. */
+function takeCallers(name: Name): Settled[] {
+  return [...name.pending.splice(0).flat(), ...name.waiting.splice(0)];
 }
 
 /** Returns a callback for `count` calls. `settled` is called once: at the first error, or after all calls. */
@@ -466,7 +526,7 @@ function afterAll(count: number, settled: Settled): Settled {
 
 /** Distributes these names over several commands at the next attempt. */
 function divide(names: Name[]): void {
-  for (const name of names) name.batchMax = Math.ceil(names.length / PARTS);
+  for (const name of names) name.batchMax = Math.ceil(Math.min(names.length, BATCH_MAX) / PARTS);
 }
 
 /** The names as arguments of CARILLON SUBSCRIBE. */

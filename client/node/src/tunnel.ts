@@ -9,6 +9,7 @@ import type { Settings } from './options.js';
 import { Queue } from './queue.js';
 import { Parser, type Reply, bytesOf, encodeReply, listOf } from './resp.js';
 import type { Kind } from './subscriptions.js';
+import { inPairs } from './words.js';
 
 const KINDS: Record<string, Kind> = {
   SUBSCRIBE: 'channel',
@@ -48,13 +49,12 @@ export class Tunnel extends Client {
   readonly #slots = new Queue<Slot>();
   /** Number of confirmations in `#slots`. They wait for earlier replies, and messages must not overtake them. */
   #confirmationsWaiting = 0;
-  /** The confirmed subscriptions. With RESP2, ioredis would interpret any other message as a reply. */
-  readonly #confirmed = new Set<string>();
+  /** The confirmed subscriptions, each with the number of its SUBSCRIBE. With RESP2, ioredis would interpret any other message as a reply. */
+  readonly #confirmed = new Map<string, number>();
+  #subscribes = 0;
   #output: Buffer[] = [];
   /** The commands since MULTI. They are sent with EXEC, so that a broken connection cannot divide them. */
   #transaction: Buffer[][] | undefined;
-  /** After WATCH, the server must get each command itself: keys are watched by a single connection. */
-  #watches = false;
   /** ioredis has selected RESP3, in which messages are pushes. */
   #hasPushes = false;
 
@@ -90,8 +90,7 @@ export class Tunnel extends Client {
     const verb = String(words[0]).toUpperCase();
     const kind = KINDS[verb];
     const answer = this.#slot(kind !== undefined);
-    if (this.#transaction || (verb === 'MULTI' && !this.#watches)) return this.#collect(verb, words, answer);
-    if (['WATCH', 'UNWATCH', 'EXEC', 'DISCARD'].includes(verb)) this.#watches = verb === 'WATCH';
+    if (this.#transaction || verb === 'MULTI') return this.#collect(verb, words, answer);
     if (verb === 'PUBLISH' || verb === 'SPUBLISH') {
       // Socket.IO's adapters do not handle rejections, which would end the process. An `error` event contains the reason.
       this.requests.send(words).then(answer, () => answer(0));
@@ -106,6 +105,9 @@ export class Tunnel extends Client {
         answer('OK');
         process.nextTick(() => this.stream.destroy());
       });
+    } else if (verb === 'XREAD' && !this.#hasPushes) {
+      // The server's reply is a map, for which RESP2 has a list of pairs.
+      this.command(words).then(inPairs).then(answer, answer);
     } else {
       const own = this.#answerMyself(verb, args);
       if (own === undefined) this.command(words).then(answer, answer);
@@ -124,7 +126,8 @@ export class Tunnel extends Client {
       return answer('QUEUED');
     }
     this.#transaction = undefined;
-    if (verb === 'DISCARD') answer('OK');
+    // DISCARD also ends a WATCH.
+    if (verb === 'DISCARD') this.requests.send(['UNWATCH']).then(answer, () => answer('OK'));
     else this.requests.sendTogether(commands).then(answer, answer);
   }
 
@@ -147,10 +150,11 @@ export class Tunnel extends Client {
   }
 
   #subscribe(kind: Kind, reply: string, names: string[], answer: (...replies: Reply[]) => void): void {
+    const number = (this.#subscribes += 1);
     this.subscribeTo(kind, names, (error) => {
       if (error) return answer(error);
       const replies = names.map((name) => {
-        this.#confirmed.add(kind + name);
+        this.#confirmed.set(kind + name, Math.max(number, this.#confirmed.get(kind + name) ?? 0));
         return [Buffer.from(reply), Buffer.from(name), this.#confirmed.size];
       });
       answer(...replies);
@@ -158,10 +162,12 @@ export class Tunnel extends Client {
   }
 
   #unsubscribe(kind: Kind, reply: string, given: string[], answer: (...replies: Reply[]) => void): void {
-    const names = given.length > 0 ? given : [...this.#confirmed].filter((key) => key.startsWith(kind)).map((key) => key.slice(kind.length));
+    const names = given.length > 0 ? given : [...this.#confirmed.keys()].filter((key) => key.startsWith(kind)).map((key) => key.slice(kind.length));
+    const earlier = this.#subscribes;
     this.unsubscribeFrom(kind, names, () => {
       const replies = (names.length > 0 ? names : [null]).map((name) => {
-        this.#confirmed.delete(kind + name);
+        // A later SUBSCRIBE can be confirmed first, while this command waits for its other names.
+        if ((this.#confirmed.get(kind + name) ?? 0) <= earlier) this.#confirmed.delete(kind + name);
         return [Buffer.from(reply), name === null ? null : Buffer.from(name), this.#confirmed.size];
       });
       answer(...replies);

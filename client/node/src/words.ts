@@ -8,6 +8,16 @@ export function toWord(argument: Argument): Word {
   return argument instanceof Uint8Array ? Buffer.from(argument.buffer, argument.byteOffset, argument.byteLength) : String(argument);
 }
 
+/** The words of all options that have a value: each name, then its value. An option that is `true` has only its name. */
+export function named(options: Record<string, Argument | boolean | undefined>): Argument[] {
+  return Object.entries(options).flatMap(([name, value]) => (value === undefined || value === false ? [] : value === true ? [name] : [name, value]));
+}
+
+/** The name of a command in upper case. */
+export function commandOf(words: readonly Word[]): string {
+  return String(words[0]).toUpperCase();
+}
+
 /** Converts all Buffers of a reply to strings. */
 export function toText(reply: Reply): Reply {
   if (Buffer.isBuffer(reply)) return reply.toString();

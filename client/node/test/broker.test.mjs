@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
@@ -134,6 +135,14 @@ describe('with one node', () => {
       }
     });
   }
+
+  test('NUMSUB takes as many names as MIGRATION.md says', async (t) => {
+    const page = readFileSync(new URL('../../../docs/MIGRATION.md', import.meta.url), 'utf8');
+    const names = Array(Number(/NUMSUB take at most ([\d,]+) names/.exec(page)[1].replace(',', ''))).fill('a');
+    const { pub } = open(t, `127.0.0.1:${broker.port}`);
+    assert.equal((await pub.call('PUBSUB', 'NUMSUB', names)).length, 2 * names.length);
+    await assert.rejects(pub.call('PUBSUB', 'NUMSUB', names, 'one more'), /above the limit/);
+  });
 
   test('100,000 names survive a reconnect', async (t) => {
     const { pub, sub } = open(t, `127.0.0.1:${broker.port}`);

@@ -84,7 +84,7 @@ for (const [unanswered, copies] of [['fail', 1], ['repeat', 2]]) {
 
 test('a transaction without a reply is sent again completely', async (t) => {
   let execs = 0;
-  const answers = { MULTI: '+OK\r\n', GET: '+QUEUED\r\n', DEL: '+QUEUED\r\n' };
+  const answers = { MULTI: '+OK\r\n', GET: '+QUEUED\r\n', EXISTS: '+QUEUED\r\n' };
   const first = await server(t, ([verb], socket) => {
     if (verb !== 'EXEC') return answers[verb];
     execs += 1;
@@ -92,10 +92,10 @@ test('a transaction without a reply is sent again completely', async (t) => {
     return '*2\r\n$1\r\nv\r\n:1\r\n';
   });
   const { pub } = open(t, first.address);
-  const [done, next] = [pub.multi().get('key').del('key').exec(), pub.get('other')];
+  const [done, next] = [pub.multi().get('key').call('EXISTS', 'key').exec(), pub.get('other')];
   assert.deepEqual(await done, [[null, 'v'], [null, 1]]);
   await next;
-  const verbs = ['MULTI', 'GET', 'DEL', 'EXEC'];
+  const verbs = ['MULTI', 'GET', 'EXISTS', 'EXEC'];
   assert.deepEqual(first.commands.map(([verb]) => verb).slice(-5), [...verbs, 'GET']);
 });
 
@@ -151,6 +151,7 @@ test('the client leaves a silent server', async (t) => {
 test('a server is not silent while XREAD blocks', async (t) => {
   const blocked = new Set();
   const first = await server(t, ([verb], socket) => {
+    if (verb === 'XREVRANGE') return '*0\r\n';
     if (verb === 'XREAD') blocked.add(socket);
     return blocked.has(socket) ? '' : undefined;
   });

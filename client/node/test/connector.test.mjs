@@ -76,7 +76,7 @@ for (const [name, Redis, options] of [
 
     test('a transaction without a reply is sent again completely', async (t) => {
       let execs = 0;
-      const answers = { MULTI: '+OK\r\n', GET: '+QUEUED\r\n', DEL: '+QUEUED\r\n', INFO: '$9\r\nloading:0\r\n' };
+      const answers = { MULTI: '+OK\r\n', GET: '+QUEUED\r\n', EXISTS: '+QUEUED\r\n', INFO: '$9\r\nloading:0\r\n' };
       const server = await FakeServer.start(([verb], socket) => {
         if (verb.toUpperCase() !== 'EXEC') return answers[verb.toUpperCase()];
         execs += 1;
@@ -85,9 +85,9 @@ for (const [name, Redis, options] of [
       });
       t.after(() => server.stop());
       const redis = open(t, { Connector: connectorTo(server.address) });
-      assert.deepEqual(await redis.multi().get('key').del('key').exec(), [[null, 'v'], [null, 1]]);
+      assert.deepEqual(await redis.multi().get('key').call('EXISTS', 'key').exec(), [[null, 'v'], [null, 1]]);
       const verbs = server.commands.map(([verb]) => verb.toUpperCase()).filter((verb) => verb !== 'INFO');
-      assert.deepEqual(verbs.slice(-4), ['MULTI', 'GET', 'DEL', 'EXEC']);
+      assert.deepEqual(verbs.slice(-4), ['MULTI', 'GET', 'EXISTS', 'EXEC']);
       assert.equal(execs, 2);
     });
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -11,8 +11,9 @@ import { fileURLToPath } from 'node:url';
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
-import { eventually } from '../../../cluster-tests/compat/lib/wait.mjs';
+import { eventually, within } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { FakeServer } from './lib/fake-server.mjs';
+import { WAIT_MS_MAX, until } from './pods/until.mjs';
 
 const PACKAGE = fileURLToPath(new URL('..', import.meta.url));
 const run = (command, args, cwd) => execFileSync(command, args, { cwd, encoding: 'utf8', stdio: 'pipe' });
@@ -25,6 +26,13 @@ test('the types accept correct applications and reject wrong ones', () => {
       assert.fail(error.stdout);
     }
   }
+});
+
+// TypeScript 5 and older ignore `exports` with this resolution. The compiler of this package no longer has it.
+test('each entry point has types for moduleResolution node10', () => {
+  const { exports, typesVersions } = JSON.parse(readFileSync(join(PACKAGE, 'package.json'), 'utf8'));
+  const entries = Object.entries(exports).filter(([path, { types }]) => path !== '.' && types);
+  assert.deepEqual(typesVersions['*'], Object.fromEntries(entries.map(([path, { types }]) => [path.slice('./'.length), [types]])));
 });
 
 test('the package works as ESM and as CommonJS in an empty project', async (t) => {
@@ -88,6 +96,27 @@ for (const file of ['express.mjs', 'nestjs/dist/main.js']) {
     assert.equal(await exited, 0, 'SIGTERM ends an instance in order');
   });
 }
+
+test('the example rooms.mjs counts users and moves them to another instance', async (t) => {
+  const broker = await Broker.start();
+  t.after(() => broker.stop());
+  const instances = [await startExample(t, 'rooms.mjs', broker), await startExample(t, 'rooms.mjs', broker)];
+  const [moving, staying] = instances.map(({ url }) => io(url, { transports: ['websocket'], reconnectionDelay: 100 }));
+  t.after(() => [moving, staying].forEach((socket) => socket.close()));
+  const heard = [];
+  moving.onAny((event, value) => heard.push(`${event} ${value}`));
+  await until('both users are counted', () => heard.includes('users 2') && heard.some((text) => text.startsWith('welcome')));
+
+  moving.io.uri = instances[1].url;
+  const [exited, returned] = [once(instances[0].child, 'exit'), once(moving, 'connect')];
+  instances[0].child.kill('SIGTERM');
+  await once(moving, 'disconnect');
+  staying.emit('say', 'meanwhile');
+  await within('the user returns', returned, WAIT_MS_MAX);
+  assert.ok(moving.recovered);
+  await until('the missed event arrives', () => heard.includes('said meanwhile'));
+  assert.equal((await within('the instance ends', exited, WAIT_MS_MAX))[0], 0);
+});
 
 test('the example ws.mjs connects plain WebSockets across two instances', async (t) => {
   const broker = await Broker.start();

@@ -128,17 +128,17 @@ test('a recovered client that is disconnected at once does not stay connected fo
   const wire = { uid: '00000001', send: (message) => sent.push(message) };
   const recovery = new Recovery(adapter, wire, { present: async () => new Set() }, () => {}, 1_000);
   t.after(() => recovery.close());
-  recovery.persist({ sid: 'id', pid: 'private', rooms: ['id'], data: {} });
+  recovery.own.persist({ sid: 'id', pid: 'private', rooms: ['id'], data: {} });
   const event = { packet: { type: 2, data: ['news'] }, opts: { rooms: [], except: [] } };
   recovery.broadcast(event);
   assert.ok(await recovery.restore('private', event.packet.data.at(-1)));
   // The order of Socket.IO: the client joins its room and connects; then the application disconnects it.
   adapter.sids.set('id', new Set(['id']));
-  recovery.note('id');
+  recovery.own.note('id');
   nsp.sockets.set('id', { id: 'id', pid: 'private', rooms: new Set(['id']), packet() {} });
   nsp.emit('connect', nsp.sockets.get('id'));
   adapter.sids.delete('id');
-  recovery.left('id');
+  recovery.own.left('id');
   nsp.sockets.delete('id');
   await eventually('the others hear of it', () => sent.some(({ data }) => data.gone?.includes('private')));
 });

@@ -2,19 +2,17 @@
 // the recent events of all servers and the sessions of all clients.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Adapter, type BroadcastOptions, MessageType, type Room, type Session, type SocketId } from 'socket.io-adapter';
+import { type Adapter, type BroadcastOptions, MessageType, type Room, type Session } from 'socket.io-adapter';
+import { EVENT_PACKET, OwnSessions, SESSIONS, sendNews } from './own-sessions.js';
 import { type Answer, LateError, type Peers } from './peers.js';
 import { type Place, RecentEvents, placeOfText, textOfPlace } from './recent.js';
-import { Sessions } from './sessions.js';
+import { type SessionNews, Sessions } from './sessions.js';
 import type { Message, Wire } from './wire.js';
 
 /** Types of messages that Socket.IO's adapters do not have. */
-export const SESSIONS = 101;
 export const RESTORE = 102;
 export const RESTORED = 103;
 
-/** Maximum number of sessions in one message. */
-const SESSIONS_TOGETHER = 1_000;
 /** Interval at which expired sessions and dead servers are removed. */
 const CLEAN_MS = 30_000;
 
@@ -25,13 +23,9 @@ const RESTORES_MAX = 6;
 const RESTORE_PAUSE_MS = 50;
 /** How far the events of a healthy server can lag behind those of another one. */
 const BEHIND_MS_MAX = 250;
-/** Timeout for the application's middleware to accept a recovered client. */
-const RETURN_MS_MAX = 30_000;
 
 /** A server that returns later counts as a new one. */
 const FORGOTTEN_MS = 60 * 60 * 1_000;
-
-const EVENT_PACKET = 2;
 
 export interface Packet {
   type: number;
@@ -47,31 +41,16 @@ export interface Broadcast {
   opts: { rooms: Room[]; except: Room[]; flags: BroadcastOptions['flags'] };
 }
 
-interface SessionNews {
-  /** The message contains all sessions of its sender; earlier ones are obsolete. */
-  isAll?: boolean;
-  live?: Session[];
-  /** Sessions of disconnected clients that can recover. */
-  ended?: Session[];
-  /** Private ids of clients that cannot. */
-  gone?: string[];
-}
+type RestoreRequest = { requestId: string; pid: string; place: string };
 
 /** A session, and the place up to which its missed packets are complete. */
-interface Restored {
+export interface Restored {
   session: Session;
   until: string;
 }
 
 /** The result of looking for a session: the session, `connected` if its client is still connected, or `unknown`. */
-type Found = Restored | 'connected' | 'unknown';
-
-/** The used part of Socket.IO's `Socket`. */
-interface Socket {
-  id: SocketId;
-  rooms: Set<Room>;
-  packet(packet: Packet): void;
-}
+export type Found = Restored | 'connected' | 'unknown';
 
 /** As in Socket.IO's adapters, packets with an acknowledgement and volatile ones are not recovered. */
 export function isRecoverable({ packet, opts, requestId }: Broadcast): boolean {
@@ -79,30 +58,22 @@ export function isRecoverable({ packet, opts, requestId }: Broadcast): boolean {
 }
 
 export class Recovery {
+  readonly own: OwnSessions;
   readonly #wire: Wire;
   readonly #peers: Peers;
-  readonly #adapter: Adapter;
   /** Sends an event to the clients of this server. */
   readonly #deliver: (packet: Packet, opts: BroadcastOptions) => void;
   readonly #recent: RecentEvents;
   readonly #sessions: Sessions;
   #events = 0;
 
-  /** Sockets whose rooms have changed. */
-  readonly #changed = new Set<SocketId>();
-  /** The private ids of this server's clients. */
-  readonly #pids = new Map<SocketId, string>();
-  #gathering: NodeJS.Immediate | undefined;
   readonly #cleaning: NodeJS.Timeout;
   /** Private ids of the sessions that are being restored. */
   readonly #restoring = new Set<string>();
-  /** Restored sockets that are not connected yet, each with the place up to which it has all events. */
-  readonly #returning = new Map<SocketId, { session: Session; until: Place }>();
   /** Servers whose sessions have ended here, with the time of that, or of the last request for their sessions. */
   readonly #endedServers = new Map<string, number>();
 
   constructor(adapter: Adapter, wire: Wire, peers: Peers, deliver: (packet: Packet, opts: BroadcastOptions) => void, keptMs: number) {
-    this.#adapter = adapter;
     this.#wire = wire;
     this.#peers = peers;
     this.#deliver = deliver;
@@ -111,22 +82,25 @@ export class Recovery {
     this.#cleaning = setInterval(() => this.#clean(), CLEAN_MS).unref();
     // A place contains each running server, also before its first event.
     this.#recent.introduce(nameOf(wire.uid), 0);
-    // Before the application's own handlers, which may send events.
-    adapter.nsp.on('connect', (socket: Socket) => this.#welcome(socket));
+    this.own = new OwnSessions(adapter, (news) => {
+      this.#update(wire.uid, news);
+      sendNews(wire, news, '');
+    });
   }
 
-  close(): void {
-    clearImmediate(this.#gathering);
+  close(): undefined {
     clearInterval(this.#cleaning);
-    this.#sendChanged();
+    this.own.close();
+  }
+
+  /** Called for each message of another server. */
+  observe({ uid, type, data = {} }: Message): void {
+    this.#heardFrom(uid);
+    if (type === SESSIONS) this.#update(uid, data);
+    else if (type === RESTORE) void this.#answer(uid, data as RestoreRequest);
   }
 
   // Events.
-
-  /** Number of events that this server has sent. */
-  get events(): number {
-    return this.#events;
-  }
 
   /** Sends an event to the clients of all servers. */
   broadcast({ packet, opts }: Broadcast): void {
@@ -161,6 +135,11 @@ export class Recovery {
 
   // Sessions.
 
+  /** `hasMissed`: this server has just started or has missed messages, and needs all sessions. */
+  greeting(hasMissed: boolean): object {
+    return { isNew: hasMissed, events: this.#events };
+  }
+
   /** For a server that has just started or has missed messages. */
   introduction(): object {
     return { events: this.#events, place: this.#place };
@@ -176,30 +155,12 @@ export class Recovery {
   sendSessions(uid: string): void {
     const all = this.#sessions.of(this.#wire.uid);
     const those = (isEnded: boolean) => all.filter(({ endedAt }) => (endedAt !== undefined) === isEnded).map(({ session }) => session);
-    this.#send({ isAll: true, live: those(false), ended: those(true) }, uid);
+    sendNews(this.#wire, { isAll: true, live: those(false), ended: those(true) }, uid);
   }
 
-  /** Called when the rooms of a client have changed. All changes of one event loop iteration are sent in one message. */
-  note(id: SocketId): void {
-    this.#changed.add(id);
-    this.#gathering ??= setImmediate(() => this.#sendChanged());
-  }
-
-  /** Called when a client has lost its connection and can recover. */
-  persist(session: Omit<Session, 'missedPackets'>): void {
-    this.#pids.delete(session.sid);
-    this.#send({ ended: [session as Session] });
-  }
-
-  update(owner: string, { isAll = false, live = [], ended = [], gone = [] }: SessionNews): void {
-    const now = Date.now();
-    if (isAll) {
-      this.#sessions.deleteAllOf(owner);
-      this.#endedServers.delete(owner);
-    }
-    for (const session of live) this.#sessions.set(owner, session);
-    for (const session of ended) this.#sessions.set(owner, session, now);
-    for (const pid of gone) this.#sessions.delete(pid);
+  #update(owner: string, news: SessionNews): void {
+    if (news.isAll) this.#endedServers.delete(owner);
+    this.#sessions.update(owner, news, Date.now());
   }
 
   /** Called when a server has ended. */
@@ -210,51 +171,11 @@ export class Recovery {
   }
 
   /** Called for each message of a server. If its sessions have ended here, it is asked for them. */
-  heardFrom(uid: string): void {
+  #heardFrom(uid: string): void {
     const since = this.#endedServers.get(uid);
     if (since === undefined || Date.now() - since < RESTORE_MS_MAX) return;
     this.#endedServers.set(uid, Date.now());
     this.#wire.send({ type: MessageType.INITIAL_HEARTBEAT, data: { isNew: true } }, uid);
-  }
-
-  /** Called when a client has left all rooms. If it was just recovering, it can try again at once. */
-  left(id: SocketId): void {
-    this.note(id);
-    const returning = this.#returning.get(id);
-    if (!returning) return;
-    this.#returning.delete(id);
-    this.#send({ ended: [returning.session] });
-  }
-
-  #sendChanged(): void {
-    this.#gathering = undefined;
-    const news = { live: [] as Session[], gone: [] as string[] };
-    for (const id of this.#changed) {
-      const [rooms, socket] = [this.#adapter.sids.get(id), this.#adapter.nsp.sockets.get(id)];
-      const pid = socket?.pid as string | undefined;
-      if (rooms && pid) {
-        this.#pids.set(id, pid);
-        news.live.push({ sid: id, pid, rooms: [...rooms], data: socket.data } as unknown as Session);
-      } else if (this.#pids.has(id)) {
-        news.gone.push(this.#pids.get(id)!);
-        this.#pids.delete(id);
-      }
-    }
-    this.#changed.clear();
-    if (news.live.length + news.gone.length > 0) this.#send(news);
-  }
-
-  /** Sends sessions to one server or to all, in messages of limited length. */
-  #send({ isAll = false, live = [], ended = [], gone = [] }: SessionNews, to = ''): void {
-    if (to === '') this.update(this.#wire.uid, { live, ended, gone });
-    if (isAll || gone.length > 0) this.#wire.send({ type: SESSIONS, data: { isAll, gone } }, to);
-    for (const [kind, sessions] of Object.entries({ live, ended })) {
-      for (let index = 0; index < sessions.length; index += SESSIONS_TOGETHER) {
-        const part = sessions.slice(index, index + SESSIONS_TOGETHER);
-        // If the data of one client cannot be encoded, the other sessions are still sent.
-        if (!this.#wire.send({ type: SESSIONS, data: { [kind]: part } }, to)) for (const session of part) this.#wire.send({ type: SESSIONS, data: { [kind]: [session] } }, to);
-      }
-    }
   }
 
   #clean(): void {
@@ -273,12 +194,7 @@ export class Recovery {
       const found = await this.#find(pid, place);
       if (!found) return undefined;
       const { session, until } = found;
-      // No other server restores the session from now on.
-      this.#send({ live: [{ ...session, missedPackets: [] }] });
-      const returning = { session, until };
-      this.#returning.set(session.sid, returning);
-      // The application's middleware may never answer.
-      setTimeout(() => this.#returning.get(session.sid) === returning && this.left(session.sid), RETURN_MS_MAX).unref();
+      this.own.expect({ session, later: ({ rooms }) => this.#recent.since(until, [...rooms], Date.now()) ?? [] });
       return session;
     } finally {
       this.#restoring.delete(pid);
@@ -331,30 +247,19 @@ export class Recovery {
   }
 
   /** Answers another server that looks for a session. */
-  async answer(uid: string, { requestId, pid, place }: { requestId: string; pid: string; place: string }): Promise<void> {
+  async #answer(uid: string, { requestId, pid, place }: RestoreRequest): Promise<void> {
     const where = placeOfText(place);
     const found = where ? await this.#lookUp(pid, where).catch(() => 'unknown') : 'unknown';
     const answer = (what: unknown) => this.#wire.send({ type: RESTORED, data: { requestId, found: what } }, uid);
     if (!answer(found)) answer('unknown');
   }
-
-  /** Called for each new connection. Socket.IO sends no events between restoring a session and this moment, so they are sent here. */
-  #welcome(socket: Socket): void {
-    this.note(socket.id);
-    const returning = this.#returning.get(socket.id);
-    if (!returning) return;
-    this.#returning.delete(socket.id);
-    // The other servers have the session already. If the application disconnects the client at once, they must hear of it.
-    this.#pids.set(socket.id, returning.session.pid);
-    for (const data of this.#recent.since(returning.until, [...socket.rooms], Date.now()) ?? []) socket.packet({ type: EVENT_PACKET, data });
-  }
 }
 
-function optionsOf({ rooms, except, flags }: Broadcast['opts']): BroadcastOptions {
+export function optionsOf({ rooms, except, flags }: Broadcast['opts']): BroadcastOptions {
   return { rooms: new Set(rooms), except: new Set(except), ...(flags && { flags }) };
 }
 
 /** A short name for a server: each event contains the names of all servers. */
-function nameOf(uid: string): string {
+export function nameOf(uid: string): string {
   return Number.parseInt(uid.slice(0, 8), 16).toString(36);
 }

@@ -2,6 +2,16 @@
 
 import type { Session } from 'socket.io-adapter';
 
+export interface SessionNews {
+  /** The message contains all sessions of its sender; earlier ones are obsolete. */
+  isAll?: boolean;
+  live?: Session[];
+  /** Sessions of disconnected clients that can recover. */
+  ended?: Session[];
+  /** Private ids of clients that cannot. */
+  gone?: string[];
+}
+
 export interface KnownSession {
   session: Session;
   /** The server of the client. */
@@ -23,8 +33,15 @@ export class Sessions {
     this.#all.set(session.pid, { session, owner, endedAt });
   }
 
-  delete(pid: string): void {
-    this.#all.delete(pid);
+  update(owner: string, { isAll = false, live = [], ended = [], gone = [] }: SessionNews, now: number): void {
+    if (isAll) this.deleteAllOf(owner);
+    for (const session of live) this.set(owner, session);
+    for (const session of ended) this.set(owner, session, now);
+    for (const pid of gone) this.#all.delete(pid);
+  }
+
+  all(): KnownSession[] {
+    return [...this.#all.values()];
   }
 
   get(pid: string, now: number): KnownSession | undefined {
@@ -43,7 +60,7 @@ export class Sessions {
 
   /** The sessions of a server's clients. */
   of(owner: string): KnownSession[] {
-    return [...this.#all.values()].filter((known) => known.owner === owner);
+    return this.all().filter((known) => known.owner === owner);
   }
 
   forgetOld(now: number): void {

@@ -2,7 +2,8 @@
 
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { Emitter } from '@socket.io/redis-emitter';
-import { Broker, CarillonError, connect, type Gap, type Options } from 'carillon';
+import { Broker, CarillonError, connect, drain, type Gap, type Options } from 'carillon';
+import { countUsers, createAdapter as createOwnAdapter, watchUsers } from 'carillon/adapter';
 import { Connector, connectorTo } from 'carillon/ioredis';
 import { Redis } from 'ioredis';
 import { Server } from 'socket.io';
@@ -27,6 +28,11 @@ const [[error, value]] = (await carillon.pub.multi().get('key').del('key').exec(
 const stream = await modern.pub.xRead({ key: 'stream', id: '$' }, { BLOCK: 5000 });
 stream?.[0]?.messages[0]?.message.field?.toUpperCase();
 
+(await carillon.pub.incrby('key', 2)) satisfies number;
+(await modern.pub.mGet(['a', 'b'])) satisfies (string | null)[];
+await carillon.pub.multi().incr('key').pexpire('key', 5).exec();
+for await (const keys of modern.pub.scanIterator({ MATCH: 'a*' })) keys satisfies string[];
+
 const options: Options = { queueMsMax: count };
 connect('localhost', options);
 new Redis({ host: 'localhost', Connector });
@@ -37,6 +43,13 @@ new Server({ adapter: createAdapter(broker.client().pub, broker.client({ others:
 await broker.client({ api: 'node-redis' }).sub.pSubscribe('a*', (message) => message.toUpperCase());
 const reason: string | null = broker.whyNotReady;
 
+const io = new Server({ adapter: createOwnAdapter(carillon, { subscriptionMode: 'dynamic', counts: (room) => room.startsWith('chat:') }) });
+(await countUsers(io, 'chat:1')) satisfies number;
+watchUsers(io.of('/chat'), 'chat:1', (users) => users.toFixed())();
+await drain(io, { overMs: 10_000 });
+
+// @ts-expect-error: a namespace has no connections of its own
+await drain(io.of('/chat'));
 // @ts-expect-error: it is called leaseMs
 await Broker.start({ 'lease-ms': 3000 });
 // @ts-expect-error: it is called queueBytesMax

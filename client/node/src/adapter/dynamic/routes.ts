@@ -1,0 +1,125 @@
+// The channels of rooms: those to which this server subscribes, and the one that carries an event.
+
+import type { Adapter, Room, SocketId } from 'socket.io-adapter';
+import { nameOfRoom } from '../room-name.js';
+import type { Wire } from '../wire.js';
+import type { Members } from './members.js';
+
+/** The channels of rooms begin with this, after the common channel's name. */
+export const ROOMS = 'room#';
+/** The ids of Socket.IO. For clients of version 2, they follow the namespace. */
+const SOCKET_ID = /^(\/.*#)?[\w-]{20}$/;
+/** An empty room keeps its subscription for this time: a user who reloads the page needs it again. */
+const LINGER_MS = 5_000;
+/** Short enough that joins do not wait behind thousands of unsubscriptions. */
+const EXPIRE_MS = 250;
+
+interface Subscription {
+  holders: number;
+  /** Until the broker has replied. */
+  pending: Promise<void> | undefined;
+}
+
+type Receiver = (payload: Buffer) => void;
+
+export class Routes {
+  readonly #adapter: Adapter;
+  readonly #wire: Wire;
+  readonly #members: Members;
+  readonly #receivers: Map<string, Receiver>;
+  readonly #receive: Receiver;
+  readonly #subscriptions = new Map<string, Subscription>();
+  /** Channels without holders, and rooms of a recent `socketsJoin`, each with its time. The oldest comes first. */
+  readonly #idle = new Map<string, number>();
+  readonly #joining = new Map<Room, number>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(adapter: Adapter, wire: Wire, members: Members, receivers: Map<string, Receiver>, receive: Receiver) {
+    this.#adapter = adapter;
+    this.#wire = wire;
+    this.#members = members;
+    this.#receivers = receivers;
+    this.#receive = receive;
+    adapter.on('join-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.hold(room));
+    adapter.on('leave-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.release(room));
+  }
+
+  /** The suffix of the channel for an event to these rooms; empty for the common channel. */
+  of(rooms: readonly Room[]): string {
+    const room = rooms[0]!;
+    if (rooms.length !== 1 || !this.#members.areAllDynamic || this.#joining.has(room)) return '';
+    // The server of another socket is unknown here, and has no subscription for it.
+    return SOCKET_ID.test(room) && !this.#adapter.sids.has(room) ? '' : ROOMS + nameOfRoom(room);
+  }
+
+  /** Called for `socketsJoin`. The next events must reach servers that have not subscribed to these rooms yet. */
+  expectJoins(rooms: readonly Room[]): void {
+    for (const room of rooms) this.#linger(this.#joining, room);
+  }
+
+  /** Subscribes to a room until each holder has released it. */
+  hold(room: Room): void {
+    const channel = this.#channelOf(room);
+    (this.#subscriptions.get(channel) ?? this.#subscribe(channel)).holders += 1;
+    this.#idle.delete(channel);
+  }
+
+  release(room: Room): void {
+    const channel = this.#channelOf(room);
+    const subscription = this.#subscriptions.get(channel);
+    if (subscription && --subscription.holders === 0) this.#linger(this.#idle, channel);
+  }
+
+  /** Resolves when the broker has replied to the subscriptions of these rooms. */
+  async confirmed(rooms: Iterable<Room>): Promise<void> {
+    for (const room of rooms) await this.#subscriptions.get(this.#channelOf(room))?.pending;
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+    this.#unsubscribe([...this.#subscriptions.keys()]);
+  }
+
+  #channelOf(room: Room): string {
+    return this.#wire.channel + ROOMS + nameOfRoom(room);
+  }
+
+  #subscribe(channel: string): Subscription {
+    // The client reports errors. Applications do not expect a join to fail, so a rejection would end the process.
+    const replied = () => (subscription.pending = undefined);
+    const subscription: Subscription = { holders: 0, pending: this.#wire.clients.sub.subscribe(channel).then(replied, replied) };
+    this.#subscriptions.set(channel, subscription);
+    this.#receivers.set(channel, this.#receive);
+    return subscription;
+  }
+
+  #unsubscribe(channels: string[]): void {
+    for (const channel of channels) for (const table of [this.#subscriptions, this.#receivers, this.#idle]) table.delete(channel);
+    if (channels.length > 0) void this.#wire.clients.sub.unsubscribe(channels);
+  }
+
+  #linger(times: Map<string, number>, name: string): void {
+    times.delete(name);
+    times.set(name, performance.now());
+    this.#timer ??= setTimeout(() => this.#expire(), EXPIRE_MS).unref();
+  }
+
+  #expire(): void {
+    this.#unsubscribe(expired(this.#idle));
+    for (const room of expired(this.#joining)) this.#joining.delete(room);
+    this.#timer = this.#idle.size + this.#joining.size > 0 ? this.#timer?.refresh() : undefined;
+  }
+}
+
+function expired(times: Map<string, number>): string[] {
+  const [names, limit] = [[] as string[], performance.now() - LINGER_MS];
+  for (const [name, since] of times) {
+    if (since > limit) break;
+    names.push(name);
+  }
+  return names;
+}
+
+function isPrivate(room: Room, id: SocketId): boolean {
+  return room === id && SOCKET_ID.test(id);
+}

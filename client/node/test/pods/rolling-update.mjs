@@ -1,0 +1,73 @@
+// Replaces three servers one after the other, while a fourth one without users emits to their rooms.
+
+import { eventually } from '../../../../cluster-tests/compat/lib/wait.mjs';
+import { percentile, sum } from './figures.mjs';
+import { Pod } from './pod.mjs';
+import { until } from './until.mjs';
+import { User } from './user.mjs';
+
+const SERVERS = 3;
+const ROOM_USERS = 10;
+/** Users connect in groups, which fit into a server's backlog. */
+const USERS_TOGETHER = 100;
+
+/** `before` and `after` are the settings of the pods. Events and users that are missing for `patienceMs` count as lost. */
+export async function rollingUpdate({ before, after = before, userCount, rate, client, signal = 'SIGTERM', patienceMs = 30_000 }) {
+  const [started, serving, users] = [[], [], []];
+  const start = async (settings) => {
+    const pod = await Pod.start(settings);
+    started.push(pod);
+    return pod;
+  };
+  const awaitAll = (probe) => eventually('', () => users.every(probe), { timeoutMs: patienceMs }).catch(() => {});
+  try {
+    while (serving.length < SERVERS) serving.push(await start(before));
+    const emitter = await start(after);
+    await until('the servers know each other', async () => (await emitter.ask('serverCount')) === SERVERS + 1);
+    let turn = 0;
+    const balance = () => serving[(turn += 1) % serving.length].url;
+    const rooms = Array.from({ length: Math.ceil(userCount / ROOM_USERS) }, (_, index) => `room-${index}`);
+    while (users.length < userCount) {
+      users.push(new User(balance, [rooms[Math.floor(users.length / ROOM_USERS)]], client));
+      if (users.length % USERS_TOGETHER === 0 || users.length === userCount) await until('the users have signed in', () => users.every(({ signIns }) => signIns > 0));
+    }
+
+    const ticking = emitter.ask('tick', { rooms, rate });
+    await until('events arrive', () => users.every((user) => user.received(emitter) > 0));
+    for (let index = 0; index < SERVERS; index += 1) {
+      const next = await start(after);
+      await until('the new server is ready', async () => (await next.ask('serverCount')) >= SERVERS + 2);
+      serving.push(next);
+      const old = serving.shift();
+      await old.stop(signal);
+      await awaitAll(({ socket }) => socket.connected && socket.io.uri !== old.url);
+    }
+    await emitter.ask('stopTicking');
+    const emitted = await ticking;
+    await awaitAll((user) => user.lost(emitter, emitted) === 0);
+    return await resultOf(users, (user) => user.lost(emitter, emitted));
+  } finally {
+    for (const { socket } of users) socket.close();
+    await Promise.all(started.map((pod) => pod.stop()));
+  }
+}
+
+async function resultOf(users, lost) {
+  const total = (of) => sum(users.map(of));
+  const returns = users.flatMap((user) => user.returns);
+  return {
+    harm: {
+      neverBack: total(({ socket }) => Number(!socket.connected)),
+      lost: total(lost),
+      doubled: total(({ doubled }) => doubled),
+      reordered: total(({ reordered }) => reordered),
+      signInsRepeated: total(({ signIns }) => signIns - 1),
+      statesLost: (await Promise.all(users.map((user) => user.hasState()))).filter((isKept) => !isKept).length,
+    },
+    reconnects: returns.length,
+    awayMs: [0.5, 0.99].map((share) => Math.round(percentile(users.map(({ longestAwayMs }) => longestAwayMs), share))),
+    worstSecond: Math.max(...returns.map((from) => returns.filter((at) => at >= from && at < from + 1_000).length)),
+  };
+}
+
+export const NO_HARM = { neverBack: 0, lost: 0, doubled: 0, reordered: 0, signInsRepeated: 0, statesLost: 0 };

@@ -1,0 +1,59 @@
+// A Socket.IO client of server.mjs that records what it experiences.
+
+import { io } from 'socket.io-client';
+import { sum } from './figures.mjs';
+
+export class User {
+  signIns = 0;
+  doubled = 0;
+  reordered = 0;
+  longestAwayMs = 0;
+  /** The time of each reconnect. */
+  returns = [];
+  /** The most bytes that the adapter has added to an event, with quotes and comma. */
+  addedBytes = 0;
+  /** The numbers that have arrived, by process and room. */
+  #streams = new Map();
+
+  /** `balance` returns the address for each attempt, as a load balancer would. */
+  constructor(balance, rooms, options) {
+    this.rooms = rooms;
+    this.socket = io(balance(), { transports: ['websocket'], forceNew: true, auth: { rooms }, ...options });
+    this.socket.io.on('reconnect_attempt', () => (this.socket.io.uri = balance()));
+    let leftMs;
+    this.socket.on('signed in', () => (this.signIns += 1));
+    this.socket.on('tick', (...args) => this.#note(...args));
+    this.socket.on('disconnect', () => (leftMs = performance.now()));
+    this.socket.on('connect', () => {
+      this.firstId ??= this.socket.id;
+      if (leftMs === undefined) return;
+      this.returns.push(performance.now());
+      this.longestAwayMs = Math.max(this.longestAwayMs, performance.now() - leftMs);
+    });
+  }
+
+  #note(name, number, offset) {
+    if (!this.#streams.has(name)) this.#streams.set(name, { numbers: new Set(), last: 0 });
+    const stream = this.#streams.get(name);
+    if (stream.numbers.has(number)) this.doubled += 1;
+    else if (number < stream.last) this.reordered += 1;
+    stream.numbers.add((stream.last = number));
+    if (offset) this.addedBytes = Math.max(this.addedBytes, offset.length + 3);
+  }
+
+  /** How many events of a pod have arrived. */
+  received(pod) {
+    return sum(this.rooms.map((room) => this.#streams.get(`${pod.pid} ${room}`)?.numbers.size ?? 0));
+  }
+
+  /** `emitted` is the result of the pod's operation `tick`. */
+  lost(pod, emitted) {
+    return sum(this.rooms.map((room) => emitted[room] ?? 0)) - this.received(pod);
+  }
+
+  /** Whether the server has the data and the rooms of the first connection. */
+  async hasState() {
+    const state = await this.socket.timeout(20_000).emitWithAck('state').catch(() => undefined);
+    return state?.data.firstId === this.firstId && state.rooms.join() === this.rooms.join();
+  }
+}
