@@ -4,6 +4,7 @@
 #   docker compose --file deploy/compose.yaml up --build
 #
 # Then open http://localhost:3000 and http://localhost:3001. It also works with podman-compose.
+# Your own application reaches the nodes at 127.0.0.1:16379, 16380 and 16381.
 name: carillon
 
 x-node: &node
@@ -14,7 +15,7 @@ x-node: &node
   command:
     - serve
     - --client-addr=0.0.0.0:6379
-    # Only containers of this project can connect: no port of the broker is published.
+    # Only for containers of this project and programs on this machine: the ports are published on loopback.
     - --allow-anonymous
     - --admin-addr=127.0.0.1:9379
     - --peer-addr=0.0.0.0:7379
@@ -46,6 +47,8 @@ services:
     environment:
       CARILLON_NAME: node-a
       CARILLON_ADVERTISE_ADDR: node-a:7379
+    ports:
+      - "127.0.0.1:16379:6379"
     volumes:
       - node-a:/var/lib/carillon
     networks:
@@ -57,6 +60,8 @@ services:
     environment:
       CARILLON_NAME: node-b
       CARILLON_ADVERTISE_ADDR: node-b:7379
+    ports:
+      - "127.0.0.1:16380:6379"
     volumes:
       - node-b:/var/lib/carillon
     networks:
@@ -68,6 +73,8 @@ services:
     environment:
       CARILLON_NAME: node-c
       CARILLON_ADVERTISE_ADDR: node-c:7379
+    ports:
+      - "127.0.0.1:16381:6379"
     volumes:
       - node-c:/var/lib/carillon
     networks:

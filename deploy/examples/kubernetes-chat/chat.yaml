@@ -16,7 +16,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 10
+      # 5 s of preStop, 10 s of DRAIN_MS, and a reserve.
+      terminationGracePeriodSeconds: 25
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -40,6 +41,14 @@ spec:
                 secretKeyRef:
                   name: carillon
                   key: password
+            # After SIGTERM, the pages move to other pods over this time.
+            - name: DRAIN_MS
+              value: "10000"
+          lifecycle:
+            # Load balancers need a moment to remove the pod. Pages that reconnect earlier could reach it again.
+            preStop:
+              sleep:
+                seconds: 5
           ports:
             - name: http
               containerPort: 3000

@@ -2,6 +2,7 @@
 // depends on Carillon; with REDIS_HOST and REDIS_PORT of a Redis server it runs the same.
 
 import { createServer } from "node:http";
+import { setTimeout as pause } from "node:timers/promises";
 import { createAdapter } from "@socket.io/redis-adapter";
 import { Server } from "socket.io";
 import { connectBroker, watchBroker } from "./broker.mjs";
@@ -10,7 +11,7 @@ import { History } from "./history.mjs";
 import { servePage } from "./page.mjs";
 import { Presence } from "./presence.mjs";
 
-const { HOST = "127.0.0.1", PORT = "3001", INSTANCE = "chat-1" } = process.env;
+const { HOST = "127.0.0.1", PORT = "3001", INSTANCE = "chat-1", DRAIN_MS = "0" } = process.env;
 let stopping = false;
 const log = (sentence) => stopping || console.log(`${INSTANCE}  ${sentence}`);
 
@@ -27,6 +28,7 @@ const io = new Server(httpServer, {
   // A phone that has lost its network disappears from the presence list after 15 s instead of Socket.IO's 45 s.
   pingInterval: 10_000,
   pingTimeout: 5_000,
+  allowRequest: (_request, decide) => decide(stopping ? "this instance is stopping" : null, !stopping),
 });
 
 httpServer.on("error", (error) => {
@@ -49,6 +51,9 @@ httpServer.listen(Number(PORT), HOST, () => {
 async function stop() {
   stopping = true;
   // Closes the transports, not the sockets: a page that is "disconnected by the server" would not reconnect by itself.
+  // `drain` of Carillon's package does this for you; the chat also runs without that package.
+  const pages = Number(DRAIN_MS) > 0 ? Object.values(io.engine.clients) : [];
+  await Promise.all(pages.map((page, index) => pause((Number(DRAIN_MS) * index) / pages.length).then(() => page.close())));
   io.engine.close();
   await node?.close().catch(() => {});
   process.exit(0);

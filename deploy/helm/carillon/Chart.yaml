@@ -6,3 +6,9 @@ version: 0.1.0
 appVersion: 0.1.0
 # Needed for preStop with sleep, and for PodDisruptionBudgets with unhealthyPodEvictionPolicy.
 kubeVersion: ">=1.30.0-0"
+keywords:
+  - socket.io
+  - redis
+  - pubsub
+annotations:
+  artifacthub.io/category: streaming-messaging

@@ -5,6 +5,11 @@ replicas: 3
 # The number of nodes that form the cluster at the first install. Do not change it when you scale.
 expect: 3
 
+# All objects are named after the release. In a parent chart, set one of these at the first install. A later change creates
+# a new cluster with new volumes.
+nameOverride: ""  # the name is RELEASE-nameOverride
+fullnameOverride: ""  # the whole name
+
 image:
   repository: carillon
   tag: ""  # if empty, the chart's appVersion

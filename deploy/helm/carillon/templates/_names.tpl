@@ -1,10 +1,28 @@
+{{- /* Without an override it is the release's name, which the volumes and selectors of existing installations have. */ -}}
+{{- define "carillon.instance" -}}
+{{- if .Values.fullnameOverride }}
+{{- .Values.fullnameOverride }}
+{{- else if .Values.nameOverride }}
+{{- printf "%s-%s" .Release.Name .Values.nameOverride }}
+{{- else }}
+{{- .Release.Name }}
+{{- end }}
+{{- end }}
+
 {{- define "carillon.name" -}}
-{{ .Release.Name | replace "." "-" | trunc 50 | trimSuffix "-" }}
+{{ include "carillon.instance" . | replace "." "-" | trunc 50 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "carillon.selector" -}}
 app.kubernetes.io/name: carillon
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "carillon.instance" . }}
+{{- end }}
+
+{{- /* Pods have only the selector's labels: otherwise each version of the chart would restart them. */ -}}
+{{- define "carillon.labels" -}}
+{{ include "carillon.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "carillon.secret" -}}
@@ -23,7 +41,11 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if and .Release.IsInstall (lt (int .Values.replicas) (int .Values.expect)) }}
 {{- fail "replicas is below expect: a new cluster would wait for missing nodes for ever" }}
 {{- end }}
-{{- if not (regexMatch "^[a-z]" .Release.Name) }}
+{{- $instance := include "carillon.instance" . }}
+{{- if and .Values.nameOverride (gt (len $instance) 50) }}
+{{- fail (printf "the name '%s' has more than 50 characters; shorten nameOverride, or set fullnameOverride" $instance) }}
+{{- end }}
+{{- if not (regexMatch "^[a-z]" $instance) }}
 {{- fail (printf "the release's name '%s' must start with a letter, because a Service gets this name" .Release.Name) }}
 {{- end }}
 {{- with .Values.secret }}

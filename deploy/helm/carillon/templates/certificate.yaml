@@ -4,7 +4,7 @@ kind: Certificate
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 spec:
   secretName: {{ .Values.tls.secret }}
   dnsNames:

@@ -4,7 +4,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 data:
   carillon.toml: |
     client-addr = "{{ .Values.listen }}:6379"

@@ -1,15 +1,13 @@
 {{- /* The files in ../monitoring are those of deploy/kustomize/components/monitoring, letter for letter. */ -}}
 {{- if .Values.monitoring.enabled }}
 {{- $name := include "carillon.name" . }}
+{{- $labels := mergeOverwrite (include "carillon.labels" . | fromYaml) (.Values.monitoring.labels | default dict) }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- toYaml $labels | nindent 4 }}
 spec:
   selector:
     matchLabels:
@@ -30,10 +28,7 @@ kind: PrometheusRule
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- toYaml $labels | nindent 4 }}
 spec:
   {{- $rules := .Files.Get "monitoring/prometheusrule.yaml" | replace "data-carillon-" (printf "data-%s-" $name) }}
   {{- with .Values.monitoring.runbooks }}
@@ -46,7 +41,7 @@ kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
     grafana_dashboard: "1"
 data:
   {{- $dashboard := .Files.Get "monitoring/dashboard.json" | replace "\"uid\": \"carillon\"" (printf "\"uid\": %s" (toJson $name)) }}

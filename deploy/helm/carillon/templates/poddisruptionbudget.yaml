@@ -3,7 +3,7 @@ kind: PodDisruptionBudget
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow

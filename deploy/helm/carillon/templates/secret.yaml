@@ -6,7 +6,7 @@ kind: Secret
 metadata:
   name: {{ $name }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 type: Opaque
 data:
   {{- $given := dict "password" .Values.secret.password "cluster-secret" .Values.secret.clusterSecret "admin-token" .Values.secret.adminToken }}

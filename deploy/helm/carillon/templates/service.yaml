@@ -3,7 +3,7 @@ kind: Service
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -27,7 +27,7 @@ kind: Service
 metadata:
   name: {{ include "carillon.name" . }}-ready
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   ports:
@@ -43,7 +43,7 @@ kind: Service
 metadata:
   name: {{ include "carillon.name" . }}-peers
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

@@ -3,5 +3,5 @@ kind: ServiceAccount
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 automountServiceAccountToken: false

@@ -4,7 +4,7 @@ kind: StatefulSet
 metadata:
   name: {{ include "carillon.name" . }}
   labels:
-    {{- include "carillon.selector" . | nindent 4 }}
+    {{- include "carillon.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "carillon.name" . }}-peers
