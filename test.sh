@@ -15,7 +15,8 @@ usage='./test.sh           everything: 40 minutes on two cores from an empty tar
   cluster   the release binary as one node and as a cluster, beside redis-server; a minute of chaos
   clients   the Node client, and real client packages from npm, PyPI, crates.io and Debian
   browser   the chat demo and the console in Chromium
-  deploy    manifests, chart, systemd unit, compose.yaml, and the tests on an imitation of Kubernetes'
+  deploy    manifests, chart, systemd unit, compose.yaml, and the tests on an imitation of Kubernetes
+  packages  the packages of a release, each installed in an empty folder'
 
 step() {
   printf '\n== %s (%s s) ==\n' "$1" "$SECONDS"
@@ -49,6 +50,9 @@ lint() {
   # libFuzzer is C++.
   need c++ g++
   cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
+
+  step 'scripts of the release, and version numbers'
+  release/run.sh lint
 
   step 'known vulnerabilities of dependencies'
   # A test checks licences, sources and versions. The list of vulnerabilities is on GitHub, which not every machine reaches.
@@ -99,11 +103,15 @@ cluster() {
   chaos
 }
 
+# The broker for Node.js. With an example, the dependencies have the same features as for the tests, and are not built again.
+native_build() {
+  cargo build "${debug_build[@]}" --lib --example instance
+}
+
 clients() {
   release_build
   step 'the Node client'
-  # With an example, the dependencies have the same features as for the tests, and are not built again.
-  cargo build "${debug_build[@]}" --lib --example instance
+  native_build
   need redis-server redis-server
   client/node/test.sh
 
@@ -121,6 +129,18 @@ browser() {
   need redis-server redis-server
   need chromium chromium
   cluster-tests/browser/run.sh
+}
+
+packages() {
+  release_build
+  step 'packages'
+  native_build
+  local options=(--binary "$CARILLON_BIN" --native target/debug/libcarillon_node.so)
+  # buildah needs namespaces.
+  unshare --mount true 2> /dev/null || options+=(--without-image)
+  rm -rf target/test-packages
+  release/run.sh build --out target/test-packages "${options[@]}"
+  release/run.sh prove --packages=target/test-packages
 }
 
 manifests() {
@@ -162,11 +182,12 @@ everything() {
   chaos
   clients
   browser
+  packages
 }
 
 for part in "$@"; do
   case $part in
-    lint | unit | cluster | clients | browser | deploy) ;;
+    lint | unit | cluster | clients | browser | deploy | packages) ;;
     -h | --help)
       echo "$usage"
       exit

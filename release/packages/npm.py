@@ -1,0 +1,42 @@
+"""The client for Node.js, and a package with the broker for each platform. None of them runs a script when it is installed."""
+
+import json
+from pathlib import Path
+from shutil import copytree
+
+from .broker import Broker
+from .manifests import client_manifest
+from .project import CLIENT, LICENCE, ROOT, VERSION, put, run
+from .target import Target
+
+
+def pack_client(targets: list[Target], stage: Path, out: Path) -> None:
+    run(CLIENT / "build.sh")
+    copytree(CLIENT / "dist", stage / "dist")
+    for path in [CLIENT / "README.md", *ROOT.glob("LICENSE-*")]:
+        put(stage / path.name, path)
+    _pack(client_manifest() | {"optionalDependencies": {target.npm_package: VERSION for target in targets}}, stage, out)
+
+
+def pack_broker(broker: Broker, stage: Path, out: Path) -> None:
+    copytree(broker.notices, stage)
+    put(stage / "carillon", broker.binary, 0o755)
+    put(stage / "carillon.node", broker.native)
+    manifest: dict[str, object] = {
+        "name": broker.target.npm_package,
+        "version": VERSION,
+        "description": f"The broker of the package carillon, for {broker.target.triple}",
+        "license": LICENCE,
+        "os": ["linux"],
+        "cpu": [broker.target.npm],
+        "libc": ["glibc"],
+        # Yarn cannot run a binary inside its archives.
+        "preferUnplugged": True,
+    }
+    _pack(manifest, stage, out)
+
+
+def _pack(manifest: dict[str, object], stage: Path, out: Path) -> None:
+    put(stage / "package.json", json.dumps(manifest, indent=2))
+    (out / "npm").mkdir(exist_ok=True)
+    run("npm", "pack", "--offline", "--pack-destination", out / "npm", cwd=stage)

@@ -1,0 +1,29 @@
+"""A Python wheel that puts the binary on the PATH. It contains no Python code."""
+
+import sys
+from pathlib import Path
+from shutil import copytree
+
+from .broker import Broker
+from .project import LICENCE, SUMMARY, VERSION, put, run
+
+
+def pack(broker: Broker, stage: Path, out: Path) -> None:
+    put(stage / f"carillon-{VERSION}.data/scripts/carillon", broker.binary, 0o755)
+    about = stage / f"carillon-{VERSION}.dist-info"
+    copytree(broker.notices, about / "licenses")
+    metadata = [
+        "Metadata-Version: 2.4",
+        "Name: carillon",
+        f"Version: {VERSION}",
+        f"Summary: {SUMMARY}",
+        f"License-Expression: {LICENCE}",
+        *(f"License-File: {path.name}" for path in sorted(broker.notices.glob("*LICENSE*"))),
+        "Description-Content-Type: text/markdown",
+        "",
+        "`carillon` starts a node at `redis://localhost:6379`, `carillon dev` a cluster, and `carillon demo` shows a failover.\n",
+    ]
+    put(about / "METADATA", "\n".join(metadata))
+    tag = f"py3-none-manylinux_2_{broker.glibc_minor()}_{broker.target.processor}"
+    put(about / "WHEEL", f"Wheel-Version: 1.0\nGenerator: carillon\nRoot-Is-Purelib: false\nTag: {tag}\n")
+    run(sys.executable, "-m", "wheel", "pack", "--dest-dir", out, stage)

@@ -1,0 +1,36 @@
+"""Cargo with a git address. These proofs compile everything anew."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from brokers import APPS, REPOSITORY, assert_serves
+from packages.project import COMPILER_SECONDS_MAX, ROOT, put, run
+
+pytestmark = pytest.mark.skipif("not config.getoption('from_source')", reason="NOT CHECKED: cargo needs --from-source")
+
+
+@pytest.fixture
+def program(tmp_path: Path) -> Path:
+    """A program with the dependencies of the install page."""
+    run("cargo", "init", "--name=program", "--vcs=none", cwd=tmp_path)
+    [lines] = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL)
+    manifest = tmp_path / "Cargo.toml"
+    put(manifest, manifest.read_text().replace("[dependencies]\n", lines.replace("REPOSITORY", REPOSITORY)))
+    put(tmp_path / "src/main.rs", APPS / "embedded.rs")
+    return tmp_path
+
+
+def test_cargo_installs_the_broker(tmp_path: Path) -> None:
+    run("cargo", "install", "--locked", "--git", REPOSITORY, "--root=.", "carillon", cwd=tmp_path, seconds=COMPILER_SECONDS_MAX)
+    assert_serves(tmp_path / "bin/carillon", tmp_path)
+
+
+def test_a_program_gets_the_tested_openraft(program: Path) -> None:
+    assert len(set(re.findall(r"openraft\S* v(\S+)", run("cargo", "tree", cwd=program)))) == 1
+    assert REPOSITORY in run("cargo", "tree", "--invert=base2histogram", "--depth=0", cwd=program)
+
+
+def test_a_program_contains_broker_and_client(program: Path) -> None:
+    assert run("cargo", "run", cwd=program, seconds=COMPILER_SECONDS_MAX) == "hello\n"

@@ -1,0 +1,49 @@
+"""The wheel, with python-socketio."""
+
+import asyncio
+import sys
+import venv
+from pathlib import Path
+
+import socketio  # type: ignore[import-untyped]
+from aiohttp import web
+from aiohttp.test_utils import TestServer as WebServer
+
+from brokers import PATIENCE_SECONDS, reserved_ports, started
+from packages.project import run
+
+
+async def relayed_event(sender_url: str, receiver_url: str) -> object:
+    """What a user of one server receives when another server emits."""
+    sender = socketio.AsyncRedisManager(sender_url, write_only=True)
+    app = web.Application()
+    socketio.AsyncServer(async_mode="aiohttp", client_manager=socketio.AsyncRedisManager(receiver_url)).attach(app)
+    async with asyncio.timeout(PATIENCE_SECONDS), WebServer(app) as server, socketio.AsyncSimpleClient() as user:
+        await user.connect(str(server.make_url("")), transports=["websocket"], wait_timeout=PATIENCE_SECONDS)
+        event = asyncio.create_task(user.receive())
+        # The server subscribes in the background.
+        while not event.done():
+            await sender.emit("news", "hello")
+            await asyncio.wait([event], timeout=0.1)
+        return event.result()
+
+
+def test_python_socketio_works_on_carillon_dev(packages: Path, tmp_path: Path) -> None:
+    venv.create(tmp_path, symlinks=True)
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "--python",
+        tmp_path,
+        "install",
+        "--no-index",
+        "--find-links",
+        packages,
+        "carillon",
+        cwd=tmp_path,
+    )
+    with reserved_ports() as ports:
+        flags = [f"--client-port={ports[0]}", f"--peer-port={ports[0]}", f"--admin-port={ports[3]}"]
+        with started(tmp_path / "bin/carillon", "dev", *flags, cwd=tmp_path) as cluster:
+            assert asyncio.run(relayed_event(cluster.urls[0], cluster.urls[2])) == ["news", "hello"]

@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# Builds and proves the packages of a release. Installs its tools into target/ the first time.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=cluster-tests/need.sh
+. cluster-tests/need.sh
+
+usage='release/run.sh build     makes all packages in target/packages; --help lists its options
+release/run.sh prove     installs each in an empty folder and uses it; --from-source adds cargo, which compiles everything anew
+release/run.sh sync      copies the version of Cargo.toml to the other manifests
+release/run.sh lint      checks these scripts, and that sync would change nothing
+
+Paths are relative to the repository.'
+
+tools=target/release-tools
+export PYTHONPATH=$PWD/release
+
+install_tools() {
+  if ! cmp --silent release/requirements.txt "$tools/requirements.txt"; then
+    python3 -m venv --clear "$tools"
+    "$tools/bin/pip" install --quiet --disable-pip-version-check --requirement release/requirements.txt
+    cp release/requirements.txt "$tools"
+  fi
+}
+
+case ${1:-} in
+  build)
+    install_tools
+    [[ " $* " == *' --without-image '* ]] || need buildah buildah
+    cluster-tests/kube-tools.sh
+    "$tools/bin/python" -m packages "${@:2}"
+    ;;
+  prove)
+    install_tools
+    cluster-tests/kube-tools.sh
+    "$tools/bin/pytest" release/proofs "${@:2}"
+    ;;
+  sync)
+    python3 -m packages.manifests
+    ;;
+  lint)
+    install_tools
+    need shellcheck shellcheck
+    python3 -m packages.manifests --check
+    shellcheck --external-sources release/run.sh release/debian/*
+    "$tools/bin/ruff" format --no-cache --check release
+    "$tools/bin/ruff" check --no-cache release
+    "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs
+    client/node/build.sh
+    client/node/node_modules/.bin/tsc --project release
+    ;;
+  *)
+    echo "$usage" >&2
+    exit 64 # EX_USAGE
+    ;;
+esac
