@@ -174,7 +174,12 @@ impl Prepared {
                         let served = listeners.serve(Arc::clone(&node), std::future::pending());
                         tokio::select! {
                             served = served => served.map_err(RunError::from),
-                            _ = &mut writing => Err(RunError::DiskFailed),
+                            Ok(error) = &mut writing => {
+                                tracing::error!(%error, "cannot store a change of keys");
+                                // Clients that wait for the log would get no reply.
+                                node.fence();
+                                Err(RunError::DiskFailed)
+                            }
                         }
                     }
                     _ => {

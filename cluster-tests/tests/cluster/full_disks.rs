@@ -116,6 +116,10 @@ fn a_single_node_with_a_full_disk_ends_with_the_reason_and_without_a_panic() {
     let log = log.join().expect("reads the log");
     assert_ends_with(&log, NO_ROOM);
     assert!(!log.contains("panicked"), "{log}");
+    assert!(
+        !log.contains("did not read their last replies"),
+        "it waited for a reply that cannot come: {log}"
+    );
 }
 
 /// A new node without space on its disk reports that, and joins once there is space.

@@ -180,7 +180,7 @@ impl Disk {
 
     /// Makes versions that only have the first rules for keys reject this folder. Blocks until that is on disk.
     pub(super) fn exclude_older_versions(&self) -> io::Result<()> {
-        write_format(&self.path, FORMAT_WITH_RULES)
+        write_format(&self.path, FORMAT_WITH_RULES).inspect_err(|error| self.writer.fail(error))
     }
 
     /// The folder.

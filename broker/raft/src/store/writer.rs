@@ -167,6 +167,11 @@ impl Writer {
         self.failure.tell.subscribe()
     }
 
+    /// Reports a failed write of another thread to the same folder.
+    pub(super) fn fail(&self, error: &io::Error) {
+        self.failure.set(error);
+    }
+
     /// Writes a batch. Calls `done` when it is on disk.
     pub(super) fn write(&self, batch: Batch, done: Done) {
         self.send(batch, Some(done));
