@@ -1,6 +1,6 @@
 // A chat on any number of instances, with Express and Socket.IO. Start it twice, with a broker on localhost:6379, and open both pages:
 //
-//   npm install ./carillon-0.1.0.tgz express socket.io @socket.io/redis-adapter
+//   npm install ./packages/npm/*.tgz express socket.io @socket.io/redis-adapter
 //   PORT=3000 node express.mjs
 //   PORT=3001 node express.mjs
 //

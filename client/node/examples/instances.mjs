@@ -1,6 +1,6 @@
 // A chat on three instances without a broker process. Open the printed pages, write, and kill one of the instances.
 //
-//   npm install ./carillon-0.1.0.tgz express socket.io @socket.io/redis-adapter
+//   npm install ./packages/npm/*.tgz express socket.io @socket.io/redis-adapter
 //   node instances.mjs
 
 import { fork } from 'node:child_process';

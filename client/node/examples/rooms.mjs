@@ -1,6 +1,6 @@
 // A server for many instances: it receives only the events of its users' rooms, counts users, and stops without losing one.
 //
-//   npm install ./carillon-0.1.0.tgz socket.io
+//   npm install ./packages/npm/*.tgz socket.io
 //   PORT=3000 node rooms.mjs
 //
 // A client connects with io("http://localhost:3000", { auth: { room: "lobby" }, reconnectionDelay: 300 }), and emits "say".

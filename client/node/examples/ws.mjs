@@ -1,7 +1,7 @@
 // Plain WebSockets on any number of instances: what one client sends, the clients of all instances receive. Start it twice, with a
 // broker on localhost:6379, and connect to both ports:
 //
-//   npm install ./carillon-0.1.0.tgz ws
+//   npm install ./packages/npm/*.tgz ws
 //   PORT=3000 node ws.mjs
 //   PORT=3001 node ws.mjs
 

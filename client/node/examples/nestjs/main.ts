@@ -1,6 +1,6 @@
 // A chat with NestJS on any number of instances. Start it twice, with a broker on localhost:6379:
 //
-//   npm install ./carillon-0.1.0.tgz @nestjs/common @nestjs/core @nestjs/platform-express @nestjs/platform-socket.io @nestjs/websockets @socket.io/redis-adapter reflect-metadata rxjs
+//   npm install ./packages/npm/*.tgz @nestjs/common @nestjs/core @nestjs/platform-express @nestjs/platform-socket.io @nestjs/websockets @socket.io/redis-adapter reflect-metadata rxjs
 //   npx tsc
 //   PORT=3000 node dist/main.js
 //   PORT=3001 node dist/main.js
