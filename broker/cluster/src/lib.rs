@@ -11,7 +11,7 @@ mod status;
 pub use self::{
     core::{
         Condition, Core, CoreSettings, Ended, Facts, Input, LeaseTimes, LogChange, LogPositions, Output,
-        PendingQuestion, PendingWrite, is_removed,
+        PendingQuestion, PendingWrite, is_removed, keys_entry,
     },
     identity::{Identity, endpoint_keys},
     shell::{

@@ -46,6 +46,9 @@ pub struct Proposal {
     /// The request wrote a value that was too long and is left out. What it wrote is removed at once.
     #[prost(bool, tag = "7")]
     pub lacks_value: bool,
+    /// The request causes no more work than its length shows. Older versions never set it.
+    #[prost(bool, tag = "8")]
+    pub is_short: bool,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -95,7 +98,8 @@ pub struct Batch {
 impl Proposal {
     /// A single request.
     pub fn new(proposer: Proposer, number: u64, request: Request<'_>) -> Self {
-        Self { proposer, number, requests: encoded([request]), ..Self::default() }
+        let is_short = !may_take_long(request);
+        Self { proposer, number, requests: encoded([request]), is_short, ..Self::default() }
     }
 
     /// The requests of a transaction.
@@ -121,14 +125,10 @@ impl Batch {
 
     /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.
     pub fn may_take_long(&self) -> bool {
-        let (mut decoder, mut bytes) = (RequestDecoder::new(SKIPPED_BYTES_MAX), 0);
-        let is_long = |proposal: &Proposal| {
-            bytes += proposal.requests.len();
-            bytes > SHORT_BATCH_BYTES
-                || proposal.in_transaction > 0
-                || matches!(decoder.decode(&proposal.requests), Ok(Some((request, _))) if may_take_long(request))
-        };
-        self.rules() == Rules::First || self.proposals.iter().any(is_long)
+        let bytes: usize = self.proposals.iter().map(|proposal| proposal.requests.len()).sum();
+        self.rules() == Rules::First
+            || bytes > SHORT_BATCH_BYTES
+            || !self.proposals.iter().all(|proposal| proposal.is_short)
     }
 }
 
@@ -382,6 +382,15 @@ mod tests {
         assert_eq!(ask(10, "exists k"), ":0\\r\\n");
         let evicted = replica.keys().counts().evicted;
         assert_eq!((evicted.entries, evicted.strings), (1, 1));
+    }
+
+    #[test]
+    fn only_a_few_plain_requests_count_as_short() {
+        let may_take_long = |requests: &[&str]| Batch::new(1, vec![proposal(A, 1, requests)]).may_take_long();
+        assert!(!may_take_long(&["xadd s * f v"]));
+        assert!(may_take_long(&["flushall"]));
+        assert!(may_take_long(&["set k v", "get k"]));
+        assert!(may_take_long(&[&format!("set k {}", "v".repeat(SHORT_BATCH_BYTES))]));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::{Batch, NodeKeys};
+use carillon_keys::NodeKeys;
 use carillon_mesh::Voters;
 use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
@@ -16,7 +16,6 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
 };
-use prost::Message as _;
 use tokio::{sync::watch, task::AbortHandle};
 
 use super::{
@@ -297,9 +296,8 @@ impl RaftNode {
     }
 
     /// Writes requests about keys. Only on the leader. Returns the index of the log entry.
-    pub async fn write_keys(&self, batch: &Batch) -> Result<u64, WriteError> {
-        let entry = Command::Keys(EncodedBatch(batch.encode_to_vec().into()));
-        let written = self.raft.client_write(entry).await.map_err(write_error)?;
+    pub async fn write_keys(&self, batch: EncodedBatch) -> Result<u64, WriteError> {
+        let written = self.raft.client_write(Command::Keys(batch)).await.map_err(write_error)?;
         Ok(written.log_id.index())
     }
 

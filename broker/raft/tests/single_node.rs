@@ -13,11 +13,12 @@ use carillon_proto::{
     resp::{Protocol, RequestDecoder},
 };
 use carillon_raft::{
-    Command, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Unanswered, store::Disk,
+    Command, EncodedBatch, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Unanswered, store::Disk,
 };
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use prost::Message as _;
 use tokio::sync::oneshot;
 
 const TIME_MAX: Duration = Duration::from_secs(10);
@@ -82,8 +83,8 @@ async fn ask((node, keys): &(RaftNode, NodeKeys), request: &str) -> String {
     let proposals = keys.unapplied(1 << 20);
     // Twice, like a node that does not know whether an earlier leader has written it.
     for _ in 0..2 {
-        let batch = Batch::new(1_000, proposals.clone());
-        let index = node.write_keys(&batch).await.expect("it is written");
+        let batch = EncodedBatch(Batch::new(1_000, proposals.clone()).encode_to_vec().into());
+        let index = node.write_keys(batch).await.expect("it is written");
         assert!(node.has_applied(index, TIME_MAX).await);
     }
     let reply = answered.await.expect("it is applied");

@@ -8,6 +8,7 @@ mod answers;
 mod autopilot;
 mod departure;
 mod facts;
+mod keys;
 mod leader;
 mod lease;
 #[cfg(test)]
@@ -18,6 +19,7 @@ mod questions;
 mod slow_leader;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -25,7 +27,7 @@ use carillon_mesh::{Nanos, PlaneEvent, PlaneProgress, View, Voters, quic::PeerEr
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
-pub(crate) use self::{answers::not_leader, leader::heir};
+pub(crate) use self::{answers::not_leader, leader::heir, versions::all_support};
 use self::{
     departure::Departure,
     leader::{Leader, Purpose},
@@ -36,6 +38,7 @@ use self::{
 };
 pub use self::{
     facts::{Facts, LogPositions, is_removed},
+    keys::keys_entry,
     lease::LeaseTimes,
     lifecycle::{Condition, Ended},
 };

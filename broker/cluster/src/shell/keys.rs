@@ -5,16 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::{Batch, Proposal, Rules};
+use carillon_keys::Batch;
 use carillon_mesh::quic::PeerError;
-use carillon_proto::peer::{
-    KeysReply, KeysRequest, Refusal, VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES, reply, request,
-};
+use carillon_proto::peer::{KeysReply, KeysRequest, Refusal, reply, request};
 use carillon_raft::transfer_time_max;
 use carillon_system::clock::unix_ms;
 use prost::Message as _;
 
 use super::{ClusterNode, Membership};
+use crate::core::keys_entry;
 
 /// Limit for the requests of a node in one log entry, in bytes. A longer request has its own entry.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
@@ -103,28 +102,13 @@ impl ClusterNode {
     async fn write_keys(&self, request: KeysRequest) -> Result<KeysReply, String> {
         let (membership, state) =
             self.membership.get().zip(self.state()).ok_or("this node is not in a cluster yet")?;
-        let proposals = Batch::decode(request.batch).map_err(|error| error.to_string())?.proposals;
-        if let Some(Proposal { proposer, .. }) = proposals.first()
-            && !state.view.has(proposer.node, proposer.incarnation)
-        {
-            // Every node would ignore them, and the sender would repeat them without a pause.
-            return Err("the sender is not in the view".to_owned());
-        }
-        let now_ms = unix_ms();
-        let written = if proposals.is_empty() {
-            membership.raft.read_index().await
-        } else {
-            if self.clients.keys().is_new() {
-                self.all_support(&state, VERSION_WITH_KEYS, "keys")?;
-            }
-            let mut rules = self.clients.keys().rules();
-            if rules < Rules::Second
-                && self.all_support(&state, VERSION_WITH_SECOND_RULES, "counters").is_ok()
-            {
-                rules = Rules::Second;
-            }
-            membership.raft.write_keys(&Batch { now_ms, proposals, rules: rules.into() }).await
-        };
+        let (keys, now_ms) = (self.clients.keys(), unix_ms());
+        let applied = (!keys.is_new()).then(|| keys.rules());
+        let written =
+            match keys_entry(&request, now_ms, &state, applied, |node| self.known_version(&state, node))? {
+                Some(entry) => membership.raft.write_keys(entry).await,
+                None => membership.raft.read_index().await,
+            };
         written.map(|index| KeysReply { index, now_ms }).map_err(|error| error.to_string())
     }
 }

@@ -10,6 +10,7 @@ use carillon_raft::{ClusterState, Command, Outcome, RaftNode, WriteError};
 use tokio::time::Instant;
 
 use super::ClusterNode;
+use crate::core::all_support;
 
 /// Timeout for a change, which may need an election and a commit. Clients give up after 5 seconds.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(4);
@@ -79,25 +80,14 @@ impl ClusterNode {
         if node == self.node() { Some(VERSION) } else { self.links.get(node).map(|link| link.peer.version) }
     }
 
+    /// The same, or without a link the newest version that this node knows of the other one.
+    pub(super) fn known_version(&self, state: &ClusterState, node: u64) -> Option<u32> {
+        self.version_of(node).or(self.peers.last_version(node).max(state.versions.get(&node).copied()))
+    }
+
     /// Whether a node can read what a version has added. Unknown nodes count as old.
     fn supports(&self, node: u64, version: u32) -> bool {
         self.version_of(node).is_some_and(|known| known >= version)
-    }
-
-    /// Whether every member can read log entries that a version has added. A member without a link has the version with which it last
-    /// entered the view: if it returns with an older one, it is rejected, as all older nodes are after the first such entry.
-    pub(super) fn all_support(&self, state: &ClusterState, version: u32, what: &str) -> Result<(), String> {
-        let is_new = |node| {
-            let last = self.peers.last_version(node).max(state.versions.get(&node).copied());
-            self.version_of(node).or(last).is_some_and(|known| known >= version)
-        };
-        let old = state.members.iter().find(|(node, _)| !is_new(**node));
-        old.map_or(Ok(()), |(_, member)| {
-            Err(format!(
-                "the first change needs a version that supports {what} on every node; that of '{}' is older, or unknown until it is online",
-                member.name
-            ))
-        })
     }
 
     /// Answers a request as the leader.
@@ -111,7 +101,8 @@ impl ClusterNode {
             Err(error) => return refuse(Refusal::lasting(format!("the change cannot be decoded: {error}"))),
         };
         if state.users.is_none()
-            && let Err(why) = self.all_support(&state, VERSION_WITH_USERS, "users")
+            && let Err(why) =
+                all_support(&state, |node| self.known_version(&state, node), VERSION_WITH_USERS, "users")
         {
             return refuse(Refusal::temporary(why));
         }

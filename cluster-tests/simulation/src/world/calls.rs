@@ -96,7 +96,7 @@ impl World {
                 let frames = self.hosts[host].running().exchange.answer_fetch(&fetch);
                 self.reply(host, asker, reply::Kind::CompletionFetch(frames));
             }
-            request::Kind::Keys(request) => self.write_keys(host, asker, request),
+            request::Kind::Keys(request) => self.write_keys(host, asker, &request),
             request => self.input(host, Input::Request(asker, request)),
         }
     }

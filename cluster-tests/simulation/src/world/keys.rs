@@ -3,18 +3,20 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use carillon_cluster::keys_entry;
 use carillon_keys::{Applied, Batch, NodeKeys, Proposal, Proposer};
 use carillon_mesh::View;
 use carillon_proto::{
-    peer::{KeysRequest, reply, request::Kind},
+    peer::{KeysRequest, Refusal, VERSION, reply, request::Kind},
     resp::{Encoder, OwnedRequest, Protocol, Value, ValueDecoder},
 };
-use carillon_raft::{Command, EncodedBatch};
+use carillon_raft::Command;
 use prost::Message as _;
 
 use super::{
     World,
     calls::{Asker, Call},
+    host::Process,
     log::Writer,
 };
 use crate::{MILLISECOND, Nanos, SECOND, invariants::LATE};
@@ -142,17 +144,22 @@ impl World {
             return;
         }
         process.asked_at = local;
-        let request = Kind::Keys(KeysRequest { batch: Batch::new(0, proposals).encode_to_vec().into() });
+        let request =
+            Kind::Keys(KeysRequest { batch: Batch { proposals, ..Batch::default() }.encode_to_vec().into() });
         let number = self.call(host, leader, request, ANSWER_TIME_MAX, Call::Keys);
         self.hosts[host].running().forwarding = Forwarding::Asked(number);
     }
 
     /// The leader writes the requests of a node's clients to the log.
-    pub(super) fn write_keys(&mut self, host: usize, asker: Asker, request: KeysRequest) {
-        let proposals = Batch::decode(request.batch).expect("a node has encoded it").proposals;
-        let batch = Batch::new(self.local(host) / MILLISECOND, proposals);
-        let command = Command::Keys(EncodedBatch(batch.encode_to_vec().into()));
-        let proposed = self.raft.propose(self.now, self.hosts[host].id, command);
+    pub(super) fn write_keys(&mut self, host: usize, asker: Asker, request: &KeysRequest) {
+        let now_ms = self.local(host) / MILLISECOND;
+        let Process { keys, state, .. } = self.hosts[host].running();
+        let applied = (!keys.is_new()).then(|| keys.rules());
+        let entry = match keys_entry(request, now_ms, state, applied, |_| Some(VERSION)) {
+            Ok(entry) => entry.expect("simulated nodes read without the leader"),
+            Err(why) => return self.reply(host, asker, reply::Kind::Refusal(Refusal::temporary(why))),
+        };
+        let proposed = self.raft.propose(self.now, self.hosts[host].id, Command::Keys(entry));
         self.begin_write(host, Writer::Keys(asker), proposed);
     }
 
