@@ -108,6 +108,21 @@ fn a_script_with_keys_publishes_within_rights_and_limits() {
     }
 }
 
+#[test]
+fn a_script_cannot_exceed_the_limit_for_payloads() {
+    let server = Server::carillon(&["--payload-bytes-max", "1024"]);
+    let (mut client, mut subscriber) = (Wire::connect(server.addr), Wire::connect(server.addr));
+    subscriber.ask(&["subscribe", "a"]);
+    for start in ["", "redis.call('incr', 'runs')"] {
+        let script = format!(
+            "{start} redis.call('publish', 'a', ARGV[1] .. ARGV[1]) redis.call('publish', 'a', 'end')"
+        );
+        assert_eq!(client.ask(&["eval", &script, "0", &"x".repeat(600)]), Value::Null);
+        let message = ["message", "a", "end"].map(|text| Value::Bulk(text.into()));
+        assert_eq!(subscriber.receive(), Value::Array(message.into()), "{script}");
+    }
+}
+
 /// PUBLISH commands that are still on their way to other shards while EXEC is answered, and messages that
 /// arrive meanwhile.
 #[test]

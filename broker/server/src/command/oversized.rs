@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use carillon_hub::Message;
 use carillon_proto::{
     command::{CommandSpec, find},
     resp::{OwnedRequest, ProtocolError, Request, RequestDecoder},
@@ -47,14 +48,7 @@ fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Reque
     let is_plain =
         !access::needs_auth(shard, connection) && connection.session.borrow().transaction.is_none();
     if is_plain && command.is_some_and(CommandSpec::publishes) {
-        tracing::warn!(
-            client = connection.id,
-            addr = connection.peer,
-            channel = %Shown(begun.get(1).unwrap_or_default()),
-            bytes = len,
-            bytes_max,
-            "dropped a message that is too long; raise --payload-bytes-max"
-        );
+        report_dropped(shard, Some(connection), begun.get(1).unwrap_or_default(), len);
         call.reply(|reply| reply.integer(0));
     } else if is_plain && command.is_some_and(keys::writes_value) && dispatch::may_run(&call) {
         // The options after the value are unknown.
@@ -65,4 +59,25 @@ fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Reque
         dispatch::refuse(&call, None, text.as_bytes());
     }
     connection.session.borrow_mut().command_done();
+}
+
+/// Whether a message of a script may be published. A script can build one that is longer than its arguments. Its client may have left.
+pub(crate) fn admits(shard: &Shard, connection: Option<&Connection>, message: Message<'_>) -> bool {
+    let bytes = message.channel.len().max(message.payload.len());
+    let fits = bytes <= shard.node.settings.argument_bytes_max;
+    if !fits {
+        report_dropped(shard, connection, message.channel, bytes);
+    }
+    fits
+}
+
+fn report_dropped(shard: &Shard, connection: Option<&Connection>, channel: &[u8], bytes: usize) {
+    tracing::warn!(
+        client = connection.map(|connection| connection.id),
+        addr = connection.map(|connection| &connection.peer),
+        channel = %Shown(channel),
+        bytes,
+        bytes_max = shard.node.settings.argument_bytes_max,
+        "dropped a message that is too long; raise --payload-bytes-max"
+    );
 }

@@ -8,7 +8,7 @@ use carillon_script::{Failure, Publish, Run, Script, Step, Value};
 
 use crate::{
     CloseReason, Shard, access,
-    command::handlers::keys,
+    command::{handlers::keys, oversized},
     connection::{Connection, reader::Reader},
     observe::monitor,
 };
@@ -82,6 +82,10 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
             Step::Publish(publish) => {
                 if let Err(text) = objection(shard, connection, &publish) {
                     run.answer(Err(text));
+                    continue;
+                }
+                if !oversized::admits(shard, Some(connection), publish.as_message()) {
+                    run.answer(Ok(Value::Number(0.0)));
                     continue;
                 }
                 connection.publish_for_script(shard, publish.as_message());

@@ -14,7 +14,7 @@ use carillon_system::Tasks;
 
 use crate::{
     CloseReason, Node, Shard,
-    command::script,
+    command::{oversized, script},
     shard::inbox::{Envelope, Ticket},
 };
 
@@ -43,10 +43,11 @@ impl Shard {
     /// A change of keys is committed. The messages of its script are published even if its client has left: others may wait for them.
     pub(crate) fn changed(&self, seat: Seat, client: u64, number: u64, applied: Option<Applied>) {
         let connection = self.connections.of_client(seat, client);
-        let Some(Applied { reply, published }) = applied else {
+        let Some(Applied { reply, mut published }) = applied else {
             // The client would wait for ever.
             return connection.iter().for_each(|connection| connection.close(CloseReason::Fenced));
         };
+        published.retain(|message| oversized::admits(self, connection.as_deref(), message.as_message()));
         let (ticket, mut parts, mut until) =
             (Ticket::Client { shard: self.index, seat, client, number }, 0, None);
         for message in &published {
