@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Time between two attempts.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Calls `found` until it returns something; `None` when it has not by the deadline.
 pub fn eventually<T>(within: Duration, mut found: impl FnMut() -> Option<T>) -> Option<T> {
@@ -15,6 +15,6 @@ pub fn eventually<T>(within: Duration, mut found: impl FnMut() -> Option<T>) -> 
         if Instant::now() >= deadline {
             return None;
         }
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

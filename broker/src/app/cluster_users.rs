@@ -96,7 +96,7 @@ impl ClusterUsers {
         }
     }
 
-    async fn wait_until_felt(&self, revision: u64) {
+    async fn wait_until_installed(&self, revision: u64) {
         let mut installed = self.installed.subscribe();
         let is_installed = installed.wait_for(|installed| *installed >= revision);
         if !matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_installed).await, Ok(Ok(_))) {
@@ -123,7 +123,7 @@ impl UserStore for ClusterUserStore {
             };
             let changed =
                 cluster.change_users(&change).await.map_err(|error| StoreError::Store(Arc::new(error)))?;
-            users.wait_until_felt(changed.revision).await;
+            users.wait_until_installed(changed.revision).await;
             Ok(changed)
         })
     }

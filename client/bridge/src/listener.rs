@@ -36,7 +36,7 @@ async fn listen_once(shared: &Shared, side: Side) -> Result<std::convert::Infall
                     shared.hear_beat(side, beat);
                 }
             }
-            Event::Message(message) => shared.hear(side, message),
+            Event::Message(message) => shared.receive(side, message),
             Event::Interrupted(lost) => {
                 shared.state().presence.set_connected(side, false, Instant::now());
                 tracing::warn!(broker = side.name(), %lost, "reconnecting");

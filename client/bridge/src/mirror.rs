@@ -81,7 +81,7 @@ impl Mirror {
 
     /// Records a message from a broker. `publishes` says whether this bridge publishes what is missing: then a
     /// message that it has not published yet cannot be the one that it receives.
-    pub(crate) fn hear(
+    pub(crate) fn receive(
         &mut self,
         at: Side,
         parcel: Parcel,
@@ -234,8 +234,8 @@ mod tests {
             Self(Mirror::new(10_000), Instant::now())
         }
 
-        fn hear(&mut self, at: Side, payload: &str, publishes: bool) -> Heard {
-            self.0.hear(at, parcel(payload), publishes, true, self.1)
+        fn receive(&mut self, at: Side, payload: &str, publishes: bool) -> Heard {
+            self.0.receive(at, parcel(payload), publishes, true, self.1)
         }
 
         fn sent(&mut self, side: Side) -> Vec<String> {
@@ -248,11 +248,11 @@ mod tests {
     fn a_message_crosses_once_and_in_order() {
         let mut test = Test::new();
         for payload in ["a", "b", "a"] {
-            assert_eq!(test.hear(Side::From, payload, true), New);
+            assert_eq!(test.receive(Side::From, payload, true), New);
         }
         assert_eq!(test.sent(Side::To), ["a", "b", "a"]);
         for payload in ["a", "b", "a"] {
-            assert_eq!(test.hear(Side::To, payload, true), Paired);
+            assert_eq!(test.receive(Side::To, payload, true), Paired);
         }
         assert_eq!((test.sent(Side::From), test.0.bytes(Side::To)), (Vec::new(), 0));
     }
@@ -260,22 +260,25 @@ mod tests {
     #[test]
     fn equal_messages_of_both_brokers_cross_both_ways() {
         let mut test = Test::new();
-        assert_eq!(test.hear(Side::From, "x", true), New);
-        assert_eq!(test.hear(Side::To, "x", true), New, "it was published there by someone else");
+        assert_eq!(test.receive(Side::From, "x", true), New);
+        assert_eq!(test.receive(Side::To, "x", true), New, "it was published there by someone else");
         assert_eq!((test.sent(Side::To), test.sent(Side::From)), (vec!["x".into()], vec!["x".into()]));
-        assert_eq!((test.hear(Side::To, "x", true), test.hear(Side::From, "x", true)), (Paired, Paired));
+        assert_eq!(
+            (test.receive(Side::To, "x", true), test.receive(Side::From, "x", true)),
+            (Paired, Paired)
+        );
     }
 
     #[test]
     fn only_what_did_not_arrive_is_sent_again() {
         let mut test = Test::new();
         for payload in ["a", "b", "c", "d"] {
-            test.hear(Side::From, payload, true);
+            test.receive(Side::From, payload, true);
         }
         assert_eq!(test.sent(Side::To).len(), 4);
-        test.hear(Side::To, "a", true);
-        test.hear(Side::To, "b", true);
-        test.hear(Side::From, "e", true);
+        test.receive(Side::To, "a", true);
+        test.receive(Side::To, "b", true);
+        test.receive(Side::From, "e", true);
         assert_eq!(test.0.send_again(Side::To), 2);
         assert_eq!(test.sent(Side::To), ["c", "d", "e"]);
         assert_eq!(test.0.forget_sent(Side::To), 3);
@@ -285,15 +288,15 @@ mod tests {
     #[test]
     fn a_mark_ends_the_wait_for_messages_before_it() {
         let mut test = Test::new();
-        test.hear(Side::From, "a", true);
-        test.hear(Side::From, "b", true);
+        test.receive(Side::From, "a", true);
+        test.receive(Side::From, "b", true);
         assert_eq!(test.0.next(Side::To), Some(parcel("a")));
         let mark = test.0.mark(Side::To);
         assert_eq!(test.0.next(Side::To), Some(parcel("b")));
         assert_eq!(test.0.pass(Side::To, mark), 1, "only the first one was before the mark");
-        assert_eq!(test.hear(Side::To, "b", true), Paired);
+        assert_eq!(test.receive(Side::To, "b", true), Paired);
         let mark = test.0.mark(Side::To);
-        test.hear(Side::From, "c", true);
+        test.receive(Side::From, "c", true);
         assert_eq!(test.0.pass(Side::To, mark), 0);
         assert_eq!(test.sent(Side::To), ["c"]);
     }
@@ -303,36 +306,39 @@ mod tests {
     fn messages_of_shard_channels_may_follow_a_mark() {
         let mut test = Test::new();
         let shard = Parcel { is_shard: true, ..parcel("s") };
-        assert_eq!(test.0.hear(Side::From, shard.clone(), true, true, test.1), New);
-        test.hear(Side::From, "a", true);
+        assert_eq!(test.0.receive(Side::From, shard.clone(), true, true, test.1), New);
+        test.receive(Side::From, "a", true);
         assert_eq!(test.sent(Side::To), ["s", "a"]);
         let mark = test.0.mark(Side::To);
         assert_eq!(test.0.pass(Side::To, mark), 1);
-        assert_eq!(test.0.hear(Side::To, shard, true, true, test.1), Paired);
+        assert_eq!(test.0.receive(Side::To, shard, true, true, test.1), Paired);
     }
 
     #[test]
     fn a_second_bridge_knows_what_the_first_one_left_undone() {
         let mut test = Test::new();
         // In the order in which a subscriber of both may receive them.
-        test.hear(Side::From, "a", false);
-        test.hear(Side::To, "a", false);
-        test.hear(Side::To, "b", false);
-        test.hear(Side::From, "b", false);
-        test.hear(Side::From, "c", false);
-        test.hear(Side::To, "d", false);
+        test.receive(Side::From, "a", false);
+        test.receive(Side::To, "a", false);
+        test.receive(Side::To, "b", false);
+        test.receive(Side::From, "b", false);
+        test.receive(Side::From, "c", false);
+        test.receive(Side::To, "d", false);
         assert_eq!((test.sent(Side::To), test.sent(Side::From)), (vec!["c".into()], vec!["d".into()]));
     }
 
     #[test]
     fn waiting_messages_are_limited() {
         let mut test = Test::new();
-        let heard: Vec<Heard> = (0..100).map(|n| test.hear(Side::From, &n.to_string(), true)).collect();
+        let heard: Vec<Heard> = (0..100).map(|n| test.receive(Side::From, &n.to_string(), true)).collect();
         assert!(heard[0] == New && heard[99] == Dropped);
         let later = test.1 + Duration::from_secs(1);
         assert!(test.0.forget_older(Side::To, later) > 50);
-        assert_eq!((test.0.bytes(Side::To), test.hear(Side::From, "x", true)), (0, New));
-        assert_eq!(test.0.hear(Side::To, Parcel { is_shard: true, ..parcel("s") }, true, false, later), New);
+        assert_eq!((test.0.bytes(Side::To), test.receive(Side::From, "x", true)), (0, New));
+        assert_eq!(
+            test.0.receive(Side::To, Parcel { is_shard: true, ..parcel("s") }, true, false, later),
+            New
+        );
         assert_eq!(test.sent(Side::From), ["s"]);
         assert_eq!(test.0.bytes(Side::From), 0, "the bridge does not hear it there");
     }

@@ -79,7 +79,7 @@ impl Presence {
     }
 
     /// Records the beat of another bridge.
-    pub(crate) fn hear(&mut self, at: Side, beat: Beat, now: Instant) {
+    pub(crate) fn receive(&mut self, at: Side, beat: Beat, now: Instant) {
         let is_recent = |heard: &Option<(Role, Instant)>| heard.is_some_and(|(_, at)| now - at < SILENCE);
         self.others.retain(|_, heard| Side::BOTH.into_iter().any(|side| is_recent(&heard[side])));
         if self.others.len() < OTHERS_MAX || self.others.contains_key(&beat.bridge) {
@@ -212,7 +212,7 @@ mod tests {
                             if *id == bridge {
                                 presence.hear_back(side, now);
                             } else {
-                                presence.hear(side, Beat { bridge, role, connection: 1, mark: 0 }, now);
+                                presence.receive(side, Beat { bridge, role, connection: 1, mark: 0 }, now);
                             }
                         }
                     }
@@ -266,7 +266,7 @@ mod tests {
             bridges.pass(1);
             let now = bridges.now;
             let beat = Beat { bridge: 0, role: Role::Active, connection: 1, mark: 0 };
-            bridges.all[0].1.hear(Side::To, beat, now);
+            bridges.all[0].1.receive(Side::To, beat, now);
         }
         assert_eq!(bridges.pass(1), [1]);
     }

@@ -95,7 +95,7 @@ impl Shared {
     }
 
     /// Passes on a message that a broker has delivered.
-    pub(crate) fn hear(&self, at: Side, message: Message) {
+    pub(crate) fn receive(&self, at: Side, message: Message) {
         let is_shard = message.via == Via::Shard;
         let parcel = Parcel { is_shard, channel: message.channel, payload: message.payload };
         let now = Instant::now();
@@ -103,7 +103,7 @@ impl Shared {
             let State { mirror, presence, links } = &mut *self.state();
             let is_active = presence.role(now) == Role::Active;
             let is_heard_back = !is_shard || links[at.other()].shard_channels.contains(&parcel.channel);
-            mirror.hear(at, parcel, is_active, is_heard_back, now)
+            mirror.receive(at, parcel, is_active, is_heard_back, now)
         };
         match heard {
             Heard::Paired => {}
@@ -132,7 +132,7 @@ impl Shared {
         let now = Instant::now();
         let State { mirror, presence, links } = &mut *self.state();
         if beat.bridge != self.id {
-            return presence.hear(at, beat, now);
+            return presence.receive(at, beat, now);
         }
         let link = &mut links[at];
         if beat.connection != link.connection {

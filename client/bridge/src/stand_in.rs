@@ -96,7 +96,7 @@ async fn serve(
                     message = subscriber.next() => {
                         let message = message?;
                         if passes_on && message.via == Via::Shard {
-                            shared.hear(side, message);
+                            shared.receive(side, message);
                         }
                     }
                     // Its sender lives as long as this task.

@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     io.ns("/", on_connect).await?;
     let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
     println!("listening {}", listener.local_addr()?.port());
-    let orders = Router::new().route("/control", post(control::obey)).with_state(io);
+    let orders = Router::new().route("/control", post(control::execute)).with_state(io);
     axum::serve(listener, orders.layer(layer)).await?;
     Ok(())
 }

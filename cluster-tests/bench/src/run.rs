@@ -31,7 +31,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
 const DRAIN_SILENCE: Duration = Duration::from_secs(2);
 
 /// Interval of the checks.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Interval of the measurements of the servers' memory.
 const MEMORY_EVERY: Duration = Duration::from_millis(250);
@@ -139,7 +139,7 @@ fn measure(
             let ready = control.ready();
             return Err(format!("only {ready} of {clients} clients are connected after {SETUP_TIME_MAX:?}"));
         }
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
     let times = Times::beginning(clock.now_ns(), settings.warmup(), settings.measured());
     control.times.set(times).map_err(|_| "a run begins once".to_owned())?;
@@ -190,7 +190,7 @@ fn wait_until(control: &Control, until_ns: u64, mut look: impl FnMut(u64)) {
             return;
         }
         look(now_ns);
-        thread::sleep(LOOK_AGAIN.min(Duration::from_nanos(until_ns - now_ns)));
+        thread::sleep(POLL_INTERVAL.min(Duration::from_nanos(until_ns - now_ns)));
     }
 }
 

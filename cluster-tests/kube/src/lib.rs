@@ -61,7 +61,7 @@ use world::World;
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Time between two checks of what is waited for.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The cluster; dropping it stops everything in it.
 #[derive(Debug)]
@@ -245,7 +245,7 @@ impl Kube {
             }
             let is_over = Instant::now() >= deadline;
             assert!(!is_over, "after {PATIENCE:?} it is not so that {what}\n{}", self.report());
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -27,7 +27,7 @@ const DEVICES: [&str; 3] = ["null", "urandom", "zero"];
 const START_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Time between two checks whether the container has started.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The search path of an image that sets none.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -97,7 +97,7 @@ fn first_process(nsenter: u32) -> Option<u32> {
         if found.is_some() || Instant::now() >= deadline {
             return found;
         }
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -39,7 +39,7 @@ enum Action {
 }
 
 /// Executes a command and returns the answers of the whole cluster.
-pub(crate) async fn obey<A: Adapter>(
+pub(crate) async fn execute<A: Adapter>(
     State(io): State<SocketIo<A>>,
     Json(order): Json<Order>,
 ) -> Result<Json<Value>, (StatusCode, String)> {

@@ -76,7 +76,7 @@ async fn on_connect<A: Adapter>(socket: SocketRef<A>) {
 }
 
 fn control_routes<A: Adapter>(io: SocketIo<A>) -> Router {
-    Router::new().route("/control", post(control::obey::<A>)).with_state(io)
+    Router::new().route("/control", post(control::execute::<A>)).with_state(io)
 }
 
 /// Serves on a free port and prints the port on standard output, where the suite waits for it.

@@ -98,15 +98,15 @@ fn a_message_from_before_a_fence_is_not_numbered_by_the_next_incarnation() {
         let plane = Plane::start(Rc::new(clients), Arc::new(Links::default()), SETTINGS, receiver, outlet);
         let settle = async || {
             let (answer, report) = oneshot::channel();
-            commands.send(PlaneCommand::Report(answer)).expect("it obeys");
+            commands.send(PlaneCommand::Report(answer)).expect("the plane runs");
             report.await.expect("it answers")
         };
-        commands.send(PlaneCommand::Begin { node: 1, incarnation: 10 }).expect("it obeys");
+        commands.send(PlaneCommand::Begin { node: 1, incarnation: 10 }).expect("the plane runs");
         settle().await;
         plane.publish(Message::new(b"news", b"late"), PublishOptions::default(), 1);
         plane.flush();
         let view = View { epoch: 1, members: [(1, 10), (2, 20)].into() };
-        commands.send(PlaneCommand::Install { view, voters: [1, 2].into() }).expect("it obeys");
+        commands.send(PlaneCommand::Install { view, voters: [1, 2].into() }).expect("the plane runs");
         assert_eq!(settle().await.published, 0);
         assert_eq!(plane.state.borrow_mut().exchange.resume((2, 20), Some(0), 0), Some((1, 0)));
         plane.publish(Message::new(b"news", b"first"), PublishOptions::default(), 2);

@@ -20,7 +20,7 @@ use crate::app::{member::MemberNode, ports, users, users::NodeUsers};
 ///
 /// The node reads the files instead of watching them: volumes in pods change by replacing links, and some
 /// file systems send no notifications.
-const LOOK_AGAIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Limit for the compared part of a file, far more than a certificate with its chain.
 const LOOKED_AT_BYTES_MAX: usize = 1024 * 1024;
@@ -85,7 +85,7 @@ impl Watched {
                         }
                         true
                     }
-                    () = tokio::time::sleep(LOOK_AGAIN) => false,
+                    () = tokio::time::sleep(POLL_INTERVAL) => false,
                 };
                 // Also after SIGHUP, so that the same change is not applied twice.
                 let seen = look(&sources, &settings).await;
