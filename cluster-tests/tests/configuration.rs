@@ -218,6 +218,17 @@ fn config_set_rejects_settings_that_need_a_restart_as_in_redis() {
     }
 }
 
+#[test]
+fn keyspace_events_are_rejected_with_the_reason() {
+    let folder = Folder::new("");
+    let node = Node::start(&folder, &[]);
+    let reply = Wire::connect(node.addr).ask(&["config", "set", "notify-keyspace-events", "KEA"]);
+    assert!(
+        matches!(&reply, Value::Error(text) if text.contains("does not report changes of keys")),
+        "{reply:?}"
+    );
+}
+
 /// For every setting that CONFIG SET cannot change, the error says how to change it.
 #[test]
 fn config_set_of_a_carillon_setting_says_how_to_change_it() {

@@ -17,7 +17,8 @@ const REFERENCE_HEAD: &str = "\
 # Settings
 
 The flag `--lease-ms`, the environment variable `CARILLON_LEASE_MS` and the key `lease-ms` in the file of `--config` (or `CARILLON_CONFIG`) are the same
-setting. Flags take precedence over variables, variables over the file, and the file over the defaults. An empty variable counts as not set. Names of times and
+setting. Flags take precedence over variables, variables over the file, and the file over the defaults. An empty variable counts as not set.
+An unknown `CARILLON_` variable causes a warning with the nearest name. Names of times and
 sizes contain the unit (`ms`, `s`, `bytes`). [A sample file](../deploy/carillon.toml) contains all settings.
 
 `carillon check` takes the same settings as `carillon serve`. It prints the effective values and their sources, or the error. Invalid settings end both
@@ -25,7 +26,7 @@ commands with exit code 64.
 
 A node reloads its file when it changes and at SIGHUP. Settings that can change at run time take the file's value, even if CONFIG SET has changed them. The log
 names settings that need a restart. An invalid file is rejected as a whole. The contents of certificates, passwords, ACL files and tokens are reloaded, too; a new path needs
-a restart, and so does a new cluster secret.
+a restart, and so does a new cluster secret. An ACL file that has become empty changes nothing, and the log reports it.
 
 Generated from the table in `broker/config/src/table.rs`.
 ";

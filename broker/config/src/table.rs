@@ -134,7 +134,7 @@ settings! {
         group: Group::Clients,
         kind: Kind::Text(HOST),
     }
-    /// Maximum number of clients.
+    /// Maximum number of clients. Choose twice the expected number: when all reconnect at once, their old connections can still count.
     clients_max: usize = 10_000, {
         group: Group::Limits,
         kind: Kind::Number { min: 1, max: u32::MAX as u64 },

@@ -40,7 +40,7 @@ export interface BrokerSettings {
   announceClientAddr?: string;
   /** The same for clients with TLS. The default is the host of `announceClientAddr` with the port of `tlsAddr`. */
   announceTlsAddr?: string;
-  /** Maximum number of clients. Default: `10000`. */
+  /** Maximum number of clients. Choose twice the expected number: when all reconnect at once, their old connections can still count. Default: `10000`. */
   clientsMax?: number;
   /** Seconds after which a node disconnects an idle client without subscriptions; 0 disables it. Default: `0`. */
   clientIdleS?: number;
