@@ -7,6 +7,8 @@ from pathlib import Path
 
 from .project import CLIENT, ROOT, VERSION
 
+NUMBERS = r"\d+\.\d+\.\d+"
+
 # What precedes the version in each file.
 BEFORE_VERSION = {
     "client/node/package.json": r'"name": "carillon",\s+"version": "',
@@ -14,6 +16,8 @@ BEFORE_VERSION = {
     "deploy/helm/carillon/Chart.yaml": r"\nversion: |\nappVersion: ",
     "deploy/kustomize/base/kustomization.yaml": r"newTag: ",
     "deploy/examples/bridge.yaml": r"image: carillon:",
+    "deploy/README.md": r"/carillon:|newTag: |\n  tag: ",
+    "docs/COMPATIBILITY.md": r"\| carillon(?:/ioredis)?(?: \([^)]*\))? ",
     "docs/INSTALL.md": r"carillon[-_:]",
 }
 
@@ -42,9 +46,11 @@ def root_manifest() -> dict[str, object]:
 
 def outdated() -> dict[Path, str]:
     """The files that differ, with their correct texts."""
+    if not re.fullmatch(NUMBERS, VERSION):
+        sys.exit(f"the version {VERSION} in Cargo.toml is not supported: use three numbers without a suffix")
     texts = {ROOT / "package.json": json.dumps(root_manifest(), indent=2) + "\n"}
     for name, before in BEFORE_VERSION.items():
-        texts[ROOT / name], count = re.subn(rf"({before})\d+\.\d+\.\d+", rf"\g<1>{VERSION}", (ROOT / name).read_text())
+        texts[ROOT / name], count = re.subn(rf"({before}){NUMBERS}", rf"\g<1>{VERSION}", (ROOT / name).read_text())
         if count == 0:
             sys.exit(f"{name} has no version after {before}: adapt BEFORE_VERSION in {__file__}")
     return {path: text for path, text in texts.items() if not path.exists() or path.read_text() != text}
