@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the Node client and runs its tests, in about two minutes. CARILLON_BIN names the broker (by default
+# Builds the Node client and runs its tests, in about three minutes. CARILLON_BIN names the broker (by default
 # target/release/carillon), CARILLON_NATIVE that for Node.js (target/debug/libcarillon_node.so).
 #
 # Arguments go to Node's test runner, for instance: ./test.sh --test-name-pattern=README
