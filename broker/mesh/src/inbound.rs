@@ -118,7 +118,7 @@ impl Inbound {
         self.ring.from(first)
     }
 
-    /// Drops messages that are older than the ring's time. Some may become twice as old.
+    /// Drops messages when they are two to three times as old as the ring's time.
     pub fn age(&mut self, now: Nanos) {
         let Some(first) = self.age.tick(now, self.ring.next()) else { return };
         self.ring.forget_before(first);

@@ -17,7 +17,7 @@ impl Age {
     }
 
     /// Call it regularly with the number of the ring's next message. Returns a number before which all
-    /// messages are older than `time`. Some may be twice as old.
+    /// messages are at least twice as old as `time`. Later ones are at most three times as old.
     pub(crate) fn tick(&mut self, now: Nanos, next: u64) -> Option<u64> {
         if now.saturating_sub(self.marked) < self.time {
             return None;
@@ -34,6 +34,6 @@ impl Age {
 pub struct RecentBounds {
     /// Bytes of all origins together. Messages that a node may lack do not count.
     pub bytes_max: usize,
-    /// Older messages are dropped. Some may become twice as old.
+    /// Messages stay at least this long. They are dropped when they are two to three times as old.
     pub time: Nanos,
 }
