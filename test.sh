@@ -7,7 +7,7 @@ export CARILLON_BIN="$PWD/target/release/carillon"
 # Incremental compilation helps the next build, and slows the first one down. Used if you have used it in this target folder.
 compgen -G 'target/debug/incremental/*' > /dev/null || export CARGO_INCREMENTAL=0
 
-usage='./test.sh           everything: 40 minutes on two cores from an empty target folder
+usage='./test.sh           everything: 40 to 60 minutes on two cores from an empty target folder
 ./test.sh PART...   only these:
 
   lint      format, clippy, dependencies, documentation
