@@ -50,7 +50,7 @@ pub enum DemoError {
     /// The cluster did not form.
     #[error("the nodes formed no cluster within {0:?}; allow UDP on 127.0.0.1, and start the demo again")]
     NoCluster(Duration),
-    /// A node has ended by itself.
+    /// A node has ended unexpectedly.
     #[error("node {0} has ended ({1}); start the demo again")]
     NodeEnded(&'static str, ExitStatus),
     /// A client has given up.

@@ -386,7 +386,7 @@ mod tests {
         assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), None);
         assert_eq!(nodes_asked.last(again, &counts(&["a"]), now), Some(told(&[0])));
         nodes_asked.ended(B, 2, &counts(&["a"]), Some(&told(&[9])));
-        assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), None, "who has left is not remembered");
+        assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), None, "a departed node is forgotten");
     }
 
     #[test]

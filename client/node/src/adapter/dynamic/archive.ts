@@ -47,7 +47,7 @@ export class Archive {
   readonly #byRoom = new Map<Room | symbol, Map<KeptEvent, number>>();
   /** For each origin, the last message that may be missing here. */
   readonly #floor: Map<string, number>;
-  /** The view in which each origin appeared. For new origins, the next position tells it. */
+  /** The view in which each origin appeared. The next position provides it for new origins. */
   readonly #firstEpochs: Map<string, number>;
   readonly #newOrigins = new Set<string>();
   #arrivals = 0;
