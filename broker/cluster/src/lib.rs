@@ -11,12 +11,12 @@ mod status;
 pub use self::{
     core::{
         Condition, Core, CoreSettings, Ended, Facts, Input, LeaseTimes, LogChange, LogPositions, Output,
-        PendingQuestion, PendingWrite, is_removed, keys_entry,
+        PendingQuestion, PendingWrite, is_removed,
     },
     identity::{Identity, endpoint_keys},
     shell::{
         ClientPort, ClusterNode, ClusterSettings, Counters, Delays, LocalNode, StartError, Subscriptions,
-        UsersError,
+        UsersError, number_of,
     },
     status::Status,
 };

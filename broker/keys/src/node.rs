@@ -20,6 +20,9 @@ const LIMITS: KeyLimits =
 /// Gets the result of a proposal, or `None` if nobody will ever know it.
 pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
 
+/// A client that waits for the newest keys. It gets the time of the leader.
+pub type WaitingReader = oneshot::Sender<u64>;
+
 /// A proposal of this run that is not applied yet.
 struct Waiting {
     proposal: Proposal,
@@ -38,7 +41,7 @@ struct WaitingClients {
     /// The number of the last proposal.
     last: u64,
     /// Clients that want to read the newest state.
-    readers: Vec<oneshot::Sender<u64>>,
+    readers: Vec<WaitingReader>,
 }
 
 /// What only the log uses.
@@ -136,7 +139,7 @@ impl NodeKeys {
     }
 
     /// The clients of [`newest`](Self::newest).
-    pub fn take_readers(&self) -> Vec<oneshot::Sender<u64>> {
+    pub fn take_readers(&self) -> Vec<WaitingReader> {
         std::mem::take(&mut lock(&self.0.clients).readers)
     }
 

@@ -19,7 +19,7 @@ use openraft::{
 use tokio::{sync::watch, task::AbortHandle};
 
 use super::{
-    Command, EncodedBatch, NodeId, Outcome, RaftMember, RaftTimes, TypeConfig,
+    Command, NodeId, Outcome, RaftMember, RaftTimes, TypeConfig,
     commit_wait::CommitWait,
     compaction,
     durable_logs::{DurableLogs, OwnLog},
@@ -293,12 +293,6 @@ impl RaftNode {
             })?;
             written.data.into_result()
         })
-    }
-
-    /// Writes requests about keys. Only on the leader. Returns the index of the log entry.
-    pub async fn write_keys(&self, batch: EncodedBatch) -> Result<u64, WriteError> {
-        let written = self.raft.client_write(Command::Keys(batch)).await.map_err(write_error)?;
-        Ok(written.log_id.index())
     }
 
     /// Only on the leader: a node that has applied the log up to this index knows everything that was acknowledged before this call.

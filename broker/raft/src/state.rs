@@ -101,6 +101,8 @@ pub enum Outcome {
     Done,
     /// The id of a new member.
     Admitted(u64),
+    /// The index of an entry about keys. A node that has applied it has the replies.
+    At(u64),
     /// The change was rejected, with a reason.
     Refused(String),
     /// Users were changed.
@@ -201,7 +203,7 @@ impl ClusterState {
                 }
                 Outcome::Done
             }
-            Command::Keys(_) => Outcome::Done,
+            Command::Keys(_) => Outcome::At(index),
             Command::Users { number, change } => {
                 match self.users.get_or_insert_default().apply_once(*number, change) {
                     Ok(Changed { revision, removed }) => Outcome::UsersChanged { revision, removed },

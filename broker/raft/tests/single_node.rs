@@ -13,7 +13,8 @@ use carillon_proto::{
     resp::{Protocol, RequestDecoder},
 };
 use carillon_raft::{
-    Command, EncodedBatch, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Unanswered, store::Disk,
+    Command, EncodedBatch, LeaseBudget, Member, Network, Outcome, Peers, RaftNode, RaftTimes, Unanswered,
+    store::Disk,
 };
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
@@ -84,7 +85,9 @@ async fn ask((node, keys): &(RaftNode, NodeKeys), request: &str) -> String {
     // Twice, like a node that does not know whether an earlier leader has written it.
     for _ in 0..2 {
         let batch = EncodedBatch(Batch::new(1_000, proposals.clone()).encode_to_vec().into());
-        let index = node.write_keys(batch).await.expect("it is written");
+        let Ok(Outcome::At(index)) = node.write(Command::Keys(batch)).await else {
+            panic!("it is not written")
+        };
         assert!(node.has_applied(index, TIME_MAX).await);
     }
     let reply = answered.await.expect("it is applied");

@@ -8,7 +8,7 @@ use carillon_hub::{ChannelKind, SubscriptionKind};
 use carillon_server::Node;
 use serde_json::{Value, json};
 
-use super::{clients::number_of, member::MemberNode, recorder::Recorder};
+use super::{member::MemberNode, recorder::Recorder};
 use crate::admin::{Metric, Source};
 
 /// Provides the answers of the admin port.
@@ -91,7 +91,7 @@ impl Source for AdminApi {
         let own = self.node.subscribers(kind, channel.as_bytes()).await;
         let mut nodes = vec![json!({"name": self.name, "subscribers": own})];
         if let Some(cluster) = self.cluster() {
-            nodes.extend(cluster.listeners(number_of(subscriptions), channel.into()).await);
+            nodes.extend(cluster.listeners(subscriptions, channel.into()).await);
         }
         json!({"nodes": nodes})
     }

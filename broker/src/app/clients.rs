@@ -59,18 +59,17 @@ impl ClientPort for NodeClients {
 }
 
 impl Subscriptions for NodeClients {
-    fn subscribers(&self, kind: u32, names: &[Bytes]) -> Vec<u64> {
-        let kind = kind_of(kind);
+    fn subscribers(&self, kind: SubscriptionKind, names: &[Bytes]) -> Vec<u64> {
         names.iter().map(|name| self.node.directory.subscribers(kind, name)).collect()
     }
 
-    fn names(&self, kind: u32, part: usize) -> Option<Vec<Box<[u8]>>> {
-        self.node.directory.part(kind_of(kind), part)
+    fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>> {
+        self.node.directory.part(kind, part)
     }
 
-    fn listeners(&self, kind: u32, channel: Bytes) -> FutureAnswer<Value> {
+    fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> FutureAnswer<Value> {
         let node = Arc::clone(&self.node);
-        let kind = match kind_of(kind) {
+        let kind = match kind {
             SubscriptionKind::ShardChannel => ChannelKind::Shard,
             SubscriptionKind::Channel | SubscriptionKind::Pattern => ChannelKind::Channel,
         };
@@ -94,21 +93,5 @@ impl LocalNode for NodeClients {
     fn overview(&self) -> FutureAnswer<Value> {
         let recorder = Arc::clone(&self.recorder);
         Box::pin(async move { recorder.overview().await })
-    }
-}
-
-pub(super) fn number_of(kind: SubscriptionKind) -> u32 {
-    match kind {
-        SubscriptionKind::Channel => 0,
-        SubscriptionKind::Pattern => 1,
-        SubscriptionKind::ShardChannel => 2,
-    }
-}
-
-fn kind_of(number: u32) -> SubscriptionKind {
-    match number {
-        1 => SubscriptionKind::Pattern,
-        2 => SubscriptionKind::ShardChannel,
-        _ => SubscriptionKind::Channel,
     }
 }

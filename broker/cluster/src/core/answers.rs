@@ -1,21 +1,25 @@
-//! The leader's answers about membership. Most need a write to the log: [`answer`] starts it, and [`finish`] gets its result.
+//! The leader's answers. Most need a write to the log: [`answer`] starts it, and [`finish`] gets its result.
 
+use carillon_keys::{Batch, Proposal, Rules};
 use carillon_proto::peer::{
-    DoneReply, EnterRequest, JoinReply, JoinRequest, Refusal, VERSION, reply, request,
+    DoneReply, EnterRequest, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply,
+    UsersRequest, VERSION, VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES, VERSION_WITH_USERS, reply, request,
 };
-use carillon_raft::{Command, Member, Outcome, WriteError, lost_entries};
+use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_entries};
+use prost::Message as _;
 
-use super::{Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, majority};
+use super::{Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, majority};
 
 /// Answers a request, or starts the write that it needs.
 pub(super) fn answer<A>(
     leader: Option<&mut Leader>,
+    versions: &Versions,
     asker: A,
     request: request::Kind,
     cx: &mut Context<'_, A>,
 ) {
     let Some(leader) = leader else {
-        return cx.outputs.push(refuse(asker, not_leader(cx.settings.node, &cx.settings.name, cx.facts)));
+        return cx.outputs.push(refuse(asker, not_leader(cx)));
     };
     let output = match request {
         request::Kind::Lease(request) => Output::Reply(
@@ -47,6 +51,16 @@ pub(super) fn answer<A>(
                 Err(refusal) => refuse(asker, refusal),
             }
         }
+        request::Kind::Keys(request) => match change_keys(&request, versions, cx) {
+            Ok(change) => {
+                Output::Write(change, PendingWrite(Purpose::Keys { asker, now_ms: cx.facts.unix_ms }))
+            }
+            Err(why) => refuse(asker, Refusal::temporary(why)),
+        },
+        request::Kind::Users(request) => match change_users(&request, versions, cx) {
+            Ok(command) => write(command, Purpose::Users(asker)),
+            Err(refusal) => refuse(asker, refusal),
+        },
         _ => refuse(asker, Refusal::lasting("the leader does not answer this request")),
     };
     cx.outputs.push(output);
@@ -95,6 +109,20 @@ pub(super) fn finish<A>(
             }
             view_changed(asker, result, cx.facts)
         }
+        Purpose::Keys { asker, now_ms } => match result {
+            Ok(Outcome::At(index)) => Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })),
+            Ok(outcome) => refuse(asker, Refusal::temporary(outcome.to_string())),
+            Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
+        },
+        Purpose::Users(asker) => match result {
+            Ok(Outcome::UsersChanged { revision, removed }) => {
+                Output::Reply(asker, reply::Kind::Users(UsersReply { revision, removed }))
+            }
+            Ok(outcome) => refuse(asker, Refusal::lasting(outcome.to_string())),
+            Err(WriteError::Refused(text)) => refuse(asker, Refusal::lasting(text)),
+            // The client repeats the request, and the next leader knows the result.
+            Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
+        },
         Purpose::Round { term } => {
             if let Some(leader) = leader.filter(|_| term == role.term) {
                 leader.end_duty(result, cx);
@@ -105,9 +133,9 @@ pub(super) fn finish<A>(
     cx.outputs.push(output);
 }
 
-/// The answer of the node with this id and name if it is not the leader. It contains the leader's address, if that is known.
-pub(crate) fn not_leader(node: u64, name: &str, facts: &Facts<'_>) -> Refusal {
-    let lost = majority::report(node, name, facts);
+/// The answer of a node that is not the leader. It contains the leader's address, if that is known.
+fn not_leader<A>(Context { settings, facts, .. }: &Context<'_, A>) -> Refusal {
+    let lost = majority::report(settings.node, &settings.name, facts);
     // Raft keeps the last leader until another is elected.
     let leader = facts.role.leader.filter(|leader| lost.is_none() || facts.links.contains_key(leader));
     match leader.and_then(|leader| facts.state.members.get(&leader)) {
@@ -161,6 +189,44 @@ fn enter<A>(leader: &Leader, request: EnterRequest, cx: &Context<'_, A>) -> Resu
     let durable = kept.max(logs.durable(node)).min(log_end.unwrap_or(u64::MAX));
     let version = if is_own { VERSION } else { links.get(&node).copied().unwrap_or_default() };
     Ok(Command::Enter { node, incarnation, addr, durable, version })
+}
+
+/// The requests of a node about keys, with the leader's time and the newest rules that all members support.
+fn change_keys<A>(
+    request: &KeysRequest,
+    versions: &Versions,
+    cx: &Context<'_, A>,
+) -> Result<LogChange, String> {
+    let Facts { state, keys, unix_ms, .. } = *cx.facts;
+    // This copies no request. An entry that cannot be decoded would stop every node.
+    let proposals = Batch::decode(request.batch.clone()).map_err(|error| error.to_string())?.proposals;
+    let Some(Proposal { proposer, .. }) = proposals.first() else { return Ok(LogChange::Nothing) };
+    if !state.view.has(proposer.node, proposer.incarnation) {
+        // Every node would ignore them, and the sender would repeat them without a pause.
+        return Err("the sender is not in the view".to_owned());
+    }
+    if keys.is_new() {
+        versions.all_support(VERSION_WITH_KEYS, "keys", cx)?;
+    }
+    let is_second = keys.rules() == Rules::Second
+        || versions.all_support(VERSION_WITH_SECOND_RULES, "counters", cx).is_ok();
+    let rules = if is_second { Rules::Second } else { Rules::First };
+    // Protobuf reads two messages in a row as one. Senders leave the time and the rules empty.
+    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: rules.into() }.encode_to_vec();
+    Ok(LogChange::State(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into()))))
+}
+
+fn change_users<A>(
+    request: &UsersRequest,
+    versions: &Versions,
+    cx: &Context<'_, A>,
+) -> Result<Command, Refusal> {
+    let change = serde_json::from_slice(&request.change)
+        .map_err(|error| Refusal::lasting(format!("the change cannot be decoded: {error}")))?;
+    if cx.facts.state.users.is_none() {
+        versions.all_support(VERSION_WITH_USERS, "users", cx).map_err(Refusal::temporary)?;
+    }
+    Ok(Command::Users { number: request.number, change })
 }
 
 fn older_disk(node: u64, reason: String) -> Refusal {

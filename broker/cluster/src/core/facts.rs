@@ -2,18 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use carillon_keys::NodeKeys;
 use carillon_mesh::Nanos;
 use carillon_raft::{ClusterState, DurableLogs, Role};
 
-/// The state of a node's clock, Raft and links. The core only reads it.
+/// The state of a node's clock, Raft, links and keys.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     /// The time, on the clock of leases.
     pub now: Nanos,
+    /// The time for keys, in milliseconds since 1970.
+    pub unix_ms: u64,
     /// The node's role in Raft.
     pub role: &'a Role,
     /// The replicated state, as far as this node has applied the log.
     pub state: &'a ClusterState,
+    /// The keys as far as it has applied the log, and the requests of its clients that wait.
+    pub keys: &'a NodeKeys,
     /// The nodes with a link, each with its version of the peer protocol.
     pub links: &'a BTreeMap<u64, u32>,
     /// This node's log.

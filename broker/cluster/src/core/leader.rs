@@ -39,6 +39,12 @@ pub(super) enum Purpose<A> {
         asker: A,
         term: u64,
     },
+    /// `now_ms` is the time of the entry.
+    Keys {
+        asker: A,
+        now_ms: u64,
+    },
+    Users(A),
     Round {
         term: u64,
     },

@@ -6,9 +6,10 @@
 mod absences;
 mod answers;
 mod autopilot;
+pub(crate) mod bootstrap;
 mod departure;
 mod facts;
-mod keys;
+mod forwarding;
 mod leader;
 mod lease;
 #[cfg(test)]
@@ -23,22 +24,24 @@ mod versions;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use carillon_keys::WaitingReader;
 use carillon_mesh::{Nanos, PlaneEvent, PlaneProgress, View, Voters, quic::PeerError};
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
-pub(crate) use self::{answers::not_leader, leader::heir, versions::all_support};
+pub(crate) use self::leader::heir;
 use self::{
     departure::Departure,
+    forwarding::Forwarding,
     leader::{Leader, Purpose},
     lease::{LeaderTerm, MemberLease},
     lifecycle::{Action, Event, Lifecycle},
     questions::Question,
     slow_leader::{ChangeTimes, SlowLeader},
+    versions::Versions,
 };
 pub use self::{
     facts::{Facts, LogPositions, is_removed},
-    keys::keys_entry,
     lease::LeaseTimes,
     lifecycle::{Condition, Ended},
 };
@@ -60,12 +63,14 @@ pub struct CoreSettings {
     pub renewal: Nanos,
     /// Absence after which a member is removed permanently.
     pub dead_after: Nanos,
+    /// Limit for the node's requests about keys in one log entry, in bytes. A longer request has its own entry.
+    pub batch_bytes_max: usize,
 }
 
 /// What happens to a member. `A` identifies the sender of a request, which waits for the reply.
 #[derive(Debug)]
 pub enum Input<A> {
-    /// The time of [`Core::next_wake`] has come.
+    /// The time of [`Core::next_wake`] has come, or a client has a request for which the core [waits](Core::wants_keys).
     Wake,
     /// The log contains another view. All views arrive in order, unless a snapshot replaces some.
     View(View),
@@ -77,12 +82,19 @@ pub enum Input<A> {
     Plane(PlaneEvent),
     /// The data plane has made progress.
     Progress(PlaneProgress),
-    /// A node, perhaps this one, asks the leader about its membership.
+    /// A node, perhaps this one, asks the leader.
     Request(A, request::Kind),
     /// The result of an [`Output::Ask`]. A refusal is an error.
     Reply(PendingQuestion, Result<reply::Kind, PeerError>),
     /// The result of an [`Output::Write`]. If it has succeeded, this node has applied it.
     Written(PendingWrite<A>, Result<Outcome, WriteError>),
+    /// The end of an [`Output::AwaitApplied`].
+    Applied {
+        /// This node has applied the log up to here.
+        index: u64,
+        /// A sync of its disk and a round trip to the nearest other node. A change that takes much longer shows a slow leader.
+        own_delay: Nanos,
+    },
     /// The node is stopping: it transfers leadership, and does not enter the view again.
     Drain,
     /// The stopping node has no more clients, and leaves the view. [`Output::Left`] follows within seconds.
@@ -124,6 +136,15 @@ pub enum Output<A> {
     Reply(A, reply::Kind),
     /// Write to Raft's log, and return one [`Input::Written`].
     Write(LogChange, PendingWrite<A>),
+    /// Return [`Input::Applied`] if this node applies the log up to an index in time.
+    AwaitApplied {
+        /// The index.
+        index: u64,
+        /// The timeout.
+        time_max: Duration,
+    },
+    /// Let these clients read the keys, at this time of the leader.
+    Read(Vec<WaitingReader>, u64),
     /// Transfer leadership to this node.
     Transfer(u64),
     /// Record in [`Facts::logs`] that a node has its log committed and on disk up to an index.
@@ -153,6 +174,8 @@ pub enum Output<A> {
 pub enum LogChange {
     /// Change the replicated state.
     State(Command),
+    /// Confirm the leadership, and return [the index](Outcome::At) up to which a reader must have applied the log.
+    Nothing,
     /// Replicate the log to this member.
     Replicate(u64),
     /// Set the voters. Nodes that lose their vote stay learners.
@@ -189,6 +212,8 @@ pub struct Core {
     /// Outlasts a term, so that its pauses can grow.
     slowness: SlowLeader,
     departure: Departure,
+    forwarding: Forwarding,
+    versions: Versions,
 }
 
 impl Core {
@@ -202,6 +227,8 @@ impl Core {
             leader: None,
             slowness: SlowLeader::default(),
             departure: Departure::default(),
+            forwarding: Forwarding::default(),
+            versions: Versions::default(),
         }
     }
 
@@ -213,7 +240,17 @@ impl Core {
         fresh: &mut dyn FnMut() -> u64,
         outputs: &mut Vec<Output<A>>,
     ) {
-        let Self { settings, life, installed, change_times, leader, slowness, departure } = self;
+        let Self {
+            settings,
+            life,
+            installed,
+            change_times,
+            leader,
+            slowness,
+            departure,
+            forwarding,
+            versions,
+        } = self;
         let (cx, role) = (&mut Context { settings, facts, outputs }, facts.role);
         Leader::follow_role(leader, slowness, cx);
         let event = match input {
@@ -232,15 +269,26 @@ impl Core {
                 let leader_term = role.leader.map(|leader| LeaderTerm { term: role.term, leader });
                 Event::Role { leader_term, has_failed: role.has_failed }
             }
-            Input::Links => Event::Links(facts.links.keys().copied().collect()),
+            Input::Links => {
+                versions.note(facts);
+                Event::Links(facts.links.keys().copied().collect())
+            }
             Input::Plane(event) => Event::Plane(event),
             Input::Progress(progress) => Event::Progress(progress),
             Input::Request(asker, request) => {
-                answers::answer(leader.as_mut(), asker, request, cx);
+                answers::answer(leader.as_mut(), versions, asker, request, cx);
                 Event::Wake
             }
             Input::Reply(PendingQuestion(Question::Leave), reply) => {
                 departure.take_reply(reply, cx);
+                Event::Wake
+            }
+            Input::Reply(PendingQuestion(Question::Keys(number)), reply) => {
+                forwarding.take_reply(number, reply, cx);
+                Event::Wake
+            }
+            Input::Applied { index, own_delay } => {
+                forwarding.applied(index, own_delay, change_times, cx);
                 Event::Wake
             }
             Input::Reply(PendingQuestion(question), reply) => questions::take_reply(question, reply, cx),
@@ -280,18 +328,21 @@ impl Core {
             leader.proceed(slowness, cx);
         }
         departure.proceed(cx);
+        forwarding.proceed(cx);
     }
 
     /// When to pass [`Input::Wake`], unless another input comes first.
     pub fn next_wake(&self) -> Option<Nanos> {
         let round = self.leader.as_ref().map(Leader::next_round);
-        [self.life.next_wake(), round, self.departure.next_wake()].into_iter().flatten().min()
+        [self.life.next_wake(), round, self.departure.next_wake(), self.forwarding.next_wake()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Records how long a change of keys of this size took, which shows a slow leader. `own_delay` is a sync of this node's disk and a
-    /// round trip to the nearest other node.
-    pub fn note_change(&mut self, took: Nanos, bytes: usize, own_delay: Nanos) {
-        self.change_times.note(took, bytes, own_delay);
+    /// Whether to pass [`Input::Wake`] when a client has a request about keys. Otherwise it goes with the next question.
+    pub fn wants_keys(&self) -> bool {
+        self.forwarding.is_idle()
     }
 
     /// The current incarnation; 0 for none.

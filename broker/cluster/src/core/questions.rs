@@ -25,6 +25,8 @@ pub(super) enum Question {
         asked: Nanos,
     },
     Leave,
+    /// Requests about keys, with the number of the attempt.
+    Keys(u64),
     /// Its reply does not matter.
     Report,
 }
@@ -114,7 +116,7 @@ pub(super) fn take_reply<A>(
             }
             Event::Lease { incarnation, leader_term, asked, reply }
         }
-        (Question::Lease { .. } | Question::Leave | Question::Report, _) => Event::Wake,
+        (Question::Lease { .. } | Question::Leave | Question::Keys(_) | Question::Report, _) => Event::Wake,
     }
 }
 

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use carillon_proto::peer::{EnterRequest, Refusal, VERSION};
+use carillon_keys::{Batch, NodeKeys, Proposal, Proposer, Rules};
+use carillon_proto::peer::{EnterRequest, KeysReply, KeysRequest, Refusal, VERSION, VERSION_WITH_KEYS};
 use carillon_raft::{ClusterState, DurableLogs, Member, Role};
+use prost::Message as _;
 
 use super::*;
 
@@ -12,6 +14,8 @@ struct TestLeader {
     core: Core,
     role: Role,
     state: ClusterState,
+    links: BTreeMap<u64, u32>,
+    keys: NodeKeys,
 }
 
 impl TestLeader {
@@ -30,18 +34,39 @@ impl TestLeader {
             times: LeaseTimes { lease: 2500, eviction: 3500 },
             renewal: 200,
             dead_after: 60_000,
+            batch_bytes_max: 1000,
         });
-        Self { core, role, state }
+        Self { core, role, state, links: [(2, VERSION), (3, VERSION)].into(), keys: NodeKeys::default() }
+    }
+
+    fn outputs(&mut self, input: Input<()>) -> Vec<Output<()>> {
+        let Self { core, role, state, links, keys } = self;
+        let (log, logs, mut outputs) = (LogPositions::default(), &DurableLogs::default(), Vec::new());
+        let facts = Facts { now: 1, unix_ms: 99, role, state, keys, links, log, logs };
+        core.handle(&facts, input, &mut || 10, &mut outputs);
+        outputs
     }
 
     /// The first write or reply that an input causes.
     fn handle(&mut self, input: Input<()>) -> Option<Output<()>> {
-        let (links, logs) = (BTreeMap::from([(2, VERSION), (3, VERSION)]), DurableLogs::default());
-        let log = LogPositions::default();
-        let facts = Facts { now: 1, role: &self.role, state: &self.state, links: &links, log, logs: &logs };
-        let mut outputs = Vec::new();
-        self.core.handle(&facts, input, &mut || 10, &mut outputs);
-        outputs.into_iter().find(|output| matches!(output, Output::Write(..) | Output::Reply(..)))
+        self.outputs(input).into_iter().find(|output| matches!(output, Output::Write(..) | Output::Reply(..)))
+    }
+
+    /// The question about keys that an input causes, and its receiver.
+    fn forwards(&mut self, input: Input<()>) -> Option<(u64, PendingQuestion)> {
+        self.outputs(input).into_iter().find_map(|output| match output {
+            Output::Ask { to, request: request::Kind::Keys(_), pending, .. } => Some((to, pending)),
+            _ => None,
+        })
+    }
+
+    /// The number of clients that may read after the log is applied up to an index.
+    fn readers_at(&mut self, index: u64) -> usize {
+        let outputs = self.outputs(Input::Applied { index, own_delay: 0 });
+        outputs
+            .iter()
+            .map(|output| if let Output::Read(readers, _) = output { readers.len() } else { 0 })
+            .sum()
     }
 
     fn writes(&mut self, input: Input<()>) -> (LogChange, PendingWrite<()>) {
@@ -103,4 +128,82 @@ fn a_new_leader_finds_an_older_disk_after_the_entry() {
     let (change, rejection) = leader.writes(Input::Written(entry, Ok(Outcome::Done)));
     assert_eq!(change, LogChange::State(Command::Leave { node: 2, incarnation: 21, by_itself: false }));
     assert!(leader.refuses(Input::Written(rejection, Ok(Outcome::Done))).is_removed);
+}
+
+fn proposals(incarnation: u64) -> Vec<Proposal> {
+    let proposer = Proposer { node: 1, incarnation };
+    vec![Proposal { proposer, number: 1, requests: "set k v\r\n".into(), ..Proposal::default() }]
+}
+
+fn change(proposals: Vec<Proposal>) -> Input<()> {
+    let batch = Batch { proposals, ..Batch::default() }.encode_to_vec().into();
+    Input::Request((), request::Kind::Keys(KeysRequest { batch }))
+}
+
+#[test]
+fn an_entry_has_the_newest_rules_that_all_members_support() {
+    for (applied, third, rules) in [
+        (None, Some(VERSION_WITH_KEYS), Rules::First),
+        (Some(Rules::First), None, Rules::First),
+        (Some(Rules::First), Some(VERSION), Rules::Second),
+        (Some(Rules::Second), None, Rules::Second),
+    ] {
+        let batch = |rules: Rules| Batch { now_ms: 99, proposals: proposals(10), rules: rules.into() };
+        let mut leader = TestLeader::new();
+        leader.links.remove(&3);
+        leader.links.extend(third.map(|version| (3, version)));
+        applied.into_iter().for_each(|applied| leader.keys.apply(&batch(applied), |_| true));
+        let (LogChange::State(Command::Keys(entry)), _) = leader.writes(change(proposals(10))) else {
+            panic!("it writes no keys")
+        };
+        assert_eq!(Batch::decode(entry.0), Ok(batch(rules)));
+    }
+}
+
+#[test]
+fn the_first_key_waits_for_a_member_of_unknown_version() {
+    let mut leader = TestLeader::new();
+    leader.links.remove(&3);
+    assert!(leader.refuses(change(proposals(10))).text.contains("that of '3' is older"));
+    assert_eq!(leader.writes(change(Vec::new())).0, LogChange::Nothing, "reads do not");
+    leader.links.insert(3, VERSION);
+    leader.handle(Input::Links);
+    leader.links.remove(&3);
+    leader.handle(Input::Links);
+    leader.writes(change(proposals(10)));
+}
+
+#[test]
+fn requests_of_an_earlier_incarnation_are_rejected() {
+    assert_eq!(TestLeader::new().refuses(change(proposals(9))).text, "the sender is not in the view");
+}
+
+fn written(pending: PendingQuestion, index: u64) -> Input<()> {
+    Input::Reply(pending, Ok(reply::Kind::Keys(KeysReply { index, now_ms: 0 })))
+}
+
+#[test]
+fn a_reader_waits_for_the_answer_to_a_question_that_follows_its_request() {
+    let mut node = TestLeader::new();
+    node.keys.serve(0);
+    let _first = node.keys.newest(0);
+    let (_, question) = node.forwards(Input::Wake).unwrap();
+    let _second = node.keys.newest(0);
+    assert!(node.forwards(written(question, 7)).is_none(), "one question at a time");
+    assert_eq!([6, 7].map(|index| node.readers_at(index)), [0, 1]);
+    assert!(!node.core.wants_keys(), "it has asked for the second reader");
+}
+
+#[test]
+fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
+    let mut node = TestLeader::new();
+    node.keys.serve(0);
+    let _reader = node.keys.newest(0);
+    let (_, old) = node.forwards(Input::Wake).unwrap();
+    (node.role.leader, node.role.is_leader) = (Some(2), false);
+    let (leader, new) = node.forwards(Input::Role).unwrap();
+    node.handle(written(old, 7));
+    assert_eq!((leader, node.readers_at(7)), (2, 0));
+    node.handle(written(new, 9));
+    assert_eq!(node.readers_at(9), 1);
 }

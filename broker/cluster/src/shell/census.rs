@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_hub::{Glob, digest};
+use carillon_hub::{Glob, SubscriptionKind, digest};
 use carillon_mesh::quic::{Channel, PeerError, StreamEnd};
 use carillon_proto::{
     limits::PEER_FRAME_BYTES_MAX,
@@ -29,11 +29,27 @@ const NAME_OVERHEAD: usize = 8;
 /// Limit for the names whose subscribers are counted at once on this thread.
 const COUNTED_AT_ONCE: usize = 256;
 
+/// The number of a kind in a [`QueryRequest`](carillon_proto::peer::QueryRequest).
+pub fn number_of(kind: SubscriptionKind) -> u32 {
+    match kind {
+        SubscriptionKind::Channel => 0,
+        SubscriptionKind::Pattern => 1,
+        SubscriptionKind::ShardChannel => 2,
+    }
+}
+
+pub(super) fn kind_of(number: u32) -> SubscriptionKind {
+    SubscriptionKind::ALL
+        .into_iter()
+        .find(|kind| number_of(*kind) == number)
+        .unwrap_or(SubscriptionKind::Channel)
+}
+
 /// A list of names for another node.
 #[derive(Debug)]
 pub(super) struct DirectoryCursor {
     clients: Arc<dyn Subscriptions>,
-    kind: u32,
+    kind: SubscriptionKind,
     /// Empty for all names.
     pattern: Bytes,
     as_digests: bool,
@@ -44,7 +60,12 @@ pub(super) struct DirectoryCursor {
 }
 
 impl DirectoryCursor {
-    pub(super) fn new(clients: Arc<dyn Subscriptions>, kind: u32, pattern: &Bytes, as_digests: bool) -> Self {
+    pub(super) fn new(
+        clients: Arc<dyn Subscriptions>,
+        kind: SubscriptionKind,
+        pattern: &Bytes,
+        as_digests: bool,
+    ) -> Self {
         let pattern = pattern.clone();
         Self { clients, kind, pattern, as_digests, next: 0, left: Vec::new() }
     }
@@ -154,7 +175,7 @@ impl ClusterNode {
     }
 
     /// Counts the subscribers of each name.
-    pub(super) async fn count_subscribers(&self, kind: u32, names: Vec<Bytes>) -> reply::Kind {
+    pub(super) async fn count_subscribers(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> reply::Kind {
         let clients = Arc::clone(&self.clients);
         if names.len() <= COUNTED_AT_ONCE {
             return reply::Kind::Counts(Counts { counts: clients.subscribers(kind, &names) });

@@ -20,7 +20,11 @@ use carillon_proto::peer::{
 };
 use carillon_system::lock::lock;
 
-use super::{ClusterNode, census::DirectoryCursor, guests::serve_guest};
+use super::{
+    ClusterNode,
+    census::{DirectoryCursor, kind_of},
+    remote_clients,
+};
 use crate::{Input, discovery, is_removed};
 
 /// Interval of the checks for missing links, while there are some.
@@ -45,19 +49,11 @@ pub(super) struct KnownPeers {
     /// The last reason for rejecting each peer, by name. Only peers with the cluster's secret appear here.
     refused: Mutex<BTreeMap<String, String>>,
     /// The last linked process of each node.
-    runs: Mutex<BTreeMap<u64, Run>>,
+    runs: Mutex<BTreeMap<u64, u64>>,
     /// The last address of each linked node: a name may not resolve while the DNS server is away.
     linked_at: Mutex<BTreeMap<u64, SocketAddr>>,
     /// Addresses of members, received when this node joined: it does not have the log with them yet.
     addrs: Mutex<Vec<String>>,
-}
-
-/// A process of a node.
-#[derive(Clone, Copy, Debug)]
-struct Run {
-    id: u64,
-    /// Its version of the peer protocol.
-    version: u32,
 }
 
 impl KnownPeers {
@@ -77,13 +73,7 @@ impl KnownPeers {
 
     /// Records the process of a linked node. Returns whether it is another one than before.
     fn has_restarted(&self, peer: &PeerIdentity) -> bool {
-        let run = Run { id: peer.run, version: peer.version };
-        lock(&self.runs).insert(peer.node, run).is_none_or(|before| before.id != run.id)
-    }
-
-    /// The version that a node had when it was linked last.
-    pub(super) fn last_version(&self, node: u64) -> Option<u32> {
-        lock(&self.runs).get(&node).map(|run| run.version)
+        lock(&self.runs).insert(peer.node, peer.run) != Some(peer.run)
     }
 
     /// Forgets the processes and addresses of other nodes than these.
@@ -273,7 +263,7 @@ impl ClusterNode {
                 }
                 Some(stream_head::Kind::Client(open)) if self.is_member(&link.peer) => {
                     return match self.clients.connect() {
-                        Some(end) => serve_guest(end, open, channel).await,
+                        Some(end) => remote_clients::serve(end, open, channel).await,
                         None => Ok(()),
                     };
                 }
@@ -301,7 +291,8 @@ impl ClusterNode {
         }) = &request
             && self.is_member(peer)
         {
-            let cursor = DirectoryCursor::new(Arc::clone(&self.clients) as _, *kind, pattern, *as_digests);
+            let cursor =
+                DirectoryCursor::new(Arc::clone(&self.clients) as _, kind_of(*kind), pattern, *as_digests);
             return if *in_parts {
                 self.tell_in_parts(cursor, channel).await
             } else {
@@ -319,7 +310,7 @@ impl ClusterNode {
         let mut links = self.links.subscribe();
         let dialling = Arc::new(Mutex::new(BTreeSet::<String>::new()));
         // Logged errors of addresses without a link, so that each reason appears only once.
-        let told = Arc::new(Mutex::new(BTreeSet::<(String, String)>::new()));
+        let logged = Arc::new(Mutex::new(BTreeSet::<(String, String)>::new()));
         loop {
             self.close_links_of_removed();
             let mut wanted = self.addrs_without_link();
@@ -340,7 +331,7 @@ impl ClusterNode {
                 }
             }
             missing.retain(|addr, _| wanted.contains_key(addr));
-            lock(&told).retain(|(addr, _)| wanted.contains_key(addr));
+            lock(&logged).retain(|(addr, _)| wanted.contains_key(addr));
             for (addr, Missing { node, is_ours_to_dial }) in wanted {
                 let (known, since) = missing.entry(addr.clone()).or_insert((node, Instant::now()));
                 if *known != node {
@@ -355,7 +346,8 @@ impl ClusterNode {
                 if !is_ours_to_dial {
                     *since = Instant::now();
                 }
-                let (this, dialling, told) = (Arc::clone(&self), Arc::clone(&dialling), Arc::clone(&told));
+                let (this, dialling, logged) =
+                    (Arc::clone(&self), Arc::clone(&dialling), Arc::clone(&logged));
                 self.tasks().spawn("link to a peer", async move {
                     let linked = this.dial(&addr, node).await;
                     if let Ok(Some(link)) = &linked {
@@ -366,17 +358,17 @@ impl ClusterNode {
                         Ok(Some(link)) => this.serve_link(link).await,
                         Ok(None) => {}
                         Err(error @ PeerError::Untrusted(_)) => {
-                            if lock(&told).insert((addr.clone(), error.to_string())) {
+                            if lock(&logged).insert((addr.clone(), error.to_string())) {
                                 tracing::warn!(addr, %error, "cannot link to a peer");
                             }
                         }
                         Err(PeerError::Refused(refusal)) if !refusal.is_temporary => {
-                            if lock(&told).insert((addr.clone(), refusal.text.clone())) {
+                            if lock(&logged).insert((addr.clone(), refusal.text.clone())) {
                                 tracing::error!(addr, reason = refusal.text, "a peer rejected this node");
                             }
                         }
                         Err(error @ PeerError::NoAddress { .. }) => {
-                            if lock(&told).insert((addr.clone(), error.to_string())) {
+                            if lock(&logged).insert((addr.clone(), error.to_string())) {
                                 tracing::info!(addr, %error, "cannot reach a peer");
                             }
                         }
@@ -408,9 +400,9 @@ impl ClusterNode {
             .map(|(addr, node)| (addr.to_owned(), Missing { node, is_ours_to_dial: node < me }))
             .collect();
         if !state.members.contains_key(&me) {
-            let told = lock(&self.peers.addrs).clone();
+            let known = lock(&self.peers.addrs).clone();
             let linked: Vec<String> = self.links.all().iter().map(|link| link.addr().to_string()).collect();
-            let missing = told.into_iter().filter(|addr| !linked.contains(addr));
+            let missing = known.into_iter().filter(|addr| !linked.contains(addr));
             wanted.extend(missing.map(|addr| (addr, Missing { node: 0, is_ours_to_dial: true })));
         }
         // A member with this node's own address is its predecessor, whose disk is lost.

@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use carillon_mesh::quic::Link;
 use carillon_raft::LeaseBudget;
-use carillon_system::lock::lock;
 
 use super::ClusterNode;
 use crate::status::DelaysStatus;
@@ -55,14 +54,6 @@ impl ClusterNode {
         self.membership.get().map_or(Duration::ZERO, |membership| membership.raft.commit_wait())
     }
 
-    /// Records the time of a change of keys, which shows a slow leader.
-    pub(super) fn note_change(&self, took: Duration, bytes: usize) {
-        let Some(membership) = self.membership.get() else { return };
-        let nearest = self.links.all().iter().map(Link::round_trip).min().unwrap_or_default();
-        let own_delay = membership.raft.sync_times().latest() + nearest;
-        lock(&membership.core).note_change(took.as_nanos() as u64, bytes, own_delay.as_nanos() as u64);
-    }
-
     /// The data for `/status`.
     pub(super) fn delays_for_status(&self) -> Option<DelaysStatus> {
         let (delays, times) = (self.delays()?, self.membership.get()?.raft.times());
@@ -79,14 +70,14 @@ impl ClusterNode {
     /// Warns if disk or network are too slow, or if Raft cannot commit.
     pub(super) async fn watch_delays(self: Arc<Self>) {
         let mut interval = tokio::time::interval(ROUND);
-        let (mut slow_told, mut stuck_told) = (None, None);
+        let (mut slow_warned, mut stuck_warned) = (None, None);
         let eviction = Duration::from_nanos(self.settings.times.eviction);
         loop {
             let now = interval.tick().await;
-            let is_due = |told: Option<tokio::time::Instant>| told.is_none_or(|at| now - at >= REPEAT);
+            let is_due = |warned: Option<tokio::time::Instant>| warned.is_none_or(|at| now - at >= REPEAT);
             let Some(delays) = self.delays() else { continue };
-            if !delays.are_fine() && is_due(slow_told) {
-                slow_told = Some(now);
+            if !delays.are_fine() && is_due(slow_warned) {
+                slow_warned = Some(now);
                 tracing::warn!(
                     disk_sync_ms = delays.disk_sync.as_millis() as u64,
                     disk_sync_ms_max = delays.disk_sync_max.map(|max| max.as_millis() as u64),
@@ -97,8 +88,8 @@ impl ClusterNode {
                 );
             }
             let wait = self.commit_wait();
-            if wait > eviction && is_due(stuck_told) {
-                stuck_told = Some(now);
+            if wait > eviction && is_due(stuck_warned) {
+                stuck_warned = Some(now);
                 tracing::warn!(
                     waits_ms = wait.as_millis() as u64,
                     "Raft cannot commit: no node can join, leave or be \

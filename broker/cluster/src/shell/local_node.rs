@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use carillon_hub::SubscriptionKind;
 use carillon_keys::NodeKeys;
 use carillon_proto::pipe::ClientEnd;
 use carillon_system::Tasks;
@@ -27,14 +28,12 @@ pub trait ClientPort {
 
 /// What a census of another node can ask.
 pub trait Subscriptions: Debug + Send + Sync {
-    /// The number of subscribers of each name on this node. `kind` has the values of
-    /// [`QueryRequest`](carillon_proto::peer::QueryRequest).
-    fn subscribers(&self, kind: u32, names: &[Bytes]) -> Vec<u64>;
+    /// The number of subscribers of each name on this node.
+    fn subscribers(&self, kind: SubscriptionKind, names: &[Bytes]) -> Vec<u64>;
     /// A part of the names with subscribers on this node; `None` after the last part.
-    fn names(&self, kind: u32, part: usize) -> Option<Vec<Box<[u8]>>>;
-    /// The clients of this node that get messages of a channel, as JSON. `kind` says whether it is a shard
-    /// channel.
-    fn listeners(&self, kind: u32, channel: Bytes) -> BoxFuture<'static, Value>;
+    fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>>;
+    /// The clients of this node that get messages of a channel, as JSON.
+    fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> BoxFuture<'static, Value>;
 }
 
 /// The client plane of this node.

@@ -2,7 +2,10 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use carillon_mesh::{PlaneCommand, PlaneEvent, quic::PeerError};
+use carillon_mesh::{
+    PlaneCommand, PlaneEvent,
+    quic::{Link, PeerError},
+};
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Outcome, RaftNode, WriteError};
 use carillon_system::{clock, lock::lock};
@@ -33,10 +36,10 @@ impl ClusterNode {
         let (mut input, mut outputs) = (Input::Links, Vec::new());
         role.mark_changed();
         loop {
-            let wake = self.with_facts(membership, |facts| {
+            let (wake, wants_keys) = self.with_facts(membership, |facts| {
                 let mut core = lock(&membership.core);
                 core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
-                core.next_wake()
+                (core.next_wake(), core.wants_keys())
             });
             if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
                 return ended;
@@ -53,6 +56,7 @@ impl ClusterNode {
                 Some(event) = events.recv() => Input::Plane(event),
                 Ok(()) = progress.changed() => Input::Progress(*progress.borrow_and_update()),
                 Some(input) = inbox.recv() => input,
+                () = self.clients.keys().asked(), if wants_keys => Input::Wake,
                 () = tokio::time::sleep(wait) => Input::Wake,
             };
         }
@@ -71,8 +75,10 @@ impl ClusterNode {
         let log = LogPositions { end: raft.log_end(), durable: raft.durable(), applied: raft.applied() };
         decide(&Facts {
             now: clock::now_ns(),
+            unix_ms: clock::unix_ms(),
             role: &role,
             state: &state,
+            keys: self.clients.keys(),
             links: &links,
             log,
             logs: raft.logs(),
@@ -108,10 +114,22 @@ impl ClusterNode {
             Output::Reply(asker, reply) => drop(asker.send(reply)),
             Output::Write(change, pending) => {
                 let (node, raft) = (Arc::clone(self), raft.clone());
-                self.tasks().spawn("change of the membership", async move {
+                self.tasks().spawn("change of the log", async move {
                     node.input(Input::Written(pending, write(&raft, change).await));
                 });
             }
+            Output::AwaitApplied { index, time_max } => {
+                let (node, raft) = (Arc::clone(self), raft.clone());
+                self.tasks().spawn("change of keys", async move {
+                    if raft.has_applied(index, time_max).await {
+                        let nearest = node.links.all().iter().map(Link::round_trip).min().unwrap_or_default();
+                        let own_delay = (raft.sync_times().latest() + nearest).as_nanos() as u64;
+                        node.input(Input::Applied { index, own_delay });
+                    }
+                });
+            }
+            // Some may have left.
+            Output::Read(readers, now_ms) => readers.into_iter().for_each(|reader| _ = reader.send(now_ms)),
             Output::Transfer(heir) => {
                 let raft = raft.clone();
                 self.tasks()
@@ -188,6 +206,7 @@ impl ClusterNode {
 async fn write(raft: &RaftNode, change: LogChange) -> Result<Outcome, WriteError> {
     match change {
         LogChange::State(command) => return raft.write(command).await,
+        LogChange::Nothing => return raft.read_index().await.map(Outcome::At),
         LogChange::Replicate(node) => {
             let name = raft.state().borrow().name_of(node).to_owned();
             raft.add_learner(node, name).await?;

@@ -9,11 +9,10 @@ mod connections;
 mod consent;
 mod delays;
 mod foreign_clusters;
-mod guests;
-mod keys;
 mod local_node;
 mod majority;
 mod member;
+mod remote_clients;
 mod rpc_server;
 mod start;
 mod status;
@@ -37,15 +36,16 @@ use carillon_raft::{ClusterState, RaftNode, Role};
 use carillon_system::{Tasks, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
-use self::{
-    connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
-    member::Asker,
-};
 pub use self::{
+    census::number_of,
     delays::Delays,
     local_node::{ClientPort, LocalNode, Subscriptions},
     start::StartError,
     users::UsersError,
+};
+use self::{
+    connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
+    member::Asker,
 };
 use crate::{Condition, Core, Identity, Input, LeaseTimes, discovery};
 

@@ -10,8 +10,8 @@ use carillon_proto::peer::{
 use carillon_raft::serve_rpc;
 use tokio::sync::oneshot;
 
-use super::ClusterNode;
-use crate::core::{Input, not_leader};
+use super::{ClusterNode, census};
+use crate::core::Input;
 
 /// How long the node waits for the view of a question.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(1);
@@ -68,24 +68,11 @@ impl ClusterNode {
         self.identity().is_some_and(|own| peer.cluster_id == own.cluster_id && peer.node != 0)
     }
 
-    /// Answers a request for the leader, or returns the leader's address.
+    /// Answers a request for the leader, or returns the leader's address. Only for a member.
     pub(super) async fn answer_as_leader(&self, request: request::Kind) -> reply::Kind {
-        let Some(membership) = self.membership.get() else {
-            return refuse(Refusal::temporary("this node is not in a cluster yet"));
-        };
-        let is_leader = membership.role.borrow().is_leader;
-        match request {
-            request::Kind::Users(request) if is_leader => self.answer_users(&request).await,
-            request::Kind::Keys(request) if is_leader => self.answer_keys(request).await,
-            request::Kind::Users(_) | request::Kind::Keys(_) => refuse(
-                self.with_facts(membership, |facts| not_leader(self.node(), &self.settings.name, facts)),
-            ),
-            request => {
-                let (asker, reply) = oneshot::channel();
-                self.input(Input::Request(asker, request));
-                reply.await.unwrap_or_else(|_| refuse(Refusal::temporary("this node is stopping")))
-            }
-        }
+        let (asker, reply) = oneshot::channel();
+        self.input(Input::Request(asker, request));
+        reply.await.unwrap_or_else(|_| refuse(Refusal::temporary("this node is stopping")))
     }
 
     fn who_reply(&self) -> WhoReply {
@@ -99,20 +86,19 @@ impl ClusterNode {
     }
 
     async fn answer_query(&self, query: QueryRequest) -> reply::Kind {
+        let kind = census::kind_of(query.kind);
         match query.what {
-            Some(query_request::What::Counts(Names { names })) => {
-                self.count_subscribers(query.kind, names).await
-            }
+            Some(query_request::What::Counts(Names { names })) => self.count_subscribers(kind, names).await,
             // Answered elsewhere, because there can be several answers.
             Some(query_request::What::Matching(_)) => {
                 refuse(Refusal::lasting("subscription names need a stream of their own"))
             }
             Some(query_request::What::Listeners(channel)) => {
-                let listeners = self.clients.listeners(query.kind, channel).await;
+                let listeners = self.clients.listeners(kind, channel).await;
                 reply::Kind::Status(NodeStatus { json: listeners.to_string() })
             }
             Some(query_request::What::Overview(())) => {
-                let overview = self.overview().await;
+                let overview = serde_json::json!(self.overview().await);
                 reply::Kind::Status(NodeStatus { json: overview.to_string() })
             }
             Some(query_request::What::Script(digest)) => {

@@ -25,6 +25,9 @@ const PROBE_TIME_MAX: Duration = Duration::from_millis(100);
 /// Timeout for the only voter to apply its own log.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// See [`CoreSettings::batch_bytes_max`].
+const BATCH_BYTES_MAX: usize = 256 * 1024;
+
 /// Why a node did not become a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -134,7 +137,6 @@ impl ClusterNode {
                 tasks.spawn_endless("foreign clusters", Arc::clone(self).look_for_foreign_clusters()),
                 tasks.spawn("majority", Arc::clone(self).watch_majority()),
                 tasks.spawn_endless("delays", Arc::clone(self).watch_delays()),
-                tasks.spawn_endless("changes of keys", Arc::clone(self).forward_keys()),
             ]);
             Ok(self.run_core(membership, inbox, events).await)
         })
@@ -149,6 +151,7 @@ impl ClusterNode {
             times: self.settings.times,
             renewal: self.settings.renewal.as_nanos() as u64,
             dead_after: self.settings.dead_after.as_nanos() as u64,
+            batch_bytes_max: BATCH_BYTES_MAX,
         }
     }
 
@@ -187,8 +190,8 @@ impl ClusterNode {
         }
         // A kill may have interrupted the founding after the initialisation of Raft: complete it. Directly
         // after the initialisation, the role may not contain the voters yet.
-        let is_alone = is_new || is_only_voter(raft);
-        if raft.state().borrow().cluster_id.is_empty() && is_alone {
+        let has_only_vote = is_new || is_only_voter(raft);
+        if raft.state().borrow().cluster_id.is_empty() && has_only_vote {
             raft.wait_until_leader().await;
             let member = Member { name: self.settings.name.clone(), addr: self.settings.advertise.clone() };
             match raft.write(Command::Found { cluster_id, member }).await {

@@ -3,18 +3,41 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_hub::SubscriptionKind;
 use carillon_mesh::PlaneCommand;
 use carillon_proto::peer::{NodeStatus, QueryRequest, query_request, reply, request};
 use carillon_system::{clock, lock::lock};
 use futures_util::future::BoxFuture;
-use serde_json::{Value, json};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
-use super::{ClusterNode, Condition};
+use super::{ClusterNode, Condition, number_of};
 use crate::status::{ClusterStatus, ForeignStatus, MemberStatus, MessagesStatus, PeerStatus, Status};
 
 /// Timeout for the status of another node.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// What a node contributes to the console. Other versions have other fields, which pass unchanged.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Overview {
+    /// Older versions need a separate request for it.
+    status: Option<Value>,
+    #[serde(flatten)]
+    of_clients: Value,
+}
+
+/// The status of a node of any version, without the members.
+#[derive(Debug, Deserialize)]
+struct OwnPart {
+    #[serde(default, rename = "members")]
+    _members: IgnoredAny,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
 
 impl ClusterNode {
     /// The content of `/nodes`: this node's [`status`](Self::status), with the status of each member under
@@ -39,15 +62,16 @@ impl ClusterNode {
 
     /// The clients on the other nodes of the view that get messages of a channel. Each node has its name and
     /// its subscribers, or `null` if it does not answer. Older versions do not answer.
-    pub async fn listeners(&self, kind: u32, channel: Bytes) -> Vec<Value> {
+    pub async fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> Vec<Value> {
         let state = self.state().unwrap_or_default();
+        let kind = number_of(kind);
         let others = state.view.members.keys().filter(|node| **node != self.node());
         let asked = others.map(|node| {
             let what = Some(query_request::What::Listeners(channel.clone()));
             let name = state.members.get(node).map(|member| member.name.clone());
             async move {
                 let query = request::Kind::Query(QueryRequest { kind, what, ..QueryRequest::default() });
-                let subscribers = self.ask_for_json(*node, query).await;
+                let subscribers: Option<Value> = self.ask_for_json(*node, query).await;
                 json!({"name": name, "subscribers": subscribers})
             }
         });
@@ -72,34 +96,27 @@ impl ClusterNode {
     }
 
     /// This node's part.
-    pub(super) async fn overview(&self) -> Value {
-        let mut overview = self.clients.overview().await;
-        overview["status"] = self.status().await.own_part();
-        overview
+    pub(super) async fn overview(&self) -> Overview {
+        Overview { of_clients: self.clients.overview().await, status: Some(self.status().await.own_part()) }
     }
 
     /// The status and the overview of another node.
     async fn overview_of(&self, node: u64) -> (Value, Value) {
         let query = QueryRequest { what: Some(query_request::What::Overview(())), ..QueryRequest::default() };
-        let mut overview = self.ask_for_json(node, request::Kind::Query(query)).await.unwrap_or_default();
-        // Older versions need a separate request for it.
-        let status = match overview.get_mut("status") {
-            Some(status) => status.take(),
-            None => self.status_of(node).await,
-        };
-        (status, overview)
-    }
-
-    /// The status of another node, without its members.
-    async fn status_of(&self, node: u64) -> Value {
-        let mut status = self.ask_for_json(node, request::Kind::Status(())).await.unwrap_or_default();
-        if let Some(status) = status.as_object_mut() {
-            status.remove("members");
+        let Overview { status, of_clients } =
+            self.ask_for_json(node, request::Kind::Query(query)).await.unwrap_or_default();
+        match status {
+            Some(status) => (status, of_clients),
+            None => (self.status_of(node).await, of_clients),
         }
-        status
     }
 
-    async fn ask_for_json(&self, node: u64, question: request::Kind) -> Option<Value> {
+    async fn status_of(&self, node: u64) -> Value {
+        let status = self.ask_for_json(node, request::Kind::Status(())).await;
+        status.map(|OwnPart { rest, .. }| rest).into()
+    }
+
+    async fn ask_for_json<T: DeserializeOwned>(&self, node: u64, question: request::Kind) -> Option<T> {
         match self.links.get(node)?.call(question, ANSWER_TIME_MAX).await {
             Ok(reply::Kind::Status(NodeStatus { json })) => serde_json::from_str(&json).ok(),
             _ => None,

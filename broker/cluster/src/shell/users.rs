@@ -5,12 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_acl::{Change, Changed, from_text};
 use carillon_mesh::quic::PeerError;
-use carillon_proto::peer::{Refusal, UsersRequest, VERSION, VERSION_WITH_USERS, reply, request};
-use carillon_raft::{ClusterState, Command, Outcome, RaftNode, WriteError};
+use carillon_proto::peer::{UsersRequest, VERSION_WITH_USERS, reply, request};
 use tokio::time::Instant;
 
 use super::ClusterNode;
-use crate::core::all_support;
 
 /// Timeout for a change, which may need an election and a commit. Clients give up after 5 seconds.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(4);
@@ -72,55 +70,7 @@ impl ClusterNode {
     }
 
     fn leader_knows_users(&self) -> bool {
-        self.role().leader.is_some_and(|leader| self.supports(leader, VERSION_WITH_USERS))
-    }
-
-    /// The version of the peer protocol that this node and another one support; `None` without a link.
-    pub(super) fn version_of(&self, node: u64) -> Option<u32> {
-        if node == self.node() { Some(VERSION) } else { self.links.get(node).map(|link| link.peer.version) }
-    }
-
-    /// The same, or without a link the newest version that this node knows of the other one.
-    pub(super) fn known_version(&self, state: &ClusterState, node: u64) -> Option<u32> {
-        self.version_of(node).or(self.peers.last_version(node).max(state.versions.get(&node).copied()))
-    }
-
-    /// Whether a node can read what a version has added. Unknown nodes count as old.
-    fn supports(&self, node: u64, version: u32) -> bool {
-        self.version_of(node).is_some_and(|known| known >= version)
-    }
-
-    /// Answers a request as the leader.
-    pub(super) async fn answer_users(&self, request: &UsersRequest) -> reply::Kind {
-        let refuse = reply::Kind::Refusal;
-        let Some((membership, state)) = self.membership.get().zip(self.state()) else {
-            return refuse(Refusal::temporary("this node is not in a cluster yet"));
-        };
-        let change = match serde_json::from_slice(&request.change) {
-            Ok(change) => change,
-            Err(error) => return refuse(Refusal::lasting(format!("the change cannot be decoded: {error}"))),
-        };
-        if state.users.is_none()
-            && let Err(why) =
-                all_support(&state, |node| self.known_version(&state, node), VERSION_WITH_USERS, "users")
-        {
-            return refuse(Refusal::temporary(why));
-        }
-        match write(&membership.raft, request.number, change).await {
-            Ok((revision, removed)) => {
-                reply::Kind::Users(carillon_proto::peer::UsersReply { revision, removed })
-            }
-            Err(refusal) => refuse(refusal),
-        }
-    }
-}
-
-async fn write(raft: &RaftNode, number: u64, change: Change) -> Result<(u64, u64), Refusal> {
-    match raft.write(Command::Users { number, change }).await {
-        Ok(Outcome::UsersChanged { revision, removed }) => Ok((revision, removed)),
-        Ok(outcome) => Err(Refusal::lasting(outcome.to_string())),
-        Err(WriteError::Refused(text)) => Err(Refusal::lasting(text)),
-        // The client repeats the request, and the next leader knows the result.
-        Err(error) => Err(Refusal::temporary(error.to_string())),
+        let is_new = |node| self.links.get(node).is_some_and(|link| link.peer.version >= VERSION_WITH_USERS);
+        self.role().leader.is_some_and(|leader| leader == self.node() || is_new(leader))
     }
 }

@@ -235,7 +235,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     if let Ok(batch) = KeyBatch::decode(batch.0) {
                         self.apply_keys(batch).await?;
                     }
-                    Outcome::Done
+                    Outcome::At(log_id.index())
                 }
                 EntryPayload::Normal(command) => {
                     let mut state = ClusterState::clone(&self.state.borrow());

@@ -26,7 +26,7 @@ const PATIENCE_MIN: Duration = Duration::from_millis(10);
 
 /// Limit for the stored answers of each node, in bytes: the numbers for about 8,000 names. An application
 /// that counts its servers asks for a few.
-const TOLD_BYTES_MAX: usize = 1024 * 1024;
+const ANSWERS_BYTES_MAX: usize = 1024 * 1024;
 
 /// Size of an entry without its name.
 const ENTRY_BYTES: usize = 96;
@@ -79,7 +79,7 @@ struct AskedNode {
     silent_since: Option<Instant>,
     /// Questions without an answer for which nobody waits.
     overdue: usize,
-    told: Memory,
+    answers: Memory,
 }
 
 impl CensusAnswers {
@@ -127,11 +127,11 @@ impl CensusAnswers {
         key: NodeIncarnation,
         number: u64,
         question: &Question,
-        told: &NodeAnswer,
+        answer: &NodeAnswer,
     ) {
         if let Some(node) = self.nodes.get_mut(&key) {
             node.silent_since = None;
-            node.told.keep(number, question, told);
+            node.answers.keep(number, question, answer);
         }
     }
 
@@ -141,17 +141,17 @@ impl CensusAnswers {
         key: NodeIncarnation,
         number: u64,
         question: &Question,
-        told: Option<&NodeAnswer>,
+        answer: Option<&NodeAnswer>,
     ) {
         if let Some(node) = self.nodes.get_mut(&key) {
             node.overdue = node.overdue.saturating_sub(1);
             // Its link broke, or it refused. The next question waits again: it comes when there is a new link.
-            if told.is_none() && node.overdue == 0 {
+            if answer.is_none() && node.overdue == 0 {
                 node.silent_since = None;
             }
         }
-        if let Some(told) = told {
-            self.answered(key, number, question, told);
+        if let Some(answer) = answer {
+            self.answered(key, number, question, answer);
         }
     }
 
@@ -167,7 +167,7 @@ impl CensusAnswers {
         let stale = self.patience * STALE_GRACES;
         let node = self.nodes.get_mut(&key)?;
         let is_silent = node.silent_since.is_some_and(|since| now.saturating_duration_since(since) >= stale);
-        if is_silent { None } else { node.told.recall(question) }
+        if is_silent { None } else { node.answers.recall(question) }
     }
 }
 
@@ -185,7 +185,7 @@ enum Entry {
 struct LastAnswer {
     /// The number of the question, because answers can overtake each other.
     number: u64,
-    told: AnswerState,
+    answer: AnswerState,
 }
 
 #[derive(Clone, Debug)]
@@ -205,51 +205,51 @@ struct Memory {
 }
 
 impl Memory {
-    fn keep(&mut self, number: u64, question: &Question, told: &NodeAnswer) {
-        match (question, told) {
+    fn keep(&mut self, number: u64, question: &Question, answer: &NodeAnswer) {
+        match (question, answer) {
             (Question::Counts(kind, names), NodeAnswer::Counts(counts)) => {
                 for (name, count) in names.iter().zip(counts) {
                     self.put(
                         (*kind as u32, Entry::Count(name.clone())),
-                        LastAnswer { number, told: AnswerState::Count(*count) },
+                        LastAnswer { number, answer: AnswerState::Count(*count) },
                     );
                 }
             }
             (Question::Names(kind, pattern), NodeAnswer::Names(names)) => {
-                if bytes_of(names) > TOLD_BYTES_MAX {
+                if bytes_of(names) > ANSWERS_BYTES_MAX {
                     let entry = (*kind as u32, Entry::Names(pattern.clone()));
                     self.young_bytes -=
-                        self.young.remove(&entry).map_or(0, |kept| entry.1.bytes() + kept.bytes());
+                        self.young.remove(&entry).map_or(0, |last| entry.1.bytes() + last.bytes());
                     self.old.remove(&entry);
                     return;
                 }
-                let told = AnswerState::Names(names.clone());
-                self.put((*kind as u32, Entry::Names(pattern.clone())), LastAnswer { number, told });
+                let answer = AnswerState::Names(names.clone());
+                self.put((*kind as u32, Entry::Names(pattern.clone())), LastAnswer { number, answer });
             }
             (Question::Patterns, NodeAnswer::Digests(digests)) => {
-                let told = AnswerState::Digests(digests.clone());
-                self.put((SubscriptionKind::Pattern as u32, Entry::Patterns), LastAnswer { number, told });
+                let answer = AnswerState::Digests(digests.clone());
+                self.put((SubscriptionKind::Pattern as u32, Entry::Patterns), LastAnswer { number, answer });
             }
             _ => {}
         }
     }
 
-    fn put(&mut self, entry: (u32, Entry), kept: LastAnswer) {
+    fn put(&mut self, entry: (u32, Entry), last: LastAnswer) {
         if let Some(before) = self.young.get_mut(&entry) {
-            if before.number <= kept.number {
-                self.young_bytes = self.young_bytes - before.bytes() + kept.bytes();
-                *before = kept;
+            if before.number <= last.number {
+                self.young_bytes = self.young_bytes - before.bytes() + last.bytes();
+                *before = last;
             }
         } else {
-            if self.old.get(&entry).is_some_and(|before| before.number > kept.number) {
+            if self.old.get(&entry).is_some_and(|before| before.number > last.number) {
                 return;
             }
-            self.young_bytes += entry.1.bytes() + kept.bytes();
-            self.young.insert(entry, kept);
+            self.young_bytes += entry.1.bytes() + last.bytes();
+            self.young.insert(entry, last);
         }
-        if self.young_bytes > TOLD_BYTES_MAX / 2 {
+        if self.young_bytes > ANSWERS_BYTES_MAX / 2 {
             self.old = std::mem::take(&mut self.young);
-            if self.young_bytes > TOLD_BYTES_MAX {
+            if self.young_bytes > ANSWERS_BYTES_MAX {
                 // A single answer can exceed the limit.
                 self.old = Entries::new();
             }
@@ -280,7 +280,7 @@ impl Memory {
     }
 
     fn get(&self, entry: &(u32, Entry)) -> Option<AnswerState> {
-        self.young.get(entry).or_else(|| self.old.get(entry)).map(|kept| kept.told.clone())
+        self.young.get(entry).or_else(|| self.old.get(entry)).map(|last| last.answer.clone())
     }
 }
 
@@ -301,7 +301,7 @@ impl Entry {
 
 impl LastAnswer {
     fn bytes(&self) -> usize {
-        match &self.told {
+        match &self.answer {
             AnswerState::Count(_) => 0,
             AnswerState::Names(names) => bytes_of(names),
             AnswerState::Digests(digests) => size_of_val(&digests[..]),
@@ -322,7 +322,7 @@ mod tests {
         Question::Counts(SubscriptionKind::Channel, names)
     }
 
-    fn told(counts: &[u64]) -> NodeAnswer {
+    fn answer(counts: &[u64]) -> NodeAnswer {
         NodeAnswer::Counts(counts.to_vec())
     }
 
@@ -331,7 +331,7 @@ mod tests {
         let mut nodes_asked = CensusAnswers::new(GRACE);
         let (number, turns) = nodes_asked.ask(&[A, B]);
         assert_eq!(turns, [Treatment::Wait, Treatment::Wait]);
-        nodes_asked.answered(B, number, &counts(&["a"]), &told(&[7]));
+        nodes_asked.answered(B, number, &counts(&["a"]), &answer(&[7]));
         let (_, turns) = nodes_asked.ask(&[A, B]);
         assert_eq!(turns, [Treatment::Wait, Treatment::Wait]);
         nodes_asked.missed(B, now);
@@ -362,9 +362,9 @@ mod tests {
     fn a_node_that_answers_again_is_awaited() {
         let now = Instant::now();
         let mut nodes_asked = with_a_silent_one(now);
-        nodes_asked.ended(B, 2, &counts(&["a"]), Some(&told(&[8])));
+        nodes_asked.ended(B, 2, &counts(&["a"]), Some(&answer(&[8])));
         assert_eq!(nodes_asked.ask(&[A, B]).1, [Treatment::Wait, Treatment::Wait]);
-        assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), Some(told(&[8])));
+        assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), Some(answer(&[8])));
     }
 
     #[test]
@@ -372,7 +372,7 @@ mod tests {
         let now = Instant::now();
         let mut nodes_asked = with_a_silent_one(now);
         let question = counts(&["a", "never asked for"]);
-        assert_eq!(nodes_asked.last(B, &question, now + GRACE), Some(told(&[7, 0])));
+        assert_eq!(nodes_asked.last(B, &question, now + GRACE), Some(answer(&[7, 0])));
         assert_eq!(nodes_asked.last(B, &question, now + GRACE * STALE_GRACES), None);
         assert_eq!(nodes_asked.overlooked(), 2);
     }
@@ -384,17 +384,17 @@ mod tests {
         let again = (2, 21);
         assert_eq!(nodes_asked.ask(&[A, again]).1, [Treatment::Wait, Treatment::Wait]);
         assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), None);
-        assert_eq!(nodes_asked.last(again, &counts(&["a"]), now), Some(told(&[0])));
-        nodes_asked.ended(B, 2, &counts(&["a"]), Some(&told(&[9])));
+        assert_eq!(nodes_asked.last(again, &counts(&["a"]), now), Some(answer(&[0])));
+        nodes_asked.ended(B, 2, &counts(&["a"]), Some(&answer(&[9])));
         assert_eq!(nodes_asked.last(B, &counts(&["a"]), now), None, "a departed node is forgotten");
     }
 
     #[test]
     fn an_outdated_answer_is_ignored() {
         let mut nodes_asked = with_a_silent_one(Instant::now());
-        nodes_asked.answered(B, 5, &counts(&["a"]), &told(&[3]));
-        nodes_asked.answered(B, 4, &counts(&["a"]), &told(&[2]));
-        assert_eq!(nodes_asked.last(B, &counts(&["a"]), Instant::now()), Some(told(&[3])));
+        nodes_asked.answered(B, 5, &counts(&["a"]), &answer(&[3]));
+        nodes_asked.answered(B, 4, &counts(&["a"]), &answer(&[2]));
+        assert_eq!(nodes_asked.last(B, &counts(&["a"]), Instant::now()), Some(answer(&[3])));
     }
 
     #[test]
@@ -403,7 +403,7 @@ mod tests {
         let mut nodes_asked = with_a_silent_one(now);
         let Question::Counts(_, names) = counts(&["a"]) else { unreachable!() };
         let shard = Question::Counts(SubscriptionKind::ShardChannel, names);
-        assert_eq!(nodes_asked.last(B, &shard, now), Some(told(&[0])));
+        assert_eq!(nodes_asked.last(B, &shard, now), Some(answer(&[0])));
         let all = Question::Names(SubscriptionKind::Channel, None);
         let some = Question::Names(SubscriptionKind::Channel, Some("a*".into()));
         let names = NodeAnswer::Names(vec!["a".into(), "b".into()]);
@@ -424,13 +424,13 @@ mod tests {
                 &NodeAnswer::Counts(vec![1]),
             );
             if number % 1000 == 0 {
-                memory.keep(number, &used, &told(&[number]));
+                memory.keep(number, &used, &answer(&[number]));
             }
         }
         let entries = memory.young.len() + memory.old.len();
-        assert!(entries * ENTRY_BYTES <= TOLD_BYTES_MAX, "{entries} entries are kept");
-        assert_eq!(memory.recall(&used), Some(told(&[99_000])));
-        assert_eq!(memory.recall(&counts(&["name 1"])), Some(told(&[0])));
+        assert!(entries * ENTRY_BYTES <= ANSWERS_BYTES_MAX, "{entries} entries are kept");
+        assert_eq!(memory.recall(&used), Some(answer(&[99_000])));
+        assert_eq!(memory.recall(&counts(&["name 1"])), Some(answer(&[0])));
         let huge =
             NodeAnswer::Names((0..20_000).map(|number| Bytes::from(format!("{number:064}"))).collect());
         let all = Question::Names(SubscriptionKind::Channel, None);

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_cluster::ClusterNode;
+use carillon_cluster::{ClusterNode, number_of};
 use carillon_hub::{SubscriptionKind, digest};
 use carillon_mesh::{
     NodeIncarnation,
@@ -23,7 +23,6 @@ use carillon_system::{Tasks, lock::lock};
 use futures_util::StreamExt as _;
 
 use self::answers::{CensusAnswers, NodeAnswer, Question, Treatment};
-use super::clients::number_of;
 
 /// Timeout for an answer for which no client waits. The link detects a dead node earlier.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -76,8 +75,10 @@ impl ClusterCensus {
             .map(|((key, link), turn)| Arc::clone(&asking).ask(key, link, turn))
             .collect();
         Box::pin(async move {
-            let told = futures_util::future::join_all(asked).await.into_iter().flatten();
-            told.map(|told| if let NodeAnswer::Failed(why) = told { Err(why) } else { Ok(told) }).collect()
+            let answers = futures_util::future::join_all(asked).await.into_iter().flatten();
+            answers
+                .map(|answer| if let NodeAnswer::Failed(why) = answer { Err(why) } else { Ok(answer) })
+                .collect()
         })
     }
 }
@@ -109,19 +110,19 @@ impl Asking {
         if turn == Treatment::Wait {
             let has_begun = Arc::new(AtomicBool::new(false));
             let mut call = Box::pin(Arc::clone(&self).call(link, Arc::clone(&has_begun)));
-            let mut told = tokio::time::timeout(patience, &mut call).await;
-            if told.is_err() {
-                told = tokio::time::timeout(LAST_LOOK, &mut call).await;
+            let mut answer = tokio::time::timeout(patience, &mut call).await;
+            if answer.is_err() {
+                answer = tokio::time::timeout(LAST_LOOK, &mut call).await;
             }
-            if told.is_err() && has_begun.load(Ordering::Relaxed) {
+            if answer.is_err() && has_begun.load(Ordering::Relaxed) {
                 // The node has started to answer, and has a long answer.
-                told = Ok(call.as_mut().await);
+                answer = Ok(call.as_mut().await);
             }
-            if let Ok(told) = told {
-                if let Some(told) = &told {
-                    lock(&self.nodes_asked).answered(key, self.number, &self.question, told);
+            if let Ok(answer) = answer {
+                if let Some(answer) = &answer {
+                    lock(&self.nodes_asked).answered(key, self.number, &self.question, answer);
                 }
-                return told;
+                return answer;
             }
             lock(&self.nodes_asked).missed(key, self.asked);
             self.tasks.spawn("late answer", Arc::clone(&self).listen(key, call));
@@ -135,14 +136,14 @@ impl Asking {
         key: NodeIncarnation,
         call: impl Future<Output = Option<NodeAnswer>> + Send,
     ) {
-        let told = call.await;
-        lock(&self.nodes_asked).ended(key, self.number, &self.question, told.as_ref());
+        let answer = call.await;
+        lock(&self.nodes_asked).ended(key, self.number, &self.question, answer.as_ref());
     }
 
     /// Returns `None` if the node is gone or does not answer.
     async fn call(self: Arc<Self>, link: Link, has_begun: Arc<AtomicBool>) -> Option<NodeAnswer> {
         let error = match self.read(&link, &has_begun).await {
-            Ok(told) => return Some(told),
+            Ok(answer) => return Some(answer),
             Err(error) => error,
         };
         tracing::debug!(peer = link.peer.node, %error, "cannot get the subscriptions of a node");
@@ -217,10 +218,10 @@ async fn ask_for_script(link: Link, digest: String) -> Option<Bytes> {
 impl Census for ClusterCensus {
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Result<Vec<u64>, String>> {
         let mut sums = vec![0; names.len()];
-        let told = self.ask(Question::Counts(kind, names), 0);
+        let answers = self.ask(Question::Counts(kind, names), 0);
         Box::pin(async move {
-            for told in told.await? {
-                if let NodeAnswer::Counts(counts) = told {
+            for answer in answers.await? {
+                if let NodeAnswer::Counts(counts) = answer {
                     sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
                 }
             }
@@ -253,18 +254,19 @@ impl Census for ClusterCensus {
         pattern: Option<Bytes>,
         bytes_max: usize,
     ) -> FutureAnswer<Result<Vec<Bytes>, String>> {
-        let told = self.ask(Question::Names(kind, pattern), bytes_max);
+        let answers = self.ask(Question::Names(kind, pattern), bytes_max);
         Box::pin(async move {
-            let names = |told| if let NodeAnswer::Names(names) = told { names } else { Vec::new() };
-            Ok(told.await?.into_iter().flat_map(names).collect())
+            let names = |answer| if let NodeAnswer::Names(names) = answer { names } else { Vec::new() };
+            Ok(answers.await?.into_iter().flat_map(names).collect())
         })
     }
 
     fn patterns(&self) -> FutureAnswer<Result<Vec<u64>, String>> {
-        let told = self.ask(Question::Patterns, usize::MAX);
+        let answers = self.ask(Question::Patterns, usize::MAX);
         Box::pin(async move {
-            let digests = |told| if let NodeAnswer::Digests(digests) = told { digests } else { Vec::new() };
-            Ok(told.await?.into_iter().flat_map(digests).collect())
+            let digests =
+                |answer| if let NodeAnswer::Digests(digests) = answer { digests } else { Vec::new() };
+            Ok(answers.await?.into_iter().flat_map(digests).collect())
         })
     }
 }

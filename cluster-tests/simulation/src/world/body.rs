@@ -7,7 +7,7 @@ use super::{
     Happening, Moment, NodeEvent, World,
     calls::{Asker, Call},
 };
-use crate::{Nanos, SECOND, trace_line};
+use crate::{MILLISECOND, Nanos, SECOND, trace_line};
 
 /// Pause before a removed member starts as a new one.
 const RESTART_PAUSE: Nanos = SECOND;
@@ -35,8 +35,16 @@ impl World {
         let (role, own) = (&process.role, &process.own_log);
         let applied = process.applied.min(synced).saturating_sub(1);
         let log = LogPositions { end: own.tell(role.last_log_index), durable: own.tell(applied), applied };
-        let facts =
-            Facts { now, role, state: &process.state, links: &process.links, log, logs: &process.logs };
+        let facts = Facts {
+            now,
+            unix_ms: now / MILLISECOND,
+            role,
+            state: &process.state,
+            keys: &process.keys,
+            links: &process.links,
+            log,
+            logs: &process.logs,
+        };
         let mut fresh = || {
             self.incarnations += 1;
             self.incarnations
@@ -91,6 +99,11 @@ impl World {
                 self.reply(host, asker, reply);
             }
             Output::Write(change, pending) => self.write(host, change, pending),
+            Output::AwaitApplied { index, .. } => {
+                process.awaited_index = Some(index);
+                self.tell_applied(host);
+            }
+            Output::Read(..) => unreachable!("simulated clients read without the leader"),
             Output::Transfer(heir) => {
                 trace_line!(self.trace, now, id, "hands over leadership to {heir}");
                 self.raft.transfer(now, id, heir);

@@ -30,7 +30,6 @@ pub(super) enum Message {
 pub(super) enum Call {
     Core(PendingQuestion),
     Departed(Ask),
-    Keys,
     Join,
 }
 
@@ -42,7 +41,7 @@ pub(super) struct Asker {
 }
 
 impl World {
-    /// Sends a request to a node, which may be on this host. Returns its number.
+    /// Sends a request to a node, which may be on this host.
     pub(super) fn call(
         &mut self,
         host: usize,
@@ -50,7 +49,7 @@ impl World {
         request: request::Kind,
         time_max: Nanos,
         call: Call,
-    ) -> u32 {
+    ) {
         let of = &mut self.hosts[host];
         of.last_call += 1;
         let number = of.last_call;
@@ -58,7 +57,6 @@ impl World {
         let to = self.host_of.get(&node).copied().filter(|to| self.hosts[*to].id == node);
         let is_sent = to.is_some_and(|to| self.post(host, to, Message::Request(number, Box::new(request))));
         self.plan(host, self.now + if is_sent { time_max } else { MILLISECOND }, NodeEvent::Timeout(number));
-        number
     }
 
     pub(super) fn reply(&mut self, host: usize, asker: Asker, reply: reply::Kind) {
@@ -96,7 +94,6 @@ impl World {
                 let frames = self.hosts[host].running().exchange.answer_fetch(&fetch);
                 self.reply(host, asker, reply::Kind::CompletionFetch(frames));
             }
-            request::Kind::Keys(request) => self.write_keys(host, asker, &request),
             request => self.input(host, Input::Request(asker, request)),
         }
     }
@@ -114,7 +111,6 @@ impl World {
                 self.input(host, Input::Reply(pending, result));
             }
             Some(Call::Departed(ask)) => self.take_missing(host, &ask, reply),
-            Some(Call::Keys) => self.keys_written(host, number, reply.as_ref()),
             Some(Call::Join) => self.end_join(host, reply.as_ref()),
         }
     }

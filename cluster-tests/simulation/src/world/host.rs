@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use carillon_cluster::{Core, CoreSettings, Input};
+use carillon_cluster::{Core, CoreSettings, Input, PendingWrite};
 use carillon_keys::NodeKeys;
 use carillon_mesh::{Exchange, Nanos as LocalNanos, NodeIncarnation};
 use carillon_proto::peer::{CompletionQueryRequest, DataOpen};
@@ -12,13 +12,14 @@ use fastrand::Rng;
 use super::{
     Happening, NodeEvent, WorldSettings,
     calls::{Asker, Call},
-    keys::Forwarding,
-    log::Writer,
     streams::{StreamId, StreamSide},
 };
 use crate::{Clock, Nanos, Pause, SECOND, network::Path, raft::DiskTimes};
 
 pub(super) const CLUSTER_ID: &str = "c";
+
+/// Small, so that the requests about keys often need several entries.
+const BATCH_BYTES_MAX: usize = 200;
 
 #[derive(Debug)]
 pub(super) struct Host {
@@ -101,7 +102,7 @@ pub(super) struct Process {
     pub(super) logs: DurableLogs,
     pub(super) own_log: OwnLog,
     /// Entries that it has proposed, by index, with their outcome once they are applied.
-    pub(super) writes: BTreeMap<u64, (Writer, Outcome)>,
+    pub(super) writes: BTreeMap<u64, (PendingWrite<Asker>, Outcome)>,
     /// Time stamps that it has sent as the leader.
     pub(super) stamps: BTreeSet<LocalNanos>,
     pub(super) lease_until: LocalNanos,
@@ -120,9 +121,8 @@ pub(super) struct Process {
     pub(super) early: Vec<(StreamId, DataOpen)>,
     pub(super) queries: Vec<(Asker, CompletionQueryRequest)>,
     pub(super) keys: NodeKeys,
-    pub(super) forwarding: Forwarding,
-    /// When the node sent the present request about keys.
-    pub(super) asked_at: LocalNanos,
+    /// The entry for which the core waits.
+    pub(super) awaited_index: Option<u64>,
 }
 
 impl Process {
@@ -130,7 +130,16 @@ impl Process {
     pub(super) fn new(node: u64, host: usize, log_end: u64, settings: &WorldSettings) -> Self {
         let WorldSettings { times, renewal, dead_after, .. } = *settings;
         let (cluster_id, name) = (CLUSTER_ID.to_owned(), host.to_string());
-        let core = CoreSettings { node, cluster_id, name, addr: String::new(), times, renewal, dead_after };
+        let core = CoreSettings {
+            node,
+            cluster_id,
+            name,
+            addr: String::new(),
+            times,
+            renewal,
+            dead_after,
+            batch_bytes_max: BATCH_BYTES_MAX,
+        };
         Self {
             core: Core::new(core),
             inbox: VecDeque::new(),
@@ -157,8 +166,7 @@ impl Process {
             early: Vec::new(),
             queries: Vec::new(),
             keys: NodeKeys::default(),
-            forwarding: Forwarding::None,
-            asked_at: 0,
+            awaited_index: None,
         }
     }
 }

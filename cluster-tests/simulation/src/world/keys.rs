@@ -1,42 +1,17 @@
-//! Clients that add entries to a stream and read it. Nodes bring the entries to the leader like `cluster/src/shell/keys.rs` of the broker.
+//! Clients that add entries to a stream and read it.
 
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use carillon_cluster::keys_entry;
+use carillon_cluster::Input;
 use carillon_keys::{Applied, Batch, NodeKeys, Proposal, Proposer};
 use carillon_mesh::View;
-use carillon_proto::{
-    peer::{KeysRequest, Refusal, VERSION, reply, request::Kind},
-    resp::{Encoder, OwnedRequest, Protocol, Value, ValueDecoder},
-};
+use carillon_proto::resp::{Encoder, OwnedRequest, Protocol, Value, ValueDecoder};
 use carillon_raft::Command;
 use prost::Message as _;
 
-use super::{
-    World,
-    calls::{Asker, Call},
-    host::Process,
-    log::Writer,
-};
-use crate::{MILLISECOND, Nanos, SECOND, invariants::LATE};
-
-/// Timeout for an answer of the leader.
-const ANSWER_TIME_MAX: Nanos = 10 * SECOND;
-
-/// Number of bytes that a node sends to the leader at once.
-const BATCH_BYTES_MAX: usize = 200;
-
-/// The state of a node's request to the leader. There is one at a time.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Forwarding {
-    #[default]
-    None,
-    /// The question with this number has no answer yet.
-    Asked(u32),
-    /// The leader has written the entry with this index, which the node has not applied yet.
-    Written(u64),
-}
+use super::World;
+use crate::{Nanos, invariants::LATE};
 
 /// An entry: its id, and the number that its client has given it.
 pub(crate) type Entry = (String, u64);
@@ -131,60 +106,17 @@ impl World {
         process.keys.propose(generation, Protocol::Resp2, Box::new(answer), |me, number| {
             Proposal::new(me, number, add.as_request())
         });
-        self.forward_keys(host);
-    }
-
-    /// Brings the requests of a node's clients to the leader.
-    pub(super) fn forward_keys(&mut self, host: usize) {
-        let local = self.local(host);
-        let Some(process) = &mut self.hosts[host].process else { return };
-        let Some(leader) = process.role.leader else { return };
-        let proposals = process.keys.unapplied(BATCH_BYTES_MAX);
-        if process.forwarding != Forwarding::None || proposals.is_empty() {
-            return;
+        if process.core.wants_keys() {
+            self.input(host, Input::Wake);
         }
-        process.asked_at = local;
-        let request =
-            Kind::Keys(KeysRequest { batch: Batch { proposals, ..Batch::default() }.encode_to_vec().into() });
-        let number = self.call(host, leader, request, ANSWER_TIME_MAX, Call::Keys);
-        self.hosts[host].running().forwarding = Forwarding::Asked(number);
     }
 
-    /// The leader writes the requests of a node's clients to the log.
-    pub(super) fn write_keys(&mut self, host: usize, asker: Asker, request: &KeysRequest) {
-        let now_ms = self.local(host) / MILLISECOND;
-        let Process { keys, state, .. } = self.hosts[host].running();
-        let applied = (!keys.is_new()).then(|| keys.rules());
-        let entry = match keys_entry(request, now_ms, state, applied, |_| Some(VERSION)) {
-            Ok(entry) => entry.expect("simulated nodes read without the leader"),
-            Err(why) => return self.reply(host, asker, reply::Kind::Refusal(Refusal::temporary(why))),
-        };
-        let proposed = self.raft.propose(self.now, self.hosts[host].id, Command::Keys(entry));
-        self.begin_write(host, Writer::Keys(asker), proposed);
-    }
-
-    /// A request has ended. If it has failed, the next one repeats what the node has not applied.
-    pub(super) fn keys_written(&mut self, host: usize, number: u32, reply: Option<&reply::Kind>) {
+    /// Tells the core if the node has applied the entry for which it waits.
+    pub(super) fn tell_applied(&mut self, host: usize) {
+        let own_delay = self.hosts[host].disk.sync + 2 * self.settings.delay;
         let process = self.hosts[host].running();
-        if process.forwarding == Forwarding::Asked(number) {
-            process.forwarding = match reply {
-                Some(reply::Kind::Keys(written)) => Forwarding::Written(written.index),
-                _ => Forwarding::None,
-            };
-            self.keys_applied(host);
-        }
-    }
-
-    /// Sends the next requests if those of the last one are applied.
-    pub(super) fn keys_applied(&mut self, host: usize) {
-        let (local, own_delay) = (self.local(host), self.hosts[host].disk.sync + 2 * self.settings.delay);
-        let Some(process) = &mut self.hosts[host].process else { return };
-        if let Forwarding::Written(index) = process.forwarding
-            && process.applied > index
-        {
-            process.forwarding = Forwarding::None;
-            process.core.note_change(local - process.asked_at, 0, own_delay);
-            self.forward_keys(host);
+        if let Some(index) = process.awaited_index.take_if(|index| *index < process.applied) {
+            self.input(host, Input::Applied { index, own_delay });
         }
     }
 

@@ -2,26 +2,13 @@
 
 use carillon_cluster::{Input, LogChange, PendingWrite};
 use carillon_mesh::{View, Voters};
-use carillon_proto::peer::{KeysReply, Refusal, reply};
 use carillon_raft::{Command, Member, Outcome, WriteError};
 
-use super::{
-    Moment, World,
-    calls::Asker,
-    host::CLUSTER_ID,
-    keys::{self, Forwarding},
-};
+use super::{Moment, World, calls::Asker, host::CLUSTER_ID, keys};
 use crate::{
     raft::{Payload, Refused},
     trace_line,
 };
-
-/// What waits for an entry that the leader has proposed.
-#[derive(Debug)]
-pub(super) enum Writer {
-    Core(PendingWrite<Asker>),
-    Keys(Asker),
-}
 
 impl World {
     pub(super) fn write(&mut self, host: usize, change: LogChange, pending: PendingWrite<Asker>) {
@@ -29,6 +16,7 @@ impl World {
         trace_line!(self.trace, now, id, "writes {change:?}");
         let proposed = match change {
             LogChange::State(command) => self.raft.propose(now, id, command),
+            LogChange::Nothing => unreachable!("simulated clients read without the leader"),
             LogChange::Replicate(node) => {
                 let name = self.hosts[host].running().state.name_of(node);
                 if let (Ok(of), false) = (name.parse(), self.host_of.contains_key(&node)) {
@@ -52,39 +40,24 @@ impl World {
             }
             LogChange::Unlearn(node) => self.raft.remove_learner(now, id, node),
         };
-        self.begin_write(host, Writer::Core(pending), proposed);
-    }
-
-    pub(super) fn begin_write(&mut self, host: usize, writer: Writer, proposed: Result<u64, Refused>) {
-        match proposed {
-            Ok(index) => drop(self.hosts[host].running().writes.insert(index, (writer, Outcome::Done))),
-            Err(Refused::NotLeader(leader)) => {
-                self.end_write(host, writer, 0, Err(WriteError::NotLeader(leader)));
+        let error = match proposed {
+            Ok(index) => {
+                return drop(self.hosts[host].running().writes.insert(index, (pending, Outcome::Done)));
             }
-            Err(Refused::ChangeInProgress) => self.end_write(host, writer, 0, Err(WriteError::InProgress)),
-        }
-    }
-
-    fn end_write(&mut self, host: usize, writer: Writer, index: u64, result: Result<Outcome, WriteError>) {
-        match (writer, result) {
-            (Writer::Core(pending), result) => self.input(host, Input::Written(pending, result)),
-            (Writer::Keys(asker), Ok(_)) => {
-                self.reply(host, asker, reply::Kind::Keys(KeysReply { index, now_ms: 0 }));
-            }
-            (Writer::Keys(asker), Err(error)) => {
-                self.reply(host, asker, reply::Kind::Refusal(Refusal::temporary(error.to_string())));
-            }
-        }
+            Err(Refused::NotLeader(leader)) => WriteError::NotLeader(leader),
+            Err(Refused::ChangeInProgress) => WriteError::InProgress,
+        };
+        self.input(host, Input::Written(pending, Err(error)));
     }
 
     /// A node has applied an entry that it had proposed, or another leader has replaced it.
     pub(super) fn decided(&mut self, node: u64, index: u64, is_committed: bool) {
         let Some(host) = self.host_with(node) else { return };
-        let Some((writer, outcome)) = self.hosts[host].running().writes.remove(&index) else { return };
+        let Some((pending, outcome)) = self.hosts[host].running().writes.remove(&index) else { return };
         if !is_committed {
-            return self.end_write(host, writer, index, Err(WriteError::NotLeader(None)));
+            return self.input(host, Input::Written(pending, Err(WriteError::NotLeader(None))));
         }
-        self.end_write(host, writer, index, outcome.into_result());
+        self.input(host, Input::Written(pending, outcome.into_result()));
         match self.raft.entries(index, index + 1).first().map(|entry| &entry.payload) {
             Some(&Payload::Command(Command::Leave { node, incarnation, .. })) => {
                 self.moment(Moment::Leaves);
@@ -134,7 +107,7 @@ impl World {
             process.logs.note(*node, *durable);
         }
         process.inbox.extend(views.into_iter().map(Input::View));
-        self.keys_applied(host);
+        self.tell_applied(host);
     }
 
     pub(super) fn role_changed(&mut self, node: u64) {
@@ -150,10 +123,6 @@ impl World {
                 .at(entry.index);
             (role.voters_index, role.voters_term) = (entry.index, entry.leader.term);
             role.replicated_to = config.nodes().collect();
-        }
-        if role.leader != self.raft.leader(node) {
-            // The next leader gets the requests again, because the last one may never answer.
-            process.forwarding = Forwarding::None;
         }
         (role.term, role.leader, role.is_leader) =
             (self.raft.term(node), self.raft.leader(node), self.raft.is_leader(node));

@@ -40,7 +40,7 @@ impl ClusterNode {
         let (client, end) = pipe(Form::Bytes);
         let node = Arc::clone(self);
         self.tasks().spawn("client at another node", async move {
-            let ended = node.send_guest(&end, &addr).await;
+            let ended = node.send_requests(&end, &addr).await;
             tracing::debug!(addr, ?ended, "another node has served a client of this process");
         });
         Some(client)
@@ -48,7 +48,7 @@ impl ClusterNode {
 
     /// Forwards between a client of this process and the node that serves it. Has its own connection, so that a slow client delays
     /// nothing between the nodes.
-    async fn send_guest(&self, end: &NodeEnd, addr: &str) -> Result<(), PeerError> {
+    async fn send_requests(&self, end: &NodeEnd, addr: &str) -> Result<(), PeerError> {
         let link = self.visit(addr).await?;
         let mut channel = link.open().await?;
         channel
@@ -128,7 +128,7 @@ impl ClusterNode {
 }
 
 /// Forwards between the client of another process and this node, which serves it.
-pub(super) async fn serve_guest(end: ClientEnd, open: ClientOpen, channel: Channel) -> Result<(), PeerError> {
+pub(super) async fn serve(end: ClientEnd, open: ClientOpen, channel: Channel) -> Result<(), PeerError> {
     let Channel { mut sender, mut receiver } = channel;
     let received = AtomicU64::new(0);
     let requests = async {

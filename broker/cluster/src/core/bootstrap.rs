@@ -1,0 +1,198 @@
+//! How a new node finds its cluster. It joins an existing one. It takes part in forming one only if all
+//! expected nodes answer and are new, too.
+
+use std::collections::BTreeMap;
+
+use carillon_proto::peer::WhoReply;
+
+/// The node's own data for the decision.
+#[derive(Clone, Debug)]
+pub(crate) struct Own {
+    /// Its name.
+    pub(crate) name: String,
+    /// The run of its process.
+    pub(crate) run: u64,
+    /// Number of nodes that form a cluster.
+    pub(crate) expect: u32,
+}
+
+/// The answer of an address.
+#[derive(Clone, Debug)]
+pub(crate) enum Sighting {
+    /// A node answered.
+    Who(WhoReply),
+    /// A node rejected this one, with a reason.
+    Refused(String),
+    /// No answer, with the reason.
+    Silent(String),
+}
+
+/// The decision of a round.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Round {
+    /// There is a cluster: ask this address to join it.
+    Join(String),
+    /// This node must form the cluster.
+    Form,
+    /// Wait, for this reason.
+    Wait(String),
+}
+
+impl Round {
+    /// Makes the decision. `answers` come from the found addresses; `unresolved` are entries without an
+    /// address, with the reason.
+    pub(crate) fn decide(
+        own: &Own,
+        answers: Vec<(String, Sighting)>,
+        unresolved: Vec<(String, String)>,
+    ) -> Self {
+        let mut blank = BTreeMap::from([(own.run, own.name.clone())]);
+        let mut silent: Vec<String> =
+            unresolved.into_iter().map(|(name, error)| format!("{name} ({error})")).collect();
+        let (mut refused, mut other_expectation) = (None, None);
+        let mut clusters = BTreeMap::new();
+        for (addr, answer) in answers {
+            match answer {
+                Sighting::Who(who) if !who.cluster_id.is_empty() => {
+                    clusters.entry(who.cluster_id).or_insert(addr);
+                }
+                Sighting::Who(who) => {
+                    if who.expect != own.expect {
+                        other_expectation = Some((who.name.clone(), who.expect));
+                    }
+                    blank.insert(who.run, who.name);
+                }
+                Sighting::Refused(text) => refused = Some(format!("{addr} refuses: {text}")),
+                Sighting::Silent(error) => silent.push(format!("{addr} ({error})")),
+            }
+        }
+        // A node of an existing cluster decides, but not between two clusters.
+        let mut clusters = clusters.into_iter();
+        match (clusters.next(), clusters.next()) {
+            (Some((_, addr)), None) => return Self::Join(addr),
+            (Some((one, at)), Some((other, there))) => {
+                return Self::Wait(format!(
+                    "there are two clusters: {one} at {at}, and {other} at \
+                     {there}; stop the nodes of one of them, or correct --peers"
+                ));
+            }
+            (None, _) => {}
+        }
+        if let Some(refused) = refused {
+            return Self::Wait(refused);
+        }
+        if let Some((name, expect)) = other_expectation {
+            return Self::Wait(format!(
+                "node '{name}' expects {expect} nodes and this one {}; set the same --expect on all nodes",
+                own.expect
+            ));
+        }
+        let present = blank.len() as u32;
+        if present < own.expect {
+            let silent = if silent.is_empty() {
+                String::new()
+            } else {
+                format!("; no answer from {}", silent.join(", "))
+            };
+            return Self::Wait(format!("{present} of {} expected nodes are reachable{silent}", own.expect));
+        }
+        let mut names: Vec<&String> = blank.values().collect();
+        names.sort_unstable();
+        if let Some((same, _)) = names.iter().zip(&names[1..]).find(|(name, next)| name == next) {
+            return Self::Wait(format!("two nodes are called '{same}'; give each node its own --name"));
+        }
+        if *names[0] == own.name {
+            return Self::Form;
+        }
+        Self::Wait(format!("waiting for node '{}' to form the cluster", names[0]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own() -> Own {
+        Own { name: "a".to_owned(), run: 1, expect: 3 }
+    }
+
+    fn blank(name: &str, run: u64) -> (String, Sighting) {
+        let who = WhoReply { name: name.to_owned(), run, expect: 3, ..WhoReply::default() };
+        (format!("{name}:7379"), Sighting::Who(who))
+    }
+
+    fn member(name: &str, cluster: &str) -> (String, Sighting) {
+        let who = WhoReply { name: name.to_owned(), cluster_id: cluster.to_owned(), ..WhoReply::default() };
+        (format!("{name}:7379"), Sighting::Who(who))
+    }
+
+    fn silent(name: &str) -> (String, Sighting) {
+        (format!("{name}:7379"), Sighting::Silent("timed out".to_owned()))
+    }
+
+    fn decide(own: &Own, answers: Vec<(String, Sighting)>) -> Round {
+        Round::decide(own, answers, Vec::new())
+    }
+
+    /// The reason for waiting.
+    fn why(round: Round) -> String {
+        match round {
+            Round::Wait(why) => why,
+            round => panic!("it does not wait: {round:?}"),
+        }
+    }
+
+    #[test]
+    fn the_first_name_forms_the_cluster_when_all_nodes_are_present_and_new() {
+        // A name can also stand for the node itself, which counts once.
+        let all = || vec![blank("a", 1), blank("b", 2), blank("c", 3)];
+        assert_eq!(decide(&own(), all()), Round::Form);
+        let second = Own { name: "b".to_owned(), run: 2, ..own() };
+        assert!(why(decide(&second, all())).contains("waiting for node 'a'"));
+    }
+
+    #[test]
+    fn an_existing_cluster_is_joined_whatever_other_nodes_say() {
+        let refused = ("x:7379".to_owned(), Sighting::Refused("no".to_owned()));
+        let answers = vec![blank("b", 2), refused, silent("d"), member("c", "c1"), member("e", "c1")];
+        assert_eq!(decide(&own(), answers), Round::Join("c:7379".to_owned()));
+    }
+
+    #[test]
+    fn neither_of_two_clusters_is_joined() {
+        let reason = why(decide(&own(), vec![member("b", "c1"), member("c", "c2")]));
+        assert!(reason.contains("c1 at b:7379") && reason.contains("c2 at c:7379"), "{reason}");
+    }
+
+    #[test]
+    fn fewer_nodes_than_expected_form_no_cluster() {
+        let unresolved = vec![("d:7379".to_owned(), "no such host".to_owned())];
+        let round = Round::decide(&own(), vec![blank("b", 2), silent("c")], unresolved);
+        assert_eq!(
+            why(round),
+            "2 of 3 expected nodes are reachable; no answer from d:7379 (no such host), c:7379 (timed out)"
+        );
+    }
+
+    #[test]
+    fn partial_dns_answers_form_no_cluster() {
+        // Three new nodes behind one name, which returns different ones to each.
+        assert!(matches!(decide(&own(), vec![blank("a", 1), blank("b", 2)]), Round::Wait(_)));
+        let other = Own { name: "c".to_owned(), run: 3, ..own() };
+        assert!(matches!(decide(&other, vec![blank("c", 3)]), Round::Wait(_)));
+    }
+
+    #[test]
+    fn nodes_with_conflicting_settings_form_no_cluster() {
+        let refused = ("x:7379".to_owned(), Sighting::Refused("not you".to_owned()));
+        assert_eq!(
+            why(decide(&own(), vec![blank("b", 2), blank("c", 3), refused])),
+            "x:7379 refuses: not you"
+        );
+        let same = vec![blank("b", 2), blank("b", 3)];
+        assert!(why(decide(&own(), same)).contains("two nodes are called 'b'"));
+        let Sighting::Who(who) = blank("b", 2).1 else { unreachable!() };
+        let other = ("b:7379".to_owned(), Sighting::Who(WhoReply { expect: 5, ..who }));
+        assert!(why(decide(&own(), vec![other, blank("c", 3)])).contains("expects 5 nodes and this one 3"));
+    }
+}

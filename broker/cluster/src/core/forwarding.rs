@@ -1,0 +1,150 @@
+//! Brings the requests of a node's clients about keys to the leader. One question at a time keeps them in order, and collects those that
+//! arrive meanwhile. After a failure, the next one repeats what the node has not applied; each request runs once.
+
+use std::{fmt::Display, time::Duration};
+
+use carillon_keys::{Batch, WaitingReader};
+use carillon_mesh::{Nanos, quic::PeerError};
+use carillon_proto::peer::{KeysReply, KeysRequest, reply, request};
+use carillon_raft::transfer_time_max;
+use prost::Message as _;
+
+use super::{ChangeTimes, Context, Facts, Output, PendingQuestion, Question};
+
+/// Timeout for an answer of the same leader, and for applying what it has written. It is long, because a request that is repeated to a
+/// slow disk makes it slower.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Pause before the next attempt to reach the leader.
+const PAUSE: Nanos = 20_000_000;
+
+/// How long requests fail before the log says why, which is longer than an election. The report is repeated.
+const PATIENCE: Nanos = 3_000_000_000;
+const REPEAT: Nanos = 60_000_000_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Idle,
+    /// This leader has the present question.
+    Asked(u64),
+    /// This node must apply the log up to `index`. `now_ms` is the leader's time.
+    Written { index: u64, now_ms: u64, until: Nanos },
+    /// The last attempt has failed.
+    Paused { until: Nanos },
+}
+
+/// The requests about keys that are on their way.
+#[derive(Debug, Default)]
+pub(super) struct Forwarding {
+    stage: Stage,
+    /// The number of the present question, its start, and the size of its changes.
+    number: u64,
+    began: Nanos,
+    bytes: usize,
+    /// Clients that began to wait before the present question. Its answer covers all that they may know.
+    readers: Vec<WaitingReader>,
+    /// When to report that requests fail.
+    report_at: Option<Nanos>,
+}
+
+impl Forwarding {
+    /// Whether a new request of a client would be sent at once.
+    pub(super) fn is_idle(&self) -> bool {
+        self.stage == Stage::Idle
+    }
+
+    pub(super) fn next_wake(&self) -> Option<Nanos> {
+        match self.stage {
+            Stage::Idle | Stage::Asked(_) => None,
+            Stage::Written { until, .. } | Stage::Paused { until } => Some(until),
+        }
+    }
+
+    /// Ends an attempt that takes too long, and starts the next one.
+    pub(super) fn proceed<A>(&mut self, cx: &mut Context<'_, A>) {
+        let Facts { role, now, .. } = *cx.facts;
+        match self.stage {
+            Stage::Idle => self.ask(cx),
+            Stage::Paused { until } if now >= until => self.ask(cx),
+            // A dead or slow leader may never answer.
+            Stage::Asked(asked) if role.leader.is_some_and(|leader| leader != asked) => self.ask(cx),
+            Stage::Written { until, .. } if now >= until => self.fail("this node lacks the entry", now),
+            Stage::Paused { .. } | Stage::Asked(_) | Stage::Written { .. } => {}
+        }
+    }
+
+    fn ask<A>(&mut self, cx: &mut Context<'_, A>) {
+        let Facts { role, keys, now, .. } = *cx.facts;
+        self.readers.append(&mut keys.take_readers());
+        let proposals = keys.unapplied(cx.settings.batch_bytes_max);
+        if proposals.is_empty() && self.readers.is_empty() {
+            self.stage = Stage::Idle;
+            return;
+        }
+        let Some(leader) = role.leader else { return self.fail("no leader is known", now) };
+        let batch = Batch { proposals, ..Batch::default() }.encode_to_vec();
+        (self.stage, self.began, self.bytes) = (Stage::Asked(leader), now, batch.len());
+        self.number += 1;
+        cx.outputs.push(Output::Ask {
+            to: leader,
+            request: request::Kind::Keys(KeysRequest { batch: batch.into() }),
+            time_max: self.time_max(),
+            pending: PendingQuestion(Question::Keys(self.number)),
+        });
+    }
+
+    /// The question with this number has ended.
+    pub(super) fn take_reply<A>(
+        &mut self,
+        number: u64,
+        reply: Result<reply::Kind, PeerError>,
+        cx: &mut Context<'_, A>,
+    ) {
+        if number != self.number || !matches!(self.stage, Stage::Asked(_)) {
+            return;
+        }
+        let (now, time_max) = (cx.facts.now, self.time_max());
+        match reply {
+            Ok(reply::Kind::Keys(KeysReply { index, now_ms })) => {
+                self.stage = Stage::Written { index, now_ms, until: now + time_max.as_nanos() as Nanos };
+                cx.outputs.push(Output::AwaitApplied { index, time_max });
+            }
+            Ok(_) => self.fail("the leader's version does not support keys", now),
+            Err(error) => self.fail(error, now),
+        }
+    }
+
+    /// This node has applied the log up to an index.
+    pub(super) fn applied<A>(
+        &mut self,
+        applied: u64,
+        own_delay: Nanos,
+        change_times: &mut ChangeTimes,
+        cx: &mut Context<'_, A>,
+    ) {
+        let Stage::Written { index, now_ms, .. } = self.stage else { return };
+        if applied < index {
+            return;
+        }
+        (self.stage, self.report_at) = (Stage::Idle, None);
+        if self.bytes > 0 {
+            change_times.note(cx.facts.now - self.began, self.bytes, own_delay);
+        }
+        if !self.readers.is_empty() {
+            cx.outputs.push(Output::Read(std::mem::take(&mut self.readers), now_ms));
+        }
+    }
+
+    fn time_max(&self) -> Duration {
+        ANSWER_TIME_MAX + transfer_time_max(self.bytes)
+    }
+
+    fn fail(&mut self, error: impl Display, now: Nanos) {
+        self.stage = Stage::Paused { until: now + PAUSE };
+        if now >= *self.report_at.get_or_insert(now + PATIENCE) {
+            self.report_at = Some(now + REPEAT);
+            tracing::warn!(%error, "clients wait: changes of keys cannot be written yet");
+        }
+    }
+}
