@@ -92,7 +92,7 @@ pub struct Node {
     /// they always do; on a single node, from the first client on that wants message numbers.
     pub(super) has_plane: AtomicBool,
     /// The settings for the data plane of a single node. Set once.
-    pub standalone_plane: OnceLock<ExchangeSettings>,
+    pub single_node_plane: OnceLock<ExchangeSettings>,
     /// Number of shards with connections that get message numbers.
     pub(super) numbered: AtomicU64,
     /// The node's lease.
@@ -142,7 +142,7 @@ impl Node {
             pause: Pause::default(),
             is_member,
             has_plane: AtomicBool::new(is_member),
-            standalone_plane: OnceLock::new(),
+            single_node_plane: OnceLock::new(),
             numbered: AtomicU64::new(0),
             gate: if is_member { Gate::of_member() } else { Gate::of_single_node() },
             census: OnceLock::new(),

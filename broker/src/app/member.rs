@@ -8,7 +8,7 @@ use std::{
 use carillon_cluster::{ClusterNode, ClusterSettings, Ended, LeaseTimes, endpoint_keys};
 use carillon_config::Settings;
 use carillon_mesh::{
-    ExchangeSettings, Links, Plane, PlaneOutlet, RecentBounds,
+    ExchangeSettings, Links, PlaneOutlet, RecentBounds,
     quic::{Credentials, EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint},
 };
 use carillon_raft::{
@@ -93,7 +93,8 @@ impl MemberNode {
         let endpoint = self.bind(settings, keys, is_again).await?;
         let (commands, receiver) = mpsc::unbounded_channel();
         let (outlet, mut inlet) = PlaneOutlet::new();
-        self.start_plane(exchange_settings(settings), Arc::clone(&links), receiver, outlet);
+        let (of_plane, exchange) = (Arc::clone(&links), exchange_settings(settings));
+        self.node.on_shard(0, move |shard| shard.start_plane(of_plane, exchange, receiver, outlet));
         let cluster = ClusterNode::new(
             cluster_settings(settings)?,
             rand::random(),
@@ -175,18 +176,6 @@ impl MemberNode {
             }
         }
         Err(RunError::Ended)
-    }
-
-    fn start_plane(
-        &self,
-        settings: ExchangeSettings,
-        links: Arc<Links>,
-        commands: mpsc::UnboundedReceiver<carillon_mesh::PlaneCommand>,
-        outlet: PlaneOutlet,
-    ) {
-        self.node.on_shard(0, move |shard| {
-            shard.set_plane(Plane::start(std::rc::Rc::clone(shard), links, settings, commands, outlet));
-        });
     }
 
     /// Opens the client port whenever the node is in the view, until the node stops.

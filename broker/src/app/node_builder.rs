@@ -93,7 +93,7 @@ impl Prepared {
                 let _ = node.tls.set(tls);
             }
             if !is_member {
-                let _ = node.standalone_plane.set(member::exchange_settings(&settings));
+                let _ = node.single_node_plane.set(member::exchange_settings(&settings));
             }
             let key_log = if is_member { None } else { Some(open_keys(&settings, &disk, &node)?) };
             let shards = node.start()?;

@@ -300,7 +300,7 @@ impl<T> Exchange<T> {
     }
 
     /// A node has reported which messages it has.
-    pub(super) fn told(&mut self, ask: &Ask, held: Held, now: Nanos) {
+    pub(super) fn take_held(&mut self, ask: &Ask, held: Held, now: Nanos) {
         if let Some(witness) = self.witness(ask) {
             let said = held.last.map_or(Said::None, Said::Through);
             *witness = Witness { said, due: Some(now), pause: PAUSE, ..*witness };

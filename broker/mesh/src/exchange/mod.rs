@@ -51,7 +51,7 @@ pub struct ExchangeSettings {
 
 impl ExchangeSettings {
     /// How long messages of other nodes are stored: for nodes that lack them, and for resuming clients.
-    fn kept(&self) -> Nanos {
+    fn stored_time(&self) -> Nanos {
         self.ring_time.max(self.recent.time)
     }
 
@@ -95,10 +95,10 @@ struct Origin {
 pub struct Installed {
     /// Departed incarnations. Their streams end.
     pub left: Vec<NodeIncarnation>,
-    /// New incarnations. They need streams.
+    /// New incarnations. Their streams are expected.
     pub joined: Vec<NodeIncarnation>,
-    /// The streams to the others must start again: a new stream sends the new voters, even without traffic.
-    pub has_new_voters: bool,
+    /// Incarnations that get a new stream. After a change of the voters these are all: a new stream reports them, even without traffic.
+    pub to_open: Vec<NodeIncarnation>,
 }
 
 /// What an origin reports with a message; zeros if nothing has changed.
@@ -123,7 +123,7 @@ pub struct Exchange<T> {
     /// later than this node.
     voters_before: VecDeque<(Voters, Nanos)>,
     /// Index of the voters that were last sent to the other nodes.
-    voters_told: u64,
+    voters_reported: u64,
     /// Bytes published since the last report of stable messages.
     unreported_bytes: usize,
     /// Bytes stored since recent messages were last dropped.
@@ -150,7 +150,7 @@ impl<T> Exchange<T> {
             view: View::default(),
             voters: Voters::default(),
             voters_before: VecDeque::new(),
-            voters_told: 0,
+            voters_reported: 0,
             unreported_bytes: 0,
             untrimmed_bytes: 0,
             sends_until: 0,
@@ -194,15 +194,16 @@ impl<T> Exchange<T> {
     }
 
     /// Starts a new incarnation of this node, or none with 0. Drops the state of the previous one, except for
-    /// messages that others may lack. All streams must end.
-    pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) {
-        (self.node, self.incarnation, self.in_since, self.voters_told) = (node, incarnation, 0, 0);
+    /// messages that others may lack. All streams must end first. The present view may already contain the new incarnation.
+    pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) -> Installed {
+        (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
         self.outbound = outbound(node, &self.settings);
         for (key, origin) in std::mem::take(&mut self.origins) {
             self.depart(key, origin, now);
         }
         // The new incarnation cannot know whether the completions of the old one would have been complete.
         self.departed.values_mut().for_each(Departed::stop_asking);
+        self.install(self.view.clone(), self.voters.clone(), now)
     }
 
     /// Installs a view and its voters. Every view must be installed, in order: otherwise this node would not
@@ -212,7 +213,7 @@ impl<T> Exchange<T> {
         if view.epoch < self.view.epoch {
             return installed;
         }
-        installed.has_new_voters = voters.index() != self.voters.index();
+        let has_new_voters = voters.index() != self.voters.index();
         if voters != self.voters {
             let before = std::mem::replace(&mut self.voters, voters);
             self.voters_before.push_back((before, now));
@@ -263,7 +264,11 @@ impl<T> Exchange<T> {
                 }
             });
             origin.companions.extend(&companions);
+            if has_new_voters || installed.joined.contains(&key) {
+                installed.to_open.push(key);
+            }
         }
+        installed.to_open.retain(|key| !self.given_up().any(|peer| peer == *key));
         installed
     }
 
@@ -273,7 +278,7 @@ impl<T> Exchange<T> {
         if !self.is_in() {
             return None;
         }
-        self.voters_told = self.voters.index();
+        self.voters_reported = self.voters.index();
         if self.is_stable_due() {
             self.unreported_bytes = 0;
         }
@@ -284,7 +289,7 @@ impl<T> Exchange<T> {
 
     /// What to report with the next message.
     fn report(&self) -> OriginReport {
-        let voters = if self.voters_told == self.voters.index() { 0 } else { self.voters.index() };
+        let voters = if self.voters_reported == self.voters.index() { 0 } else { self.voters.index() };
         OriginReport { voters, stable: if self.is_stable_due() { self.outbound.stable() } else { 0 } }
     }
 
@@ -393,8 +398,8 @@ impl<T> Exchange<T> {
             .for_each(|inbound| inbound.age(now));
         self.outbound.tick(now);
         self.trim();
-        let (kept, ring_time) = (2 * self.settings.kept(), self.settings.ring_time);
-        self.departed.retain(|_, departed| !departed.is_older_than(kept, now));
+        let (stored_time, ring_time) = (2 * self.settings.stored_time(), self.settings.ring_time);
+        self.departed.retain(|_, departed| !departed.is_older_than(stored_time, now));
         // After this time, no node of the view lacks a message from the time of these voters: it would have
         // been evicted.
         while self.voters_before.front().is_some_and(|(_, until)| now.saturating_sub(*until) >= ring_time) {
@@ -431,5 +436,5 @@ fn outbound<T>(node: u64, settings: &ExchangeSettings) -> Outbound<T> {
 
 fn inbound(first: u64, settings: &ExchangeSettings) -> Inbound {
     let bytes = (settings.unacked_bytes_max * RING_EXTRA).max(settings.recent.bytes_max);
-    Inbound::new(first, bytes, settings.kept())
+    Inbound::new(first, bytes, settings.stored_time())
 }

@@ -194,7 +194,7 @@ impl<T> Exchange<T> {
     ) {
         match reply {
             Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last })) => {
-                self.told(ask, Held { last: has_started.then_some(last) }, now);
+                self.take_held(ask, Held { last: has_started.then_some(last) }, now);
             }
             Some(reply::Kind::CompletionFetch(CompletionFetchReply { first, frames }))
                 if has_lease || frames.is_empty() =>

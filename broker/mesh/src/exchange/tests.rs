@@ -54,7 +54,7 @@ fn missing_messages_are_taken_from_another_survivor() {
     let ask = asks(&mut exchange, 0)[0];
     assert_eq!((ask.to, ask.about, ask.epoch, ask.what), (2, (3, 30), 6, AskFor::Held));
     assert!(asks(&mut exchange, 0).is_empty(), "the answer is awaited");
-    exchange.told(&ask, Held { last: Some(4) }, 1);
+    exchange.take_held(&ask, Held { last: Some(4) }, 1);
     let ask = asks(&mut exchange, 1)[0];
     assert_eq!(ask.what, AskFor::Messages(3));
     for number in [3, 4] {
@@ -92,7 +92,7 @@ fn a_new_incarnation_is_not_asked_for_earlier_messages() {
     exchange.install(view(7, &[(1, 10), (2, 20), (3, 31)]), [1, 2, 3].into(), 0);
     let ask = asks(&mut exchange, 0)[0];
     assert_eq!(ask.to, 2);
-    exchange.told(&ask, Held { last: Some(2) }, 1);
+    exchange.take_held(&ask, Held { last: Some(2) }, 1);
     assert_eq!(exchange.advance(1), [CompletionStep::Complete((3, 30), 0)]);
 }
 
@@ -132,13 +132,13 @@ fn messages_are_completed_although_another_node_is_silent() {
     exchange.install(view(7, &[(1, 10), (2, 20), (4, 40)]), [1, 2, 3].into(), 0);
     let asked = asks(&mut exchange, 0);
     exchange.unanswered(&asked[0], 1);
-    exchange.told(&asked[1], Held { last: Some(1) }, 1);
+    exchange.take_held(&asked[1], Held { last: Some(1) }, 1);
     let ask = asks(&mut exchange, 1)[0];
     assert_eq!((ask.to, ask.what), (4, AskFor::Messages(1)));
     exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
     exchange.given(&ask, true, 2);
     let ask = asks(&mut exchange, 30_000_000)[0];
-    exchange.told(&ask, Held { last: Some(0) }, 30_000_000);
+    exchange.take_held(&ask, Held { last: Some(0) }, 30_000_000);
     assert_eq!(exchange.advance(30_000_000), [CompletionStep::Complete((3, 30), 1)]);
 }
 
@@ -180,7 +180,7 @@ fn holders_are_counted_per_configuration() {
     exchange.install(view(6, &members), [1, 2, 3, 4, 5].into(), 1);
     exchange.install(view(8, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), 2);
     for ask in asks(&mut exchange, 2) {
-        exchange.told(&ask, Held { last: Some(0) }, 3);
+        exchange.take_held(&ask, Held { last: Some(0) }, 3);
     }
     let lost = |key| CompletionStep::Lost(key, LossReason::HoldersGone);
     assert_eq!(exchange.advance(3), [lost((2, 20)), lost((3, 30))]);
@@ -194,7 +194,7 @@ fn former_voters_do_not_count() {
     exchange.tick(SETTINGS.ring_time);
     exchange.install(view(8, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), SETTINGS.ring_time);
     for ask in asks(&mut exchange, SETTINGS.ring_time) {
-        exchange.told(&ask, Held { last: Some(0) }, SETTINGS.ring_time);
+        exchange.take_held(&ask, Held { last: Some(0) }, SETTINGS.ring_time);
     }
     let complete = |key| CompletionStep::Complete(key, 0);
     assert_eq!(exchange.advance(SETTINGS.ring_time), [complete((2, 20)), complete((3, 30))]);
@@ -211,7 +211,7 @@ fn voters_before_the_announced_ones_do_not_count() {
     let survivors = view(6, &[(1, 10), (2, 20)]);
     let end = |exchange: &mut Exchange<u32>| {
         let ask = asks(exchange, 2)[0];
-        exchange.told(&ask, Held { last: Some(0) }, 3);
+        exchange.take_held(&ask, Held { last: Some(0) }, 3);
         exchange.advance(3)
     };
     exchange.note_report((3, 30), OriginReport { voters: 4, stable: 0 });
@@ -247,9 +247,9 @@ fn a_new_view_asks_everyone_again() {
     exchange.install(view(6, &members), [1, 2, 3].into(), 0);
     exchange.install(view(7, &[(1, 10), (2, 20), (4, 40)]), [1, 2, 3].into(), 0);
     let asked = asks(&mut exchange, 0);
-    exchange.told(&asked[0], Held { last: Some(0) }, 1);
+    exchange.take_held(&asked[0], Held { last: Some(0) }, 1);
     exchange.install(view(8, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 2);
-    exchange.told(&asked[1], Held { last: Some(0) }, 3);
+    exchange.take_held(&asked[1], Held { last: Some(0) }, 3);
     let again: Vec<(u64, NodeIncarnation)> =
         asks(&mut exchange, 3).iter().map(|ask| (ask.to, ask.about)).collect();
     assert_eq!(again, [(2, (3, 30)), (2, (4, 40))]);
@@ -264,7 +264,7 @@ fn replies_to_requests_of_an_earlier_view_are_ignored() {
     exchange.install(view(6, &members), [1, 2, 3].into(), 0);
     exchange.install(view(7, &[(1, 10), (2, 20), (4, 40)]), [1, 2, 3].into(), 0);
     let asked = asks(&mut exchange, 0);
-    exchange.told(&asked[1], Held { last: Some(1) }, 1);
+    exchange.take_held(&asked[1], Held { last: Some(1) }, 1);
     let ask = asks(&mut exchange, 1)[0];
     assert!(exchange.is_missing(&ask, 1));
     exchange.install(view(8, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 2);
@@ -287,7 +287,7 @@ fn a_client_ahead_of_a_completion_waits_for_it() {
     let recent = exchange.recent(&mut Cursor::from(names_it));
     assert_eq!((recent.is_early, recent.frames.len()), (false, 1), "it has not come to the end of it");
     let ask = asks(&mut exchange, 0)[0];
-    exchange.told(&ask, Held { last: Some(2) }, 1);
+    exchange.take_held(&ask, Held { last: Some(2) }, 1);
     exchange.advance(1);
     let recent = exchange.recent(&mut Cursor::from(past));
     assert_eq!((recent.is_early, recent.frames.len()), (false, 0));
@@ -300,7 +300,7 @@ fn a_fence_aborts_a_completion() {
     exchange.install(view(6, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 0);
     let ask = asks(&mut exchange, 0)[0];
     exchange.begin(1, 11, 1);
-    exchange.told(&ask, Held { last: Some(2) }, 1);
+    exchange.take_held(&ask, Held { last: Some(2) }, 1);
     assert_eq!((exchange.advance(1), exchange.next_ask()), (Vec::new(), None));
     exchange.install(view(7, &[(1, 11), (2, 20)]), [1, 2, 3].into(), 2);
     let position = Position { epoch: 6, seen: vec![stamp((3, 30), 1)] };
@@ -395,7 +395,7 @@ fn missing_messages_are_combined_from_two_survivors() {
     exchange.install(view(6, &[(1, 10), (2, 20), (3, 30), (4, 40)]), [1, 2, 3].into(), 0);
     exchange.install(view(7, &[(1, 10), (2, 20), (4, 40)]), [1, 2, 3].into(), 0);
     for (ask, last) in asks(&mut exchange, 0).iter().zip([2, 1]) {
-        exchange.told(ask, Held { last: Some(last) }, 0);
+        exchange.take_held(ask, Held { last: Some(last) }, 0);
     }
     for (node, number, has_it) in [(2, 1, false), (4, 1, true), (2, 2, true)] {
         let ask = asks(&mut exchange, 0)[0];

@@ -65,9 +65,9 @@ pub struct PlaneInlet {
 impl PlaneOutlet {
     /// Creates both ends.
     pub fn new() -> (Self, PlaneInlet) {
-        let (events, told) = mpsc::unbounded_channel();
+        let (events, receiver) = mpsc::unbounded_channel();
         let (progress, lags) = (watch::Sender::default(), watch::Sender::default());
-        let inlet = PlaneInlet { events: told, progress: progress.subscribe(), lags: lags.subscribe() };
+        let inlet = PlaneInlet { events: receiver, progress: progress.subscribe(), lags: lags.subscribe() };
         (Self { events, progress, lags }, inlet)
     }
 

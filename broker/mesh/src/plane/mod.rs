@@ -6,7 +6,7 @@ mod command;
 mod departed;
 mod receive;
 mod send;
-mod standalone;
+mod single_node;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -87,7 +87,7 @@ pub trait FirstShard: Debug + 'static {
 struct State<T> {
     exchange: Exchange<T>,
     /// The last position that clients got.
-    told: Position,
+    last_position: Position,
     streams: Streams,
     /// When incarnations with incomplete messages left, on the clock for the start of connections.
     left: HashMap<NodeIncarnation, Instant>,
@@ -143,7 +143,7 @@ impl<S: FirstShard> Plane<S> {
     fn new(shard: Rc<S>, links: Arc<Links>, settings: ExchangeSettings, outlet: PlaneOutlet) -> Rc<Self> {
         let state = State {
             exchange: Exchange::new(settings),
-            told: Position::default(),
+            last_position: Position::default(),
             streams: Streams::default(),
             left: HashMap::new(),
             has_published: false,
@@ -246,10 +246,10 @@ impl<S: FirstShard> Plane<S> {
         let position = {
             let mut state = self.state.borrow_mut();
             let position = state.exchange.position();
-            if !state.exchange.is_in() || position == state.told {
+            if !state.exchange.is_in() || position == state.last_position {
                 return;
             }
-            state.told = position.clone();
+            state.last_position = position.clone();
             position
         };
         self.shard.tell_position(position);

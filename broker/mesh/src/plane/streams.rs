@@ -113,11 +113,6 @@ impl Streams {
         due.for_each(|source| source.acks.notify_one());
     }
 
-    /// The incarnations that get messages.
-    pub(super) fn targets(&self) -> Vec<NodeIncarnation> {
-        self.targets.keys().copied().collect()
-    }
-
     /// The task `writer` sends messages to an incarnation, and waits for `has_more`. It replaces the previous one.
     pub(super) fn write_with(&mut self, key: NodeIncarnation, has_more: Rc<Notify>, writer: AbortHandle) {
         self.targets.insert(key, Target { has_more, writer });

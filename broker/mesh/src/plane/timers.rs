@@ -55,7 +55,7 @@ impl<S: FirstShard> Plane<S> {
     pub(crate) async fn tick(self: Rc<Self>) {
         let mut interval = tokio::time::interval(TICK);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (mut told, mut warned) = (0, BTreeSet::new());
+        let (mut position_sent, mut warned) = (0, BTreeSet::new());
         loop {
             interval.tick().await;
             let now = clock::now_ns();
@@ -65,8 +65,8 @@ impl<S: FirstShard> Plane<S> {
             state.exchange.events(now).for_each(|event| self.outlet.tell(event));
             drop(state);
             self.complete();
-            if now.saturating_sub(told) >= POSITION_INTERVAL {
-                told = now;
+            if now.saturating_sub(position_sent) >= POSITION_INTERVAL {
+                position_sent = now;
                 self.tell_position();
             }
         }

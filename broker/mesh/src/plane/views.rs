@@ -6,23 +6,21 @@ use carillon_system::clock;
 use tokio::sync::Notify;
 
 use super::{FirstShard, Plane, streams::Streams};
-use crate::{NodeIncarnation, View, Voters};
+use crate::{Installed, NodeIncarnation, View, Voters};
 
 impl<S: FirstShard> Plane<S> {
     /// Drops the state of the previous incarnation, except for messages that others may lack.
     pub(super) fn begin(self: &Rc<Self>, node: u64, incarnation: u64) {
-        let (view, voters) = {
+        let installed = {
             let mut state = self.state.borrow_mut();
-            state.exchange.begin(node, incarnation, clock::now_ns());
             state.streams.clear();
             state.left.clear();
-            (state.exchange.view().clone(), state.exchange.voters().clone())
+            state.exchange.begin(node, incarnation, clock::now_ns())
         };
         if self.is_full.replace(false) {
             self.shard.set_full(false);
         }
-        self.tell_progress();
-        self.install(view, voters);
+        self.change_streams(installed);
     }
 
     /// Leaves all views.
@@ -32,22 +30,19 @@ impl<S: FirstShard> Plane<S> {
     }
 
     pub(super) fn install(self: &Rc<Self>, view: View, voters: Voters) {
+        let installed = self.state.borrow_mut().exchange.install(view, voters, clock::now_ns());
+        self.change_streams(installed);
+    }
+
+    fn change_streams(self: &Rc<Self>, Installed { left, joined, to_open }: Installed) {
         {
             let mut state = self.state.borrow_mut();
-            let state = &mut *state;
-            let installed = state.exchange.install(view, voters, clock::now_ns());
-            for key in installed.left {
+            for key in left {
                 state.streams.end(key);
                 state.left.insert(key, Instant::now());
             }
-            if installed.has_new_voters {
-                let targets = state.streams.targets();
-                targets.into_iter().for_each(|key| self.open_stream(&mut state.streams, key));
-            }
-            for key in installed.joined {
-                state.streams.expect(key);
-                self.open_stream(&mut state.streams, key);
-            }
+            joined.into_iter().for_each(|key| state.streams.expect(key));
+            to_open.into_iter().for_each(|key| self.open_stream(&mut state.streams, key));
         }
         self.asks.notify_one();
         self.tell_progress();
@@ -65,9 +60,9 @@ impl<S: FirstShard> Plane<S> {
 
     pub(super) fn tell_progress(&self) {
         let progress = self.state.borrow().exchange.progress();
-        self.outlet.progress().send_if_modified(|told| {
-            let is_new = *told != progress;
-            *told = progress;
+        self.outlet.progress().send_if_modified(|shown| {
+            let is_new = *shown != progress;
+            *shown = progress;
             is_new
         });
     }

@@ -10,8 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_hub::Message;
-
 use crate::{
     Shard,
     settings::{OutboxLimit, Setting},
@@ -88,14 +86,6 @@ impl OutboxLimit {
 }
 
 impl Shard {
-    /// Delivers a message to this shard's subscribers and returns their number.
-    pub(crate) fn deliver_here(&self, message: Message<'_>) -> u64 {
-        let receivers = self.hub.borrow_mut().publish(message);
-        self.note_delivered(receivers, message.payload);
-        self.note_backlog(message.payload.len());
-        receivers
-    }
-
     /// Checks whether a subscriber that is far behind got the last message, which has this size.
     pub(crate) fn note_backlog(&self, bytes: usize) {
         let backlog = self.hub.borrow().largest_backlog();

@@ -8,9 +8,10 @@ use std::{
 
 use carillon_hub::{Message, OwnedMessage, Seat};
 use carillon_keys::Applied;
-use carillon_mesh::{FirstShard, Plane, PublishOptions};
+use carillon_mesh::{ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions};
 use carillon_proto::position::{Label, Position};
 use carillon_system::Tasks;
+use tokio::sync::mpsc;
 
 use crate::{
     CloseReason, Node, Shard,
@@ -59,6 +60,14 @@ impl Shard {
             connection.wait_for_subscribers(until);
             connection.changed(self, number, reply, parts);
         }
+    }
+
+    /// Delivers a message to this shard's subscribers and returns their number.
+    pub(crate) fn deliver_here(&self, message: Message<'_>) -> u64 {
+        let receivers = self.hub.borrow_mut().publish(message);
+        self.note_delivered(receivers, message.payload);
+        self.note_backlog(message.payload.len());
+        receivers
     }
 
     pub(crate) fn deliver_missing_here(&self, message: Message<'_>, by: Instant) {
@@ -129,18 +138,28 @@ impl Shard {
     }
 
     /// Starts the data plane of a single node, unless there is one. Only on the first shard.
-    pub(crate) fn start_standalone_plane(self: &Rc<Self>) {
-        if let Some(settings) = self.node.standalone_plane.get()
+    pub(crate) fn start_single_node_plane(self: &Rc<Self>) {
+        if let Some(settings) = self.node.single_node_plane.get()
             && !self.node.has_plane.load(Ordering::SeqCst)
         {
-            self.set_plane(Plane::standalone(Rc::clone(self), *settings, rand::random_range(1..u64::MAX)));
+            self.plane.replace(Some(Plane::of_single_node(
+                Rc::clone(self),
+                *settings,
+                rand::random_range(1..u64::MAX),
+            )));
             self.node.has_plane.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Connects the first shard with the data plane.
-    pub fn set_plane(&self, plane: Rc<Plane<Self>>) {
-        *self.plane.borrow_mut() = Some(plane);
+    /// Starts the data plane of a member. Only on the first shard.
+    pub fn start_plane(
+        self: &Rc<Self>,
+        links: Arc<Links>,
+        settings: ExchangeSettings,
+        commands: mpsc::UnboundedReceiver<PlaneCommand>,
+        outlet: PlaneOutlet,
+    ) {
+        self.plane.replace(Some(Plane::start(Rc::clone(self), links, settings, commands, outlet)));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use carillon_cluster::Input;
 use carillon_mesh::{
-    Ask, CompletionStep, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View, Voters,
+    Ask, CompletionStep, Installed, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View, Voters,
 };
 use carillon_proto::{message::Message, peer::reply};
 
@@ -20,25 +20,28 @@ impl World {
     pub(super) fn begin_exchange(&mut self, host: usize, incarnation: u64) {
         self.hosts[host].full_since = None;
         let (id, local, process) = (self.hosts[host].id, self.local(host), self.hosts[host].running());
-        process.exchange.begin(id, incarnation, local);
         process.targets.clear();
         process.sources.clear();
-        let (view, voters) = (process.exchange.view().clone(), process.exchange.voters().clone());
-        self.install(host, view, voters);
+        let installed = process.exchange.begin(id, incarnation, local);
+        self.change_streams(host, installed);
     }
 
     pub(super) fn install(&mut self, host: usize, view: View, voters: Voters) {
         let (local, process) = (self.local(host), self.hosts[host].running());
-        let mut installed = process.exchange.install(view, voters, local);
-        for key in &installed.left {
+        if voters.index() != process.exchange.voters().index() {
+            process.voters_since = self.now;
+        }
+        let installed = process.exchange.install(view, voters, local);
+        self.change_streams(host, installed);
+    }
+
+    fn change_streams(&mut self, host: usize, Installed { left, to_open, .. }: Installed) {
+        let process = self.hosts[host].running();
+        for key in &left {
             process.targets.remove(key);
             process.sources.remove(key);
         }
-        if installed.has_new_voters {
-            process.voters_since = self.now;
-            installed.joined.extend(process.targets.keys());
-        }
-        installed.joined.into_iter().for_each(|key| self.open_stream(host, key));
+        to_open.into_iter().for_each(|key| self.open_stream(host, key));
         self.accept_streams(host);
         self.answer_queries(host);
         self.advance(host);
@@ -179,7 +182,7 @@ impl World {
             let me = process.exchange.me();
             match step {
                 CompletionStep::Ask(ask) => {
-                    _ = self.call(host, ask.to, ask.request(), ANSWER_TIME_MAX, Call::Departed(ask));
+                    self.call(host, ask.to, ask.request(), ANSWER_TIME_MAX, Call::Departed(ask));
                 }
                 CompletionStep::Complete(key, taken) => {
                     let last = process.exchange.holds(key).last;

@@ -11,7 +11,7 @@ use crate::{
 impl<S: FirstShard> Plane<S> {
     /// Starts on the current thread, which must have a local runtime. `incarnation` identifies this run of
     /// the node.
-    pub fn standalone(shard: Rc<S>, settings: ExchangeSettings, incarnation: u64) -> Rc<Self> {
+    pub fn of_single_node(shard: Rc<S>, settings: ExchangeSettings, incarnation: u64) -> Rc<Self> {
         let plane = Self::new(shard, Arc::new(Links::default()), settings, PlaneOutlet::unheard());
         plane.begin(NO_NODE, incarnation);
         plane.install(View { epoch: 1, members: [(NO_NODE, incarnation)].into() }, Voters::from([NO_NODE]));
