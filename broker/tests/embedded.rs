@@ -153,6 +153,30 @@ async fn three_nodes_in_one_process_form_a_cluster_and_any_may_stop() {
     }
 }
 
+/// Leases were extended on the program's runtime.
+#[tokio::test]
+async fn a_program_that_blocks_its_runtime_keeps_its_lease() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let settings = common::cluster(1, folder.path()).expect("free ports").remove(0);
+    let lease = Duration::from_millis(settings.lease_ms);
+    let node = Broker::start(settings).await.expect("starts");
+    tokio::time::timeout(PATIENCE, node.ready()).await.expect("in time").expect("is in the view");
+    let addr = node.client_addr().expect("a port without TLS");
+    let connecting = tokio::task::spawn_blocking(move || {
+        let mut client = connect(addr);
+        expect(&mut client, "PING\r\n", "+PONG\r\n");
+        client
+    });
+    let mut client = connecting.await.expect("no panic");
+    let start = Instant::now();
+    while start.elapsed() < 2 * lease {
+        expect(&mut client, "PUBLISH c hello\r\n", ":0\r\n");
+        expect(&mut client, "SET k v\r\n", "+OK\r\n");
+    }
+    drop(client);
+    node.shutdown().await.expect("ends in order");
+}
+
 #[tokio::test]
 async fn secrets_and_certificates_can_be_set_in_memory_and_are_not_printed() {
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -1,16 +1,18 @@
 /*
- * Makes a task of a Rust program panic: after SIGUSR2, one of the next readings of the monotonic clock on the main thread fails.
- * Instant::now() then panics in whichever task runs. The binary under test needs no code for that.
+ * Makes a task of a Rust program panic: after SIGUSR2, one of the next readings of the monotonic clock fails, on the main thread or on
+ * the thread `cluster`. Instant::now() then panics in whichever task runs. The binary under test needs no code for that.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <signal.h>
+#include <string.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static volatile sig_atomic_t readings_left;
+static _Atomic int readings_left;
 static int (*next)(clockid_t, struct timespec *);
 
 /* The first reading after a signal is always that of the runtime itself. */
@@ -24,9 +26,14 @@ __attribute__((constructor)) static void start(void) {
   signal(SIGUSR2, arm);
 }
 
+static int is_target(void) {
+  char name[16];
+  return gettid() == getpid() || (prctl(PR_GET_NAME, name) == 0 && strcmp(name, "cluster") == 0);
+}
+
 int clock_gettime(clockid_t clock, struct timespec *time) {
   int result = next ? next(clock, time) : (int)syscall(SYS_clock_gettime, clock, time);
-  if (readings_left > 0 && clock == CLOCK_MONOTONIC && gettid() == getpid() && --readings_left == 0) {
+  if (readings_left > 0 && clock == CLOCK_MONOTONIC && is_target() && --readings_left == 0) {
     errno = EINVAL;
     return -1;
   }

@@ -123,7 +123,7 @@ async fn readyz<S: Source>(State(source): State<Arc<S>>) -> impl IntoResponse {
 async fn scrape<S: Source>(State(source): State<Arc<S>>, headers: HeaderMap) -> impl IntoResponse {
     let format =
         metrics::Format::accepted(headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
-    // Some metrics read files, and leases are extended on this thread.
+    // Some metrics read files.
     let text = tokio::task::spawn_blocking(move || metrics::render(source.metrics())).await;
     match text.map_err(io::Error::from).and_then(|text| text.map_err(io::Error::other)) {
         Ok(text) => (StatusCode::OK, [(CONTENT_TYPE, format.content_type())], format.convert(text)),

@@ -7,7 +7,7 @@ use std::{
 
 use carillon_acl::{Change, Changed, User};
 use carillon_cluster::ClusterNode;
-use carillon_raft::ClusterState;
+use carillon_raft::{ClusterState, store::StateWatch};
 use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::lock::lock;
 use tokio::{sync::watch, task::JoinHandle};
@@ -56,7 +56,7 @@ impl ClusterUsers {
         };
         let now = Arc::clone(&state.borrow_and_update());
         // The shards' queues apply this before any later connection.
-        drop(self.install(&now));
+        drop(self.install(&state));
         let (this, Some(node)) = (Arc::clone(self), self.node.upgrade()) else { return };
         let follower = node.tasks.spawn("users", async move {
             let mut revision = revision(&now);
@@ -64,7 +64,7 @@ impl ClusterUsers {
                 let now = Arc::clone(&state.borrow_and_update());
                 if self::revision(&now) != revision {
                     revision = self::revision(&now);
-                    this.install(&now).await;
+                    this.install(&state).await;
                     this.installed.send_replace(revision);
                 }
             }
@@ -74,10 +74,12 @@ impl ClusterUsers {
         }
     }
 
-    fn install(&self, state: &ClusterState) -> impl Future<Output = ()> + Send + use<> {
-        let default = lock(&self.default).clone();
-        let users = state.users.clone().unwrap_or_default().users(default);
+    fn install(&self, state: &StateWatch) -> impl Future<Output = ()> + Send + use<> {
+        // Two threads call this. With the lock, the later one installs the newer users.
+        let default = lock(&self.default);
+        let users = state.borrow().users.clone().unwrap_or_default().users(default.clone());
         let installing = self.node.upgrade().map(|node| node.install_users(users));
+        drop(default);
         async move {
             if let Some(installing) = installing {
                 installing.await;
@@ -89,7 +91,6 @@ impl ClusterUsers {
     pub(super) async fn set_default(&self, default: User) {
         *lock(&self.default) = default;
         let state = lock(&self.cluster).as_ref().and_then(|cluster| cluster.follow_state());
-        let state = state.map(|state| Arc::clone(&state.borrow()));
         // Without a cluster there are no clients, and the next one starts with this value.
         if let Some(state) = state {
             self.install(&state).await;

@@ -13,7 +13,7 @@ use crate::app::{InProcess, RunError, admin_api::AdminApi, node_builder::Prepare
 
 /// A node of Carillon inside this process.
 ///
-/// The shards have their own threads. Everything else runs on the current tokio runtime. A process can
+/// The shards, and a member's leases and Raft, have their own threads. Everything else runs on the current tokio runtime. A process can
 /// contain several nodes. A node installs no signal handler, logger or recorder of metrics: it logs with
 /// [`tracing`], and its metrics are on its admin port. It changes only one property of the process: it raises
 /// the limit on open files to what [`clients_max`](Settings::clients_max) needs, if the system allows it.

@@ -3,6 +3,7 @@
 mod admin_api;
 mod census;
 mod clients;
+mod cluster_thread;
 mod cluster_users;
 mod embedded;
 mod in_process;

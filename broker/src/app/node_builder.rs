@@ -15,6 +15,7 @@ use crate::{
     app::{
         RunError,
         admin_api::AdminApi,
+        cluster_thread::ClusterThread,
         member::{self, MemberNode},
         ports,
         recorder::Recorder,
@@ -164,10 +165,16 @@ impl Prepared {
                     None => std::future::pending().await,
                 }
             });
+            let mut cluster = None;
             let serving = async {
-                match (member.clone(), ports) {
+                match (member, ports) {
                     (Some(member), ClientPorts::Reserved(ports)) => {
-                        run_member(member, settings, disk, ports).await
+                        let cluster =
+                            cluster.insert(ClusterThread::start(Arc::clone(&member), settings, disk)?);
+                        tokio::select! {
+                            ended = cluster.ended() => ended,
+                            ended = member.keep_port(&ports) => ended.map_err(RunError::from),
+                        }
                     }
                     (None, ClientPorts::Open(listeners)) => {
                         tracing::info!("ready for clients");
@@ -193,10 +200,8 @@ impl Prepared {
                 result = serving => result,
                 task = tasks.failed() => Err(RunError::Panicked(format!("the task \"{task}\" has failed"))),
             };
-            // Only left after a failed task. While Raft runs, the others would follow a leader that grants no leases.
-            if let Some(cluster) = member.and_then(|member| member.cluster.borrow().clone()) {
-                node.fence();
-                cluster.stop().await;
+            if let Some(cluster) = cluster {
+                cluster.end().await;
             }
             tracing::info!(
                 clients = node.clients(),
@@ -231,31 +236,6 @@ impl Drop for StopOnDrop {
         self.0.stop();
         self.0.end();
     }
-}
-
-/// Runs as a member until the node has left after a stop, or cannot continue.
-async fn run_member(
-    member: Arc<MemberNode>,
-    settings: Settings,
-    disk: Disk,
-    ports: ReservedPorts,
-) -> Result<(), RunError> {
-    let left = async {
-        member.node.stopped().await;
-        member.leave(Duration::from_millis(settings.drain_ms)).await;
-    };
-    let ended = tokio::select! {
-        ended = member.run(&settings, disk) => ended,
-        ended = member.keep_port(&ports) => ended.map_err(RunError::from),
-        () = left => Ok(()),
-    };
-    // Its own tasks have ended by now.
-    let cluster = member.cluster.borrow().clone();
-    if let Some(cluster) = cluster {
-        cluster.stop().await;
-    }
-    member.forget_cluster();
-    ended
 }
 
 fn admin_token(file: &Contents) -> Result<Token, RunError> {

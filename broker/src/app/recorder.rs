@@ -49,7 +49,7 @@ struct Recent {
     links: Vec<Link>,
     names: Vec<Name>,
     /// When a console last got data.
-    told: Option<Instant>,
+    requested: Option<Instant>,
 }
 
 /// A channel or pattern.
@@ -124,7 +124,8 @@ impl Recorder {
         let mut was_watched = false;
         loop {
             ticks.tick().await;
-            let is_watched = lock(&self.recent).told.is_some_and(|told| told.elapsed() < WATCHED_FOR);
+            let is_watched =
+                lock(&self.recent).requested.is_some_and(|requested| requested.elapsed() < WATCHED_FOR);
             // The first values cover more than a second.
             let names = if is_watched { self.names(was_watched).await } else { Vec::new() };
             was_watched = is_watched;
@@ -151,11 +152,11 @@ impl Recorder {
     /// All data, as JSON.
     pub(super) async fn overview(&self) -> Value {
         let clients = self.node.largest_clients(CLIENTS_MAX).await;
-        // It waits for a change of keys, and leases are extended on this thread.
+        // It takes longer with more keys.
         let node = Arc::clone(&self.node);
         let streams = tokio::task::spawn_blocking(move || streams(&node)).await.unwrap_or_default();
         let mut recent = lock(&self.recent);
-        recent.told = Some(Instant::now());
+        recent.requested = Some(Instant::now());
         json!({
             "clients": self.node.clients(),
             "rates": recent.rates,
@@ -177,13 +178,13 @@ impl Recorder {
             |kind| directory.largest(kind, NAMES_MAX).into_iter().map(move |(name, _)| (kind, name));
         let largest: Vec<_> = SubscriptionKind::ALL.into_iter().flat_map(largest).collect();
         let traffic = self.node.take_traffic(NAMES_MAX, &largest).await;
-        let told = traffic.into_iter().map(|Traffic { kind, name, messages }| Name {
+        let names = traffic.into_iter().map(|Traffic { kind, name, messages }| Name {
             kind: label(kind),
             name: String::from_utf8_lossy(&name).into_owned(),
             subscribers: directory.subscribers(kind, &name),
             messages: is_counted.then_some(messages),
         });
-        told.collect()
+        names.collect()
     }
 }
 

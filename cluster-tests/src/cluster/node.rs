@@ -198,7 +198,7 @@ impl Node {
         self.set_environment(library.map(|library| ("LD_PRELOAD", library.into())));
     }
 
-    /// Makes a random task of its main thread panic, and waits until it exits. Returns the exit code.
+    /// Makes a random task of its main thread or of its control plane panic, and waits until it exits. Returns the exit code.
     pub fn panic(&mut self) -> Option<i32> {
         self.signal(Signal::USR2);
         self.wait()

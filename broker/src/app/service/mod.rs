@@ -2,15 +2,12 @@
 
 mod reload;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use carillon_config::{Settings, Sources};
 use carillon_server::{Log, Node};
 
 use crate::app::{RunError, member, node_builder::Prepared, ports, users};
-
-/// How long a stopped node waits for tasks that cannot be cancelled.
-const LAST_LOOKUPS_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Checks settings and their files as far as possible without binding addresses or writing.
 pub fn check(settings: &Settings) -> Result<(), RunError> {
@@ -37,8 +34,7 @@ pub fn serve_here_with(
 ) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(serve(settings, sources, log, started));
-    // A DNS lookup cannot be cancelled, and takes half a minute if the server does not answer.
-    runtime.shutdown_timeout(LAST_LOOKUPS_TIME_MAX);
+    runtime.shutdown_timeout(super::cluster_thread::LAST_LOOKUPS_TIME_MAX);
     ended
 }
 
