@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use carillon_proto::{
+    command::CommandSpec,
     limits::SKIPPED_BYTES_MAX,
     resp::{Encoder, Protocol, Request, RequestDecoder},
 };
 use carillon_script::Publish;
 
-use crate::{KeyLimits, Keyspace, Rules, StreamId, commands::may_take_long};
+use crate::{KeyLimits, Keyspace, Rules, StreamId};
 
 /// A run of a node that proposes requests.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd, prost::Message)]
@@ -98,8 +99,12 @@ pub struct Batch {
 impl Proposal {
     /// A single request.
     pub fn new(proposer: Proposer, number: u64, request: Request<'_>) -> Self {
-        let is_short = !may_take_long(request);
-        Self { proposer, number, requests: encoded([request]), is_short, ..Self::default() }
+        Self { proposer, number, requests: encoded([request]), ..Self::default() }
+    }
+
+    /// The same for a request whose row is known.
+    pub fn of_command(proposer: Proposer, number: u64, spec: &CommandSpec, request: Request<'_>) -> Self {
+        Self { is_short: !spec.may_take_long, ..Self::new(proposer, number, request) }
     }
 
     /// The requests of a transaction.
@@ -134,11 +139,7 @@ impl Batch {
 
 fn encoded<'a>(requests: impl IntoIterator<Item = Request<'a>>) -> Bytes {
     let mut bytes = Vec::new();
-    for request in requests {
-        let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
-        encoder.array(request.len());
-        request.args(0).for_each(|arg| encoder.bulk(arg));
-    }
+    requests.into_iter().for_each(|request| request.encode(&mut bytes));
     bytes.into()
 }
 
@@ -275,7 +276,7 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use carillon_proto::resp::OwnedRequest;
+    use carillon_proto::{command::find, resp::OwnedRequest};
 
     use super::*;
 
@@ -291,7 +292,10 @@ mod tests {
         });
         let parsed: Vec<OwnedRequest> = parsed.collect();
         match &parsed[..] {
-            [request] => Proposal::new(proposer, number, request.as_request()),
+            [request] => {
+                let spec = find(request.as_request().arg(0)).unwrap();
+                Proposal::of_command(proposer, number, spec, request.as_request())
+            }
             _ => Proposal::transaction(
                 proposer,
                 number,

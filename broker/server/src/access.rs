@@ -255,7 +255,8 @@ pub(crate) fn log_in(call: &Call<'_>, user: &[u8], password: &[u8]) -> bool {
 }
 
 /// Adds a denied command to ACL LOG.
-pub(crate) fn note_denied(call: &Call<'_>, spec: &CommandSpec, denied: Denied) {
+pub(crate) fn note_denied(call: &Call<'_>, denied: Denied) {
+    let spec = call.spec;
     let (reason, object) = match denied {
         Denied::Command => (Reason::Command, spec.name.as_bytes()),
         Denied::Key(at) => (Reason::Key, call.arg(at)),

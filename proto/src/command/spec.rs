@@ -73,6 +73,12 @@ pub struct CommandSpec {
     pub summary: &'static str,
     /// Its reply, if that is always the same.
     pub fixed: Option<Fixed>,
+    /// It takes a long list of arguments, whose reply is hardly longer than the request.
+    pub takes_list: bool,
+    /// It can cause much more work for the keys than its length shows.
+    pub may_take_long: bool,
+    /// It writes a value as Socket.IO's Streams adapter does, which handles no errors.
+    pub writes_value: bool,
     /// Its subcommands.
     pub subcommands: &'static [CommandSpec],
 }
@@ -93,6 +99,9 @@ impl CommandSpec {
             complexity: "O(1)",
             summary: "",
             fixed: None,
+            takes_list: false,
+            may_take_long: false,
+            writes_value: false,
             subcommands: &[],
         }
     }
@@ -138,6 +147,21 @@ impl CommandSpec {
 
     pub(super) const fn answers(mut self, fixed: Fixed) -> Self {
         self.fixed = Some(fixed);
+        self
+    }
+
+    pub(super) const fn taking_list(mut self) -> Self {
+        self.takes_list = true;
+        self
+    }
+
+    pub(super) const fn taking_long(mut self) -> Self {
+        self.may_take_long = true;
+        self
+    }
+
+    pub(super) const fn writing_value(mut self) -> Self {
+        self.writes_value = true;
         self
     }
 

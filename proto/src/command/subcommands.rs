@@ -10,6 +10,7 @@ pub(super) const ACL: &[CommandSpec] = &[
         .doc("server", "6.0.0", "Lists the categories of commands, or the commands of one.")
         .cost("O(N), N commands"),
     row(CommandId::AclDeluser, "acl|deluser", -3, OPERATOR)
+        .taking_list()
         .doc("server", "6.0.0", "Removes users and closes their connections.")
         .cost("O(N), N connections")
         .with_tips(ALL_NODES),
@@ -45,6 +46,7 @@ pub(super) const ACL: &[CommandSpec] = &[
         .cost("O(N), N users")
         .with_tips(ALL_NODES),
     row(CommandId::AclSetuser, "acl|setuser", -3, OPERATOR)
+        .taking_list()
         .doc("server", "6.0.0", "Creates or changes a user.")
         .cost("O(N), N rules given")
         .with_tips(ALL_NODES),
@@ -347,12 +349,14 @@ pub(super) const PUBSUB: &[CommandSpec] = &[
         "Returns the number of different patterns with subscribers.",
     ),
     row(CommandId::PubsubNumsub, "pubsub|numsub", -2, ASKING)
+        .taking_list()
         .doc("pubsub", "2.8.0", "Returns the number of subscribers of channels.")
         .cost("O(N), N channels asked for"),
     row(CommandId::PubsubShardchannels, "pubsub|shardchannels", -2, ASKING)
         .doc("pubsub", "7.0.0", "Lists the shard channels that have subscribers.")
         .cost("O(N), N shard channels"),
     row(CommandId::PubsubShardnumsub, "pubsub|shardnumsub", -2, ASKING)
+        .taking_list()
         .doc("pubsub", "7.0.0", "Returns the number of subscribers of shard channels.")
         .cost("O(N), N shard channels asked for"),
 ];

@@ -102,6 +102,8 @@ pub(super) const fn row(id: CommandId, name: &'static str, arity: i8, flags: F) 
 const fn script(id: CommandId, name: &'static str, flags: F) -> CommandSpec {
     let access = if flags.contains(F::READONLY) { Access::Reads } else { Access::ReadsAndWrites };
     row(id, name, -3, flags)
+        .taking_list()
+        .taking_long()
         .having(Keys::OfScript(access))
         .in_categories(C::SCRIPTING)
         .cost("Depends on the script.")
@@ -114,6 +116,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .cost("Depends on subcommand.")
         .with_subcommands(ACL),
     row(CommandId::Append, "append", 3, STORING.and(F::FAST))
+        .taking_long()
         .in_categories(C::STRING)
         .doc("string", "2.0.0", "Appends to a string and returns its length.")
         .cost("O(N), N bytes of the string")
@@ -151,6 +154,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .cost("Depends on subcommand.")
         .with_subcommands(CONFIG),
     row(CommandId::Copy, "copy", -3, STORING)
+        .taking_long()
         .in_categories(C::KEYSPACE)
         .doc("generic", "6.2.0", "Copies a key with its deadline.")
         .having(Keys::Pair(Access::Reads, Access::Replaces)),
@@ -167,6 +171,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("string", "1.0.0", "Subtracts an integer from a counter.")
         .with_keys(1, 1, Access::ReadsAndWrites),
     row(CommandId::Del, "del", -2, F::WRITE)
+        .taking_list()
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.0.0", "Removes keys and returns their number.")
         .cost("O(N), N keys given")
@@ -206,6 +211,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("transactions", "1.2.0", "Runs the commands queued since MULTI, one after the other.")
         .cost("Depends on the queued commands."),
     row(CommandId::Exists, "exists", -2, F::READONLY.and(F::FAST))
+        .taking_list()
         .in_categories(C::KEYSPACE)
         .doc("generic", "1.0.0", "Returns how many of the keys exist.")
         .cost("O(N), N keys given")
@@ -224,11 +230,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("generic", "7.0.0", "Returns the deadline of a key in seconds since 1970.")
         .with_keys(1, 1, Access::Reads),
     row(CommandId::Flushall, "flushall", -1, F::WRITE)
+        .taking_long()
         .in_categories(C::KEYSPACE.and(C::DANGEROUS))
         .doc("server", "1.0.0", "Removes all keys.")
         .cost("O(N), N keys")
         .with_tips(ALL_SHARDS),
     row(CommandId::Flushdb, "flushdb", -1, F::WRITE)
+        .taking_long()
         .in_categories(C::KEYSPACE.and(C::DANGEROUS))
         .doc("server", "1.0.0", "Removes the keys of a database.")
         .cost("O(N), N keys")
@@ -293,6 +301,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .cost("Depends on subcommand.")
         .with_subcommands(MEMORY),
     row(CommandId::Mget, "mget", -2, F::READONLY.and(F::FAST))
+        .taking_list()
         .in_categories(C::STRING)
         .doc("string", "1.0.0", "Returns several strings.")
         .cost("O(N), N keys given")
@@ -308,12 +317,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Streams every command that this node runs.",
     ),
     row(CommandId::Mset, "mset", -3, STORING)
+        .taking_list()
         .in_categories(C::STRING)
         .doc("string", "1.0.1", "Sets several strings together.")
         .cost("O(N), N keys given")
         .having(Keys::Range { first: 1, last: -1, step: 2, access: Access::Replaces })
         .with_tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),
     row(CommandId::Msetnx, "msetnx", -3, STORING)
+        .taking_list()
         .in_categories(C::STRING)
         .doc("string", "1.0.1", "Sets several strings if none of the keys exists.")
         .cost("O(N), N keys given")
@@ -348,6 +359,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("connection", "1.0.0", "Answers PONG, or its argument.")
         .with_tips(ALL_SHARDS),
     row(CommandId::Psetex, "psetex", 4, STORING)
+        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "2.6.0", "Sets a string that is removed after some milliseconds.")
         .with_keys(1, 1, Access::Replaces),
@@ -422,10 +434,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Selects the database for keys; channels belong to no database.",
     ),
     row(CommandId::Set, "set", -3, STORING)
+        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "1.0.0", "Sets a string, with a deadline or a condition.")
         .with_keys(1, 1, Access::Sets),
     row(CommandId::Setex, "setex", 4, STORING)
+        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "2.0.0", "Sets a string that is removed after some seconds.")
         .with_keys(1, 1, Access::Replaces),
@@ -434,6 +448,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("string", "1.0.0", "Sets a string if the key does not exist.")
         .with_keys(1, 1, Access::Creates),
     row(CommandId::Setrange, "setrange", 4, STORING)
+        .taking_long()
         .in_categories(C::STRING)
         .doc("string", "2.2.0", "Overwrites a part of a string.")
         .cost("O(N), N bytes of the string")
@@ -486,6 +501,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("server", "2.6.0", "Returns the node's time in seconds and microseconds.")
         .with_tips(VARYING),
     row(CommandId::Touch, "touch", -2, F::READONLY.and(F::FAST))
+        .taking_list()
         .in_categories(C::KEYSPACE)
         .doc("generic", "3.2.1", "Returns how many of the keys exist, like EXISTS.")
         .cost("O(N), N keys given")
@@ -501,6 +517,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("generic", "1.0.0", "Returns string, stream or none.")
         .with_keys(1, 1, Access::Names),
     row(CommandId::Unlink, "unlink", -2, F::WRITE.and(F::FAST))
+        .taking_list()
         .in_categories(C::KEYSPACE)
         .doc("generic", "4.0.0", "Removes keys and returns their number, like DEL.")
         .cost("O(N), N keys given")
@@ -523,6 +540,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("transactions", "2.2.0", "Lets the next EXEC run only if these keys have not changed.")
         .with_keys(1, -1, Access::Names),
     row(CommandId::Xadd, "xadd", -5, STORING.and(F::FAST))
+        .taking_list()
+        .writing_value()
         .in_categories(C::STREAM)
         .doc(
             "stream",
@@ -533,6 +552,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .with_keys(1, 1, Access::Writes)
         .with_tips(VARYING),
     row(CommandId::Xdel, "xdel", -3, F::WRITE.and(F::FAST))
+        .taking_list()
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Removes entries of a stream.")
         .cost("O(N), N entries given")
@@ -565,6 +585,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("stream", "5.0.0", "Sets the last id of a stream.")
         .with_keys(1, 1, Access::Writes),
     row(CommandId::Xtrim, "xtrim", -4, F::WRITE)
+        .taking_long()
         .in_categories(C::STREAM)
         .doc("stream", "5.0.0", "Removes the oldest entries of a stream.")
         .cost("O(N), N entries removed")

@@ -5,6 +5,7 @@
 //! arguments that have arrived, not for declared lengths.
 
 use super::{
+    Encoder, Protocol,
     header::{SHORT_DIGITS_MAX, line_at, short_number},
     inline::split_words,
     parse_integer,
@@ -25,6 +26,8 @@ type Span = (u32, u32);
 pub struct Request<'a> {
     source: &'a [u8],
     spans: &'a [Span],
+    /// `source` is the whole request in RESP.
+    is_encoded: bool,
 }
 
 impl<'a> Request<'a> {
@@ -59,6 +62,16 @@ impl<'a> Request<'a> {
         spans.iter().map(move |&(at, len)| &source[at as usize..at as usize + len as usize])
     }
 
+    /// Appends the request in RESP. If it has arrived in this form, these are the client's bytes.
+    pub fn encode(&self, bytes: &mut Vec<u8>) {
+        if self.is_encoded {
+            return bytes.extend_from_slice(self.source);
+        }
+        let mut encoder = Encoder::new(bytes, Protocol::Resp2);
+        encoder.array(self.len());
+        self.args(0).for_each(|arg| encoder.bulk(arg));
+    }
+
     /// Splits the request into requests of the same command, with at most `len` arguments each.
     pub fn pieces(&self, len: usize) -> impl Iterator<Item = OwnedRequest> + use<'a> {
         let request = *self;
@@ -78,7 +91,7 @@ pub struct OwnedRequest {
 impl OwnedRequest {
     /// The request itself.
     pub fn as_request(&self) -> Request<'_> {
-        Request { source: &self.source, spans: &self.spans }
+        Request { source: &self.source, spans: &self.spans, is_encoded: false }
     }
 
     /// Its size in memory, including the allocator's overhead for two small blocks: a PING has 4 bytes, and
@@ -210,7 +223,10 @@ impl RequestDecoder {
             }
         }
         self.finished = true;
-        Ok(Some((Request { source: input, spans: &self.spans }, self.cursor)))
+        Ok(Some((
+            Request { source: &input[..self.cursor], spans: &self.spans, is_encoded: true },
+            self.cursor,
+        )))
     }
 
     /// Whether the request at the front has an argument above the limit and must be skipped.
@@ -222,7 +238,7 @@ impl RequestDecoder {
     /// [`skip`](Self::skip).
     pub fn oversized<'a>(&'a self, input: &'a [u8]) -> Option<(Request<'a>, usize)> {
         let Skipping::Found(len) = self.skipping else { return None };
-        Some((Request { source: input, spans: &self.spans }, len))
+        Some((Request { source: input, spans: &self.spans, is_encoded: false }, len))
     }
 
     /// Skips a request with an argument above the limit. Returns the number of processed bytes of `input`.
@@ -361,7 +377,7 @@ impl RequestDecoder {
             self.inline_words.extend_from_slice(&word);
         }
         self.finished = true;
-        Ok(Some((Request { source: &self.inline_words, spans: &self.spans }, end + 1)))
+        Ok(Some((Request { source: &self.inline_words, spans: &self.spans, is_encoded: false }, end + 1)))
     }
 }
 
@@ -378,6 +394,17 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_request_is_encoded_only_if_it_has_not_arrived_in_resp() {
+        let encoded = |input: &str| {
+            let (mut decoder, mut bytes) = (RequestDecoder::new(100), Vec::new());
+            decoder.decode(input.as_bytes()).unwrap().unwrap().0.encode(&mut bytes);
+            String::from_utf8(bytes).unwrap()
+        };
+        assert_eq!(encoded("*1\r\n$1\r\na..*1"), "*1\r\n$1\r\na..");
+        assert_eq!(encoded("a 'b c'\r\n"), "*2\r\n$1\r\na\r\n$3\r\nb c\r\n");
+    }
 
     /// Feeds `input` in pieces cut at `cuts` and returns the requests, and the error that ended them.
     fn decode_in_pieces(input: &[u8], cuts: &[usize]) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {

@@ -35,21 +35,6 @@ fn command(request: Request<'_>, rules: Rules) -> Result<Id, KeyError> {
     if row.accepts(request.len()) { Ok(row.id) } else { Err(KeyError::WrongArity(row.name)) }
 }
 
-/// Whether a request can cause much more work than its length shows.
-pub(crate) fn may_take_long(request: Request<'_>) -> bool {
-    matches!(
-        command(request, Rules::NEWEST),
-        Ok(Id::Append
-            | Id::Copy
-            | Id::Eval
-            | Id::EvalRo
-            | Id::Flushall
-            | Id::Flushdb
-            | Id::Setrange
-            | Id::Xtrim)
-    )
-}
-
 impl Keyspace {
     /// Runs a request. All nodes must run the same ones in the same order, each after [`advance`](Self::advance) with the same time.
     pub fn run(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) {

@@ -3,12 +3,12 @@
 
 use std::collections::VecDeque;
 
-use carillon_proto::{
-    command::{CommandId as Id, CommandSpec},
-    resp::OwnedRequest,
-};
+use carillon_proto::command::CommandId as Id;
 
-use crate::{command::dispatch::Call, connection::session::Executing};
+use crate::{
+    command::dispatch::Call,
+    connection::session::{Executing, Queued},
+};
 
 /// Limit for most commands: the reply to an argument can be a thousand times as long.
 const MOST_MAX: usize = 1024;
@@ -25,29 +25,13 @@ const RESUME_MAX: usize = 4 * 1024;
 const PIECE_LEN: usize = 1024;
 
 /// The error if a request has too many arguments.
-pub(crate) fn objection(call: &Call<'_>, spec: &CommandSpec) -> Option<String> {
-    let len = call.len() - 1;
+pub(crate) fn objection(call: &Call<'_>) -> Option<String> {
+    let (spec, len) = (call.spec, call.len() - 1);
     if len <= MOST_MAX || is_list_of_subscriptions(spec.id) {
         return None;
     }
     let max = match spec.id {
-        Id::PubsubNumsub
-        | Id::PubsubShardnumsub
-        | Id::AclSetuser
-        | Id::AclDeluser
-        | Id::Del
-        | Id::Exists
-        | Id::Mget
-        | Id::Mset
-        | Id::Msetnx
-        | Id::Touch
-        | Id::Unlink
-        | Id::Xadd
-        | Id::Xdel
-        | Id::Eval
-        | Id::EvalRo
-        | Id::Evalsha
-        | Id::EvalshaRo => LISTS_MAX,
+        _ if spec.takes_list => LISTS_MAX,
         Id::CarillonSubscribe => RESUME_MAX,
         _ => MOST_MAX,
     };
@@ -71,15 +55,16 @@ fn is_list_of_subscriptions(id: Id) -> bool {
 
 /// Splits a long list of subscriptions. The connection runs the parts before anything else, like the commands
 /// of EXEC, and other connections get their turn in between. Returns false if the request can run as it is.
-pub(crate) fn take_apart(call: &Call<'_>, spec: &CommandSpec) -> bool {
-    if call.len() - 1 <= PIECE_LEN || !is_list_of_subscriptions(spec.id) {
+pub(crate) fn take_apart(call: &Call<'_>) -> bool {
+    if call.len() - 1 <= PIECE_LEN || !is_list_of_subscriptions(call.spec.id) {
         return false;
     }
-    let pieces: Vec<OwnedRequest> = call.request.pieces(PIECE_LEN).collect();
+    let pieces: Vec<_> =
+        call.request.pieces(PIECE_LEN).map(|request| Queued { spec: call.spec, request }).collect();
     let mut session = call.connection.session.borrow_mut();
     let new = || Executing { left: VecDeque::new(), held: call.shard.memory_account.part() };
     let executing = session.executing.get_or_insert_with(new);
-    executing.held.set(executing.held.get() + pieces.iter().map(OwnedRequest::bytes).sum::<usize>());
+    executing.held.set(executing.held.get() + pieces.iter().map(Queued::bytes).sum::<usize>());
     pieces.into_iter().rev().for_each(|piece| executing.left.push_front(piece));
     true
 }

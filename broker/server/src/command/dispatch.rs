@@ -1,16 +1,12 @@
 //! Checks requests in Redis's order and calls their handlers.
 
-use std::{
-    sync::atomic::Ordering,
-    time::{Duration, Instant},
-};
+use std::{rc::Rc, sync::atomic::Ordering, time::Instant};
 
-use carillon_hub::{Seat, SubscriptionKind};
 use carillon_keys::Reading;
 use carillon_proto::{
     command::{self, CommandId, CommandSpec, Flags},
     position::Publication,
-    resp::{OwnedRequest, Request},
+    resp::Request,
 };
 
 use crate::{
@@ -21,7 +17,7 @@ use crate::{
         script::Wanted,
         unknown,
     },
-    connection::{Connection, Deferred, DeferredReply},
+    connection::{Connection, Deferred, DeferredReply, session::Queued},
     observe::monitor,
     resume::replay::Replay,
     shard::pause::Paused,
@@ -50,17 +46,43 @@ impl Flow {
     }
 }
 
-/// The arguments of a handler.
-pub(crate) struct Call<'a> {
-    pub(crate) shard: &'a std::rc::Rc<Shard>,
-    pub(crate) connection: &'a std::rc::Rc<Connection>,
+/// A request of a client. Its row in the table is found once: `S` is an option until then, and handlers get the row itself.
+#[derive(Clone, Copy)]
+pub(crate) struct Call<'a, S = &'static CommandSpec> {
+    pub(crate) shard: &'a Rc<Shard>,
+    pub(crate) connection: &'a Rc<Connection>,
+    pub(crate) spec: S,
     pub(crate) request: Request<'a>,
     pub(crate) is_queued: bool,
     /// How the client numbers this publish.
     pub(crate) publication: Option<Publication>,
 }
 
-impl Call<'_> {
+/// A request that may be invalid, with the row for its first argument if there is one.
+pub(crate) type Received<'a> = Call<'a, Option<&'static CommandSpec>>;
+
+impl<'a> Received<'a> {
+    pub(crate) fn new(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, request: Request<'a>) -> Self {
+        let spec = request.get(0).and_then(command::find);
+        Self { shard, connection, spec, request, is_queued: false, publication: None }
+    }
+
+    /// The same with the row of a command or subcommand.
+    pub(crate) fn of(&self, spec: &'static CommandSpec) -> Call<'a> {
+        let Self { shard, connection, request, is_queued, publication, .. } = *self;
+        Call { shard, connection, spec, request, is_queued, publication }
+    }
+}
+
+impl<'a> Call<'a> {
+    /// A request that has waited for EXEC.
+    pub(crate) fn queued(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, queued: &'a Queued) -> Self {
+        let Queued { spec, request } = queued;
+        Self { shard, connection, spec, request: request.as_request(), is_queued: true, publication: None }
+    }
+}
+
+impl<S> Call<'_, S> {
     pub(crate) fn reply(&self, write: impl FnOnce(&mut carillon_proto::resp::Encoder<'_>)) -> Flow {
         self.connection.reply(self.shard, write);
         Flow::Continue
@@ -94,36 +116,23 @@ impl Call<'_> {
     }
 }
 
-/// Runs, queues or rejects a request. `command` is the row for its first argument.
-pub(crate) fn run<'a>(
-    shard: &'a std::rc::Rc<Shard>,
-    connection: &'a std::rc::Rc<Connection>,
-    request: Request<'a>,
-    command: Option<&'static CommandSpec>,
-) -> Flow {
-    let publication = connection.session.borrow_mut().number(command);
-    let call = Call { shard, connection, request, is_queued: false, publication };
-    done(connection, admit(&call, command))
+/// Runs, queues or rejects a request.
+pub(crate) fn run(mut received: Received<'_>) -> Flow {
+    received.publication = received.connection.session.borrow_mut().number(received.spec);
+    done(received.connection, admit(&received))
 }
 
 /// Runs a queued request of EXEC.
-pub(crate) fn run_queued<'a>(
-    shard: &'a std::rc::Rc<Shard>,
-    connection: &'a std::rc::Rc<Connection>,
-    request: Request<'a>,
-) -> Flow {
-    let call = Call { shard, connection, request, is_queued: true, publication: None };
-    // The request was found in the table when it was queued.
-    let Ok(spec) = look_up(request) else { return Flow::Continue };
-    // The user's rights may have changed since then.
-    let flow = match denial(&call, spec) {
+pub(crate) fn run_queued(call: &Call<'_>) -> Flow {
+    // The user's rights may have changed meanwhile.
+    let flow = match denial(call) {
         Some(denied) => {
-            access::note_denied(&call, spec, denied);
+            access::note_denied(call, denied);
             call.error(denied.text_at_exec())
         }
-        None => execute(&call, spec),
+        None => execute(call),
     };
-    done(connection, flow)
+    done(call.connection, flow)
 }
 
 /// Updates the session after a command. A deferred command is not done yet.
@@ -134,37 +143,41 @@ fn done(connection: &Connection, flow: Flow) -> Flow {
     flow
 }
 
-fn admit(call: &Call<'_>, command: Option<&'static CommandSpec>) -> Flow {
-    if command.is_none() && (call.is(0, "post") || call.is(0, "host:")) {
-        return Flow::Close(CloseReason::HttpRequest);
+fn admit(received: &Received<'_>) -> Flow {
+    match received.spec {
+        None if received.is(0, "post") || received.is(0, "host:") => {
+            return Flow::Close(CloseReason::HttpRequest);
+        }
+        Some(spec) if spec.id == CommandId::Quit => {
+            received.ok();
+            return Flow::Close(CloseReason::Quit);
+        }
+        _ => {}
     }
-    if command.is_some_and(|command| command.id == CommandId::Quit) {
-        call.ok();
-        return Flow::Close(CloseReason::Quit);
-    }
-    if call.connection.is_sentinel
-        && let Some(flow) = handlers::run_on_sentinel_port(call)
+    if received.connection.is_sentinel
+        && let Some(flow) = handlers::run_on_sentinel_port(received)
     {
         return flow;
     }
-    let spec = match resolve(command, call.request) {
+    let spec = match resolve(received) {
         Ok(spec) => spec,
         Err((spec, text)) => {
             if spec.is_none() {
-                unknown::note_asked_for(call);
+                unknown::note_asked_for(received);
             }
-            return refuse(call, spec, &text);
+            return refuse(received, spec, &text);
         }
     };
-    if let Some(objection) = objection(call, spec) {
+    let call = &received.of(spec);
+    if let Some(objection) = objection(call) {
         if let Objection::Denied(denied) = objection {
-            access::note_denied(call, spec, denied);
+            access::note_denied(call, denied);
         }
         let text = objection.text(&call.connection.session.borrow().user.name, spec);
-        return refuse(call, Some(spec), text.as_bytes());
+        return refuse(received, Some(spec), text.as_bytes());
     }
-    if let Some(text) = arguments::objection(call, spec) {
-        return refuse(call, Some(spec), text.as_bytes());
+    if let Some(text) = arguments::objection(call) {
+        return refuse(received, Some(spec), text.as_bytes());
     }
     let in_transaction = call.connection.session.borrow().transaction.is_some();
     let runs_at_once = matches!(
@@ -174,27 +187,16 @@ fn admit(call: &Call<'_>, command: Option<&'static CommandSpec>) -> Flow {
     if in_transaction && !runs_at_once {
         return queue(call);
     }
-    execute(call, spec)
-}
-
-/// Whether the session and the rights of the user allow a command.
-pub(crate) fn may_run(call: &Call<'_>) -> bool {
-    command::find(call.arg(0)).is_some_and(|spec| objection(call, spec).is_none())
+    execute(call)
 }
 
 /// Why a request cannot run: the command, if it exists, and the error.
 type NotRunnable = (Option<&'static CommandSpec>, Vec<u8>);
 
 /// Whether CLIENT PAUSE delays a request. As in Redis, invalid requests are rejected at once.
-pub(crate) fn is_held_back<'a>(
-    shard: &'a std::rc::Rc<Shard>,
-    connection: &'a std::rc::Rc<Connection>,
-    request: Request<'a>,
-    paused: Paused,
-) -> bool {
-    let call = Call { shard, connection, request, is_queued: false, publication: None };
-    let Ok(spec) = look_up(request) else { return false };
-    if objection(&call, spec).is_some() {
+pub(crate) fn is_held_back(received: &Received<'_>, paused: Paused) -> bool {
+    let Ok(spec) = resolve(received) else { return false };
+    if objection(&received.of(spec)).is_some() {
         return false;
     }
     let writes = |spec: &CommandSpec| {
@@ -205,9 +207,9 @@ pub(crate) fn is_held_back<'a>(
         spec.flags.contains(Flags::WRITE) || may_publish
     };
     let has_queued_writes = || {
-        let session = connection.session.borrow();
+        let session = received.connection.session.borrow();
         let mut queued = session.transaction.iter().flat_map(|transaction| &transaction.queued);
-        queued.any(|queued| look_up(queued.as_request()).is_ok_and(writes))
+        queued.any(|queued| writes(queued.spec))
     };
     match paused {
         Paused::Nothing => false,
@@ -217,14 +219,7 @@ pub(crate) fn is_held_back<'a>(
 }
 
 /// The command or subcommand of a request.
-pub(crate) fn look_up(request: Request<'_>) -> Result<&'static CommandSpec, NotRunnable> {
-    resolve(command::find(request.arg(0)), request)
-}
-
-fn resolve(
-    command: Option<&'static CommandSpec>,
-    request: Request<'_>,
-) -> Result<&'static CommandSpec, NotRunnable> {
+fn resolve(&Call { spec: command, request, .. }: &Received<'_>) -> Result<&'static CommandSpec, NotRunnable> {
     let spec = command.ok_or_else(|| (None, missing_command(request)))?;
     let spec = match request.get(1) {
         Some(name) if !spec.subcommands.is_empty() => {
@@ -284,7 +279,7 @@ fn repeated(arg: &[u8], len_max: usize) -> &[u8] {
 }
 
 /// Replies with an error to a request that does not run. It also makes a transaction fail.
-pub(crate) fn refuse(call: &Call<'_>, spec: Option<&CommandSpec>, text: &[u8]) -> Flow {
+pub(crate) fn refuse(call: &Received<'_>, spec: Option<&CommandSpec>, text: &[u8]) -> Flow {
     if let Some(transaction) = &mut call.connection.session.borrow_mut().transaction {
         transaction.has_failed = true;
     }
@@ -304,8 +299,8 @@ fn queue(call: &Call<'_>) -> Flow {
     let mut session = call.connection.session.borrow_mut();
     // Only called during a transaction.
     let Some(transaction) = &mut session.transaction else { return Flow::Continue };
-    let request = OwnedRequest::from(call.request);
-    let bytes = transaction.held.get() + request.bytes();
+    let queued = Queued { spec: call.spec, request: call.request.into() };
+    let bytes = transaction.held.get() + queued.bytes();
     if bytes as u64 > bytes_max {
         transaction.has_failed = true;
         drop(session);
@@ -314,14 +309,15 @@ fn queue(call: &Call<'_>) -> Flow {
         ));
     }
     transaction.held.set(bytes);
-    transaction.queued.push(request);
+    transaction.queued.push(queued);
     drop(session);
     call.reply(|reply| reply.simple("QUEUED"))
 }
 
-fn execute(call: &Call<'_>, spec: &'static CommandSpec) -> Flow {
+fn execute(call: &Call<'_>) -> Flow {
+    let spec = call.spec;
     call.shard.note_arguments(call.len());
-    if arguments::take_apart(call, spec) {
+    if arguments::take_apart(call) {
         return Flow::Continue;
     }
     let stats = call.shard.stats();
@@ -334,7 +330,7 @@ fn execute(call: &Call<'_>, spec: &'static CommandSpec) -> Flow {
     }
     let (own, errors) = (stats.by_command.of(spec.id), stats.errors.get());
     let is_due = own.is_due();
-    let flow = handlers::run(call, spec);
+    let flow = handlers::run(call);
     own.calls.add(1);
     if is_due {
         own.timed.add(1);
@@ -347,66 +343,7 @@ fn execute(call: &Call<'_>, spec: &'static CommandSpec) -> Flow {
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
     {
-        monitor::show(call, spec);
+        monitor::show(call);
     }
     flow
-}
-
-/// Subscribes a connection and updates the node's directory. It never fails, whatever the length or number of
-/// the names: an error would end Socket.IO's adapters, and after a disconnect they would subscribe again.
-pub(crate) fn subscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
-    if shard.hub.borrow_mut().subscribe(seat, kind, name) {
-        shard.node.directory.add(kind, name, shard.index);
-    }
-}
-
-/// Removes a subscription.
-pub(crate) fn unsubscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
-    if shard.hub.borrow_mut().unsubscribe(seat, kind, name) {
-        shard.node.directory.remove(kind, name, shard.index);
-    }
-}
-
-/// Removes any subscription of a kind and returns its name.
-fn unsubscribe_any(shard: &Shard, seat: Seat, kind: SubscriptionKind) -> Option<Vec<u8>> {
-    let name = shard.hub.borrow().any_subscription(seat, kind)?.to_vec();
-    unsubscribe(shard, seat, kind, &name);
-    Some(name)
-}
-
-/// How long a connection removes subscriptions before others get their turn. It is short, because hundreds of connections can do so
-/// together: with a millisecond for each, 100 of them delayed all others by 189 ms.
-const REMOVAL_TIME_IN_A_TURN: Duration = Duration::from_micros(50);
-
-/// Removes all subscriptions of these kinds, and reports the name of each. Other connections run meanwhile.
-pub(crate) async fn unsubscribe_in_turns(
-    shard: &Shard,
-    seat: Seat,
-    kinds: &[SubscriptionKind],
-    mut ended: impl FnMut(&[u8]),
-) {
-    let mut start = Instant::now();
-    for &kind in kinds {
-        while let Some(name) = unsubscribe_any(shard, seat, kind) {
-            ended(&name);
-            if start.elapsed() >= REMOVAL_TIME_IN_A_TURN {
-                tokio::task::yield_now().await;
-                start = Instant::now();
-            }
-        }
-    }
-}
-
-/// Like [`unsubscribe_from_everything`], and lets other connections run meanwhile.
-pub(crate) async fn unsubscribe_from_everything_in_turns(shard: &Shard, connection: &Connection) {
-    unsubscribe_in_turns(shard, connection.seat, &SubscriptionKind::ALL, |_| {}).await;
-    shard.set_numbered(connection, false);
-}
-
-/// Removes all subscriptions of a connection, with and without message numbers.
-pub(crate) fn unsubscribe_from_everything(shard: &Shard, connection: &Connection) {
-    for kind in SubscriptionKind::ALL {
-        while unsubscribe_any(shard, connection.seat, kind).is_some() {}
-    }
-    shard.set_numbered(connection, false);
 }

@@ -6,15 +6,16 @@ use std::rc::Rc;
 use bytes::Bytes;
 use carillon_hub::Message;
 use carillon_proto::{
-    command::{CommandSpec, find},
+    command::CommandSpec,
     resp::{OwnedRequest, ProtocolError, Request, RequestDecoder},
 };
 
 use crate::{
     Shard, access,
     command::{
-        dispatch::{self, Call},
+        dispatch::{self, Received},
         handlers::keys,
+        precheck::objection,
     },
     connection::Connection,
     observe::shown::Shown,
@@ -41,16 +42,17 @@ pub(crate) fn pass_over(
 /// and after a disconnect ioredis would send the same message again and again. Any browser can cause such a
 /// message if the application has raised `maxHttpBufferSize`.
 fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Request<'a>, len: usize) {
-    let command = begun.get(0).and_then(find);
-    let publication = connection.session.borrow_mut().number(command);
-    let call = Call { shard, connection, request: begun, is_queued: false, publication };
+    let call = Received::new(shard, connection, begun);
+    let command = call.spec;
+    connection.session.borrow_mut().number(command);
     let bytes_max = shard.node.settings.argument_bytes_max;
     let is_plain =
         !access::needs_auth(shard, connection) && connection.session.borrow().transaction.is_none();
     if is_plain && command.is_some_and(CommandSpec::publishes) {
         report_dropped(shard, Some(connection), begun.get(1).unwrap_or_default(), len);
         call.reply(|reply| reply.integer(0));
-    } else if is_plain && command.is_some_and(keys::writes_value) && dispatch::may_run(&call) {
+    } else if is_plain && command.is_some_and(|spec| spec.writes_value && objection(&call.of(spec)).is_none())
+    {
         // The options after the value are unknown.
         let args: Vec<_> = begun.args(0).chain([&b""[..]]).map(Bytes::copy_from_slice).collect();
         keys::run_without_value(shard, connection, OwnedRequest::from_args(&args).as_request(), len);

@@ -32,16 +32,17 @@ impl Objection {
 }
 
 /// Why the connection's user may not run a command. Without restrictions, this costs one branch.
-pub(crate) fn denial(call: &Call<'_>, spec: &CommandSpec) -> Option<Denied> {
+pub(crate) fn denial(call: &Call<'_>) -> Option<Denied> {
     if call.connection.is_unchecked.get() {
         return None;
     }
     let session = call.connection.session.borrow();
-    session.user.check(spec, call.len(), |at| call.arg(at)).err()
+    session.user.check(call.spec, call.len(), |at| call.arg(at)).err()
 }
 
 /// Why a command may not run, in Redis's order of checks.
-pub(crate) fn objection(call: &Call<'_>, spec: &CommandSpec) -> Option<Objection> {
+pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
+    let spec = call.spec;
     if !spec.flags.contains(Flags::NO_AUTH) && access::needs_auth(call.shard, call.connection) {
         return Some(Objection::NotAuthenticated);
     }
@@ -49,7 +50,7 @@ pub(crate) fn objection(call: &Call<'_>, spec: &CommandSpec) -> Option<Objection
     if spec.flags.contains(Flags::NO_MULTI) && session.transaction.is_some() {
         return Some(Objection::InTransaction);
     }
-    if let Some(denied) = denial(call, spec) {
+    if let Some(denied) = denial(call) {
         return Some(Objection::Denied(denied));
     }
     let is_refused = !allowed_while_subscribed(spec.id)

@@ -43,9 +43,9 @@ impl Scripts {
 
     /// The script with this digest, in any case.
     pub(crate) fn get(&self, digest: &str) -> Option<Arc<Script>> {
-        let kept = lock(&self.0);
-        let found = kept.by_digest.get(digest);
-        found.or_else(|| kept.by_digest.get(&digest.to_ascii_lowercase())).cloned()
+        let cache = lock(&self.0);
+        let found = cache.by_digest.get(digest);
+        found.or_else(|| cache.by_digest.get(&digest.to_ascii_lowercase())).cloned()
     }
 
     /// Asks the other nodes for a script. The connections of a client can be on several nodes, and some
@@ -96,7 +96,7 @@ mod tests {
         for number in 0..40 {
             scripts.load(format!("return {number} -- {}", "x".repeat(60_000)).as_bytes()).unwrap();
         }
-        let kept = lock(&scripts.0);
-        assert!(kept.bytes <= SCRIPTS_BYTES_MAX && kept.by_digest.len() == kept.order.len());
+        let cache = lock(&scripts.0);
+        assert!(cache.bytes <= SCRIPTS_BYTES_MAX && cache.by_digest.len() == cache.order.len());
     }
 }

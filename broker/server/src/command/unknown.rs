@@ -5,10 +5,9 @@ use std::{
     sync::Mutex,
 };
 
-use carillon_proto::command;
 use carillon_system::lock::lock;
 
-use crate::command::dispatch::Call;
+use crate::command::dispatch::{Call, Received};
 
 /// Limit for separately counted names, because clients choose them. All others are counted together.
 const NAMES_MAX: usize = 64;
@@ -65,15 +64,15 @@ impl UnknownCommands {
 }
 
 /// Counts a command or subcommand that the table does not contain.
-pub(crate) fn note_asked_for(call: &Call<'_>) {
+pub(crate) fn note_asked_for(call: &Received<'_>) {
     let text = |at| String::from_utf8_lossy(call.arg(at)).to_ascii_lowercase();
-    let is_container = command::find(call.arg(0)).is_some();
+    let is_container = call.spec.is_some();
     note(call, &if is_container { format!("{}|{}", text(0), text(1)) } else { text(0) });
 }
 
 /// Counts an unsupported command, and logs the first one of each client. Clients are identified by host and
 /// name.
-pub(crate) fn note(call: &Call<'_>, command: &str) {
+pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
     let (connection, session) = (call.connection, call.connection.session.borrow());
     let host = connection.peer.rsplit_once(':').map_or(&*connection.peer, |(host, _)| host);
     let name = String::from_utf8_lossy(&session.name);

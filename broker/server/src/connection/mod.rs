@@ -22,18 +22,14 @@ use carillon_acl::User;
 use carillon_hub::{Message, SHARED_BYTES_MIN, Seat};
 use carillon_keys::{Proposal, Proposer};
 use carillon_mesh::PublishOptions;
-use carillon_proto::{
-    command::CommandSpec,
-    position::Publication,
-    resp::{Encoder, OwnedRequest},
-};
+use carillon_proto::{command::CommandSpec, position::Publication, resp::Encoder};
 
 use crate::{
     CloseReason, Shard,
     connection::{
         in_flight::{InFlight, Pending, PendingResult},
         patience::Patience,
-        session::Session,
+        session::{Queued, Session},
     },
     listen::per_address::AddressSlot,
     observe::stats::CALLS_PER_TIMED,
@@ -399,7 +395,7 @@ impl Connection {
     }
 
     /// The next command of EXEC. After the last one, messages can follow the array.
-    pub(crate) fn next_executing(&self, shard: &Shard) -> Option<OwnedRequest> {
+    pub(crate) fn next_executing(&self, shard: &Shard) -> Option<Queued> {
         let mut session = self.session.borrow_mut();
         session.executing.as_ref()?;
         let next = session.next_executing();

@@ -10,14 +10,14 @@ use std::{
 
 use carillon_keys::Reading;
 use carillon_proto::{
-    command::{CommandSpec, find},
+    command::CommandSpec,
     resp::{ProtocolError, RequestDecoder},
 };
 
 use crate::{
     CloseReason, Shard, access,
     command::{
-        dispatch::{self, Flow},
+        dispatch::{self, Call, Flow, Received},
         oversized,
         script::{self, Wanted},
     },
@@ -366,14 +366,14 @@ impl<'a> Reader<'a> {
             };
             let queued = self.connection.next_executing(self.shard);
             let flow = if let Some(queued) = queued {
-                if must_wait(find(queued.as_request().arg(0))) {
+                if must_wait(Some(queued.spec)) {
                     let mut session = self.connection.session.borrow_mut();
                     if let Some(executing) = &mut session.executing {
                         executing.left.push_front(queued);
                     }
                     return (used, Stop::MustWait);
                 }
-                dispatch::run_queued(self.shard, self.connection, queued.as_request())
+                dispatch::run_queued(&Call::queued(self.shard, self.connection, &queued))
             } else {
                 let (request, len) = match self.decoder.decode(&input[used..]) {
                     Ok(Some(decoded)) => decoded,
@@ -402,22 +402,20 @@ impl<'a> Reader<'a> {
                     used += len;
                     continue;
                 }
-                let command = find(request.arg(0));
-                let must_wait = must_wait(command);
-                if must_wait || !command.is_some_and(CommandSpec::publishes) {
+                let received = Received::new(self.shard, self.connection, request);
+                let must_wait = must_wait(received.spec);
+                if must_wait || !received.spec.is_some_and(CommandSpec::publishes) {
                     self.shard.note_awaited();
                 }
                 if must_wait {
                     return (used, Stop::MustWait);
                 }
                 let paused = self.shard.node.pause.now();
-                if paused != Paused::Nothing
-                    && dispatch::is_held_back(self.shard, self.connection, request, paused)
-                {
+                if paused != Paused::Nothing && dispatch::is_held_back(&received, paused) {
                     return (used, Stop::Paused);
                 }
                 used += len;
-                dispatch::run(self.shard, self.connection, request, command)
+                dispatch::run(received)
             };
             match flow {
                 Flow::Continue => {}

@@ -66,10 +66,24 @@ pub(crate) enum Replies {
     Skipping,
 }
 
+/// A valid request that runs later.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) request: OwnedRequest,
+}
+
+impl Queued {
+    /// Its size in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of::<&CommandSpec>() + self.request.bytes()
+    }
+}
+
 /// The commands since MULTI.
 #[derive(Debug)]
 pub(crate) struct Transaction {
-    pub(crate) queued: Vec<OwnedRequest>,
+    pub(crate) queued: Vec<Queued>,
     pub(crate) held: AccountedBytes,
     /// A command could not be queued, so EXEC will fail.
     pub(crate) has_failed: bool,
@@ -84,7 +98,7 @@ impl Transaction {
 /// The commands of EXEC.
 #[derive(Debug)]
 pub(crate) struct Executing {
-    pub(crate) left: VecDeque<OwnedRequest>,
+    pub(crate) left: VecDeque<Queued>,
     pub(crate) held: AccountedBytes,
 }
 
@@ -121,7 +135,7 @@ impl Session {
     }
 
     /// The next command of EXEC.
-    pub(crate) fn next_executing(&mut self) -> Option<OwnedRequest> {
+    pub(crate) fn next_executing(&mut self) -> Option<Queued> {
         let next = self.executing.as_mut()?.left.pop_front();
         if next.is_none() {
             self.executing = None;

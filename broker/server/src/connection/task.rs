@@ -4,9 +4,9 @@ use std::{io, rc::Rc, time::Duration};
 
 use crate::{
     CloseReason, Shard,
-    command::dispatch,
     connection::{Connection, reader::Reader},
     observe::monitor,
+    subscriptions::change,
 };
 
 /// How long a client may take to read its last replies.
@@ -27,7 +27,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
     shard.hub.borrow_mut().silence(connection.seat);
-    dispatch::unsubscribe_from_everything_in_turns(&shard, &connection).await;
+    change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
     if reason.answers_first() {
         finish(&reader).await;
@@ -55,7 +55,7 @@ impl Drop for Departure<'_> {
 }
 
 pub(crate) fn end_subscriptions(shard: &Shard, connection: &Connection) {
-    dispatch::unsubscribe_from_everything(shard, connection);
+    change::unsubscribe_from_everything(shard, connection);
     if std::mem::take(&mut connection.session.borrow_mut().is_monitor) {
         monitor::stop(shard, connection.seat);
     }

@@ -4,7 +4,7 @@ use std::{cell::RefCell, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_hub::Seat;
-use carillon_proto::command::{CommandId, CommandSpec};
+use carillon_proto::command::CommandId;
 use carillon_system::clock::unix_time;
 
 use crate::{
@@ -39,9 +39,9 @@ pub(crate) fn append(shard: &Shard, line: &[u8]) {
 }
 
 /// Sends a command to connections in MONITOR mode, in redis-cli's format.
-pub(crate) fn show(call: &Call<'_>, spec: &CommandSpec) {
+pub(crate) fn show(call: &Call<'_>) {
     let args = call.request.args(0).enumerate();
-    let args = args.map(|(index, arg)| (!is_secret(call, spec, index)).then_some(arg));
+    let args = args.map(|(index, arg)| (!is_secret(call, index)).then_some(arg));
     show_line(call.shard, call.connection, &call.connection.peer, args);
 }
 
@@ -80,8 +80,8 @@ fn show_line<'a>(
 }
 
 /// Whether an argument is a user name or password: of AUTH, or of HELLO's option AUTH.
-fn is_secret(call: &Call<'_>, spec: &CommandSpec, index: usize) -> bool {
-    match spec.id {
+fn is_secret(call: &Call<'_>, index: usize) -> bool {
+    match call.spec.id {
         CommandId::Auth => index > 0,
         CommandId::Hello => index > 2 && (call.is(index - 1, "AUTH") || call.is(index - 2, "AUTH")),
         _ => false,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use carillon_proto::position::Cursor;
 
-use crate::{command::dispatch, connection::reader::Reader};
+use crate::{connection::reader::Reader, subscriptions::change};
 
 /// Unread output above which the replay waits.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
@@ -66,12 +66,12 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
                 pause *= 2;
             }
             ReplayProgress::Early(_) => {
-                dispatch::unsubscribe_from_everything_in_turns(shard, connection).await;
+                change::unsubscribe_from_everything_in_turns(shard, connection).await;
                 return Some(b"-GAP the position has a newer view than this node\r\n".to_vec());
             }
             ReplayProgress::Done => return Some(b"+OK\r\n".to_vec()),
             ReplayProgress::Missing(origins) => {
-                dispatch::unsubscribe_from_everything_in_turns(shard, connection).await;
+                change::unsubscribe_from_everything_in_turns(shard, connection).await;
                 let text = format!("-GAP messages of {origins} origins are no longer stored\r\n");
                 return Some(text.into_bytes());
             }

@@ -1,5 +1,6 @@
 //! The subscriptions of all shards and of other nodes.
 
 pub(crate) mod census;
+pub(crate) mod change;
 pub(crate) mod directory;
 pub(crate) mod lists;

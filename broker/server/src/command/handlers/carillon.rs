@@ -13,8 +13,9 @@ use carillon_proto::{
 
 use crate::{
     access,
-    command::dispatch::{self, Call, Flow},
+    command::dispatch::{Call, Flow},
     resume::replay::Replay,
+    subscriptions::change,
 };
 
 /// Limit for the origins in a position: a node's peers and those that have recently left.
@@ -72,7 +73,7 @@ fn try_subscribe(call: &Call<'_>) -> Result<Flow, String> {
     shard.set_numbered(connection, true);
     shard.hub.borrow_mut().set_replaying(connection.seat, wanted.position.is_some() || wanted.has_more);
     for (kind, at) in names() {
-        dispatch::subscribe(shard, connection.seat, kind, call.arg(at));
+        change::subscribe(shard, connection.seat, kind, call.arg(at));
     }
     if wanted.has_more {
         return Ok(call.ok());
@@ -91,7 +92,7 @@ fn check_rights(call: &Call<'_>, wanted: &ResumeRequest) -> Result<(), String> {
                 Denied::Channel(arg) => Denied::Channel(at(arg)),
                 Denied::Command | Denied::Key(_) => denied,
             };
-            access::note_denied(call, spec, denied);
+            access::note_denied(&Call { spec, ..*call }, denied);
             denied.text(&user.name, spec)
         })
     };

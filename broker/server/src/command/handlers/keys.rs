@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use carillon_keys::{Proposal, Reading, View, Watched};
 use carillon_proto::{
-    command::{CommandId, CommandSpec},
+    command::CommandId,
     resp::{Encoder, OwnedRequest, Request},
 };
 use carillon_script::Script;
@@ -20,10 +20,10 @@ use carillon_system::clock::unix_ms;
 use crate::{
     Shard,
     command::{
-        dispatch::{Call, Flow, look_up},
+        dispatch::{Call, Flow},
         precheck::denial,
     },
-    connection::{CHANGE_BYTES_MAX, Connection},
+    connection::{CHANGE_BYTES_MAX, Connection, session::Queued},
     observe::{monitor, shown::Shown},
 };
 
@@ -38,15 +38,16 @@ const WATCHED_MAX: usize = 1024;
 const WATCHED_BYTES_MAX: usize = 128 * 1024;
 
 /// Runs a command that is about keys.
-pub(super) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
+pub(super) fn run(call: &Call<'_>) -> Flow {
+    let Call { spec, request, .. } = *call;
     if spec.changes_keys() {
-        let request = call.request;
         let bytes = request.args(0).map(|arg| arg.len() + ARGUMENT_BYTES).sum();
-        if bytes > CHANGE_BYTES_MAX && writes_value(spec) {
+        if bytes > CHANGE_BYTES_MAX && spec.writes_value {
             run_without_value(call.shard, call.connection, request, bytes);
             return Flow::Continue;
         }
-        call.connection.change_keys(call.shard, bytes, |me, number| Proposal::new(me, number, request));
+        call.connection
+            .change_keys(call.shard, bytes, |me, number| Proposal::of_command(me, number, spec, request));
         return Flow::Continue;
     }
     if spec.id == CommandId::Xread
@@ -58,11 +59,6 @@ pub(super) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
     read(call, |keys, request, reply| {
         keys.read(request, reply);
     })
-}
-
-/// Whether a command writes a value, as Socket.IO's Streams adapter does without handling errors.
-pub(crate) fn writes_value(spec: &CommandSpec) -> bool {
-    matches!(spec.id, CommandId::Xadd | CommandId::Set | CommandId::Setex | CommandId::Psetex)
 }
 
 /// Runs a request whose value is too long, and gives the usual reply: the value is evicted at once. An error would end a Socket.IO server.
@@ -154,29 +150,22 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
 }
 
 /// Runs the commands of a transaction in one entry of the log, if all are about keys. Otherwise returns nothing.
-pub(super) fn run_together(call: &Call<'_>, requests: &[OwnedRequest], watched: &[Watched]) -> Option<Flow> {
-    let queued = |request| Call { request, is_queued: true, publication: None, ..*call };
-    let specs: Option<Vec<_>> = requests
-        .iter()
-        .map(|request| {
-            let call = queued(request.as_request());
-            let spec = look_up(call.request).ok().filter(|spec| spec.is_about_keys())?;
-            denial(&call, spec).is_none().then_some(spec)
-        })
-        .collect();
-    let specs = specs.filter(|specs| !specs.is_empty())?;
-    let bytes = requests.iter().map(OwnedRequest::bytes).sum();
+pub(super) fn run_together(call: &Call<'_>, queued: &[Queued], watched: &[Watched]) -> Option<Flow> {
+    let calls = || queued.iter().map(|queued| Call::queued(call.shard, call.connection, queued));
+    if queued.is_empty() || !calls().all(|call| call.spec.is_about_keys() && denial(&call).is_none()) {
+        return None;
+    }
+    let bytes = queued.iter().map(|queued| queued.request.bytes()).sum();
     let stats = call.shard.stats();
-    stats.commands.add(specs.len() as u64);
-    for (request, spec) in requests.iter().zip(specs) {
-        stats.by_command.of(spec.id).calls.add(1);
+    stats.commands.add(queued.len() as u64);
+    for call in calls() {
+        stats.by_command.of(call.spec.id).calls.add(1);
         if call.shard.node.monitors.load(Ordering::Relaxed) > 0 {
-            monitor::show(&queued(request.as_request()), spec);
+            monitor::show(&call);
         }
     }
     call.connection.change_keys(call.shard, bytes, |me, number| {
-        let requests = requests.iter().map(OwnedRequest::as_request);
-        Proposal::transaction(me, number, requests, watched.to_vec())
+        Proposal::transaction(me, number, calls().map(|call| call.request), watched.to_vec())
     });
     Some(Flow::Continue)
 }

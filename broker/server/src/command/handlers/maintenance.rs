@@ -1,10 +1,7 @@
 //! Replies to commands about maintenance, without replicas, modules and slow commands. Operators' tools send them to
 //! every Redis, and stop at an error.
 
-use carillon_proto::{
-    command::{CommandSpec, Fixed},
-    resp::parse_integer,
-};
+use carillon_proto::{command::Fixed, resp::parse_integer};
 
 use crate::command::{
     dispatch::{Call, Flow},
@@ -16,8 +13,8 @@ const SYNTAX_ERROR: &str = "ERR syntax error";
 const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
 /// Replies with the fixed answer of the table.
-pub(super) fn fixed(call: &Call<'_>, spec: &CommandSpec) -> Flow {
-    match spec.fixed {
+pub(super) fn fixed(call: &Call<'_>) -> Flow {
+    match call.spec.fixed {
         // Commands with subcommands need one, so they are rejected earlier.
         None => call.error(SYNTAX_ERROR),
         Some(Fixed::Ok) => call.ok(),

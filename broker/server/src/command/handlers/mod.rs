@@ -10,7 +10,6 @@ mod info;
 pub(crate) mod keys;
 mod maintenance;
 mod process;
-mod publish;
 mod pubsub;
 mod script;
 mod sentinel;
@@ -18,8 +17,8 @@ mod session;
 mod subscribe;
 mod transaction;
 
-use carillon_hub::{ChannelKind, SubscriptionKind as Kind};
-use carillon_proto::command::{CommandId as Id, CommandSpec};
+use carillon_hub::{ChannelKind, Message, SubscriptionKind as Kind};
+use carillon_proto::command::CommandId as Id;
 
 pub(crate) use crate::command::handlers::client::{describe as describe_client, encoded};
 pub use crate::command::handlers::process::cpu_seconds;
@@ -28,10 +27,10 @@ pub(crate) use crate::command::handlers::sentinel::run as run_on_sentinel_port;
 use crate::command::dispatch::{Call, Flow};
 
 /// Runs a command with the right number of arguments.
-pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
-    match spec.id {
-        Id::Publish => publish::publish(call, ChannelKind::Channel),
-        Id::Spublish => publish::publish(call, ChannelKind::Shard),
+pub(crate) fn run(call: &Call<'_>) -> Flow {
+    match call.spec.id {
+        Id::Publish => publish(call, ChannelKind::Channel),
+        Id::Spublish => publish(call, ChannelKind::Shard),
         Id::Subscribe => subscribe::subscribe(call, Kind::Channel),
         Id::Psubscribe => subscribe::subscribe(call, Kind::Pattern),
         Id::Ssubscribe => subscribe::subscribe(call, Kind::ShardChannel),
@@ -94,7 +93,7 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         | Id::ClusterSlaves
         | Id::ClusterSlots
         | Id::Readonly
-        | Id::Readwrite => cluster::run(call, spec.id),
+        | Id::Readwrite => cluster::run(call, call.spec.id),
         Id::Info => info::info(call),
         Id::Time => info::time(call),
         Id::Role => info::role(call),
@@ -113,61 +112,6 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         Id::Unwatch => transaction::unwatch(call),
         Id::Monitor => session::monitor(call),
         Id::Shutdown => session::shutdown(call),
-        Id::Append
-        | Id::Copy
-        | Id::Dbsize
-        | Id::Decr
-        | Id::Decrby
-        | Id::Del
-        | Id::Exists
-        | Id::Expire
-        | Id::Expireat
-        | Id::Expiretime
-        | Id::Flushall
-        | Id::Flushdb
-        | Id::Get
-        | Id::Getdel
-        | Id::Getex
-        | Id::Getrange
-        | Id::Getset
-        | Id::Incr
-        | Id::Incrby
-        | Id::Incrbyfloat
-        | Id::Keys
-        | Id::Mget
-        | Id::Mset
-        | Id::Msetnx
-        | Id::ObjectEncoding
-        | Id::Persist
-        | Id::Pexpire
-        | Id::Pexpireat
-        | Id::Pexpiretime
-        | Id::Psetex
-        | Id::Pttl
-        | Id::Randomkey
-        | Id::Rename
-        | Id::Renamenx
-        | Id::Scan
-        | Id::Set
-        | Id::Setex
-        | Id::Setnx
-        | Id::Setrange
-        | Id::Strlen
-        | Id::Substr
-        | Id::Touch
-        | Id::Ttl
-        | Id::Type
-        | Id::Unlink
-        | Id::Xadd
-        | Id::Xdel
-        | Id::XinfoGroups
-        | Id::XinfoStream
-        | Id::Xlen
-        | Id::Xrange
-        | Id::Xread
-        | Id::Xrevrange
-        | Id::Xsetid
-        | Id::Xtrim => keys::run(call, spec),
         Id::Eval => script::eval(call, false),
         Id::EvalRo => script::eval(call, true),
         Id::Evalsha => script::evalsha(call, false),
@@ -196,31 +140,17 @@ pub(crate) fn run(call: &Call<'_>, spec: &CommandSpec) -> Flow {
         | Id::ScriptHelp
         | Id::SlowlogHelp
         | Id::XinfoHelp => describe::help(call),
-        Id::Acl
-        | Id::Carillon
-        | Id::Client
-        | Id::Cluster
-        | Id::Config
-        | Id::Function
-        | Id::Latency
-        | Id::LatencyHistogram
-        | Id::LatencyHistory
-        | Id::LatencyLatest
-        | Id::LatencyReset
-        | Id::Memory
-        | Id::MemoryDoctor
-        | Id::MemoryMallocStats
-        | Id::MemoryPurge
-        | Id::Module
-        | Id::ModuleList
-        | Id::Object
-        | Id::Pubsub
-        | Id::Script
-        | Id::Slowlog
-        | Id::SlowlogLen
-        | Id::SlowlogReset
-        | Id::Xinfo => maintenance::fixed(call, spec),
+        _ if call.spec.is_about_keys() => keys::run(call),
+        _ => maintenance::fixed(call),
     }
+}
+
+/// [PUBLISH](https://redis.io/docs/latest/commands/publish/) and [SPUBLISH](https://redis.io/docs/latest/commands/spublish/) never
+/// return an error, because it would end a Socket.IO server.
+fn publish(call: &Call<'_>, kind: ChannelKind) -> Flow {
+    let message = Message { kind, channel: call.arg(1), payload: call.arg(2) };
+    call.connection.publish(call.shard, message, call.publication);
+    Flow::Continue
 }
 
 /// Appends `bytes` in double quotes, with escapes for unprintable ones.

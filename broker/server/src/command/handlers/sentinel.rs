@@ -7,15 +7,12 @@
 
 use std::time::Instant;
 
-use carillon_proto::{
-    command::{self, Flags},
-    resp::Encoder,
-};
+use carillon_proto::{command::Flags, resp::Encoder};
 
 use crate::{
     access,
     command::{
-        dispatch::{self, Call, Flow},
+        dispatch::{self, Flow, Received},
         handlers::{describe, info::field, session},
         unknown,
     },
@@ -44,7 +41,7 @@ const SUBCOMMANDS: [(&str, usize, &str); 9] = [
 ];
 
 /// Runs a request on the Sentinel port. Returns `None` for commands that are the same on both ports.
-pub(crate) fn run(call: &Call<'_>) -> Option<Flow> {
+pub(crate) fn run(call: &Received<'_>) -> Option<Flow> {
     let name = call.arg(0).to_ascii_lowercase();
     let is_shared = matches!(&*name, b"acl" | b"auth" | b"client" | b"command" | b"hello" | b"reset");
     if is_shared && !is_for_operators(call) {
@@ -77,19 +74,18 @@ pub(crate) fn run(call: &Call<'_>) -> Option<Flow> {
 }
 
 /// Commands of operators belong to the client port: an anonymous Sentinel client has the rights of the default user.
-fn is_for_operators(call: &Call<'_>) -> bool {
-    let spec = command::find(call.arg(0));
+fn is_for_operators(call: &Received<'_>) -> bool {
     let spec =
-        spec.and_then(|spec| call.request.get(1).and_then(|name| spec.subcommand(name)).or(Some(spec)));
+        call.spec.and_then(|spec| call.request.get(1).and_then(|name| spec.subcommand(name)).or(Some(spec)));
     spec.is_some_and(|spec| spec.flags.contains(Flags::ADMIN))
 }
 
-fn names<R>(call: &Call<'_>, use_names: impl FnOnce(&SentinelNames) -> R) -> R {
+fn names<R>(call: &Received<'_>, use_names: impl FnOnce(&SentinelNames) -> R) -> R {
     use_names(&call.connection.session.borrow().sentinel_names)
 }
 
 /// [SENTINEL](https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinel-api).
-fn sentinel(call: &Call<'_>) -> Flow {
+fn sentinel(call: &Received<'_>) -> Flow {
     let Some(name) = call.request.get(1) else {
         return call.error("ERR wrong number of arguments for 'sentinel' command");
     };
@@ -182,7 +178,7 @@ fn server(reply: &mut Encoder<'_>, name: &[u8], target: &Target, role: &str, of_
 }
 
 /// Confirms subscriptions to the events of a Sentinel. There are none: the announced address does not change.
-fn subscribe(call: &Call<'_>, verb: &[u8]) -> Flow {
+fn subscribe(call: &Received<'_>, verb: &[u8]) -> Flow {
     let is_pattern = verb[0] == b'p';
     for name in call.request.args(1) {
         if name.len() > NAME_BYTES_MAX || names(call, |names| names.len() >= NAMES_MAX) {
@@ -197,7 +193,7 @@ fn subscribe(call: &Call<'_>, verb: &[u8]) -> Flow {
     Flow::Continue
 }
 
-fn unsubscribe(call: &Call<'_>, verb: &[u8]) -> Flow {
+fn unsubscribe(call: &Received<'_>, verb: &[u8]) -> Flow {
     let is_pattern = verb[0] == b'p';
     let ended: Vec<Vec<u8>> = if call.len() > 1 {
         call.request.args(1).map(<[u8]>::to_vec).collect()
@@ -216,7 +212,7 @@ fn unsubscribe(call: &Call<'_>, verb: &[u8]) -> Flow {
     Flow::Continue
 }
 
-fn confirm(call: &Call<'_>, verb: &[u8], name: Option<&[u8]>) {
+fn confirm(call: &Received<'_>, verb: &[u8], name: Option<&[u8]>) {
     let count = names(call, SentinelNames::len);
     call.connection.push(call.shard, |push| {
         push.push(3);
@@ -229,7 +225,7 @@ fn confirm(call: &Call<'_>, verb: &[u8], name: Option<&[u8]>) {
     });
 }
 
-fn information(call: &Call<'_>) -> String {
+fn information(call: &Received<'_>) -> String {
     let node = &call.shard.node;
     let wants = |section: &str| call.len() == 1 || (1..call.len()).any(|at| call.is(at, section));
     let mut text = String::new();

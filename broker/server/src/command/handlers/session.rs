@@ -11,11 +11,12 @@ use carillon_proto::resp::{Protocol, parse_integer};
 use crate::{
     CloseReason, access,
     command::{
-        dispatch::{self, Call, Flow},
+        dispatch::{Call, Flow},
         handlers::client::{CLIENT_NAMES, name_error},
     },
     connection::session::{Replies, Session},
     observe::monitor,
+    subscriptions::change,
 };
 
 /// The Redis version that a node imitates: the first with CLIENT SETINFO.
@@ -37,7 +38,7 @@ pub(super) fn ping(call: &Call<'_>) -> Flow {
 }
 
 /// The reply to PING, which depends on whether the client has subscriptions.
-pub(super) fn pong(call: &Call<'_>, is_subscribed: bool) -> Flow {
+pub(super) fn pong<S>(call: &Call<'_, S>, is_subscribed: bool) -> Flow {
     let is_resp2 = call.connection.session.borrow().protocol == Protocol::Resp2;
     if is_resp2 && is_subscribed {
         return call.reply(|reply| {
@@ -160,7 +161,7 @@ pub(super) fn reset(call: &Call<'_>) -> Flow {
     let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
     Flow::defer(async move {
         let seat = connection.seat;
-        dispatch::unsubscribe_from_everything_in_turns(&shard, &connection).await;
+        change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
         let mut session = connection.session.borrow_mut();
         if session.is_monitor {
             monitor::stop(&shard, seat);

@@ -8,8 +8,9 @@ use carillon_proto::resp::Encoder;
 
 use crate::{
     Shard,
-    command::dispatch::{self, Call, Flow},
+    command::dispatch::{Call, Flow},
     connection::Connection,
+    subscriptions::change,
 };
 
 /// Subscribes to all given names.
@@ -21,7 +22,7 @@ pub(super) fn subscribe(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     };
     let seat = call.connection.seat;
     for name in call.request.args(1) {
-        dispatch::subscribe(call.shard, seat, kind, name);
+        change::subscribe(call.shard, seat, kind, name);
         confirm(call.shard, call.connection, kind, verb, Some(name));
     }
     Flow::Continue
@@ -40,7 +41,7 @@ pub(super) fn unsubscribe(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
         return Flow::defer(async move {
             let mut is_first = true;
-            dispatch::unsubscribe_in_turns(&shard, seat, &[kind], |name| {
+            change::unsubscribe_in_turns(&shard, seat, &[kind], |name| {
                 confirm(&shard, &connection, kind, verb, Some(name));
                 is_first = false;
             })
@@ -53,7 +54,7 @@ pub(super) fn unsubscribe(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         });
     }
     for name in call.request.args(1) {
-        dispatch::unsubscribe(call.shard, seat, kind, name);
+        change::unsubscribe(call.shard, seat, kind, name);
         confirm(call.shard, call.connection, kind, verb, Some(name));
     }
     Flow::Continue
