@@ -19,7 +19,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(2);
 const SHARE_OF_SINGLE_NODE: f64 = 0.5;
 
 /// The same in a cluster, where every node pays for every message.
-const SHARE_OF_MEMBER: f64 = 0.25;
+const SHARE_OF_MEMBER: f64 = 0.2;
 
 /// Time between two measurements of the load.
 const WINDOW: Duration = Duration::from_millis(20);
