@@ -50,6 +50,7 @@ def assert_works(project: Path) -> None:
 def test_packed_files_survive_a_killed_node(packages: Path, project: Path) -> None:
     install(project, "--offline", *(packages / f"npm/{name}-{VERSION}.tgz" for name in ["carillon", host().npm_package]))
     assert_works(project)
+    assert "](../" not in (project / "node_modules/carillon/README.md").read_text()
     with reserved_ports() as ports:
         flags = [f"--client-port={ports[0]}", f"--peer-port={ports[0]}", f"--admin-port={ports[3]}"]
         with started("npx", "--offline", "carillon", "dev", "--nodes=3", *flags, cwd=project) as cluster:
