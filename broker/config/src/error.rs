@@ -48,7 +48,7 @@ pub enum ConfigError {
         allowed: String,
     },
     /// Contradictory settings.
-    #[error("{error}{}", told(origins))]
+    #[error("{error}{}", listed(origins))]
     Together {
         /// The error.
         error: SettingsError,
@@ -58,7 +58,7 @@ pub enum ConfigError {
 }
 
 /// The end of an error about several settings.
-fn told(origins: &[String]) -> String {
+fn listed(origins: &[String]) -> String {
     if origins.is_empty() { String::new() } else { format!(" ({})", origins.join(", ")) }
 }
 

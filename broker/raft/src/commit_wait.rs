@@ -26,16 +26,16 @@ impl CommitWait {
             (self.since, self.refused) = (None, None);
         }
         self.log_waits = role.is_leader && role.last_applied < role.last_log_index;
-        self.turn(self.log_waits, at);
+        self.update(self.log_waits, at);
     }
 
     /// Records a change that the leader could not make.
     pub(super) fn refused(&mut self, at: Instant) {
-        self.turn(true, at);
+        self.update(true, at);
         self.refused = Some(at);
     }
 
-    fn turn(&mut self, waits: bool, at: Instant) {
+    fn update(&mut self, waits: bool, at: Instant) {
         if self.is_over(at) {
             self.since = None;
         }

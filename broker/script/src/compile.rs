@@ -449,12 +449,12 @@ impl<'a> Compiler<'a> {
             } else {
                 self.push(Op::Push(Value::Number(1.0)));
             }
-            let kept = self.declare("(number)")?;
+            let slot = self.declare("(number)")?;
             self.declare("(limit)")?;
             self.declare("(step)")?;
             self.declare(first)?;
-            self.push(Op::StartCount(kept));
-            self.push(Op::Count(kept, 0))
+            self.push(Op::StartCount(slot));
+            self.push(Op::Count(slot, 0))
         } else {
             let second = if self.accept(",")? { self.name()? } else { "(item)" };
             self.expect("in")?;
@@ -467,12 +467,12 @@ impl<'a> Compiler<'a> {
             self.expect("(")?;
             self.expression(0)?;
             self.expect(")")?;
-            let kept = self.declare("(table)")?;
+            let slot = self.declare("(table)")?;
             self.declare("(place)")?;
             self.declare(first)?;
             self.declare(second)?;
-            self.push(Op::StartItems(kept, by));
-            self.push(Op::Items(kept, 0))
+            self.push(Op::StartItems(slot, by));
+            self.push(Op::Items(slot, 0))
         };
         self.expect("do")?;
         self.block()?;

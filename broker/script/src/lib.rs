@@ -18,7 +18,7 @@ mod value;
 
 pub use self::{
     compile::{CompileError, SOURCE_BYTES_MAX, Script, digest},
-    machine::{Failure, Publish, Run, Step},
+    machine::{Failure, Publish, Run, RunState},
     value::Value,
 };
 

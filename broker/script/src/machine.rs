@@ -12,8 +12,8 @@ use super::{
     value::Value,
 };
 
-/// Steps before others get their turn: a fraction of a millisecond.
-const STEPS_IN_A_TURN: u64 = 10_000;
+/// Steps before other work may run: a fraction of a millisecond.
+const STEPS_IN_A_SLICE: u64 = 10_000;
 
 /// Limit for the steps of a run. A loop that publishes to as many channels as a request can contain needs
 /// half of them.
@@ -55,7 +55,7 @@ impl Publish {
 
 /// The state of a run.
 #[derive(Debug)]
-pub enum Step {
+pub enum RunState {
     /// The caller must publish this, and call [`Run::answer`] with the number of receivers.
     Publish(Publish),
     /// The caller must run this command about keys, and call [`Run::answer`] with the reply.
@@ -96,8 +96,8 @@ pub struct Run {
     stack: Vec<Value>,
     variables: Vec<Value>,
     steps: u64,
-    /// The steps since others had their turn.
-    steps_in_turn: u64,
+    /// The steps of the present slice.
+    steps_in_slice: u64,
     made_bytes: usize,
     /// Size of the keys and arguments.
     given_bytes: usize,
@@ -123,7 +123,7 @@ impl Run {
             stack: Vec::new(),
             variables: vec![Value::Nil; script.variables],
             steps: 0,
-            steps_in_turn: 0,
+            steps_in_slice: 0,
             made_bytes: 0,
             called: None,
             failure: None,
@@ -165,31 +165,31 @@ impl Run {
     }
 
     /// Continues until the next command, for a limited time, or to the end.
-    pub fn go_on(&mut self) -> Step {
+    pub fn go_on(&mut self) -> RunState {
         if let Some(text) = self.failure.take() {
             return self.failed(text);
         }
         let script = Arc::clone(&self.script);
-        while self.steps_in_turn < STEPS_IN_A_TURN {
+        while self.steps_in_slice < STEPS_IN_A_SLICE {
             // The last step returns.
             let op = &script.ops[self.at];
             self.at += 1;
-            self.steps_in_turn += 1 + self.steps_for_strings(op);
+            self.steps_in_slice += 1 + self.steps_for_strings(op);
             if let Op::Return = op {
-                return Step::Done(self.pop());
+                return RunState::Done(self.pop());
             }
             match self.run(op) {
                 Ok(None) => {}
                 Ok(Some(step)) => {
-                    self.steps_in_turn += STEPS_OF_A_COMMAND;
+                    self.steps_in_slice += STEPS_OF_A_COMMAND;
                     return step;
                 }
                 Err(text) => return self.failed(format!("ERR {text}")),
             }
         }
-        self.steps += std::mem::take(&mut self.steps_in_turn);
+        self.steps += std::mem::take(&mut self.steps_in_slice);
         if self.steps < STEPS_MAX {
-            Step::Busy
+            RunState::Busy
         } else {
             self.failed(format!("ERR the script takes more than {STEPS_MAX} steps"))
         }
@@ -208,8 +208,8 @@ impl Run {
         (bytes / BYTES_IN_A_STEP) as u64
     }
 
-    fn failed(&self, text: String) -> Step {
-        Step::Failed(Failure { text, line: self.script.lines[self.at - 1] })
+    fn failed(&self, text: String) -> RunState {
+        RunState::Failed(Failure { text, line: self.script.lines[self.at - 1] })
     }
 
     fn pop(&mut self) -> Value {
@@ -217,7 +217,7 @@ impl Run {
         self.stack.pop().unwrap_or(Value::Nil)
     }
 
-    fn run(&mut self, op: &Op) -> Result<Option<Step>, String> {
+    fn run(&mut self, op: &Op) -> Result<Option<RunState>, String> {
         match op {
             Op::Push(value) => self.stack.push(value.clone()),
             Op::Load(place) => self.stack.push(self.variables[usize::from(*place)].clone()),
@@ -227,8 +227,9 @@ impl Run {
             Op::Index => {
                 let (key, table) = (self.pop(), self.pop());
                 let found = table.element(&key);
-                let found = found
-                    .ok_or_else(|| self.told(&format!("attempt to index a {} value", table.type_name())))?;
+                let found = found.ok_or_else(|| {
+                    self.error_here(&format!("attempt to index a {} value", table.type_name()))
+                })?;
                 self.stack.push(found);
             }
             Op::List(len) => {
@@ -263,21 +264,21 @@ impl Run {
                     self.at = *to;
                 }
             }
-            Op::StartCount(kept) => self.start_count(usize::from(*kept))?,
-            Op::Count(kept, end) => self.count(usize::from(*kept), *end),
-            Op::StartItems(kept, by) => {
+            Op::StartCount(slot) => self.start_count(usize::from(*slot))?,
+            Op::Count(slot, end) => self.count(usize::from(*slot), *end),
+            Op::StartItems(slot, by) => {
                 let table = self.pop();
                 if !matches!(table, Value::List(_)) {
                     let found = table.type_name();
                     return Err(
-                        self.told(&format!("bad argument #1 to '{by}' (table expected, got {found})"))
+                        self.error_here(&format!("bad argument #1 to '{by}' (table expected, got {found})"))
                     );
                 }
-                let kept = usize::from(*kept);
-                self.variables[kept] = table;
-                self.variables[kept + 1] = Value::Number(0.0);
+                let slot = usize::from(*slot);
+                self.variables[slot] = table;
+                self.variables[slot + 1] = Value::Number(0.0);
             }
-            Op::Items(kept, end) => self.items(usize::from(*kept), *end),
+            Op::Items(slot, end) => self.items(usize::from(*slot), *end),
             Op::Call(call) => return Ok(self.call(*call)),
             Op::ToNumber => {
                 let number = self.pop().to_number().map_or(Value::Nil, Value::Number);
@@ -324,7 +325,7 @@ impl Run {
     }
 
     /// Lua's own errors start with their position.
-    fn told(&self, text: &str) -> String {
+    fn error_here(&self, text: &str) -> String {
         format!("user_script:{}: {text}", self.script.lines[self.at - 1])
     }
 
@@ -350,14 +351,15 @@ impl Run {
             (Unary::Len, Value::List(list)) => Ok(Value::Number(list.len() as f64)),
             (Unary::Len, Value::Error(_) | Value::Status(_)) => Ok(Value::Number(0.0)),
             (Unary::Len, other) => {
-                Err(self.told(&format!("attempt to get length of a {} value", other.type_name())))
+                Err(self.error_here(&format!("attempt to get length of a {} value", other.type_name())))
             }
             (Unary::Minus, operand) => self.number(operand).map(|number| Value::Number(-number)),
         }
     }
 
     fn number(&self, value: &Value) -> Result<f64, String> {
-        let text = || self.told(&format!("attempt to perform arithmetic on a {} value", value.type_name()));
+        let text =
+            || self.error_here(&format!("attempt to perform arithmetic on a {} value", value.type_name()));
         value.to_number().ok_or_else(text)
     }
 
@@ -393,7 +395,7 @@ impl Run {
             }
             (left_text, _) => {
                 let wrong = if left_text.is_none() { left } else { right };
-                Err(self.told(&format!("attempt to concatenate a {} value", wrong.type_name())))
+                Err(self.error_here(&format!("attempt to concatenate a {} value", wrong.type_name())))
             }
         }
     }
@@ -412,7 +414,7 @@ impl Run {
             (Value::Text(left), Value::Text(right)) => Ok(Value::Bool(is_right(left.cmp(right)))),
             _ => {
                 let (left, right) = (left.type_name(), right.type_name());
-                Err(self.told(&if left == right {
+                Err(self.error_here(&if left == right {
                     format!("attempt to compare two {left} values")
                 } else {
                     format!("attempt to compare {left} with {right}")
@@ -421,34 +423,34 @@ impl Run {
         }
     }
 
-    fn start_count(&mut self, kept: usize) -> Result<(), String> {
+    fn start_count(&mut self, slot: usize) -> Result<(), String> {
         let (step, limit, first) = (self.pop(), self.pop(), self.pop());
         let number = |value: &Value, what: &str| {
-            value.to_number().ok_or_else(|| self.told(&format!("'for' {what} must be a number")))
+            value.to_number().ok_or_else(|| self.error_here(&format!("'for' {what} must be a number")))
         };
         let (first, limit, step) =
             (number(&first, "initial value")?, number(&limit, "limit")?, number(&step, "step")?);
         let values = [first - step, limit, step].map(Value::Number);
-        self.variables[kept..kept + 3].clone_from_slice(&values);
+        self.variables[slot..slot + 3].clone_from_slice(&values);
         Ok(())
     }
 
-    fn count(&mut self, kept: usize, end: usize) {
+    fn count(&mut self, slot: usize, end: usize) {
         // They were numbers at the start, and the script cannot change them.
         let [number, limit, step] =
-            [0, 1, 2].map(|at| self.variables[kept + at].to_number().unwrap_or_default());
+            [0, 1, 2].map(|at| self.variables[slot + at].to_number().unwrap_or_default());
         let next = number + step;
         if if step > 0.0 { next <= limit } else { limit <= next } {
-            self.variables[kept] = Value::Number(next);
-            self.variables[kept + 3] = Value::Number(next);
+            self.variables[slot] = Value::Number(next);
+            self.variables[slot + 3] = Value::Number(next);
         } else {
             self.at = end;
         }
     }
 
-    fn items(&mut self, kept: usize, end: usize) {
-        let place = self.variables[kept + 1].to_number().unwrap_or_default();
-        let item = match &self.variables[kept] {
+    fn items(&mut self, slot: usize, end: usize) {
+        let place = self.variables[slot + 1].to_number().unwrap_or_default();
+        let item = match &self.variables[slot] {
             Value::List(items) => {
                 items.get(place as usize).filter(|item| !matches!(item, Value::Nil)).cloned()
             }
@@ -459,13 +461,13 @@ impl Run {
             return;
         };
         let place = Value::Number(place + 1.0);
-        self.variables[kept + 1] = place.clone();
-        self.variables[kept + 2] = place;
-        self.variables[kept + 3] = item;
+        self.variables[slot + 1] = place.clone();
+        self.variables[slot + 2] = place;
+        self.variables[slot + 3] = item;
     }
 
     /// Prepares a command. Its errors are those of `answer`.
-    fn call(&mut self, call: Call) -> Option<Step> {
+    fn call(&mut self, call: Call) -> Option<RunState> {
         let args = self.stack.split_off(self.stack.len() - call.len);
         self.called = Some(call);
         match self.command(&args, call.is_used) {
@@ -482,7 +484,7 @@ impl Run {
     }
 
     /// Redis's checks, in the same order and with the same texts. `None` is a command without effect.
-    fn command(&self, args: &[Value], is_counted: bool) -> Result<Option<Step>, String> {
+    fn command(&self, args: &[Value], is_counted: bool) -> Result<Option<RunState>, String> {
         if args.is_empty() {
             return Err("Please specify at least one argument for this redis lib call".to_owned());
         }
@@ -496,7 +498,7 @@ impl Run {
         };
         if is_select(&args[0]) {
             // Channels belong to no database.
-            return Ok(self.script.uses_keys().then_some(Step::Keys(args)));
+            return Ok(self.script.uses_keys().then_some(RunState::Keys(args)));
         }
         // The user's rights were checked for the commands that are written in the script. Its arguments can contain others.
         let named =
@@ -514,9 +516,9 @@ impl Run {
             return Err("Write commands are not allowed from read-only scripts.".to_owned());
         }
         if of_keys.is_some() {
-            return Ok(Some(Step::Keys(args)));
+            return Ok(Some(RunState::Keys(args)));
         }
-        Ok(Some(Step::Publish(Publish {
+        Ok(Some(RunState::Publish(Publish {
             kind: ChannelKind::of(args[0].eq_ignore_ascii_case(b"spublish")),
             command: args[0].clone(),
             channel: args[1].clone(),

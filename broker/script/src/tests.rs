@@ -19,15 +19,17 @@ fn run(source: &str, keys: &[&'static str], args: &[&'static str]) -> (Vec<Strin
     let (mut published, text) = (Vec::new(), |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned());
     loop {
         match run.go_on() {
-            Step::Publish(publish) => {
+            RunState::Publish(publish) => {
                 run.answer(Ok(Value::Number(published.len() as f64)));
                 published.push(format!("{}={}", text(&publish.channel), text(&publish.payload)));
             }
-            Step::Keys(_) => unreachable!("these scripts publish"),
-            Step::Busy => {}
-            Step::Done(Value::Text(value)) => return (published, text(&value)),
-            Step::Done(value) => return (published, format!("{value:?}")),
-            Step::Failed(failure) => return (published, format!("line {}: {}", failure.line, failure.text)),
+            RunState::Keys(_) => unreachable!("these scripts publish"),
+            RunState::Busy => {}
+            RunState::Done(Value::Text(value)) => return (published, text(&value)),
+            RunState::Done(value) => return (published, format!("{value:?}")),
+            RunState::Failed(failure) => {
+                return (published, format!("line {}: {}", failure.line, failure.text));
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     pod_spec, rules,
     sandbox::{Sandbox, mode},
     scheduler,
-    stateful_set::{Step, steps},
+    stateful_set::{PodChange, steps},
     volume,
     world::{Lagging, World},
 };
@@ -51,11 +51,11 @@ fn stateful_sets(shared: &Arc<Shared>, world: &mut World) {
     for (owner, set) in world.manifests.stateful_sets.clone() {
         for step in steps(&set, &world.states(&owner, &set.revision, set.min_ready_seconds)) {
             match step {
-                Step::Create(ordinal) => {
+                PodChange::Create(ordinal) => {
                     let (template, claims) = (&set.template, &set.volume_claim_templates);
                     create(shared, world, &owner, ordinal, &set.revision, template, claims);
                 }
-                Step::Delete(ordinal) => delete(world, &owner, ordinal),
+                PodChange::Delete(ordinal) => delete(world, &owner, ordinal),
             }
         }
     }

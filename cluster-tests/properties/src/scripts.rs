@@ -1,6 +1,6 @@
 //! Scripts: any script is rejected or ends, and stays within its memory limit.
 
-use carillon_script::{Run, Script, Step, Value, digest};
+use carillon_script::{Run, RunState, Script, Value, digest};
 
 /// Iterations of a run: enough for every path, and an endless loop does not take minutes.
 const TURNS: usize = 20;
@@ -21,13 +21,13 @@ pub fn check(input: &[u8]) {
     let mut run = Run::new(script.into(), args.clone(), args, false);
     for turn in 0..TURNS {
         match run.go_on() {
-            Step::Publish(publish) => {
+            RunState::Publish(publish) => {
                 assert!(publish.command.to_ascii_lowercase().ends_with(b"publish"));
                 run.answer(answer(turn));
             }
-            Step::Keys(_) => run.answer(answer(turn)),
-            Step::Busy => {}
-            Step::Done(_) | Step::Failed(_) => return,
+            RunState::Keys(_) => run.answer(answer(turn)),
+            RunState::Busy => {}
+            RunState::Done(_) | RunState::Failed(_) => return,
         }
         assert!(run.held_bytes() < 65 * 1024 * 1024);
     }

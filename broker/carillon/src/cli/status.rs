@@ -27,7 +27,7 @@ pub struct AdminSettings {
 /// Prints the status of a node and its cluster.
 pub fn status(settings: &AdminSettings) -> ExitCode {
     show(settings, "/nodes", |status| {
-        if is_alone(status) {
+        if is_single_node(status) {
             summary(status)
         } else {
             format!("{}\n{}", summary(status), nodes_table(status))
@@ -36,7 +36,7 @@ pub fn status(settings: &AdminSettings) -> ExitCode {
 }
 
 /// A member of a cluster has no role at first either, but then it is not in the view.
-fn is_alone(status: &Value) -> bool {
+fn is_single_node(status: &Value) -> bool {
     status["role"].is_null() && status["in_view"] == true
 }
 
@@ -135,11 +135,11 @@ fn summary(status: &Value) -> String {
     let mut line = |label: &str, value: String| {
         let _ = writeln!(lines, "{label:<10} {value}");
     };
-    let id = if is_alone(status) { String::new() } else { format!(" (id {})", text(&status["node"])) };
+    let id = if is_single_node(status) { String::new() } else { format!(" (id {})", text(&status["node"])) };
     line("node", format!("{}{id}, version {}", text(&status["name"]), text(&status["version"])));
     let why = status["reason"].as_str().map(|why| format!(": {}", line::printable(why))).unwrap_or_default();
     line("condition", format!("{}{why}", text(&status["condition"])));
-    if is_alone(status) {
+    if is_single_node(status) {
         line("cluster", "none: this node runs alone".to_owned());
     } else {
         line("cluster", text(&status["cluster_id"]));

@@ -134,13 +134,13 @@ impl NodeProcess {
         }
         let admin = AdminSettings { admin_addr: self.status.admin_addr, admin_token_file: None, json: true };
         let answer = tokio::task::spawn_blocking(move || ask(&admin, "/status", None)).await?;
-        let told: Value = answer.ok().and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default();
+        let status: Value = answer.ok().and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default();
         // A new cluster survives a fault only when all three nodes vote.
         let is_serving =
-            told["role"] != "learner" && told["in_view"] == true && told["condition"] == "serving";
+            status["role"] != "learner" && status["in_view"] == true && status["condition"] == "serving";
         self.status.state = if is_serving { NodeState::Serving } else { NodeState::Joining };
-        self.status.connections = told["clients"].as_u64().unwrap_or_default();
-        self.status.is_leader = told["role"] == "leader";
+        self.status.connections = status["clients"].as_u64().unwrap_or_default();
+        self.status.is_leader = status["role"] == "leader";
         Ok(())
     }
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_proto::resp::{Encoder, OwnedRequest, Protocol, Request, Value, ValueDecoder, parse_integer};
-use carillon_script::{Publish, Run, Script, Step, Value as LuaValue, digest};
+use carillon_script::{Publish, Run, RunState, Script, Value as LuaValue, digest};
 
 use super::{Done, is};
 use crate::{KeyError, Keyspace, Rules, database, keyspace::KEY_BYTES};
 
-/// How long a script may run, in turns of some 10,000 steps. All nodes run it, and nothing else meanwhile.
-const TURNS_MAX: usize = 20;
+/// How long a script may run, in slices of some 10,000 steps. All nodes run it, and nothing else meanwhile.
+const SLICES_MAX: usize = 20;
 
 /// Limits for the messages of a script. They are sent together, without waiting for slow subscribers in between.
 const MESSAGES_MAX: usize = 1024;
@@ -43,18 +43,20 @@ fn run(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Do
     let listed: Vec<Bytes> = copied(3).take(count).collect();
     let is_read_only = is(request.arg(0), "eval_ro");
     let mut run = Run::new(Arc::new(script), listed, copied(3 + count).collect(), is_read_only);
-    let (mut turns, mut published_bytes) = (0, 0);
+    let (mut slices, mut published_bytes) = (0, 0);
     loop {
         match run.go_on() {
-            Step::Keys(args) => run.answer(call(keys, &args)),
-            Step::Publish(message) => run.answer(publish(keys, message, &mut published_bytes)),
-            Step::Busy if turns < TURNS_MAX => turns += 1,
-            Step::Busy => return Err(KeyError::Script("the script runs too long, and stopped".to_owned())),
-            Step::Done(value) => {
+            RunState::Keys(args) => run.answer(call(keys, &args)),
+            RunState::Publish(message) => run.answer(publish(keys, message, &mut published_bytes)),
+            RunState::Busy if slices < SLICES_MAX => slices += 1,
+            RunState::Busy => {
+                return Err(KeyError::Script("the script runs too long, and stopped".to_owned()));
+            }
+            RunState::Done(value) => {
                 value.write(reply);
                 return Ok(());
             }
-            Step::Failed(failure) => {
+            RunState::Failed(failure) => {
                 reply.error(failure.text_in(&digest));
                 return Ok(());
             }

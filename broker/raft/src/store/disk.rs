@@ -111,7 +111,7 @@ impl Disk {
         let times = find_room(path)?;
         let corrupt = |what: String| DiskError::Corrupt { path: path.to_owned(), what };
         let mark = Mark::open(&path.join(SYNCED_FILE)).map_err(io_error)?;
-        let (told, stored) = mark.read().map_err(io_error)?;
+        let (acknowledged, stored) = mark.read().map_err(io_error)?;
         let (tree, mut found) = read_store(&path.join(STORE_FOLDER)).map_err(|error| match error {
             Unread::Corrupt(what) => corrupt(what),
             Unread::Io(source) => io_error(source),
@@ -137,7 +137,7 @@ impl Disk {
             last_batch += 1;
             missed.extend(changes);
         }
-        let last_there = records.keys().next_back().copied().unwrap_or_default().max(told);
+        let last_there = records.keys().next_back().copied().unwrap_or_default().max(acknowledged);
         if last_batch < last_there {
             return Err(corrupt(format!(
                 "batch {last_there} was written, but the last readable batch is {last_batch}"

@@ -31,7 +31,7 @@ struct Slowest {
 }
 
 impl Slowest {
-    fn turn(&mut self, at: Instant) {
+    fn rotate(&mut self, at: Instant) {
         let since = *self.since.get_or_insert(at);
         let passed = at.saturating_duration_since(since);
         if passed < WINDOW {
@@ -42,12 +42,12 @@ impl Slowest {
     }
 
     fn note(&mut self, took: Duration, at: Instant) {
-        self.turn(at);
+        self.rotate(at);
         (self.now, self.latest) = (self.now.max(took), took);
     }
 
     fn get(&mut self, at: Instant) -> Duration {
-        self.turn(at);
+        self.rotate(at);
         let unfinished = self.unfinished.map_or(Duration::ZERO, |start| at.saturating_duration_since(start));
         self.now.max(self.before).max(unfinished)
     }

@@ -132,18 +132,18 @@ impl Writer {
         let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let failure = Failure { first: Arc::default(), tell: watch::Sender::new(false) };
         let Opened { folder, lock, journal, store_writer, last_batch, times } = opened;
-        let told = store_writer.mark.file.try_clone()?;
+        let mark = store_writer.mark.file.try_clone()?;
         let (settle, to_settle) = channel();
         let (tell_settled, settled) = channel();
-        let of_keeper = failure.clone();
+        let of_store_writer = failure.clone();
         let store_writer = std::thread::Builder::new()
-            .name("store-keeper".to_owned())
-            .spawn(move || store_writer.run(&to_settle, &tell_settled, &of_keeper))?;
+            .name("store-writer".to_owned())
+            .spawn(move || store_writer.run(&to_settle, &tell_settled, &of_store_writer))?;
         let writing = Writing {
             folder,
             lock,
             journal,
-            told: Mark { file: told },
+            mark: Mark { file: mark },
             last_batch,
             times,
             failure: failure.clone(),
@@ -155,7 +155,7 @@ impl Writer {
             is_settling: false,
         };
         let (running, end) = channel();
-        std::thread::Builder::new().name("store".to_owned()).spawn(move || {
+        std::thread::Builder::new().name("journal".to_owned()).spawn(move || {
             writing.run(&waiting);
             drop(running);
         })?;
@@ -233,7 +233,7 @@ struct Writing {
     folder: PathBuf,
     lock: Arc<File>,
     journal: Journal,
-    told: Mark,
+    mark: Mark,
     last_batch: u64,
     times: SyncTimes,
     failure: Failure,
@@ -292,7 +292,7 @@ impl Writing {
                         continue;
                     }
                     self.is_settling = false;
-                    self.try_to(Self::turn_over);
+                    self.try_to(Self::switch_halves);
                 }
             }
         };
@@ -321,14 +321,14 @@ impl Writing {
         }
         if !self.journal.has_room(&payload) {
             self.wait_until_settled()?;
-            self.turn_over()?;
+            self.switch_halves()?;
         }
         let start = Instant::now();
         self.journal.append(number, &payload)?;
         self.times.note(start.elapsed());
         // Written before any acknowledgement, because only acknowledged batches must exist when the folder is
         // opened again. The number is synced when the store takes over the batches.
-        self.told.write_told(number)?;
+        self.mark.write_acknowledged(number)?;
         self.last_batch = number;
         self.pending.changes.extend(changes);
         self.pending.since.get_or_insert_with(Instant::now);
@@ -338,17 +338,17 @@ impl Writing {
     /// Writes a batch that is too large for the journal directly to the store, after all earlier ones.
     fn commit_to_store(&mut self, number: u64, changes: Vec<Change>) -> io::Result<()> {
         self.wait_until_settled()?;
-        self.turn_over()?;
+        self.switch_halves()?;
         self.wait_until_settled()?;
         self.last_batch = number;
         self.pending.changes = changes;
-        self.turn_over()?;
+        self.switch_halves()?;
         self.wait_until_settled()?;
-        self.told.write_told(number)
+        self.mark.write_acknowledged(number)
     }
 
     /// Lets the store take over this half of the journal, and continues with the other one.
-    fn turn_over(&mut self) -> io::Result<()> {
+    fn switch_halves(&mut self) -> io::Result<()> {
         let Pending { changes, .. } = std::mem::take(&mut self.pending);
         if changes.is_empty() {
             return Ok(());
@@ -376,7 +376,7 @@ impl Writing {
                 writing.commit(postponed)?;
             }
             writing.wait_until_settled()?;
-            writing.turn_over()?;
+            writing.switch_halves()?;
             writing.wait_until_settled()
         });
         let is_readable = self.store_writer.take().is_some_and(|(store_writer, thread)| {
@@ -422,7 +422,7 @@ impl Mark {
         Ok((number(0)?, number(8)?))
     }
 
-    fn write_told(&self, number: u64) -> io::Result<()> {
+    fn write_acknowledged(&self, number: u64) -> io::Result<()> {
         self.file.write_all_at(&number.to_be_bytes(), 0)
     }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_proto::command;
-use carillon_script::{Failure, Publish, Run, Script, Step, Value};
+use carillon_script::{Failure, Publish, Run, RunState, Script, Value};
 
 use crate::{
     CloseReason, Shard, access,
@@ -79,7 +79,7 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
             return Some(reason);
         }
         match run.go_on() {
-            Step::Publish(publish) => {
+            RunState::Publish(publish) => {
                 if let Err(text) = objection(shard, connection, &publish) {
                     run.answer(Err(text));
                     continue;
@@ -103,13 +103,13 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                 shard.wait_for_a_turn().await;
             }
             // Such scripts run in the log.
-            Step::Keys(_) => run.answer(Err("ERR this script uses keys".to_owned())),
-            Step::Busy => {
+            RunState::Keys(_) => run.answer(Err("ERR this script uses keys".to_owned())),
+            RunState::Busy => {
                 held.set(run.held_bytes());
                 tokio::task::yield_now().await;
             }
-            Step::Done(value) => break Ok(value),
-            Step::Failed(failure) => break Err(failure),
+            RunState::Done(value) => break Ok(value),
+            RunState::Failed(failure) => break Err(failure),
         }
     };
     wait_until_answered(reader).await;
