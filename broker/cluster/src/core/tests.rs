@@ -187,7 +187,7 @@ fn a_reader_waits_for_the_answer_to_a_question_that_follows_its_request() {
     let mut node = TestLeader::new();
     node.keys.serve(0);
     let _first = node.keys.newest(0);
-    let (_, question) = node.forwards(Input::Wake).unwrap();
+    let (_, question) = node.forwards(Input::Wake).expect("it asks");
     let _second = node.keys.newest(0);
     assert!(node.forwards(written(question, 7)).is_none(), "one question at a time");
     assert_eq!([6, 7].map(|index| node.readers_at(index)), [0, 1]);
@@ -199,9 +199,9 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
     let mut node = TestLeader::new();
     node.keys.serve(0);
     let _reader = node.keys.newest(0);
-    let (_, old) = node.forwards(Input::Wake).unwrap();
+    let (_, old) = node.forwards(Input::Wake).expect("it asks");
     (node.role.leader, node.role.is_leader) = (Some(2), false);
-    let (leader, new) = node.forwards(Input::Role).unwrap();
+    let (leader, new) = node.forwards(Input::Role).expect("it asks");
     node.handle(written(old, 7));
     assert_eq!((leader, node.readers_at(7)), (2, 0));
     node.handle(written(new, 9));
