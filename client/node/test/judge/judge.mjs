@@ -57,6 +57,8 @@ export async function judge({ client, broker = 'carillon', adapter = 'classic', 
     await Promise.all(stage.addresses.map((_, index) => start(index)));
     await Promise.all(present.map(complete));
     for (const server of present) await server.ask('begin', { rate, name: server.name });
+    // Until its first entry, the Streams adapter has no position from which it could continue after a fault.
+    await eventually('all get events of all', () => present.every((server) => server.received.size === SERVERS), { timeoutMs: STEP_MS });
 
     for (let kill = 1; kill <= kills; kill += 1) {
       await pause(random(CALM_MS_MAX));
