@@ -168,6 +168,13 @@ fn guarantees_hold_for_seeds_150_to_199() {
     assert_guarantees(150..200);
 }
 
+/// Nodes restarted between their answer about a departed node and the request for its messages. The asking node rightly fenced itself,
+/// and the judge took that for a ring that is too small.
+#[test]
+fn a_witness_may_restart_during_a_completion() {
+    assert_kept(719);
+}
+
 #[test]
 fn earlier_failures_pass() {
     for Case { why, seed, faults } in once_failed() {

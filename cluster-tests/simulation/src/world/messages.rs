@@ -195,9 +195,13 @@ impl World {
                     self.judge.completed(now, me, key, last);
                     self.tell_position(host);
                 }
-                CompletionStep::Lost((node, _), reason) => {
+                CompletionStep::Lost(key @ (node, _), reason) => {
                     // Rings are large enough for what any node may lack, except one without clients whose fence is blocked.
-                    if reason == LossReason::Forgotten && (process.is_open || !process.is_blocked) {
+                    let must_get_all = process.is_open || !process.is_blocked;
+                    if reason == LossReason::Forgotten
+                        && must_get_all
+                        && !self.has_restarted_witness(host, key)
+                    {
                         self.judge.protocol(
                             now,
                             format!("a message of node {node} was dropped before host {host} had it"),
@@ -209,6 +213,15 @@ impl World {
         }
         let next = self.hosts[host].running().exchange.next_ask();
         self.set_timer(host, NodeEvent::Advance, next);
+    }
+
+    /// Whether a member of a node's view has restarted, and with its memory lost the messages of a departed one.
+    fn has_restarted_witness(&self, host: usize, departed: NodeIncarnation) -> bool {
+        let exchange = |host: usize| self.hosts[host].process.as_ref().map(|process| &process.exchange);
+        exchange(host).into_iter().flat_map(|own| &own.view().members).any(|(node, incarnation)| {
+            exchange(self.host_of[node])
+                .is_some_and(|other| other.me().1 != *incarnation && other.holds(departed).last.is_none())
+        })
     }
 
     /// Answers the questions about departed nodes whose view is installed.
