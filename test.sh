@@ -42,14 +42,9 @@ need_for_integration_tests() {
   need nft nftables
 }
 
-lint() {
+quick_lint() {
   step 'format'
   cargo fmt --all --check
-
-  step 'clippy'
-  # libFuzzer is C++.
-  need c++ g++
-  cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
 
   step 'scripts of the release, and version numbers'
   release/run.sh lint
@@ -71,9 +66,21 @@ lint() {
       exit 1
     fi
   done
+  # libFuzzer, which clippy builds, is C++.
+  need c++ g++
+}
+
+compiler_lint() {
+  step 'clippy'
+  cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
 
   step 'documentation'
   RUSTDOCFLAGS='-D warnings' cargo doc "${debug_build[@]}" --no-deps
+}
+
+lint() {
+  quick_lint
+  compiler_lint
 }
 
 instructions() {
@@ -159,30 +166,41 @@ deploy() {
   nextest -E 'package(carillon-kube-imitation) | (package(carillon-cluster-tests) & (binary(kube) | binary(chart)))'
 }
 
-# Manifests and machines that boot mostly wait, and a compiler does not.
-manifests_while_tests_are_built() {
-  local log
+# Some parts mostly wait, and a compiler does not. Runs a command in the background with the lowest priority, and these parts meanwhile.
+in_background() {
+  local log command=$1 part
   log=$(mktemp)
-  (renice -n 10 "$BASHPID" && nextest --no-run) > "$log" 2>&1 &
-  manifests
-  step 'the rest of the build of the tests'
-  wait $! || { cat "$log"; exit 1; }
+  (renice -n 19 "$BASHPID"; "$command") > "$log" 2>&1 &
+  local background=$!
+  for part in "${@:2}"; do
+    "$part"
+  done
+  step "the rest of $command"
+  wait "$background" || { cat "$log"; exit 1; }
   rm "$log"
 }
 
+build_tests() {
+  nextest --no-run
+}
+
+# With a folder of its own: other commands of cargo would wait for its lock.
+lint_apart() {
+  export CARGO_TARGET_DIR=target/lint
+  compiler_lint
+}
+
 everything() {
-  lint
+  quick_lint
   release_build
-  manifests_while_tests_are_built
+  in_background build_tests manifests
   instructions
   need_for_integration_tests
   # With the properties that libFuzzer checks at length (fuzz/run.sh), on mutations of its seeds.
   step 'unit and integration tests'
   nextest
   chaos
-  clients
-  browser
-  packages
+  in_background lint_apart clients browser packages
 }
 
 for part in "$@"; do
