@@ -27,7 +27,7 @@ git ls-files -z | tar --create --null --files-from=- | tar --extract --directory
 find "$copy" -name '*.rs' -exec touch {} +
 
 # Most of the time goes into the seeds, so the build is optimized. Each fault changes one crate.
-export CARGO_PROFILE_RELEASE_DEBUG=0 CARGO_PROFILE_RELEASE_INCREMENTAL=true
+export CARGO_PROFILE_RELEASE_DEBUG=0 CARGO_PROFILE_RELEASE_INCREMENTAL=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
 
 missed=()
 for fault in "${faults[@]}"; do
