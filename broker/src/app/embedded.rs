@@ -184,8 +184,18 @@ impl Broker {
         }
         let Some(member) = &self.admin_api.member else { return Ok(()) };
         let mut port = member.port.subscribe();
+        let serves = async {
+            while port.wait_for(|is_open| *is_open).await.is_ok() {
+                if self.readiness().is_ok() {
+                    return Ok(());
+                }
+                // The thread `cluster` shows its condition a moment after it has asked for the port.
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+            Err(RunError::Ended)
+        };
         tokio::select! {
-            opened = port.wait_for(|is_open| *is_open) => opened.map(drop).map_err(|_| RunError::Ended),
+            result = serves => result,
             () = self.admin_api.node.stopped() => Err(RunError::Ended),
         }
     }
