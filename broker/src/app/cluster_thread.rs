@@ -44,7 +44,7 @@ impl ClusterThread {
         Ok(Self { abort, result: Some(result) })
     }
 
-    /// Waits until the member has ended by itself.
+    /// Waits until the member has left the cluster or has failed.
     pub(super) async fn ended(&mut self) -> Result<(), RunError> {
         let Some(result) = &mut self.result else { return Ok(()) };
         let result = result.await;
