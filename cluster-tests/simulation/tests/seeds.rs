@@ -175,6 +175,21 @@ fn a_witness_may_restart_during_a_completion() {
     assert_kept(719);
 }
 
+/// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
+#[test]
+fn the_loss_of_the_leader_fences_no_survivor() {
+    for seed in 0..100 {
+        // Three hosts with fast disks, of which the first leads as node 1.
+        let settings =
+            WorldSettings { faults: 15_000 * MILLISECOND, ..WorldSettings::of_seed(20 * seed, None) };
+        let mut world = World::new(settings, seed, &[fault(3000, 10_000, Partition(vec![0]))], Keep::All);
+        world.run();
+        let is_of_survivor = |line: &&str| line.split_whitespace().nth(1) != Some("1");
+        let fence = world.trace.lines().filter(is_of_survivor).find(|line| line.contains("fenced:"));
+        assert_eq!((fence, world.judge.violation()), (None, None), "seed {seed}");
+    }
+}
+
 #[test]
 fn earlier_failures_pass() {
     for Case { why, seed, faults } in once_failed() {

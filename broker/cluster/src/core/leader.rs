@@ -271,12 +271,12 @@ impl Leader {
     }
 }
 
-/// The next leader: the other voter in the view with the longest log. `None` unless this node leads.
+/// The next leader: the other voter in the view with a link and the longest log. `None` unless this node leads.
 pub(crate) fn heir(role: &Role, view: &View) -> Option<u64> {
     let me = role.leader.filter(|_| role.is_leader)?;
     let heirs =
         role.voters.all().iter().copied().filter(|voter| *voter != me && view.members.contains_key(voter));
-    heirs.max_by_key(|voter| (role.matched.get(voter), *voter))
+    heirs.max_by_key(|voter| (role.reachable.contains(voter), role.matched.get(voter), *voter))
 }
 
 /// Transfers leadership, if there is an [`heir`].

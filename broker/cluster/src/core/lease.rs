@@ -300,7 +300,9 @@ impl LeaderLeases {
             }
             for other in member.unlinked.iter().filter(|other| view.members.contains_key(other)) {
                 against.entry(*other).or_default().insert(*node);
-                against.entry(*node).or_default().insert(*other);
+                if self.is_asking((*other, view.members[other]), now) {
+                    against.entry(*node).or_default().insert(*other);
+                }
             }
         }
         for ((by, (node, incarnation)), said) in &self.lagging {
@@ -310,6 +312,13 @@ impl LeaderLeases {
             }
         }
         against
+    }
+
+    /// Whether a member has lately asked this leader for a lease. Otherwise it is probably dead, and the only cause of its lost links.
+    fn is_asking(&self, key: NodeIncarnation, now: Nanos) -> bool {
+        let is_recent = |member: &Member| now.saturating_sub(member.heard) < self.times.lease / 2;
+        key.0 == self.node
+            || self.members.get(&key).is_some_and(|member| member.echo > 0 && is_recent(member))
     }
 
     /// Grants the member no more leases.
@@ -648,6 +657,14 @@ mod tests {
     fn no_member_that_the_majority_needs_is_evicted() {
         let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3, 4, 5]));
         assert_eq!(judge(&view, &voters, &[(2, &[3]), (3, &[2])], &[(1, 2)]), None);
+    }
+
+    /// The first survivor that reported its lost link to a dead leader once had to leave, if it had the higher number.
+    #[test]
+    fn a_lost_link_to_a_silent_member_is_not_the_fault_of_the_other_end() {
+        let (view, voters) = (view(&[1, 2, 3, 4, 5]), Voters::from([1, 2, 3, 4, 5]));
+        assert_eq!(condemned(judge(&view, &voters, &[(5, &[2])], &[])), 2);
+        assert_eq!(condemned(judge(&view, &voters, &[(5, &[2, 3])], &[])), 3);
     }
 
     #[test]
