@@ -8,6 +8,7 @@ mod commit_wait;
 pub mod compaction;
 mod durable_logs;
 mod elections;
+mod heartbeats;
 mod keys;
 mod long_work;
 mod network;

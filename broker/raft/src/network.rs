@@ -432,7 +432,11 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
             "append" => {
                 let mut append: AppendEntriesRequest<TypeConfig> = read(body)?;
                 add_batches(&mut append.entries, request.batches)?;
-                write(raft.append_entries(append).await)
+                let answer = raft.append_entries(append).await;
+                if !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
+                    node.heard.send_replace(());
+                }
+                write(answer)
             }
             "vote" => write(raft.vote(vote_request()?).await),
             "pre_vote" => {

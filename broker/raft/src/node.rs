@@ -24,6 +24,7 @@ use super::{
     compaction,
     durable_logs::{DurableLogs, OwnLog},
     elections::{Candidate, PreVotes},
+    heartbeats,
     network::{Network, ReceivedKeys},
     runtime::with_tasks,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
@@ -147,6 +148,8 @@ pub struct RaftNode {
     own_log: Arc<Mutex<OwnLog>>,
     pre_votes: Arc<Mutex<PreVotes>>,
     started: Instant,
+    /// Signals that this node has accepted a request of a leader.
+    pub(super) heard: watch::Sender<()>,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
     commit_wait: Arc<Mutex<CommitWait>>,
     /// Tasks that end when Raft stops. If Raft panics, they end before, which ends the node.
@@ -213,6 +216,9 @@ impl RaftNode {
             has_started.store(true, Ordering::Relaxed);
             let compaction = compaction::run(raft.clone(), reach.clone(), network.clone());
             let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
+            let heard = watch::Sender::new(());
+            let heartbeats = heartbeats::run(raft.clone(), times, heard.subscribe());
+            let heartbeats = tasks.spawn("Raft's heartbeats", heartbeats).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
             Ok(Self {
@@ -229,9 +235,10 @@ impl RaftNode {
                 own_log,
                 pre_votes: Arc::default(),
                 started: Instant::now(),
+                heard,
                 received_keys: Arc::default(),
                 commit_wait,
-                running: Arc::new(Mutex::new(vec![compaction])),
+                running: Arc::new(Mutex::new(vec![compaction, heartbeats])),
                 tasks: tasks.clone(),
             })
         })

@@ -71,7 +71,7 @@ impl RaftTimes {
     /// The same with fewer heartbeats, if disks may then be as slow as before: an idle node wakes up less often. A follower becomes a
     /// candidate after more than twice the longest time, so one heartbeat can be late.
     fn with_rare_heartbeats(self, round_trip: Duration, budget: LeaseBudget) -> Self {
-        let rare = Self { heartbeat_ms: self.heartbeat_ms.max(self.election_min_ms * 7 / 8), ..self };
+        let rare = Self { heartbeat_ms: self.heartbeat_ms.max(self.election_min_ms * 3 / 4), ..self };
         let sync_max = |times: Self| times.disk_sync_max(round_trip, budget);
         if sync_max(rare) == sync_max(self) { rare } else { self }
     }
@@ -98,6 +98,17 @@ impl RaftTimes {
         let of_lease = budget.lease_ms.checked_sub(without_disk + 1)? / 2;
         let of_vote = self.election_min_ms.checked_sub(vote_ms(0, round_trip))? * 2 / 3;
         Some(Duration::from_millis(of_lease.min(of_vote)))
+    }
+
+    /// How long a request for a lease that is due may wait for a heartbeat, whose answer it can accompany. Disks may still be as slow as
+    /// [`disk_sync_max`](Self::disk_sync_max), with this node's `disk_sync` as a reserve.
+    pub fn renewal_slack(&self, disk_sync: Duration, round_trip: Duration, budget: LeaseBudget) -> Duration {
+        let Some(sync_max) = self.disk_sync_max(round_trip, budget) else { return Duration::ZERO };
+        let sync = ms(sync_max.saturating_add(disk_sync));
+        let slowest = self.slowest_ms(sync, ms(round_trip), budget.renewal_ms, FAILED_ELECTIONS);
+        let spare = budget.lease_ms.saturating_sub(slowest + 1) / 2;
+        let needed = (self.heartbeat_ms * 9 / 8).saturating_sub(budget.renewal_ms);
+        Duration::from_millis(spare.min(needed))
     }
 
     /// The longest time from a member's last lease of a dead leader to its first lease of a new one.
@@ -144,11 +155,23 @@ mod tests {
     #[test]
     fn the_default_lease_allows_200_ms_per_sync() {
         let times = fitting(150, 1, 0, DEFAULT);
-        assert_eq!(times, RaftTimes { heartbeat_ms: 280, election_min_ms: 320, election_max_ms: 470 });
+        assert_eq!(times, RaftTimes { heartbeat_ms: 240, election_min_ms: 320, election_max_ms: 470 });
         assert_eq!(sync_max(times, 0, DEFAULT), Some(200));
         assert_eq!(fitting(150, 200, 0, DEFAULT), times, "what is assumed is not exceeded");
         // Unknown at startup: the other nodes may be on another continent.
         assert!(sync_max(times, 60, DEFAULT) > Some(100), "{:?}", sync_max(times, 60, DEFAULT));
+    }
+
+    #[test]
+    fn leases_wait_for_heartbeats_only_with_a_fast_disk_and_near_nodes() {
+        let times = fitting(150, 1, 0, DEFAULT);
+        let interval = |sync_ms, round_trip_ms| {
+            let [sync, round_trip] = [sync_ms, round_trip_ms].map(Duration::from_millis);
+            DEFAULT.renewal_ms + ms(times.renewal_slack(sync, round_trip, DEFAULT))
+        };
+        assert!(interval(10, 5) > times.heartbeat_ms, "zones of one region");
+        assert_eq!(interval(200, 0), DEFAULT.renewal_ms);
+        assert_eq!(interval(1, 60), DEFAULT.renewal_ms);
     }
 
     #[test]
@@ -191,7 +214,9 @@ mod tests {
                     let budget = LeaseBudget { lease_ms, renewal_ms: lease_ms / 17 };
                     let times = fitting(configured, 1, round_trip, budget);
                     let Some(sync) = sync_max(times, round_trip, budget) else { continue };
-                    assert!(times.slowest_ms(sync, round_trip, budget.renewal_ms, 1) < lease_ms);
+                    let slack =
+                        times.renewal_slack(Duration::ZERO, Duration::from_millis(round_trip), budget);
+                    assert!(times.slowest_ms(sync, round_trip, budget.renewal_ms + ms(slack), 1) < lease_ms);
                     assert!(vote_ms(sync, round_trip) <= times.election_min_ms);
                 }
             }

@@ -12,6 +12,7 @@ use std::{
 
 use carillon_config::Settings;
 use carillon_raft::store::Disk;
+use carillon_system::chores;
 use tokio::sync::oneshot;
 
 use super::{RunError, member::MemberNode};
@@ -30,6 +31,7 @@ impl ClusterThread {
     pub(super) fn start(member: Arc<MemberNode>, settings: Settings, disk: Disk) -> io::Result<Self> {
         let ((abort, aborted), (done, result)) = (oneshot::channel(), oneshot::channel());
         let run = move || {
+            chores::start();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let running = AssertUnwindSafe(|| runtime.block_on(run(&member, &settings, disk, aborted)));
             let result = catch_unwind(running).unwrap_or_else(|_| {

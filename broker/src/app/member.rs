@@ -154,7 +154,9 @@ impl MemberNode {
         let addr = settings.peer_addr.ok_or(RunError::Ended)?;
         let settings = EndpointSettings {
             idle: Duration::from_millis(settings.link_idle_ms),
-            keep_alive: Duration::from_millis(settings.link_idle_ms / 4),
+            // QUIC repeats a lost one, and a link survives a pause of the other half. With default times, heartbeats come first on the
+            // leader's links.
+            keep_alive: Duration::from_millis(settings.link_idle_ms / 2),
         };
         for attempt in 1.. {
             let (answer, bound) = oneshot::channel();

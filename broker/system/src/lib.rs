@@ -1,6 +1,7 @@
 //! What the layers of the broker need from the operating system.
 
 pub mod bind;
+pub mod chores;
 pub mod clock;
 mod contents;
 pub mod lock;

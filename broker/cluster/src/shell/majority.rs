@@ -6,16 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::lock::lock;
+use carillon_system::{chores, lock::lock};
 
 use super::{
     ClusterNode,
     Condition::{Draining, Entering, Joining, Serving},
 };
 use crate::core::{Input, majority};
-
-/// How often a node looks.
-const ROUND: Duration = Duration::from_secs(1);
 
 /// How long an ephemeral node waits for the majority of the voters before it looks for their successors.
 const ORPHANED_AFTER: Duration = Duration::from_secs(10);
@@ -61,9 +58,9 @@ impl ClusterNode {
     /// interruptions are not reported.
     pub(super) async fn watch_majority(self: Arc<Self>) {
         let patience = Duration::from_nanos(self.settings.times.eviction);
-        let mut since = None;
+        let (mut interval, mut since) = (chores::every(chores::SECOND), None);
         loop {
-            tokio::time::sleep(ROUND).await;
+            interval.tick().await;
             let Some(why) = self.lost_majority() else {
                 since = None;
                 if self.majority.set(None) {

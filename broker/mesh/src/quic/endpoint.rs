@@ -1,21 +1,21 @@
 //! The UDP socket of a node and the settings for its connections.
 
 use std::{
-    future::Future,
     io,
     net::{SocketAddr, UdpSocket},
-    pin::Pin,
     sync::{Arc, Mutex, Weak},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use carillon_system::{Tasks, lock::lock};
 use quinn::{
-    AsyncTimer, AsyncUdpSocket, EndpointConfig, Runtime, TransportConfig, VarInt,
+    EndpointConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
-use super::{Credentials, CredentialsError, handshakes::Handshakes, socket::PeerSocket};
+use super::{
+    Credentials, CredentialsError, handshakes::Handshakes, runtime::OnOneRuntime, socket::PeerSocket,
+};
 
 /// Requested kernel buffers for each direction, in bytes. The default ones lose packets at full speed.
 const SOCKET_BUFFER_BYTES: usize = 4 * 1024 * 1024;
@@ -200,26 +200,5 @@ fn size_buffers(socket: &UdpSocket) {
             wanted = SOCKET_BUFFER_BYTES,
             "small UDP buffers may drop packets between nodes; raise net.core.rmem_max and wmem_max"
         );
-    }
-}
-
-/// Runs quinn's tasks on one runtime, whichever thread starts them.
-#[derive(Debug)]
-struct OnOneRuntime(tokio::runtime::Handle, Tasks);
-
-impl Runtime for OnOneRuntime {
-    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
-        let _guard = self.0.enter();
-        quinn::TokioRuntime.new_timer(at)
-    }
-
-    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        let _guard = self.0.enter();
-        self.1.spawn("QUIC", future);
-    }
-
-    fn wrap_udp_socket(&self, socket: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        let _guard = self.0.enter();
-        Ok(Arc::new(PeerSocket::new(socket)?))
     }
 }

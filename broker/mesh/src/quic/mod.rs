@@ -6,6 +6,7 @@ mod error;
 mod handshakes;
 mod identity;
 mod peer_name;
+mod runtime;
 mod secret;
 mod socket;
 mod stream;

@@ -6,10 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{CloseReason, Shard, access, connection::Connection, shard::drain};
+use carillon_system::chores;
 
-/// Interval of the checks.
-const TICK: Duration = Duration::from_secs(1);
+use crate::{CloseReason, Shard, access, connection::Connection, shard::drain};
 
 /// A client that sends nothing for this time in the middle of a request has stopped.
 const STOPPED_TIME: Duration = Duration::from_secs(2);
@@ -175,7 +174,7 @@ impl Shard {
 
 /// Checks every client once a second.
 pub(crate) async fn tick(shard: Rc<Shard>) {
-    let mut interval = tokio::time::interval(TICK);
+    let mut interval = chores::every(chores::SECOND);
     loop {
         interval.tick().await;
         // Also without output, and if the thread that should fence the node is blocked.

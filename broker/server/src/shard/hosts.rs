@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::time::MissedTickBehavior;
+use carillon_system::chores;
 
 use crate::{
     CloseReason, Shard,
@@ -23,9 +23,6 @@ use crate::{
     shard::sock_diag::{QUESTIONS_MAX, SockDiag, TcpState},
     transport::Liveness,
 };
-
-/// Interval of the checks.
-const TICK: Duration = Duration::from_secs(1);
 
 impl TcpState {
     /// Whether the host owes an acknowledgement for data after its last one, or an answer to a probe.
@@ -58,8 +55,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             return shard.leaves_hosts_to_kernel.set(true);
         }
     };
-    let mut interval = tokio::time::interval(TICK);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = chores::every(chores::SECOND);
     loop {
         interval.tick().await;
         let is_watched = |one: &Rc<Connection>| one.may_be_unacknowledged.get() && !one.is_closing();

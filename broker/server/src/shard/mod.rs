@@ -28,6 +28,7 @@ use carillon_acl::Users;
 use carillon_hub::{Hub, Seat};
 use carillon_mesh::Plane;
 use carillon_proto::pipe::Form;
+use carillon_system::chores;
 use tokio::{runtime::LocalOptions, time::Instant};
 
 use crate::{
@@ -104,6 +105,7 @@ impl Shard {
     pub(crate) fn run(index: usize, node: Arc<Node>) {
         let _end = End { node: Arc::clone(&node), index };
         let resting = Arc::clone(&node);
+        chores::start();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .on_thread_park(move || rest::take(&resting.stats[index]))

@@ -27,7 +27,7 @@ impl Default for LinkSettings {
     fn default() -> Self {
         Self {
             idle: 600 * MILLISECOND,
-            keep_alive: 150 * MILLISECOND,
+            keep_alive: 300 * MILLISECOND,
             round: 100 * MILLISECOND,
             handshake_round_trips: 3,
             handshake_max: 3000 * MILLISECOND,
