@@ -70,6 +70,8 @@ struct Client {
     is_silenced: bool,
     protocol: Protocol,
     is_dirty: bool,
+    /// Its new output contains a reply.
+    has_reply: bool,
     numbered: Numbered,
     /// It is in this process, and gets messages as values.
     takes_values: bool,
@@ -208,7 +210,7 @@ impl Hub {
     /// Appends a reply to the outbox of `seat`.
     pub fn reply<R>(&mut self, seat: Seat, write: impl FnOnce(&mut Encoder<'_>) -> R) -> R {
         let client = &mut self.clients[seat];
-        mark_dirty(client, seat, &mut self.dirty);
+        mark_replied(client, seat, &mut self.dirty);
         let protocol = client.protocol;
         client.writable().append(&mut self.pool, |buffer| write(&mut Encoder::new(buffer, protocol)))
     }
@@ -220,14 +222,14 @@ impl Hub {
             return;
         }
         let client = &mut self.clients[seat];
-        mark_dirty(client, seat, &mut self.dirty);
+        mark_replied(client, seat, &mut self.dirty);
         client.writable().append(&mut self.pool, |buffer| buffer.extend_from_slice(bytes));
     }
 
     /// Appends a reply that is shared with other outboxes.
     pub fn append_shared(&mut self, seat: Seat, bytes: Bytes) {
         let client = &mut self.clients[seat];
-        mark_dirty(client, seat, &mut self.dirty);
+        mark_replied(client, seat, &mut self.dirty);
         client.writable().append_shared(bytes);
     }
 
@@ -248,8 +250,22 @@ impl Hub {
         seats.clear();
         std::mem::swap(seats, &mut self.dirty);
         for &seat in &*seats {
-            self.clients[seat].is_dirty = false;
+            self.clients[seat].mark_taken();
         }
+    }
+
+    /// The same for the connections whose new output contains a reply.
+    pub fn take_replied(&mut self, seats: &mut Vec<Seat>) {
+        seats.clear();
+        seats.extend(self.dirty.extract_if(.., |seat| self.clients[*seat].has_reply));
+        for &seat in &*seats {
+            self.clients[seat].mark_taken();
+        }
+    }
+
+    /// The number of connections with new output.
+    pub fn dirty_len(&self) -> usize {
+        self.dirty.len()
     }
 
     /// The unwritten output of `seat`.
@@ -296,6 +312,10 @@ impl Hub {
 }
 
 impl Client {
+    fn mark_taken(&mut self) {
+        (self.is_dirty, self.has_reply) = (false, false);
+    }
+
     /// The outbox for replies, which is written first.
     fn writable(&mut self) -> &mut Outbox {
         self.replies.as_deref_mut().unwrap_or(&mut self.outbox)
@@ -314,6 +334,11 @@ fn deliver_one(
     }
     mark_dirty(client, seat, dirty);
     frame.append_to(&mut client.outbox, client.protocol, pool);
+}
+
+fn mark_replied(client: &mut Client, seat: Seat, dirty: &mut Vec<Seat>) {
+    client.has_reply = true;
+    mark_dirty(client, seat, dirty);
 }
 
 fn mark_dirty(client: &mut Client, seat: Seat, dirty: &mut Vec<Seat>) {

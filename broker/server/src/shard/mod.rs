@@ -5,6 +5,7 @@ pub(crate) mod client_limits;
 mod connections;
 pub(crate) mod drain;
 pub(crate) mod gate;
+mod gathering;
 pub(crate) mod hosts;
 pub(crate) mod inbox;
 pub(crate) mod memory_account;
@@ -39,6 +40,7 @@ use crate::{
         backpressure::Backpressure,
         connections::Connections,
         drain::DrainPlan,
+        gathering::Gathered,
         inbox::Envelope,
         memory_account::MemoryAccount,
         rest::Pace,
@@ -80,6 +82,7 @@ pub struct Shard {
     pub(crate) leaves_hosts_to_kernel: Cell<bool>,
     pub(crate) turn: Cell<Turn>,
     pace: RefCell<Pace>,
+    gathered: Cell<Option<Gathered>>,
     pub(crate) waiting: Waiting,
     pub(crate) backpressure: Backpressure,
 }
@@ -130,6 +133,7 @@ impl Shard {
             leaves_hosts_to_kernel: Cell::new(false),
             turn: Cell::default(),
             pace: RefCell::new(Pace::new(node.is_member, std::time::Instant::now())),
+            gathered: Cell::new(None),
             waiting: Waiting::default(),
             backpressure: Backpressure::default(),
             node,
@@ -294,7 +298,7 @@ impl Shard {
                 self.node.inboxes[shard].push_batch(batch);
             }
         }
-        self.hub.borrow_mut().take_dirty(seats);
+        let due = self.take_due(&turn, seats);
         if !self.check_gate() {
             return;
         }
@@ -319,8 +323,8 @@ impl Shard {
         }
         self.stats().turns.add(1);
         self.plan_rest(&turn);
-        if let Turn { start: Some(start), delivered, .. } = turn {
-            self.stats().delivery_time.record(start.elapsed(), delivered);
+        if let Some(deliveries) = due {
+            deliveries.note_written(self);
         }
         self.enforce_memory_budget();
     }
@@ -400,12 +404,18 @@ const TURNS_FOR_PEERS: u32 = 2;
 /// were ready in the same turn, and writes the output of all. Datagrams go first: a peer can work while this node writes.
 async fn flush_turns(shard: Rc<Shard>) {
     let (mut seats, mut last) = (Vec::new(), Instant::now());
+    let mut gathering = pin!(tokio::time::sleep_until(last));
     loop {
         std::future::poll_fn(|context| {
             if shard.flusher.borrow().is_none() {
                 *shard.flusher.borrow_mut() = Some(context.waker().clone());
             }
-            if shard.has_work.get() { Poll::Ready(()) } else { Poll::Pending }
+            if shard.has_work.get() {
+                return Poll::Ready(());
+            }
+            let Some(gathered) = shard.gathered.get() else { return Poll::Pending };
+            gathering.as_mut().reset(gathered.due().into());
+            gathering.as_mut().poll(context)
         })
         .await;
         let interval = shard.node.settings.live.flush_interval_ms.get();

@@ -15,11 +15,14 @@ use crate::{Shard, ShardStats, shard::turn::Turn};
 /// The longest time from one turn to the next.
 const INTERVAL_MAX: Duration = Duration::from_millis(2);
 
+/// A shorter rest would cost a wake-up, and gather nothing.
+const REST_MIN: Duration = Duration::from_micros(100);
+
 /// A shard of a single node rests when it uses more than this share of a core.
 const SHARE_OF_SINGLE_NODE: f64 = 0.5;
 
 /// The same in a cluster, where every node pays for every message.
-const SHARE_OF_MEMBER: f64 = 0.2;
+const SHARE_OF_MEMBER: f64 = 1.0 / 6.0;
 
 /// Time between two measurements of the load.
 const WINDOW: Duration = Duration::from_millis(20);
@@ -45,12 +48,18 @@ pub(super) struct Pace {
     measured: (Instant, Duration),
     /// The node's number of awaited turns, and when it last changed.
     awaited: (u64, Instant),
+    is_busy: bool,
 }
 
 impl Pace {
     pub(super) fn new(is_member: bool, now: Instant) -> Self {
         let share = if is_member { SHARE_OF_MEMBER } else { SHARE_OF_SINGLE_NODE };
-        Self { share, interval: 0.0, measured: (now, Duration::ZERO), awaited: (0, now) }
+        Self { share, interval: 0.0, measured: (now, Duration::ZERO), awaited: (0, now), is_busy: false }
+    }
+
+    /// Whether the shard used more than its share before the last measurement.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy
     }
 
     /// When the turn after the one that began at `start` may begin; `None` for at once.
@@ -66,7 +75,7 @@ impl Pace {
             let excess = used.saturating_sub(used_before).as_secs_f64() / self.share
                 - (start - measured).as_secs_f64();
             self.interval = (self.interval + GAIN * excess).clamp(0.0, INTERVAL_MAX.as_secs_f64());
-            self.measured = (start, used);
+            (self.measured, self.is_busy) = ((start, used), excess > 0.0);
         }
         if awaited_turns != self.awaited.0 {
             self.awaited = (awaited_turns, start);
@@ -100,7 +109,8 @@ impl Shard {
 
 /// Takes the planned rest. The runtime calls it before it waits for the sockets.
 pub(super) fn take(stats: &ShardStats) {
-    if let Some(time) = REST_UNTIL.take().and_then(|until| until.checked_duration_since(Instant::now())) {
+    let left = REST_UNTIL.take().map(|until| until.saturating_duration_since(Instant::now()));
+    if let Some(time) = left.filter(|time| *time >= REST_MIN) {
         stats.rests.add(1);
         std::thread::sleep(time);
     }
