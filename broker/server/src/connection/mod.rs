@@ -28,7 +28,7 @@ use crate::{
     CloseReason, Shard,
     connection::{
         in_flight::{InFlight, Pending, PendingResult},
-        patience::Patience,
+        patience::{Patience, TRIAL_TIME},
         session::{Queued, Session},
     },
     listen::per_address::AddressSlot,
@@ -280,9 +280,13 @@ impl Connection {
         let continues = if wants_reply { self.patience.borrow_mut().publish() } else { is_command };
         // Large messages gain nothing by sharing writes, and their rate depends on quick acknowledgements.
         let is_patient = continues && message.payload.len() < SHARED_BYTES_MIN;
-        let (receivers, parts_left) =
+        let (receivers, mut parts_left) =
             shard.publish(message, PublishOptions { publication, is_patient }, ticket);
         self.wait_for_subscribers(shard.backpressure.take());
+        if shard.node.is_member && wants_reply && self.patience.borrow_mut().wants_trial(came) {
+            parts_left += 1;
+            shard.complete_part_after(ticket, TRIAL_TIME);
+        }
         if parts_left == 0 && in_flight.len() == 0 {
             drop(in_flight);
             self.last_receivers.set(receivers);

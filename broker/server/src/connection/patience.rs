@@ -3,6 +3,24 @@
 //! A client that waits has a limit for its publishes without a reply, often one, and reaches it again and again. Any delay lowers its rate.
 //! A client that does not wait, such as a Socket.IO server, sets its record in a burst and is usually below it. A *round* ends when
 //! replies are written.
+//!
+//! A client that publishes steadily may get each reply before its next publish, whether it waits or not. A *trial* tells the two apart: the
+//! node holds one reply back.
+
+use std::time::{Duration, Instant};
+
+/// How long a trial delays a reply: for a record that the client does not reach in each short stall.
+pub(super) const TRIAL_TIME: Duration = Duration::from_millis(12);
+
+/// A client with longer gaps between its publishes gets no trial: acknowledgements would not wait for its next one.
+const GAP_MAX: Duration = Duration::from_millis(4);
+
+/// Trials begin this long after the first publish. A connection for one web request gets none.
+const AGE_MIN: Duration = Duration::from_millis(250);
+
+/// A trial follows this many single publishes, and the next one this many times more. A client that waits has four slow replies in its first
+/// million.
+const TRIAL_AFTER: u64 = 16;
 
 /// A client counts as waiting until it has stayed below its record for this many rounds.
 const WAITING_ROUNDS: u16 = 64;
@@ -20,11 +38,15 @@ pub(super) struct Patience {
     /// Rounds since the record was last reached.
     rounds_below: u16,
     waits: bool,
+    /// Publishes in quick succession since one last came before the reply to another.
+    singles: u64,
+    /// The arrivals of the first and of the last publish.
+    span: Option<(Instant, Instant)>,
 }
 
 impl Default for Patience {
     fn default() -> Self {
-        Self { unanswered: 0, record: 1, rounds_below: 0, waits: true }
+        Self { unanswered: 0, record: 1, rounds_below: 0, waits: true, singles: 0, span: None }
     }
 }
 
@@ -33,6 +55,19 @@ impl Patience {
     pub(super) fn publish(&mut self) -> bool {
         self.unanswered = self.unanswered.saturating_add(1);
         !self.waits
+    }
+
+    /// Whether to delay the reply to the publish that was just counted, which arrived at this time.
+    pub(super) fn wants_trial(&mut self, came: Instant) -> bool {
+        let (first, last) = self.span.unwrap_or((came, came));
+        self.span = Some((first, came));
+        let is_quick = came < last + GAP_MAX && came >= first + AGE_MIN;
+        if self.record > 1 || self.unanswered > 1 {
+            self.singles = 0;
+            return false;
+        }
+        self.singles += u64::from(is_quick);
+        is_quick && self.singles > 1 && TRIAL_AFTER.pow(self.singles.ilog(TRIAL_AFTER)) == self.singles
     }
 
     /// All replies are written, except those of this many requests.
@@ -84,6 +119,36 @@ mod tests {
     #[test]
     fn a_client_with_occasional_bursts_is_patient() {
         assert_eq!(patient_rounds([3, 1, 1, 2, 1].repeat(1000)), 4999);
+    }
+
+    /// The trials and the patient publishes of a client with this gap between its publishes. Other replies come before the next one.
+    fn steady(publishes: usize, gap: Duration, waits: bool) -> (usize, usize) {
+        let (mut patience, mut now) = (Patience::default(), Instant::now());
+        let (mut trials, mut patient) = (0, 0);
+        for _ in 0..publishes {
+            now += gap;
+            patient += usize::from(patience.publish());
+            let is_trial = patience.wants_trial(now);
+            trials += usize::from(is_trial);
+            if waits || !is_trial {
+                patience.written(0);
+            }
+        }
+        (trials, patient)
+    }
+
+    /// Such a client once counted as waiting, and each of its messages needed two datagrams more.
+    #[test]
+    fn a_steady_client_that_does_not_wait_is_found_by_a_trial() {
+        let (trials, patient) = steady(10_000, Duration::from_millis(3), false);
+        assert!(trials <= 10 && patient > 9700, "{trials} trials, {patient} patient");
+    }
+
+    #[test]
+    fn trials_of_a_client_that_waits_become_rare() {
+        assert_eq!(steady(1_000_000, Duration::from_millis(1), true), (4, 0));
+        assert_eq!(steady(1000, GAP_MAX, true), (0, 0));
+        assert_eq!(steady(100, Duration::from_millis(1), true), (0, 0), "a short connection");
     }
 
     #[test]

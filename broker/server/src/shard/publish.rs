@@ -101,6 +101,16 @@ impl Shard {
         }
     }
 
+    /// Completes a part of a publish of this shard after some time, without receivers.
+    #[cold]
+    pub(crate) fn complete_part_after(&self, ticket: Ticket, time: Duration) {
+        let node = Arc::clone(&self.node);
+        self.node.tasks.spawn_local("delayed reply", async move {
+            tokio::time::sleep(time).await;
+            node.inboxes[ticket.shard()].push(Envelope::Delivered(ticket, 0, None));
+        });
+    }
+
     /// The node of this shard.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
