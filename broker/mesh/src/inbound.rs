@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Age, Nanos, Ring};
+use super::{Age, Nanos, Ring, ring::fit};
 
 /// What to do with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,7 @@ impl Inbound {
         receivers.clear();
         while let Some((count, 0)) = self.unacked.front().copied() {
             receivers.push(count);
+            fit(&mut self.acked_counts, 1);
             self.acked_counts.push_back(count);
             self.unacked.pop_front();
             self.acked += 1;
@@ -123,7 +124,7 @@ impl Inbound {
         let Some(first) = self.age.tick(now, self.ring.next()) else { return };
         self.ring.forget_before(first);
         self.forget_counts();
-        self.acked_counts.shrink_to(2 * self.acked_counts.len());
+        fit(&mut self.acked_counts, 0);
     }
 }
 

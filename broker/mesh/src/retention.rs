@@ -34,6 +34,6 @@ impl Age {
 pub struct RecentBounds {
     /// Bytes of all origins together. Messages that a node may lack do not count.
     pub bytes_max: usize,
-    /// Messages stay at least this long. They are dropped when they are two to three times as old.
+    /// Messages stay at least this long, if the cluster has such clients. They are dropped when they are two to three times as old.
     pub time: Nanos,
 }

@@ -33,6 +33,16 @@ pub(crate) fn held_bytes(frame: &Bytes) -> usize {
     frame.len() + ENTRY_BYTES
 }
 
+/// Makes room for `more` items, and keeps the spare capacity of a long queue small. A queue that wraps around touches all of it.
+pub(crate) fn fit<T>(queue: &mut VecDeque<T>, more: usize) {
+    let needed = queue.len() + more;
+    if needed > queue.capacity() {
+        queue.reserve_exact(more + needed / 4);
+    } else if queue.capacity() > 1024 + needed * 8 / 5 {
+        queue.shrink_to(needed + needed / 4);
+    }
+}
+
 impl Ring {
     /// An empty ring whose first frame will be number `first`.
     pub fn new(first: u64) -> Self {
@@ -87,6 +97,7 @@ impl Ring {
     pub fn push(&mut self, frame: Bytes, arrival: u64) -> u64 {
         self.bytes += held_bytes(&frame);
         self.needed_bytes += held_bytes(&frame);
+        fit(&mut self.frames, 1);
         self.frames.push_back(Entry { frame, arrival });
         self.next() - 1
     }
@@ -114,9 +125,13 @@ impl Ring {
     /// Drops the frames before number `first`.
     pub fn forget_before(&mut self, first: u64) {
         while self.first < first && self.forget_one().is_some() {}
-        if self.frames.len() * 4 < self.frames.capacity() && self.frames.capacity() > 1024 {
-            self.frames.shrink_to(self.frames.len() * 2);
-        }
+        fit(&mut self.frames, 0);
+    }
+
+    /// Drops the frames that are stored only for resuming clients, and have arrived before this number.
+    pub fn forget_recent_before(&mut self, arrival: u64) {
+        let earlier = self.frames.partition_point(|held| held.arrival < arrival) as u64;
+        self.forget_before(self.needed.min(self.first + earlier));
     }
 
     /// Drops the oldest frames until at most `bytes_max` remain.
@@ -137,6 +152,20 @@ impl Ring {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// After short messages, a few long ones once kept megabytes of unused entries.
+    #[test]
+    fn entries_take_no_more_memory_than_is_counted() {
+        let mut ring = Ring::new(1);
+        for (count, len) in [(70_000, 1), (3000, 4000)] {
+            for _ in 0..count {
+                ring.push(vec![0; len].into(), 0);
+                ring.forget_above(70_000 * ENTRY_BYTES);
+                let spent = ring.frames.capacity().saturating_sub(1100) * size_of::<Entry>();
+                assert!(spent <= ring.frames.len() * ENTRY_BYTES, "{spent} bytes for {}", ring.frames.len());
+            }
+        }
+    }
 
     #[test]
     fn frames_keep_their_numbers_while_old_ones_are_dropped() {

@@ -25,6 +25,7 @@ use crate::{
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
+    resume::demand::Demand,
     settings::without_effect::SettingsWithoutEffect,
     shard::{
         drain::DrainPlan,
@@ -95,6 +96,7 @@ pub struct Node {
     pub single_node_plane: OnceLock<ExchangeSettings>,
     /// Number of shards with connections that get message numbers.
     pub(super) numbered: AtomicU64,
+    pub(super) demand: Demand,
     /// The node's lease.
     pub gate: Gate,
     /// Asks other nodes about their subscriptions. Set once, on a member of a cluster.
@@ -144,6 +146,7 @@ impl Node {
             has_plane: AtomicBool::new(is_member),
             single_node_plane: OnceLock::new(),
             numbered: AtomicU64::new(0),
+            demand: Demand::default(),
             gate: if is_member { Gate::of_member() } else { Gate::of_single_node() },
             census: OnceLock::new(),
             lists: WaitingLists::default(),

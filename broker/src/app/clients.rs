@@ -53,6 +53,18 @@ impl ClientPort for NodeClients {
         self.node.clients()
     }
 
+    fn messages(&self) -> u64 {
+        self.node.total(|stats| stats.published.get() + stats.delivered.get())
+    }
+
+    fn has_resuming_clients(&self) -> bool {
+        self.node.has_resuming_clients()
+    }
+
+    fn expect_resuming_clients(&self) {
+        self.node.expect_resuming_clients();
+    }
+
     fn connect(&self) -> Option<ClientEnd> {
         self.node.connect(Form::Bytes).ok()
     }

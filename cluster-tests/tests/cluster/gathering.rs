@@ -1,6 +1,6 @@
-//! Nodes save datagrams and wake-ups for publishers that do not wait for their replies.
+//! Nodes save datagrams, writes and wake-ups.
 
-use std::process::Command;
+use std::{fs, process::Command, thread};
 
 use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, carillon_binary, command};
 use carillon_proto::resp::Value;
@@ -38,4 +38,53 @@ fn a_busy_shard_rests_unless_its_publishers_wait() {
     };
     assert_eq!(rests_after(["--pipeline", "1"]), 0);
     assert!((0..30).any(|_| rests_after(["--rate", "50000"]) > 0));
+}
+
+/// Nothing follows the last batch of a series, and its outboxes wait.
+#[test]
+fn gathered_messages_leave_without_further_ones() {
+    let cluster = Cluster::form(ClusterSettings { shards: 1, ..ClusterSettings::with_default_times(1) });
+    let connect = || Wire::connect(cluster.nodes[0].client);
+    let (mut publisher, mut subscribers) = (connect(), [(); 20].map(|()| connect()));
+    subscribers.iter_mut().for_each(|subscriber| drop(subscriber.ask(&["subscribe", "news"])));
+    let writes = || cluster.nodes[0].metric("carillon_writes_total").expect("the metric") as usize;
+    let batches = 300;
+    let mut has_gathered = || {
+        let before = writes();
+        for _ in 0..batches {
+            publisher.send(&command(&["publish", "news", "x"]).repeat(5));
+            (0..5).for_each(|_| assert_eq!(publisher.receive(), Value::Integer(20)));
+        }
+        subscribers
+            .iter_mut()
+            .for_each(|subscriber| (0..5 * batches).for_each(|_| drop(subscriber.receive())));
+        writes() - before < batches * 20 / 2
+    };
+    assert!((0..100).any(|_| has_gathered()));
+}
+
+/// How often the threads of the cluster's processes have gone to sleep.
+fn sleeps(cluster: &Cluster) -> u64 {
+    let pids = cluster.nodes.iter().map(|node| node.pid().expect("it runs"));
+    let threads = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten());
+    let count = |status: String| -> Option<u64> {
+        status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse().ok()
+    };
+    threads.filter_map(|thread| count(fs::read_to_string(thread.path().join("status")).ok()?)).sum()
+}
+
+/// With a timer each for leases, heartbeats, elections and keep-alives it was 420.
+#[test]
+fn an_idle_cluster_wakes_up_less_than_280_times_a_second() {
+    let settings = ClusterSettings { shards: 1, is_direct: true, ..ClusterSettings::with_default_times(3) };
+    let cluster = Cluster::form(settings);
+    // After a slow sync, leases are more frequent for up to a minute.
+    let mut rates = Vec::new();
+    let is_quiet = (0..45).any(|_| {
+        let before = sleeps(&cluster);
+        thread::sleep(ms(2000));
+        rates.push(sleeps(&cluster).saturating_sub(before) / 2);
+        rates.last() < Some(&280)
+    });
+    assert!(is_quiet, "{rates:?}");
 }

@@ -127,3 +127,40 @@ fn a_client_that_changes_nodes_during_a_completion_gets_no_duplicates() {
         kept.received.iter().filter(|(_, count)| **count > 1).map(|(name, _)| name).collect();
     assert!(doubles.is_empty(), "{} of {} messages came twice: {doubles:?}", doubles.len(), MESSAGES + 1);
 }
+
+/// Nodes drop recent messages after some leases, unless they have heard of a client that may resume. This one is at a follower for a moment.
+#[test]
+fn a_client_resumes_at_a_node_that_has_never_had_such_a_client() {
+    let settings = ClusterSettings::of(3);
+    let (lease, cluster) = (settings.lease, Cluster::form(settings));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (mut kept, mut subscriber) = (Kept::default(), connect(&cluster, first));
+    subscriber.send(&command(&["carillon", "subscribe", "channels", "1", "news"]));
+    while kept.seen.is_empty() {
+        kept.take(&subscriber.receive());
+    }
+    drop(subscriber);
+    let mut publisher = Wire::connect(cluster.nodes[second].client);
+    publisher.ask(&["publish", "news", "missed"]);
+    std::thread::sleep(4 * lease);
+    let mut subscriber = connect(&cluster, second);
+    subscriber.send(&command(&kept.resume()));
+    while !kept.received.contains_key("missed") {
+        kept.take(&subscriber.receive());
+    }
+}
+
+#[test]
+fn without_resuming_clients_recent_messages_are_dropped_early() {
+    let settings = ClusterSettings::with_default_times(3);
+    let (lease, cluster) = (settings.lease, Cluster::form(settings));
+    let follower = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
+    let mut client = connect(&cluster, follower);
+    client.ask(&["publish", "news", "dropped"]);
+    // Asking earlier would announce such a client.
+    std::thread::sleep(5 * lease);
+    client.send(&command(&Kept::default().resume()));
+    let refusal = client.receive();
+    assert!(matches!(&refusal, Value::Error(text) if text.starts_with("GAP")), "{refusal:?}");
+}

@@ -296,6 +296,9 @@ pub struct LeaseRequest {
     /// Whether the latest changes of the node's clients were slow, if there were some. Since version 8.
     #[prost(bool, optional, tag = "12")]
     pub are_changes_slow: Option<bool>,
+    /// Whether clients of the node may resume at another one. Older versions do not send it, which counts as true.
+    #[prost(bool, optional, tag = "13")]
+    pub has_resuming_clients: Option<bool>,
 }
 
 /// The leader's answer.
@@ -328,6 +331,9 @@ pub struct LeaseReply {
     /// Index up to which the leader's log is committed and on disk.
     #[prost(uint64, tag = "11")]
     pub kept: u64,
+    /// Whether any member has reported such clients. Older versions do not send it, which counts as true.
+    #[prost(bool, optional, tag = "12")]
+    pub has_resuming_clients: Option<bool>,
 }
 
 /// Asks for a change of the view.

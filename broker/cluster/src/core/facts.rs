@@ -13,12 +13,16 @@ pub struct Facts<'a> {
     pub now: Nanos,
     /// The time for keys, in milliseconds since 1970.
     pub unix_ms: u64,
+    /// How long a request for a lease that is due may wait for another input, which is usually a heartbeat.
+    pub renewal_slack: Nanos,
     /// The node's role in Raft.
     pub role: &'a Role,
     /// The replicated state, as far as this node has applied the log.
     pub state: &'a ClusterState,
     /// The keys as far as it has applied the log, and the requests of its clients that wait.
     pub keys: &'a NodeKeys,
+    /// Whether clients of this node may resume at another one.
+    pub has_resuming_clients: bool,
     /// The nodes with a link, each with its version of the peer protocol.
     pub links: &'a BTreeMap<u64, u32>,
     /// This node's log.

@@ -63,6 +63,8 @@ pub(super) struct Leader {
     leases: LeaderLeases,
     absences: Absences,
     next_round: Nanos,
+    /// At the last round, every member had a fresh lease and there was nothing to write.
+    is_calm: bool,
     /// One at a time, so that the next one sees the result.
     duty: Option<Duty>,
     /// Evictions that have been logged: a leader that has lost its majority retries until it notices.
@@ -71,6 +73,8 @@ pub(super) struct Leader {
     is_one_leaving: bool,
     /// Members that leave and will not return.
     departing: BTreeSet<u64>,
+    /// Until when members are told that one has resuming clients. Each of them asks within a lease.
+    resuming_until: Nanos,
 }
 
 impl Leader {
@@ -92,10 +96,12 @@ impl Leader {
                 leases: leases.with_log_end(role.last_log_index),
                 absences: Absences::default(),
                 next_round: now,
+                is_calm: false,
                 duty: None,
                 announced: BTreeSet::new(),
                 is_one_leaving: false,
                 departing: BTreeSet::new(),
+                resuming_until: 0,
             });
             slowness.begin();
             cx.outputs.push(Output::Elected);
@@ -106,13 +112,14 @@ impl Leader {
         &self.leases
     }
 
-    pub(super) fn next_round(&self) -> Nanos {
-        self.next_round
+    /// When the next round must happen. In a calm cluster it waits for the requests for leases, which come within `renewal_max`.
+    pub(super) fn next_wake(&self, renewal_max: Nanos) -> Nanos {
+        self.next_round + if self.is_calm { renewal_max.saturating_sub(ROUND) } else { 0 }
     }
 
     /// Makes the next round due.
     pub(super) fn hurry(&mut self) {
-        self.next_round = 0;
+        (self.next_round, self.is_calm) = (0, false);
     }
 
     /// Performs a round, if it is due.
@@ -132,6 +139,7 @@ impl Leader {
             return;
         }
         let next = overdue.first().map(|key| self.evict(*key)).or_else(|| self.look_after_voters(cx));
+        self.is_calm = next.is_none() && self.leases.are_fresh(&state.view, now);
         if let Some((duty, change)) = next {
             self.duty = Some(duty);
             cx.outputs.push(Output::Write(change, PendingWrite(Purpose::Round { term: role.term })));
@@ -206,6 +214,9 @@ impl Leader {
         }
         cx.outputs.push(Output::NoteDurable { node: request.node, index: request.kept });
         self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied);
+        if request.has_resuming_clients != Some(false) {
+            self.resuming_until = now + cx.settings.times.lease;
+        }
         let asking = Asking {
             by: (request.node, request.incarnation),
             echo: request.echo_ns,
@@ -229,6 +240,7 @@ impl Leader {
             is_condemned: matches!(grant, Grant::Refused(Denial::Condemned(_))),
             leader: cx.settings.node,
             kept: log.durable,
+            has_resuming_clients: Some(now < self.resuming_until),
         })
     }
 

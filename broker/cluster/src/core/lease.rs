@@ -351,6 +351,14 @@ impl LeaderLeases {
         overdue
     }
 
+    /// Whether every member of the view has got a lease within half of its length.
+    pub(super) fn are_fresh(&self, view: &View, now: Nanos) -> bool {
+        view.members.iter().all(|(node, incarnation)| {
+            let member = self.members.get(&(*node, *incarnation));
+            member.is_some_and(|member| now.saturating_sub(member.granted) < self.times.lease / 2)
+        })
+    }
+
     /// For each member of the view with changes, whether they are slow.
     pub(super) fn changes(&self, view: &View, now: Nanos) -> impl Iterator<Item = bool> {
         let is_recent = move |member: &Member| now.saturating_sub(member.heard) < self.times.eviction;
@@ -653,18 +661,18 @@ mod tests {
         assert_eq!(condemned(judge(&view, &three, &[(2, &[3])], &[])), 3, "it has no vote");
     }
 
-    #[test]
-    fn no_member_that_the_majority_needs_is_evicted() {
-        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3, 4, 5]));
-        assert_eq!(judge(&view, &voters, &[(2, &[3]), (3, &[2])], &[(1, 2)]), None);
-    }
-
     /// The first survivor that reported its lost link to a dead leader once had to leave, if it had the higher number.
     #[test]
     fn a_lost_link_to_a_silent_member_is_not_the_fault_of_the_other_end() {
         let (view, voters) = (view(&[1, 2, 3, 4, 5]), Voters::from([1, 2, 3, 4, 5]));
         assert_eq!(condemned(judge(&view, &voters, &[(5, &[2])], &[])), 2);
         assert_eq!(condemned(judge(&view, &voters, &[(5, &[2, 3])], &[])), 3);
+    }
+
+    #[test]
+    fn no_member_that_the_majority_needs_is_evicted() {
+        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3, 4, 5]));
+        assert_eq!(judge(&view, &voters, &[(2, &[3]), (3, &[2])], &[(1, 2)]), None);
     }
 
     #[test]

@@ -259,12 +259,13 @@ impl Lifecycle {
         self.proceed(now, actions);
     }
 
-    /// When to wake it without an event.
-    pub(super) fn next_wake(&self) -> Option<Nanos> {
+    /// When to wake it without an event. A request for a lease waits for one for `slack`.
+    pub(super) fn next_wake(&self, slack: Nanos) -> Option<Nanos> {
         match &self.phase {
             Phase::Entering { is_asked: false, next } if !self.is_draining => Some(*next),
             Phase::In(stay) => {
-                Some(stay.until.map_or(stay.next_request, |until| until.min(stay.next_request)))
+                let request = stay.next_request + slack;
+                Some(stay.until.map_or(request, |until| until.min(request)))
             }
             Phase::Entering { .. } | Phase::Over => None,
         }
@@ -706,7 +707,7 @@ mod tests {
     #[test]
     fn an_expired_lease_is_not_extended() {
         let mut member = Member::serving();
-        assert_eq!(member.life.next_wake(), Some(101));
+        assert_eq!(member.life.next_wake(0), Some(101));
         let actions = member.lease(2503, 2500, true);
         assert!(fenced(&actions).contains("the lease expired"));
         assert!(actions.contains(&Action::Begin(11)) && actions.contains(&Action::Enter(11)), "{actions:?}");
@@ -836,8 +837,8 @@ mod tests {
         for _ in 0..7 {
             member.view(now, None);
             let incarnation = member.life.incarnation();
-            pauses.push(member.life.next_wake().map_or(0, |at| at.saturating_sub(now)));
-            now = member.life.next_wake().unwrap_or(now).max(now);
+            pauses.push(member.life.next_wake(0).map_or(0, |at| at.saturating_sub(now)));
+            now = member.life.next_wake(0).unwrap_or(now).max(now);
             member.at(now, Event::Wake);
             member.view(now + 1, Some(incarnation));
             now += 10;
@@ -846,7 +847,7 @@ mod tests {
         now += SHORT_STAY * TIMES.eviction;
         member.lease(now, 2500, true);
         member.view(now, None);
-        assert_eq!(member.life.next_wake(), None, "at once: it is asked already");
+        assert_eq!(member.life.next_wake(0), None, "at once: it is asked already");
     }
 
     #[test]
@@ -862,7 +863,7 @@ mod tests {
         let mut member = Member::serving();
         member.at(5, Event::Drain);
         assert!(fenced(&member.view(6, None)).contains("does not contain this node"));
-        assert_eq!((member.life.next_wake(), member.life.incarnation()), (None, 0));
+        assert_eq!((member.life.next_wake(0), member.life.incarnation()), (None, 0));
         let late = Event::Entered { incarnation: 10, epoch: 9 };
         assert!(member.at(7, late).is_empty());
     }

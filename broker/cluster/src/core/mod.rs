@@ -59,7 +59,7 @@ pub struct CoreSettings {
     pub addr: String,
     /// Lease and eviction time.
     pub times: LeaseTimes,
-    /// Interval of the requests for a lease.
+    /// Shortest interval of the requests for a lease.
     pub renewal: Nanos,
     /// Absence after which a member is removed permanently.
     pub dead_after: Nanos,
@@ -70,7 +70,7 @@ pub struct CoreSettings {
 /// What happens to a member. `A` identifies the sender of a request, which waits for the reply.
 #[derive(Debug)]
 pub enum Input<A> {
-    /// The time of [`Core::next_wake`] has come, or a client has a request for which the core [waits](Core::wants_keys).
+    /// The time of [`Core::next_wake`] has come, a client has a request for which the core [waits](Core::wants_keys), or the node is awake anyway.
     Wake,
     /// The log contains another view. All views arrive in order, unless a snapshot replaces some.
     View(View),
@@ -115,6 +115,8 @@ pub enum Output<A> {
     Install(View, Voters),
     /// The lease lasts until this time.
     Prolong(Nanos),
+    /// Keep recent messages for their whole time: clients of some node may resume here.
+    KeepRecent,
     /// Accept clients.
     Open,
     /// Stop deliveries, acknowledgements and replies, and disconnect all clients, for this reason.
@@ -332,12 +334,18 @@ impl Core {
     }
 
     /// When to pass [`Input::Wake`], unless another input comes first.
-    pub fn next_wake(&self) -> Option<Nanos> {
-        let round = self.leader.as_ref().map(Leader::next_round);
-        [self.life.next_wake(), round, self.departure.next_wake(), self.forwarding.next_wake()]
-            .into_iter()
-            .flatten()
-            .min()
+    pub fn next_wake(&self, facts: &Facts<'_>) -> Option<Nanos> {
+        let renewal_max = self.settings.renewal + facts.renewal_slack;
+        let round = self.leader.as_ref().map(|leader| leader.next_wake(renewal_max));
+        [
+            self.life.next_wake(facts.renewal_slack),
+            round,
+            self.departure.next_wake(),
+            self.forwarding.next_wake(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Whether to pass [`Input::Wake`] when a client has a request about keys. Otherwise it goes with the next question.

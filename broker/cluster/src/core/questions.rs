@@ -72,6 +72,7 @@ pub(super) fn lease<A>(question: LeaseQuestion, change_times: &mut ChangeTimes, 
         unlinked,
         applied: Some(cx.facts.log.applied),
         are_changes_slow: change_times.are_slow(cx.settings.times.eviction, asked),
+        has_resuming_clients: Some(cx.facts.has_resuming_clients),
     };
     cx.outputs.push(Output::Ask {
         to: leader_term.leader,
@@ -113,6 +114,9 @@ pub(super) fn take_reply<A>(
             // The next leader needs this if the current one dies. Older versions do not send it.
             if reply.leader != 0 {
                 cx.outputs.push(Output::NoteDurable { node: reply.leader, index: reply.kept });
+            }
+            if reply.has_resuming_clients != Some(false) {
+                cx.outputs.push(Output::KeepRecent);
             }
             Event::Lease { incarnation, leader_term, asked, reply }
         }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use carillon_keys::{Batch, NodeKeys, Proposal, Proposer, Rules};
-use carillon_proto::peer::{EnterRequest, KeysReply, KeysRequest, Refusal, VERSION, VERSION_WITH_KEYS};
+use carillon_proto::peer::{
+    EnterRequest, KeysReply, KeysRequest, LeaseRequest, Refusal, VERSION, VERSION_WITH_KEYS,
+};
 use carillon_raft::{ClusterState, DurableLogs, Member, Role};
 use prost::Message as _;
 
@@ -42,7 +44,18 @@ impl TestLeader {
     fn outputs(&mut self, input: Input<()>) -> Vec<Output<()>> {
         let Self { core, role, state, links, keys } = self;
         let (log, logs, mut outputs) = (LogPositions::default(), &DurableLogs::default(), Vec::new());
-        let facts = Facts { now: 1, unix_ms: 99, role, state, keys, links, log, logs };
+        let facts = Facts {
+            now: 1,
+            unix_ms: 99,
+            renewal_slack: 0,
+            role,
+            state,
+            keys,
+            has_resuming_clients: false,
+            links,
+            log,
+            logs,
+        };
         core.handle(&facts, input, &mut || 10, &mut outputs);
         outputs
     }
@@ -206,4 +219,49 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
     assert_eq!((leader, node.readers_at(7)), (2, 0));
     node.handle(written(new, 9));
     assert_eq!(node.readers_at(9), 1);
+}
+
+#[test]
+fn a_lease_and_a_round_wait_for_another_input_only_while_all_leases_are_fresh() {
+    const MS: Nanos = 1_000_000;
+    let TestLeader { core, role, state, links, keys } = &TestLeader::new();
+    let times = LeaseTimes { lease: 2500 * MS, eviction: 3500 * MS };
+    let mut core = Core::new(CoreSettings { times, renewal: 150 * MS, ..core.settings.clone() });
+    let (log, logs) = (LogPositions::default(), &DurableLogs::default());
+    // Returns whether it asks for its lease, and its next wake-up.
+    let mut at = |ms: u64, input: Input<()>| {
+        let (now, renewal_slack, has_resuming_clients) = (ms * MS, 120 * MS, false);
+        let facts = Facts {
+            now,
+            unix_ms: 0,
+            renewal_slack,
+            role,
+            state,
+            keys,
+            has_resuming_clients,
+            links,
+            log,
+            logs,
+        };
+        let mut outputs = Vec::new();
+        core.handle(&facts, input, &mut || 10, &mut outputs);
+        let is_lease =
+            |output: &Output<()>| matches!(output, Output::Ask { request: request::Kind::Lease(_), .. });
+        (outputs.iter().any(is_lease), core.next_wake(&facts).map(|wake| wake / MS))
+    };
+    at(5000, Input::Role);
+    assert_eq!(at(5000, Input::View(state.view.clone())), (true, Some(5100)), "nobody has a lease");
+    for node in [2, 3, 1] {
+        let request = LeaseRequest {
+            node,
+            incarnation: 10 * node,
+            term: 1,
+            echo_ns: 5000 * MS,
+            ..LeaseRequest::default()
+        };
+        at(5001, Input::Request((), request::Kind::Lease(request)));
+    }
+    assert_eq!(at(5100, Input::Wake), (false, Some(5270)));
+    assert_eq!(at(5240, Input::Wake), (true, Some(5510)), "a heartbeat");
+    assert_eq!(at(6300, Input::Wake), (true, Some(6400)), "the members have become silent");
 }

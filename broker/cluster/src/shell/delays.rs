@@ -1,18 +1,23 @@
 //! Checks whether disk and network are fast enough for elections, and warns early.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use carillon_mesh::quic::Link;
 use carillon_raft::LeaseBudget;
+use carillon_system::chores;
 
 use super::ClusterNode;
 use crate::status::DelaysStatus;
 
-/// Interval of the checks.
-const ROUND: Duration = Duration::from_secs(1);
-
 /// Interval of repeated warnings.
 const REPEAT: Duration = Duration::from_secs(60);
+
+/// With more messages a second, requests for leases do not wait. That would save little, and the node survives an interruption that is up to a
+/// quarter of a second longer.
+const QUIET_MESSAGES_MAX: u64 = 100;
 
 /// The speed of this node's disk and links, and the required speed of the disk.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +29,8 @@ pub struct Delays {
     pub disk_sync_max: Option<Duration>,
     /// The longest round trip to a node of the view.
     pub round_trip: Duration,
+    /// How long a request for a lease may wait for a heartbeat.
+    renewal_slack: Duration,
 }
 
 impl Delays {
@@ -42,10 +49,12 @@ impl ClusterNode {
             lease_ms: self.settings.times.lease / 1_000_000,
             renewal_ms: self.settings.renewal.as_millis() as u64,
         };
+        let disk_sync = raft.sync_times().slowest();
         Some(Delays {
-            disk_sync: raft.sync_times().slowest(),
+            disk_sync,
             disk_sync_max: raft.times().disk_sync_max(round_trip, budget),
             round_trip,
+            renewal_slack: raft.times().renewal_slack(disk_sync, round_trip, budget),
         })
     }
 
@@ -67,15 +76,19 @@ impl ClusterNode {
         })
     }
 
-    /// Warns if disk or network are too slow, or if Raft cannot commit.
+    /// Warns if disk or network are too slow, or if Raft cannot commit. Also decides how long requests for leases may wait.
     pub(super) async fn watch_delays(self: Arc<Self>) {
-        let mut interval = tokio::time::interval(ROUND);
-        let (mut slow_warned, mut stuck_warned) = (None, None);
+        let mut interval = chores::every(chores::SECOND);
+        let (mut slow_warned, mut stuck_warned, mut messages) = (None, None, 0);
         let eviction = Duration::from_nanos(self.settings.times.eviction);
         loop {
             let now = interval.tick().await;
             let is_due = |warned: Option<tokio::time::Instant>| warned.is_none_or(|at| now - at >= REPEAT);
             let Some(delays) = self.delays() else { continue };
+            let before = std::mem::replace(&mut messages, self.clients.messages());
+            let is_quiet = messages.saturating_sub(before) <= QUIET_MESSAGES_MAX;
+            let slack = if is_quiet { delays.renewal_slack } else { Duration::ZERO };
+            self.renewal_slack.store(slack.as_nanos() as u64, Ordering::Relaxed);
             if !delays.are_fine() && is_due(slow_warned) {
                 slow_warned = Some(now);
                 tracing::warn!(

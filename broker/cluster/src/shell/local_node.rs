@@ -22,6 +22,12 @@ pub trait ClientPort {
     fn fence(&self);
     /// Number of clients.
     fn count(&self) -> usize;
+    /// Number of messages that clients have published or received so far.
+    fn messages(&self) -> u64;
+    /// Whether clients get message numbers, with which they may resume at another node.
+    fn has_resuming_clients(&self) -> bool;
+    /// Some node has such clients.
+    fn expect_resuming_clients(&self);
     /// Connects a client from the process of another node; `None` if this node does not accept it.
     fn connect(&self) -> Option<ClientEnd>;
 }

@@ -1,6 +1,10 @@
 //! Runs the [`Core`](crate::Core): collects its inputs, and executes its outputs.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use carillon_mesh::{
     PlaneCommand, PlaneEvent,
@@ -39,7 +43,7 @@ impl ClusterNode {
             let (wake, wants_keys) = self.with_facts(membership, |facts| {
                 let mut core = lock(&membership.core);
                 core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
-                (core.next_wake(), core.wants_keys())
+                (core.next_wake(facts), core.wants_keys())
             });
             if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
                 return ended;
@@ -76,9 +80,11 @@ impl ClusterNode {
         decide(&Facts {
             now: clock::now_ns(),
             unix_ms: clock::unix_ms(),
+            renewal_slack: self.renewal_slack.load(Ordering::Relaxed),
             role: &role,
             state: &state,
             keys: self.clients.keys(),
+            has_resuming_clients: self.clients.has_resuming_clients(),
             links: &links,
             log,
             logs: raft.logs(),
@@ -94,6 +100,7 @@ impl ClusterNode {
             }
             Output::Install(view, voters) => drop(self.plane.send(PlaneCommand::Install { view, voters })),
             Output::Prolong(until) => self.clients.prolong(until),
+            Output::KeepRecent => self.clients.expect_resuming_clients(),
             Output::Open => {
                 self.clients.open();
                 let view = self.view();

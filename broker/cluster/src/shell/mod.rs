@@ -116,6 +116,8 @@ pub struct ClusterNode {
     peers: KnownPeers,
     consent: Consent,
     majority: LostMajority,
+    /// The latest [`Facts::renewal_slack`](crate::Facts::renewal_slack).
+    renewal_slack: AtomicU64,
     foreign: ForeignClusters,
     /// Held while names are listed for another node.
     census: tokio::sync::Mutex<()>,
@@ -164,6 +166,7 @@ impl ClusterNode {
             peers: KnownPeers::default(),
             consent: Consent::default(),
             majority: LostMajority::default(),
+            renewal_slack: AtomicU64::default(),
             foreign: ForeignClusters::default(),
             census: tokio::sync::Mutex::default(),
             next_host: AtomicUsize::default(),

@@ -43,10 +43,15 @@ impl ClusterNode {
                 reply::Kind::Status(NodeStatus { json: serde_json::json!(self.status().await).to_string() })
             }
             _ if !is_member => refuse(Refusal::lasting("only members of the cluster may send this request")),
-            request::Kind::Raft(request) => match serve_rpc(&membership.raft, request).await {
-                Ok(body) => reply::Kind::Raft(RaftPayload { body }),
-                Err(error) => refuse(Refusal::temporary(error)),
-            },
+            request::Kind::Raft(request) => {
+                let answer = serve_rpc(&membership.raft, request).await;
+                // A request for a lease that is due shares the datagram of the answer.
+                self.input(Input::Wake);
+                match answer {
+                    Ok(body) => reply::Kind::Raft(RaftPayload { body }),
+                    Err(error) => refuse(Refusal::temporary(error)),
+                }
+            }
             request::Kind::Query(query) => self.answer_query(query).await,
             request::Kind::CompletionQuery(query) => self.answer_completion_query(query).await,
             request::Kind::CompletionFetch(fetch) => {

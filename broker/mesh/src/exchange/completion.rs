@@ -227,6 +227,8 @@ impl Departed {
 impl<T> Exchange<T> {
     /// Stores the messages of an incarnation that has left the view, or that this node no longer receives.
     pub(super) fn depart(&mut self, key: NodeIncarnation, origin: Origin, now: Nanos) {
+        // It may have had clients of which nobody has heard yet.
+        self.keep_recent(now);
         let Origin { inbound, seen_since, companions, voters_index, .. } = origin;
         if inbound.is_none() && self.departed.contains_key(&key) {
             return;

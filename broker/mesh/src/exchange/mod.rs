@@ -3,7 +3,7 @@
 
 mod completion;
 mod events;
-pub(crate) mod frames;
+mod frames;
 mod recent;
 mod streams;
 #[cfg(test)]
@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::{Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
+use super::{Age, Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
 use completion::Departed;
 pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
 pub use events::{PlaneEvent, PlaneProgress};
 use frames::Frames;
 pub use recent::{NO_NODE, origin};
-pub use streams::{ACK_DELAY, PublishOptions};
+pub use streams::PublishOptions;
 
 /// An incarnation of a node: the node's id and the number of the incarnation.
 pub type NodeIncarnation = (u64, u64);
@@ -88,6 +88,7 @@ struct Origin {
     repeats_after: Option<u64>,
     /// Its last message whose publisher waits for the reply.
     awaited: u64,
+    frames: Frames,
 }
 
 /// The changes of a new view for the streams between nodes.
@@ -136,6 +137,10 @@ pub struct Exchange<T> {
     in_since: u64,
     /// Number of messages of all origins that have arrived.
     arrivals: u64,
+    /// Until when a client may want to resume.
+    recent_until: Nanos,
+    /// The age of the arrivals, for the time after that.
+    unwanted: Age,
     origins: BTreeMap<NodeIncarnation, Origin>,
     departed: BTreeMap<NodeIncarnation, Departed>,
 }
@@ -158,6 +163,8 @@ impl<T> Exchange<T> {
             outbound: outbound(0, &settings),
             in_since: 0,
             arrivals: 0,
+            recent_until: 0,
+            unwanted: Age::new(1, settings.lease),
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
         }
@@ -261,6 +268,7 @@ impl<T> Exchange<T> {
                     voters_index: 0,
                     repeats_after: None,
                     awaited: 0,
+                    frames: Frames::default(),
                 }
             });
             origin.companions.extend(&companions);
@@ -398,6 +406,7 @@ impl<T> Exchange<T> {
             .for_each(|inbound| inbound.age(now));
         self.outbound.tick(now);
         self.trim();
+        self.forget_unwanted(now);
         let (stored_time, ring_time) = (2 * self.settings.stored_time(), self.settings.ring_time);
         self.departed.retain(|_, departed| !departed.is_older_than(stored_time, now));
         // After this time, no node of the view lacks a message from the time of these voters: it would have

@@ -13,13 +13,16 @@ use super::{
     Exchange, NodeIncarnation,
     completion::{Departed, End},
 };
-use crate::{Inbound, Ring, ring::held_bytes};
+use crate::{Inbound, Nanos, Ring, ring::held_bytes};
 
 /// Messages in one step, so that a client that was away for long does not delay others.
 const FRAMES_MAX: usize = 1024;
 
 /// Approximate limit for their size.
 const BYTES_MAX: usize = 1024 * 1024;
+
+/// A client is expected back for this long. In a quiet cluster, it can resume without a gap long after the time of recent messages.
+const DEMAND_TIME: Nanos = 3_600_000_000_000;
 
 /// The id of a node without a cluster. No cluster assigns it.
 pub const NO_NODE: u64 = 0;
@@ -111,6 +114,20 @@ impl<T> Exchange<T> {
             let dated = self.rings_mut().filter_map(|ring| Some((ring.oldest_recent()?, ring)));
             let Some((_, oldest)) = dated.min_by_key(|(arrival, _)| *arrival) else { return };
             excess = excess.saturating_sub(oldest.forget_one().unwrap_or_default());
+        }
+    }
+
+    /// A client may have got a position: recent messages stay for their whole time.
+    pub fn keep_recent(&mut self, now: Nanos) {
+        self.recent_until = now + DEMAND_TIME + 3 * self.settings.stored_time();
+    }
+
+    /// Without such clients, drops recent messages after two to three leases. News of the first one takes two at most: one to the leader, and
+    /// one from it.
+    pub(super) fn forget_unwanted(&mut self, now: Nanos) {
+        let old = self.unwanted.tick(now, self.arrivals + 1);
+        if let Some(old) = old.filter(|_| now >= self.recent_until) {
+            self.rings_mut().for_each(|ring| ring.forget_recent_before(old));
         }
     }
 

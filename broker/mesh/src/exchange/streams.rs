@@ -26,11 +26,11 @@ use crate::{
     quic::{PeerError, StreamEnd, Violation},
 };
 
-/// How long an acknowledgement may wait for a message with which it can share a datagram.
-pub const ACK_DELAY: Nanos = 2_000_000;
+/// For this long after a message of a node, its acknowledgements wait for the next one, with which they can share a datagram.
+pub(super) const ACK_DELAY: Nanos = 4_000_000;
 
 /// With a shorter grace period, a node that holds an acknowledgement could count as silent.
-const GRACE_FOR_PATIENCE_MIN: Nanos = 10 * ACK_DELAY;
+const GRACE_FOR_PATIENCE_MIN: Nanos = 5 * ACK_DELAY;
 
 /// What is known about the publisher of a message.
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,7 +103,7 @@ impl<T> Exchange<T> {
         let OriginReport { voters, stable } = self.report();
         let is_patient = is_patient && self.settings.grace >= GRACE_FOR_PATIENCE_MIN;
         let frame = self.frames.encode(&PublishRef { message, voters, publication, stable, is_patient });
-        self.sends_until = now + 2 * ACK_DELAY;
+        self.sends_until = now + ACK_DELAY;
         self.publish(frame, ticket, now)
     }
 
@@ -130,22 +130,20 @@ impl<T> Exchange<T> {
         let message = PublishRef::of_frame(&frame)?;
         let (receivers, shards_left) = deliver(&message);
         self.note_report(from, OriginReport { voters: message.voters, stable: message.stable });
-        if !message.is_patient
-            && let Some(origin) = self.origins.get_mut(&from)
-        {
+        let origin = self.origins.get_mut(&from).ok_or(StreamEnd::NotInView)?;
+        if !message.is_patient {
             origin.awaited = number;
         }
-        let frame = self.frames.compact(frame);
+        let frame = origin.frames.compact(frame);
         self.keep(from, frame, receivers, shards_left);
         Ok(())
     }
 
-    /// Whether acknowledgements may wait for this node's next message, for [`ACK_DELAY`] at most. A node that rarely publishes would only
-    /// wake up once more.
-    pub fn may_hold_acks(&self, now: Nanos) -> bool {
+    /// Until when acknowledgements may wait for this node's next message, if they may. A node that rarely publishes would only wake up once more.
+    pub fn holds_acks_until(&self, now: Nanos) -> Option<Nanos> {
         let is_awaited =
             |origin: &Origin| origin.inbound.as_ref().is_some_and(|inbound| inbound.acked() < origin.awaited);
-        now < self.sends_until && !self.origins.values().any(is_awaited)
+        (now < self.sends_until && !self.origins.values().any(is_awaited)).then_some(self.sends_until)
     }
 
     /// Fills in the next acknowledgement for an origin. Returns false if there is none. Only for a node with a lease.

@@ -6,8 +6,8 @@ use carillon_proto::{
 };
 
 use super::{
-    ACK_DELAY, Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation,
-    OriginReport, PublishOptions,
+    Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation, OriginReport,
+    PublishOptions, streams::ACK_DELAY,
 };
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
@@ -420,15 +420,15 @@ fn acknowledgements_wait_only_if_nobody_waits_and_a_message_is_likely() {
     let (mut exchange, from) = (one_of_three([1, 2, 3].into(), 0), (2, 20));
     let (patient, awaited) = (send(&mut exchange, true), send(&mut exchange, false));
     exchange.receive(from, 1, patient, true, |_| (1, 0)).expect("it is in the view");
-    assert!(exchange.may_hold_acks(ACK_DELAY));
-    assert!(!exchange.may_hold_acks(2 * ACK_DELAY), "this node has stopped publishing");
+    assert_eq!(exchange.holds_acks_until(ACK_DELAY / 2), Some(ACK_DELAY));
+    assert_eq!(exchange.holds_acks_until(ACK_DELAY), None, "this node has stopped publishing");
 
     exchange.receive(from, 2, awaited, true, |_| (1, 1)).expect("it is in the view");
     assert!(exchange.next_ack(from, &mut Ack::default()));
-    assert!(!exchange.may_hold_acks(0), "another shard still counts the awaited message");
+    assert_eq!(exchange.holds_acks_until(0), None, "another shard still counts the awaited message");
     exchange.count(from, 2, 1);
     assert!(exchange.next_ack(from, &mut Ack::default()));
-    assert!(exchange.may_hold_acks(0));
+    assert!(exchange.holds_acks_until(0).is_some());
 }
 
 #[test]
@@ -436,4 +436,40 @@ fn with_a_short_grace_period_every_message_is_acknowledged_at_once() {
     let mut exchange = one_of_three([1, 2, 3].into(), 0);
     exchange.settings.grace = 2 * ACK_DELAY;
     assert!(!PublishRef::of_frame(&send(&mut exchange, true)).expect("it is in the view").is_patient);
+}
+
+/// How many messages of node 3 are left after some ticks, if every node has the first two of three.
+fn left_after(seconds: u64, change: impl FnOnce(&mut Exchange<u32>)) -> u64 {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    (0..3).for_each(|_| exchange.keep((3, 30), Bytes::from_static(b"x"), 0, 0));
+    exchange.note_report((3, 30), OriginReport { voters: 0, stable: 2 });
+    change(&mut exchange);
+    (0..=4 * seconds).for_each(|tick| exchange.tick(tick * 250_000_000));
+    4 - exchange.inbound((3, 30)).expect("it is in the view").ring().first()
+}
+
+#[test]
+fn recent_messages_stay_for_their_whole_time_only_if_a_client_may_resume() {
+    assert_eq!(left_after(5, |_| {}), 3, "news of a client may be on its way");
+    assert_eq!(left_after(8, |_| {}), 1, "a node may lack the last one");
+    assert_eq!(left_after(20, |exchange| exchange.keep_recent(0)), 3);
+    let node_2_leaves = |exchange: &mut Exchange<u32>| {
+        exchange.install(view(6, &[(1, 10), (3, 30)]), [1, 2, 3].into(), 0);
+    };
+    assert_eq!(left_after(20, node_2_leaves), 3, "it may have had such a client");
+}
+
+/// The few messages of a quiet origin stay for long, and once kept the chunks of a busy one in memory.
+#[test]
+fn origins_do_not_share_chunks() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    for number in [1, 2] {
+        let frame = send(&mut exchange, true);
+        for from in [(2, 20), (3, 30)] {
+            exchange.receive(from, number, frame.clone(), true, |_| (1, 0)).expect("it is in the view");
+        }
+    }
+    let ring = exchange.inbound((2, 20)).expect("it is in the view").ring();
+    let [first, second] = [1, 2].map(|number| ring.get(number).expect("it is stored").as_ptr_range());
+    assert_eq!(first.end, second.start);
 }

@@ -32,7 +32,7 @@ use tokio::sync::{Notify, mpsc};
 
 pub use self::command::{PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
 use self::streams::Streams;
-use super::{Answered, Exchange, ExchangeSettings, Links, NodeIncarnation, PublishOptions, origin};
+use super::{Answered, Exchange, ExchangeSettings, Links, Nanos, NodeIncarnation, PublishOptions, origin};
 
 /// The shard on whose thread the data plane runs. It reaches all clients of the node. A delivery must not call the data plane.
 pub trait FirstShard: Debug + 'static {
@@ -53,6 +53,9 @@ pub trait FirstShard: Debug + 'static {
     /// Delivers a message to those clients. [`deliver`](Self::deliver), or the publishing node, has counted
     /// them.
     fn deliver_numbered(&self, label: Label, message: Message<'_>);
+
+    /// Whether such clients were at any node since the last call.
+    fn take_demand_for_recent(&self) -> bool;
 
     /// Sends the node's position to those clients.
     fn tell_position(self: &Rc<Self>, position: Position);
@@ -107,8 +110,9 @@ pub struct Plane<S: FirstShard> {
     is_full: Cell<bool>,
     /// Acknowledgements wait for a message of this node.
     holds_acks: Cell<bool>,
-    /// Signals a change of `holds_acks`.
-    hold_changed: Notify,
+    /// When they leave without one.
+    release: Cell<Option<Nanos>>,
+    release_changed: Notify,
     /// Signals that there may be questions about departed nodes.
     asks: Notify,
     outlet: PlaneOutlet,
@@ -158,7 +162,8 @@ impl<S: FirstShard> Plane<S> {
             deadline_sleeps: Cell::new(false),
             is_full: Cell::new(false),
             holds_acks: Cell::new(false),
-            hold_changed: Notify::new(),
+            release: Cell::new(None),
+            release_changed: Notify::new(),
             asks: Notify::new(),
             outlet,
         })
@@ -198,14 +203,8 @@ impl<S: FirstShard> Plane<S> {
     pub fn flush(&self) {
         {
             let mut state = self.state.borrow_mut();
-            let holds = !state.has_published
-                && state.streams.has_unacknowledged()
-                && state.exchange.may_hold_acks(clock::now_ns());
-            if self.holds_acks.replace(holds) != holds {
-                self.hold_changed.notify_one();
-            }
-            if !holds {
-                state.streams.acknowledge();
+            if state.has_published || state.streams.has_unacknowledged() {
+                self.hold_or_acknowledge(&state);
             }
             if !std::mem::take(&mut state.has_published) {
                 return;
@@ -216,6 +215,21 @@ impl<S: FirstShard> Plane<S> {
             self.deadline.notify_one();
         }
         self.complete();
+    }
+
+    fn hold_or_acknowledge(&self, state: &State<S::Ticket>) {
+        let until = state.exchange.holds_acks_until(clock::now_ns());
+        let holds = !state.has_published && until.is_some();
+        if !holds {
+            state.streams.acknowledge();
+        }
+        // If a message has taken acknowledgements along, more are likely, and the timer is only postponed. Starting one costs tokio two
+        // system calls.
+        let held = self.holds_acks.replace(holds);
+        let release = until.filter(|_| holds || held);
+        if self.release.replace(release) != release {
+            self.release_changed.notify_one();
+        }
     }
 
     /// A shard has delivered message `number` of the origin at index `slot`.

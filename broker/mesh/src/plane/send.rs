@@ -8,10 +8,10 @@ use carillon_system::clock;
 use tokio::sync::Notify;
 
 use super::{FirstShard, NodeIncarnation, Plane};
-use crate::{
-    exchange::frames::COPIED_BYTES_MAX,
-    quic::{Link, PeerError, Receiver, Sender},
-};
+use crate::quic::{Link, PeerError, Receiver, Sender};
+
+/// Smaller frames are copied together; larger ones are shared.
+const COPIED_BYTES_MAX: usize = 4096;
 
 /// Size of one write.
 const WRITE_BYTES: usize = 256 * 1024;

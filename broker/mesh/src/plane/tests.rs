@@ -43,6 +43,10 @@ impl FirstShard for Clients {
         self.wants_numbers
     }
 
+    fn take_demand_for_recent(&self) -> bool {
+        self.wants_numbers
+    }
+
     fn deliver_numbered(&self, label: Label, message: Message<'_>) {
         self.numbered.borrow_mut().push((label.stamp.number, message.payload.to_vec()));
     }

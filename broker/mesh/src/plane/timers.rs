@@ -6,15 +6,12 @@ use std::{
     time::Duration,
 };
 
-use carillon_system::clock;
+use carillon_system::{chores, clock};
 
 use crate::{
-    ACK_DELAY, Lag, Nanos,
+    Lag, Nanos,
     plane::{FirstShard, Plane},
 };
-
-/// Interval of the checks for lagging peers and old messages.
-const TICK: Duration = Duration::from_millis(200);
 
 /// Interval at which clients with message numbers get the node's position, if it has moved. Messages of other
 /// channels move it, too: with an old position, a client would later treat them as lost.
@@ -42,24 +39,31 @@ impl<S: FirstShard> Plane<S> {
     /// Sends the acknowledgements that no message has taken along in time.
     pub(crate) async fn release_acks(self: Rc<Self>) {
         loop {
-            let changed = self.hold_changed.notified();
-            if !self.holds_acks.get() {
+            let changed = self.release_changed.notified();
+            let Some(release) = self.release.get() else {
                 changed.await;
-            } else if tokio::time::timeout(Duration::from_nanos(ACK_DELAY), changed).await.is_err() {
+                continue;
+            };
+            let wait = Duration::from_nanos(release.saturating_sub(clock::now_ns()));
+            if tokio::time::timeout(wait, changed).await.is_err() {
+                self.release.set(None);
                 self.holds_acks.set(false);
                 self.state.borrow().streams.acknowledge();
             }
         }
     }
 
+    /// Checks for lagging peers and old messages.
     pub(crate) async fn tick(self: Rc<Self>) {
-        let mut interval = tokio::time::interval(TICK);
-        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut interval = chores::every(chores::QUARTER);
         let (mut position_sent, mut warned) = (0, BTreeSet::new());
         loop {
             interval.tick().await;
             let now = clock::now_ns();
             let mut state = self.state.borrow_mut();
+            if self.shard.take_demand_for_recent() {
+                state.exchange.keep_recent(now);
+            }
             state.exchange.tick(now);
             self.warn_of_lags(state.exchange.lags(now), &mut warned);
             state.exchange.events(now).for_each(|event| self.outlet.tell(event));

@@ -1,4 +1,5 @@
 //! Message numbers, with which clients resume after a reconnect.
 
+pub(crate) mod demand;
 pub(crate) mod numbered;
 pub(crate) mod replay;

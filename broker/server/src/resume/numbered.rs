@@ -54,6 +54,7 @@ impl Shard {
             self.node.numbered.fetch_or(bit, Ordering::SeqCst);
         } else {
             self.numbered.set(before - 1);
+            self.node.demand.note_end();
             if before == 1 {
                 self.node.numbered.fetch_and(!bit, Ordering::SeqCst);
             }

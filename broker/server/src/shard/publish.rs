@@ -203,6 +203,10 @@ impl FirstShard for Shard {
         self.node.numbered.load(Ordering::Relaxed) != 0
     }
 
+    fn take_demand_for_recent(&self) -> bool {
+        self.node.take_demand()
+    }
+
     fn deliver_numbered(&self, label: Label, message: Message<'_>) {
         let shards = self.node.numbered.load(Ordering::Relaxed);
         if shards & 1 != 0 {

@@ -31,6 +31,7 @@ impl World {
         let Some(input) = process.inbox.pop_front() else { return false };
         self.update_positions(host);
         let (now, synced) = (self.local(host), self.raft.synced(self.hosts[host].id));
+        let has_resuming_clients = self.has_resuming_clients(host);
         let process = self.hosts[host].running();
         let (role, own) = (&process.role, &process.own_log);
         let applied = process.applied.min(synced).saturating_sub(1);
@@ -38,9 +39,11 @@ impl World {
         let facts = Facts {
             now,
             unix_ms: now / MILLISECOND,
+            renewal_slack: self.settings.renewal_slack,
             role,
             state: &process.state,
             keys: &process.keys,
+            has_resuming_clients,
             links: &process.links,
             log,
             logs: &process.logs,
@@ -51,7 +54,7 @@ impl World {
         };
         let mut outputs = Vec::new();
         process.core.handle(&facts, input, &mut fresh, &mut outputs);
-        let wake = process.core.next_wake();
+        let wake = process.core.next_wake(&facts);
         self.set_timer(host, NodeEvent::Wake, wake);
         outputs.into_iter().for_each(|output| self.execute(host, output));
         true
@@ -67,6 +70,10 @@ impl World {
                 self.begin_exchange(host, incarnation);
             }
             Output::Install(view, voters) => self.install(host, view, voters),
+            Output::KeepRecent => {
+                let local = self.local(host);
+                self.hosts[host].running().exchange.keep_recent(local);
+            }
             Output::Prolong(until) => {
                 if std::mem::replace(&mut process.lease_until, until) == 0 {
                     self.acknowledge_all(host);

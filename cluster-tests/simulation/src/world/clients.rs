@@ -44,6 +44,10 @@ impl World {
         }
     }
 
+    pub(super) fn has_resuming_clients(&self, host: usize) -> bool {
+        self.clients.iter().any(|client| client.host == Some(host))
+    }
+
     /// The shards check the lease themselves, with or without output.
     pub(super) fn check_gate(&mut self, host: usize) {
         let (local, process) = (self.local(host), self.hosts[host].process.as_ref());

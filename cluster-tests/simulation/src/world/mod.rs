@@ -41,8 +41,10 @@ pub struct WorldSettings {
     pub first_hosts: usize,
     /// Lease and eviction time.
     pub times: LeaseTimes,
-    /// Interval of the requests for a lease.
+    /// Shortest interval of the requests for a lease.
     pub renewal: Nanos,
+    /// How much later they are sent by a node that nothing else wakes. No heartbeat does so here, which is the worst case.
+    pub renewal_slack: Nanos,
     /// Interval of the regular tasks.
     pub tick: Nanos,
     /// The exchange of messages.
@@ -112,7 +114,8 @@ impl WorldSettings {
             hosts,
             first_hosts: hosts,
             times,
-            renewal: 200 * MILLISECOND,
+            renewal: 150 * MILLISECOND,
+            renewal_slack: 100 * MILLISECOND,
             tick: 250 * MILLISECOND,
             exchange: ExchangeSettings {
                 grace: 50 * MILLISECOND,

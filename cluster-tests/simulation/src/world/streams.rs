@@ -1,7 +1,7 @@
 //! Carries the frames of the broker's [`Exchange`](carillon_mesh::Exchange) over simulated streams.
 
 use bytes::Bytes;
-use carillon_mesh::{ACK_DELAY, NodeIncarnation, quic::PeerError};
+use carillon_mesh::{NodeIncarnation, quic::PeerError};
 use carillon_proto::peer::{Ack, DataOpen, DataPosition, DataStart};
 
 use super::{NodeEvent, World, calls::Message};
@@ -134,8 +134,8 @@ impl World {
                 })?;
                 if is_new {
                     self.deliver(host, id.origin, number);
-                    if self.hosts[host].running().exchange.may_hold_acks(local) {
-                        self.set_timer(host, NodeEvent::ReleaseAcks, Some(local + ACK_DELAY));
+                    if let Some(until) = self.hosts[host].running().exchange.holds_acks_until(local) {
+                        self.set_timer(host, NodeEvent::ReleaseAcks, Some(until));
                     } else {
                         self.acknowledge(host, id);
                     }
