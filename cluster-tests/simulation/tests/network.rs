@@ -24,8 +24,14 @@ struct World {
 
 impl World {
     fn new(hosts: usize, seed: u64) -> Self {
+        // The expected times follow from these.
+        let settings = LinkSettings {
+            idle: 600 * MILLISECOND,
+            keep_alive: 150 * MILLISECOND,
+            ..LinkSettings::default()
+        };
         let mut world = Self {
-            network: Network::new(hosts, LinkSettings::default(), Rng::with_seed(seed)),
+            network: Network::new(hosts, settings, Rng::with_seed(seed)),
             queue: Queue::new(),
             now: 0,
             arrived: Vec::new(),

@@ -58,7 +58,8 @@ fn gathered_messages_leave_without_further_ones() {
         subscribers
             .iter_mut()
             .for_each(|subscriber| (0..5 * batches).for_each(|_| drop(subscriber.receive())));
-        writes() - before < batches * 20 / 2
+        // Otherwise each batch needs a write for its replies, and one for each subscriber.
+        writes() - before < batches * 20
     };
     assert!((0..100).any(|_| has_gathered()));
 }
