@@ -73,7 +73,7 @@ pub(super) struct Leader {
     is_one_leaving: bool,
     /// Members that leave and will not return.
     departing: BTreeSet<u64>,
-    /// Until when members are told that one has resuming clients. Each of them asks within a lease.
+    /// Until this time, answers report that the cluster has resuming clients. Every serving member asks before then.
     resuming_until: Nanos,
 }
 

@@ -259,7 +259,7 @@ impl Lifecycle {
         self.proceed(now, actions);
     }
 
-    /// When to wake it without an event. A request for a lease waits for one for `slack`.
+    /// When to wake it without an event. A request for a lease may be late by `slack`.
     pub(super) fn next_wake(&self, slack: Nanos) -> Option<Nanos> {
         match &self.phase {
             Phase::Entering { is_asked: false, next } if !self.is_draining => Some(*next),

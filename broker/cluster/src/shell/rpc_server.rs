@@ -45,7 +45,7 @@ impl ClusterNode {
             _ if !is_member => refuse(Refusal::lasting("only members of the cluster may send this request")),
             request::Kind::Raft(request) => {
                 let answer = serve_rpc(&membership.raft, request).await;
-                // A request for a lease that is due shares the datagram of the answer.
+                // A request for a lease that is due shares this wake-up.
                 self.input(Input::Wake);
                 match answer {
                     Ok(body) => reply::Kind::Raft(RaftPayload { body }),

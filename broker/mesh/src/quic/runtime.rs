@@ -44,7 +44,7 @@ impl Runtime for OnOneRuntime {
 #[derive(Debug)]
 struct Timer {
     sleep: Pin<Box<Sleep>>,
-    /// The last time of the next keep-alive.
+    /// Where the timer was last moved when the link became quiet.
     postponed_to: Instant,
 }
 
