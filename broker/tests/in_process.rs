@@ -3,7 +3,7 @@
 #[path = "../examples/common/mod.rs"]
 mod common;
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use carillon_broker::{Broker, Contents, Settings};
 use carillon_client::{
@@ -125,10 +125,9 @@ async fn an_in_process_client_that_does_not_read_is_told_about_dropped_messages(
     broker.shutdown().await.expect("ends in order");
 }
 
-#[tokio::test]
-async fn a_fenced_node_closes_in_process_clients_and_they_resume_when_it_is_back() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let cluster = common::cluster(3, folder.path()).expect("free ports").into_iter();
+/// Three nodes with short leases, and their settings.
+async fn three_nodes(folder: &Path) -> ([Broker; 3], Vec<Settings>) {
+    let cluster = common::cluster(3, folder).expect("free ports").into_iter();
     let cluster: Vec<Settings> =
         cluster.map(|node| node.drain_ms(100).lease_ms(1_500).eviction_ms(2_500)).collect();
     let mut nodes = Vec::new();
@@ -138,7 +137,48 @@ async fn a_fenced_node_closes_in_process_clients_and_they_resume_when_it_is_back
     for node in &nodes {
         tokio::time::timeout(PATIENCE, node.ready()).await.expect("in time").expect("is in the view");
     }
-    let [first, second, third]: [Broker; 3] = nodes.try_into().expect("three nodes");
+    (nodes.try_into().expect("three nodes"), cluster)
+}
+
+/// A log that holds the thread `cluster` for a second, just after it has disconnected the clients.
+struct SlowLog;
+
+impl io::Write for SlowLog {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if String::from_utf8_lossy(line).contains("fenced: disconnected") {
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        io::stderr().write(line)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_node_is_not_ready_once_its_clients_know_that_it_is_fenced() {
+    tracing_subscriber::fmt().with_writer(|| SlowLog).with_ansi(false).init();
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ([first, second, third], _) = three_nodes(folder.path()).await;
+    let client = first.client();
+    let mut own = client.subscribe(["c"]).await.expect("subscribes");
+    second.shutdown().await.expect("leaves in order");
+
+    let told = async {
+        assert!(matches!(next(&mut own).await, Event::Interrupted(_)));
+        let why = first.readiness().expect_err("it is fenced");
+        assert!(why.starts_with("fenced: "), "{why}");
+        assert_eq!(first.status().await["in_view"], false);
+    };
+    tokio::join!(told, third.shutdown()).1.expect("leaves in order");
+    first.shutdown().await.expect("ends in order");
+}
+
+#[tokio::test]
+async fn a_fenced_node_closes_in_process_clients_and_they_resume_when_it_is_back() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ([first, second, third], cluster) = three_nodes(folder.path()).await;
     let (client, elsewhere) = (first.client(), second.client());
     let mut own = client.subscribe(["c"]).await.expect("subscribes");
     // Clients inside a process also belong to the whole cluster.

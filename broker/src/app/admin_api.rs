@@ -40,8 +40,7 @@ impl Source for AdminApi {
             return Ok(());
         }
         let Some(cluster) = self.cluster() else { return Err("just started".to_owned()) };
-        let condition = cluster.condition().borrow().clone();
-        match condition {
+        match cluster.condition() {
             Condition::Serving => Ok(()),
             Condition::Joining(why) | Condition::Entering(why) => Err(cluster.why_not().unwrap_or(why)),
             Condition::Draining => Err("the node is draining".to_owned()),

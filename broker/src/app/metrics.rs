@@ -213,7 +213,7 @@ fn of_process() -> Vec<Metric> {
 fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
     let (role, state, counters) = (cluster.role(), cluster.state().unwrap_or_default(), &cluster.counters);
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-    let is_serving = *cluster.condition().borrow() == Condition::Serving;
+    let is_serving = cluster.condition() == Condition::Serving;
     let left = cluster.lease_until().saturating_sub(clock::now_ns());
     let me = cluster.identity().map_or(0, |identity| identity.node);
     let links: Vec<_> = state

@@ -224,7 +224,7 @@ fn seen(cluster: &ClusterNode) -> Seen {
     use std::sync::atomic::Ordering::Relaxed;
     let (role, state, counters) = (cluster.role(), cluster.state().unwrap_or_default(), &cluster.counters);
     let name = |node: &u64| state.members.get(node).map(|member| member.name.clone());
-    let condition = match &*cluster.condition().borrow() {
+    let condition = match cluster.condition() {
         Condition::Serving => "serving".to_owned(),
         Condition::Draining => "draining".to_owned(),
         Condition::Joining(why) => format!("not in a cluster: {why}"),

@@ -45,11 +45,11 @@ impl ClusterNode {
 
     /// Why the node does not serve, as text; `None` while it serves or drains.
     pub fn why_not(&self) -> Option<String> {
-        match &*self.condition.borrow() {
+        match self.condition() {
             Serving | Draining => None,
             Joining(why) | Entering(why) => match self.majority.report() {
                 Some(lost) => Some(format!("{why}; {lost}")),
-                None => Some(why.clone()),
+                None => Some(why),
             },
         }
     }

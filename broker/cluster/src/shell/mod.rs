@@ -33,7 +33,7 @@ use carillon_mesh::{
 };
 use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
 use carillon_raft::{ClusterState, RaftNode, Role};
-use carillon_system::{Tasks, lock::lock};
+use carillon_system::{Tasks, clock, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
 pub use self::{
@@ -174,8 +174,13 @@ impl ClusterNode {
     }
 
     /// Whether the node serves, or the reason why not.
-    pub fn condition(&self) -> watch::Receiver<Condition> {
-        self.condition.subscribe()
+    pub fn condition(&self) -> Condition {
+        let shown = self.condition.borrow().clone();
+        // The shards close their connections when the lease expires, before the core has noticed it.
+        if shown == Condition::Serving && self.lease_until() <= clock::now_ns() {
+            return Condition::Entering("fenced: the lease expired".to_owned());
+        }
+        shown
     }
 
     /// The replicated state; `None` before the node belongs to a cluster.

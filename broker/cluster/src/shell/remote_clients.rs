@@ -116,7 +116,7 @@ impl ClusterNode {
 
     /// Waits until this node has served its own clients for some time.
     async fn wait_until_serving_again(&self) {
-        let mut condition = self.condition();
+        let mut condition = self.condition.subscribe();
         loop {
             let _ = condition.wait_for(|now| *now == Condition::Serving).await;
             let left = condition.wait_for(|now| *now != Condition::Serving);

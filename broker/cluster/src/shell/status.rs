@@ -132,7 +132,7 @@ impl ClusterNode {
                 let _ = self.plane.send(PlaneCommand::Report(answer));
                 wait.await.unwrap_or_default()
             };
-            let condition = self.condition.borrow().clone();
+            let condition = self.condition();
             let label = match &condition {
                 Condition::Joining(_) => "joining",
                 Condition::Entering(_) => "entering",
