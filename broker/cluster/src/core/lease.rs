@@ -22,6 +22,13 @@ pub struct LeaseTimes {
     pub eviction: Nanos,
 }
 
+impl LeaseTimes {
+    /// Whether a request or a grant at `then` is fresh: a healthy member has several in each lease.
+    fn is_fresh(self, then: Nanos, now: Nanos) -> bool {
+        now.saturating_sub(then) < self.lease / 2
+    }
+}
+
 /// The leader's state of a member.
 #[derive(Clone, Debug, Default)]
 struct Member {
@@ -316,7 +323,7 @@ impl LeaderLeases {
 
     /// Whether a member has lately asked this leader for a lease. Otherwise it is probably dead, and the only cause of its lost links.
     fn is_asking(&self, key: NodeIncarnation, now: Nanos) -> bool {
-        let is_recent = |member: &Member| now.saturating_sub(member.heard) < self.times.lease / 2;
+        let is_recent = |member: &Member| self.times.is_fresh(member.heard, now);
         key.0 == self.node
             || self.members.get(&key).is_some_and(|member| member.echo > 0 && is_recent(member))
     }
@@ -355,7 +362,7 @@ impl LeaderLeases {
     pub(super) fn are_fresh(&self, view: &View, now: Nanos) -> bool {
         view.members.iter().all(|(node, incarnation)| {
             let member = self.members.get(&(*node, *incarnation));
-            member.is_some_and(|member| now.saturating_sub(member.granted) < self.times.lease / 2)
+            member.is_some_and(|member| self.times.is_fresh(member.granted, now))
         })
     }
 
