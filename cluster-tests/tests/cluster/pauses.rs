@@ -1,9 +1,12 @@
 //! Processes that are paused and resumed: the machine was suspended, or the host was overloaded.
 
-use std::time::Instant;
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, NodeChoice, PublisherPlan,
+    Cluster, ClusterSettings, EntryLoad, NodeChoice, PublisherPlan, SlowDisk,
     scenario::{Scenario, assert_all_answered, assert_closed, clients_of},
 };
 
@@ -67,4 +70,41 @@ fn a_short_pause_under_load_disconnects_no_client() {
     let (_cluster, history) = scenario.finish();
     assert_closed(&history, 0, start, "nobody has to notice");
     assert_all_answered(&history, start, "nothing is lost on its way");
+}
+
+/// Pauses each leader for about an election, while the disk of another node hangs. Leaders then lose their role at any step of the
+/// replication.
+fn replace_leaders_for(time: Duration) {
+    let mut cluster = Cluster::prepare(ClusterSettings::of(3));
+    cluster.nodes.iter_mut().for_each(|node| node.set_slow_disk(SlowDisk::fast()));
+    cluster.start();
+    let (all, start) = ([0, 1, 2], Instant::now());
+    let load = EntryLoad::start(&cluster.client_addrs(), 1_000_000);
+    while start.elapsed() < time {
+        let leader = cluster.wait_for_leader(&all);
+        let other = (leader + cluster.random.usize(1..3)) % 3;
+        cluster.stop(leader);
+        thread::sleep(ms(cluster.random.u64(0..600)));
+        cluster.nodes[other].set_sync_delay(SlowDisk::HUNG);
+        thread::sleep(ms(cluster.random.u64(0..400)));
+        cluster.go_on(leader);
+        thread::sleep(ms(cluster.random.u64(0..200)));
+        cluster.nodes[other].set_sync_delay(Duration::ZERO);
+        thread::sleep(ms(cluster.random.u64(0..200)));
+        cluster.nodes.iter_mut().for_each(|node| assert!(node.is_running(), "{} has stopped", node.name));
+    }
+    cluster.wait_until_serving(&all);
+    load.take();
+    cluster.wait("entries are added again", || (load.take().count > 0).then_some(()));
+}
+
+#[test]
+fn no_node_stops_when_leaders_change_again_and_again() {
+    replace_leaders_for(Duration::from_secs(15));
+}
+
+#[test]
+#[ignore = "takes four minutes"]
+fn no_node_stops_when_leaders_change_for_minutes() {
+    replace_leaders_for(Duration::from_secs(240));
 }
