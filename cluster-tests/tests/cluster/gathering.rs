@@ -59,7 +59,7 @@ fn gathered_messages_leave_without_further_ones() {
             .iter_mut()
             .for_each(|subscriber| (0..5 * batches).for_each(|_| drop(subscriber.receive())));
         // Otherwise each batch needs a write for its replies, and one for each subscriber.
-        writes() - before < batches * 20
+        writes() - before < batches * 20 / 2
     };
     assert!((0..100).any(|_| has_gathered()));
 }
