@@ -42,7 +42,7 @@ impl Source for AdminApi {
         let Some(cluster) = self.cluster() else { return Err("just started".to_owned()) };
         match cluster.condition() {
             Condition::Serving => Ok(()),
-            Condition::Joining(why) | Condition::Entering(why) => Err(cluster.why_not().unwrap_or(why)),
+            Condition::Joining(why) | Condition::Entering(why) => Err(cluster.explain(why)),
             Condition::Draining => Err("the node is draining".to_owned()),
         }
     }

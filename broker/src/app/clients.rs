@@ -31,6 +31,10 @@ impl ClientPort for NodeClients {
         self.node.gate.until_ns()
     }
 
+    fn has_lease(&self) -> bool {
+        self.node.gate.is_open()
+    }
+
     fn prolong(&self, until_ns: u64) {
         self.node.gate.prolong(until_ns);
     }

@@ -14,6 +14,8 @@ use serde_json::Value;
 pub trait ClientPort {
     /// The end of the lease, on the clock of leases.
     fn lease_until(&self) -> u64;
+    /// Whether the lease has not ended.
+    fn has_lease(&self) -> bool;
     /// Extends the lease.
     fn prolong(&self, until_ns: u64);
     /// Starts to accept clients.

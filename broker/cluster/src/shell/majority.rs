@@ -8,10 +8,7 @@ use std::{
 
 use carillon_system::{chores, lock::lock};
 
-use super::{
-    ClusterNode,
-    Condition::{Draining, Entering, Joining, Serving},
-};
+use super::ClusterNode;
 use crate::core::{Input, majority};
 
 /// How long an ephemeral node waits for the majority of the voters before it looks for their successors.
@@ -43,14 +40,11 @@ impl ClusterNode {
         })
     }
 
-    /// Why the node does not serve, as text; `None` while it serves or drains.
-    pub fn why_not(&self) -> Option<String> {
-        match self.condition() {
-            Serving | Draining => None,
-            Joining(why) | Entering(why) => match self.majority.report() {
-                Some(lost) => Some(format!("{why}; {lost}")),
-                None => Some(why),
-            },
+    /// Adds a lost majority to the reason why the node does not serve.
+    pub fn explain(&self, why: String) -> String {
+        match self.majority.report() {
+            Some(lost) => format!("{why}; {lost}"),
+            None => why,
         }
     }
 

@@ -33,7 +33,7 @@ use carillon_mesh::{
 };
 use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
 use carillon_raft::{ClusterState, RaftNode, Role};
-use carillon_system::{Tasks, clock, lock::lock};
+use carillon_system::{Tasks, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
 pub use self::{
@@ -177,7 +177,7 @@ impl ClusterNode {
     pub fn condition(&self) -> Condition {
         let shown = self.condition.borrow().clone();
         // The shards close their connections when the lease expires, before the core has noticed it.
-        if shown == Condition::Serving && self.lease_until() <= clock::now_ns() {
+        if shown == Condition::Serving && !self.clients.has_lease() {
             return Condition::Entering("fenced: the lease expired".to_owned());
         }
         shown

@@ -133,13 +133,12 @@ impl ClusterNode {
                 wait.await.unwrap_or_default()
             };
             let condition = self.condition();
-            let label = match &condition {
-                Condition::Joining(_) => "joining",
-                Condition::Entering(_) => "entering",
-                Condition::Serving => "serving",
-                Condition::Draining => "draining",
+            let (label, why) = match condition.clone() {
+                Condition::Joining(why) => ("joining", Some(self.explain(why))),
+                Condition::Entering(why) => ("entering", Some(self.explain(why))),
+                Condition::Serving => ("serving", None),
+                Condition::Draining => ("draining", None),
             };
-            let why = self.why_not();
             let (now, lags) = (clock::now_ns(), self.lags.borrow().clone());
             let members = state
                 .members
