@@ -25,8 +25,14 @@ const TRIAL_AFTER: u64 = 16;
 /// A client counts as waiting until it has stayed below its record for this many rounds.
 const WAITING_ROUNDS: u16 = 64;
 
+/// A patient client counts as waiting when it has reached a new record in this many rounds in a row.
+const RECORD_REPEATS: u8 = 2;
+
 /// A record is forgotten after this many rounds: a client may send a burst, and then one message at a time.
 const RECORD_ROUNDS: u16 = 1024;
+
+/// Replaces [`RECORD_REPEATS`] once a record was forgotten. The next one is then an ordinary round, which a steady client often repeats.
+const REPEATS_AFTER_FORGETTING: u8 = 12;
 
 /// The recent publishes of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +43,9 @@ pub(super) struct Patience {
     record: u16,
     /// Rounds since the record was last reached.
     rounds_below: u16,
+    /// Rounds in a row in which it was reached.
+    repeats: u8,
+    has_forgotten: bool,
     waits: bool,
     /// Publishes in quick succession since one last came before the reply to another.
     singles: u64,
@@ -46,7 +55,16 @@ pub(super) struct Patience {
 
 impl Default for Patience {
     fn default() -> Self {
-        Self { unanswered: 0, record: 1, rounds_below: 0, waits: true, singles: 0, span: None }
+        Self {
+            unanswered: 0,
+            record: 1,
+            rounds_below: 0,
+            repeats: 0,
+            has_forgotten: false,
+            waits: true,
+            singles: 0,
+            span: None,
+        }
     }
 }
 
@@ -77,10 +95,14 @@ impl Patience {
         }
         let reached = std::mem::replace(&mut self.unanswered, in_flight as u16);
         if reached < self.record && self.rounds_below < RECORD_ROUNDS {
-            self.rounds_below += 1;
+            (self.rounds_below, self.repeats) = (self.rounds_below + 1, 0);
             self.waits &= self.rounds_below < WAITING_ROUNDS;
         } else {
-            self.waits = reached == self.record && (self.waits || self.rounds_below == 0);
+            let is_repeat = reached == self.record;
+            self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 1 };
+            self.has_forgotten |= reached < self.record;
+            let needed = if self.has_forgotten { REPEATS_AFTER_FORGETTING } else { RECORD_REPEATS };
+            self.waits = is_repeat && (self.waits || self.repeats >= needed);
             (self.record, self.rounds_below) = (reached, 0);
         }
     }
@@ -114,6 +136,13 @@ mod tests {
     fn a_client_with_a_window_is_recognised_in_its_second_round() {
         assert_eq!(patient_rounds([16, 16, 9, 7].repeat(1000)), 1);
         assert_eq!(patient_rounds(repeat_n(100_000, 5)), 1, "more than can be counted");
+    }
+
+    /// Such a client once counted as waiting whenever its record was forgotten, and the shards of all nodes stopped resting.
+    #[test]
+    fn a_steady_client_stays_patient_when_its_record_is_forgotten() {
+        let steady = [2, 2, 2, 1, 2, 2, 3, 2, 3, 3, 2].repeat(1000);
+        assert_eq!(patient_rounds([9].into_iter().chain(steady)), 11_000);
     }
 
     #[test]
@@ -154,6 +183,6 @@ mod tests {
     #[test]
     fn a_burst_is_forgotten() {
         let rounds = patient_rounds([500].into_iter().chain(repeat_n(1, 10_000)));
-        assert_eq!(rounds, usize::from(RECORD_ROUNDS) + 2);
+        assert_eq!(rounds, usize::from(RECORD_ROUNDS) + usize::from(REPEATS_AFTER_FORGETTING));
     }
 }
