@@ -25,6 +25,25 @@ fn a_held_acknowledgement_leaves_without_a_message() {
     }
 }
 
+/// A message and an acknowledgement for each peer. QUIC once acknowledged every second packet in a datagram of its own.
+#[test]
+fn a_publish_whose_client_waits_needs_four_datagrams() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut publishers = [0, 1, 2].map(|node| Wire::connect(cluster.nodes[node].client));
+    let (rounds, mut means) = (100, Vec::new());
+    // Leases and heartbeats add some, the more the slower the machine is.
+    let is_low = (0..50).any(|_| {
+        let before = cluster.network.totals().passed;
+        for _ in 0..rounds {
+            publishers.iter_mut().for_each(|publisher| drop(publisher.ask(&["publish", "news", "x"])));
+        }
+        let mean = (cluster.network.totals().passed - before) as f64 / f64::from(3 * rounds);
+        means.push(mean);
+        mean < 4.3
+    });
+    assert!(is_low, "{means:?}");
+}
+
 #[test]
 fn a_busy_shard_rests_unless_its_publishers_wait() {
     let cluster = Cluster::form(ClusterSettings { shards: 1, ..ClusterSettings::with_default_times(1) });

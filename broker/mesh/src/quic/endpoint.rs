@@ -9,7 +9,7 @@ use std::{
 
 use carillon_system::{Tasks, lock::lock};
 use quinn::{
-    EndpointConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, EndpointConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
@@ -36,12 +36,16 @@ const STREAMS_MAX: u32 = 256;
 /// not cost a third of a second, which is QUIC's own estimate.
 const ROUND_TRIP_GUESS: Duration = Duration::from_millis(30);
 
+/// Packets that a peer may get before it acknowledges them alone. With QUIC's default of one, such a datagram often leaves just before an
+/// answer. A higher number would stall a small congestion window.
+const UNACKNOWLEDGED_PACKETS: u32 = 3;
+
 /// Timeouts of the links.
 #[derive(Clone, Copy, Debug)]
 pub struct EndpointSettings {
     /// After this silence a link is lost.
     pub idle: Duration,
-    /// Interval of keep-alive packets on an idle link.
+    /// Longest interval of keep-alive packets on an idle link.
     pub keep_alive: Duration,
 }
 
@@ -86,7 +90,7 @@ pub struct PeerEndpoint {
     pub(super) socket: Weak<PeerSocket>,
     pub(super) name: String,
     pub(super) handshakes: Arc<Handshakes>,
-    transport: Arc<TransportConfig>,
+    settings: EndpointSettings,
     /// The configuration for outgoing connections.
     client: Mutex<quinn::ClientConfig>,
 }
@@ -104,8 +108,7 @@ impl PeerEndpoint {
         let bind_error = |source| EndpointError::Bind { addr, source };
         let socket = UdpSocket::bind(addr).map_err(bind_error)?;
         size_buffers(&socket);
-        let transport = Arc::new(transport(settings));
-        let (server, client) = configs(credentials, &credentials.name, &transport)?;
+        let (server, client) = configs(credentials, &credentials.name, settings)?;
         let reset_key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &keys.reset);
         let mut config = EndpointConfig::new(Arc::new(reset_key));
         let connection_id = keys.connection_id;
@@ -126,7 +129,7 @@ impl PeerEndpoint {
             socket: Arc::downgrade(&socket),
             name: credentials.name.clone(),
             handshakes: Arc::default(),
-            transport,
+            settings,
             client: Mutex::new(client),
         })
     }
@@ -134,7 +137,7 @@ impl PeerEndpoint {
     /// Uses these credentials for new connections. Existing ones continue. The expected name in peers'
     /// certificates stays the same.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), CredentialsError> {
-        let (server, client) = configs(credentials, &self.name, &self.transport)?;
+        let (server, client) = configs(credentials, &self.name, self.settings)?;
         self.endpoint.set_server_config(Some(server));
         *lock(&self.client) = client;
         Ok(())
@@ -161,21 +164,27 @@ impl PeerEndpoint {
 fn configs(
     credentials: &Credentials,
     name: &str,
-    transport: &Arc<TransportConfig>,
+    settings: EndpointSettings,
 ) -> Result<(quinn::ServerConfig, quinn::ClientConfig), CredentialsError> {
     let tls = |error: &dyn std::fmt::Display| CredentialsError::Tls(error.to_string());
     let server = QuicServerConfig::try_from(credentials.server_config(name)?).map_err(|error| tls(&error))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));
-    server.transport_config(Arc::clone(transport)).max_incoming(INCOMING_MAX);
+    server.transport_config(Arc::new(transport(settings))).max_incoming(INCOMING_MAX);
     let client = QuicClientConfig::try_from(credentials.client_config()?).map_err(|error| tls(&error))?;
     let mut client = quinn::ClientConfig::new(Arc::new(client));
-    client.transport_config(Arc::clone(transport));
+    // With the same interval at both ends, their keep-alives would cross, and both would need an acknowledgement.
+    let sooner = EndpointSettings { keep_alive: settings.keep_alive * 15 / 16, ..settings };
+    client.transport_config(Arc::new(transport(sooner)));
     Ok((server, client))
 }
 
 fn transport(settings: EndpointSettings) -> TransportConfig {
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_PACKETS))
+        .reordering_threshold(VarInt::from_u32(1));
     let mut transport = TransportConfig::default();
     transport
+        .ack_frequency_config(Some(acks))
         .max_idle_timeout(settings.idle.try_into().ok())
         .keep_alive_interval(Some(settings.keep_alive))
         .initial_rtt(ROUND_TRIP_GUESS)
