@@ -12,11 +12,9 @@ pub(super) struct Carillon(pub(super) Cluster);
 impl Carillon {
     pub(super) fn start(is_breakable: bool) -> Self {
         let settings = ClusterSettings {
-            lease: Duration::from_millis(2500),
-            eviction: Duration::from_millis(3500),
             drain: Duration::from_secs(2),
             is_direct: !is_breakable,
-            ..ClusterSettings::of(NODES)
+            ..ClusterSettings::with_default_times(NODES)
         };
         Self(Cluster::form(settings))
     }
