@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs::{self, File, TryLockError},
-    io::{self, Write as _},
+    io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
 };
@@ -311,7 +311,8 @@ fn find_room(path: &Path) -> Result<SyncTimes, DiskError> {
 fn with_room<T>(folder: &Path, bytes: usize, use_file: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
     let path = folder.join(ROOM_FILE);
     let used = private::create_file(&path).and_then(|mut file| {
-        file.write_all(&vec![0xa5; bytes])?;
+        // In small parts. sled's sparse table of pages would reuse a large buffer, and keep all of it in memory.
+        io::copy(&mut io::repeat(0xa5).take(bytes as u64), &mut file)?;
         // Some file systems report the error only now.
         file.sync_all()?;
         use_file(&file)
@@ -346,7 +347,7 @@ fn check_format(path: &Path) -> Result<u32, DiskError> {
 #[cfg(test)]
 mod tests {
     use std::{
-        io::{Seek as _, SeekFrom},
+        io::{Seek as _, SeekFrom, Write as _},
         os::unix::fs::FileExt as _,
     };
 
