@@ -465,33 +465,3 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
         }
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct NoPeers;
-
-    impl Peers for NoPeers {
-        fn call(&self, _: NodeId, _: RaftRequest, _: Duration) -> BoxFuture<'_, Result<Bytes, Unanswered>> {
-            unreachable!("there is no request")
-        }
-
-        fn is_reachable(&self, _: NodeId) -> bool {
-            false
-        }
-
-        fn has_ended(&self, _: NodeId) -> BoxFuture<'_, bool> {
-            async { false }.boxed()
-        }
-    }
-
-    /// That happens when a leader is replaced. openraft's stream panics if it is read after its end, which once stopped the node.
-    #[tokio::test]
-    async fn a_stream_may_end_before_its_first_request() {
-        let mut client = Network::new(Arc::new(NoPeers)).client(2);
-        let requests = futures_util::stream::unfold((), |()| async { None }).boxed();
-        let answers = client.stream_append(requests, RPCOption::new(APPEND_TIME_MAX)).await;
-        assert_eq!(answers.expect("nothing was sent").count().await, 0);
-    }
-}

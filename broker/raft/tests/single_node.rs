@@ -13,12 +13,16 @@ use carillon_proto::{
     resp::{Protocol, RequestDecoder},
 };
 use carillon_raft::{
-    Command, EncodedBatch, LeaseBudget, Member, Network, Outcome, Peers, RaftNode, RaftTimes, Unanswered,
-    store::Disk,
+    Command, EncodedBatch, LeaseBudget, Member, Network, Outcome, Peers, RaftMember, RaftNode, RaftTimes,
+    Unanswered, store::Disk,
 };
 use carillon_system::Tasks;
-use futures_util::future::BoxFuture;
-use openraft::async_runtime::watch::WatchReceiver as _;
+use futures_util::{StreamExt as _, future::BoxFuture};
+use openraft::{
+    RaftNetworkFactory as _,
+    async_runtime::watch::WatchReceiver as _,
+    network::{RPCOption, RaftNetworkV2 as _},
+};
 use prost::Message as _;
 use tokio::sync::oneshot;
 
@@ -159,4 +163,13 @@ async fn a_panic_inside_raft_ends_the_node() {
     assert!(panics.await.is_err());
     let failed = tokio::time::timeout(TIME_MAX, tasks.failed()).await.expect("it is noticed");
     assert!(failed.starts_with("Raft"), "{failed}");
+}
+
+/// That happens when a leader is replaced. openraft's stream panics if it is read after its end, which once stopped the node.
+#[tokio::test]
+async fn a_stream_may_end_before_its_first_request() {
+    let mut client = Network::new(Arc::new(NoPeers)).new_client(2, &RaftMember::default()).await;
+    let requests = futures_util::stream::unfold((), |()| async { None }).boxed();
+    let answers = client.stream_append(requests, RPCOption::new(TIME_MAX)).await;
+    assert_eq!(answers.expect("nothing was sent").count().await, 0);
 }
