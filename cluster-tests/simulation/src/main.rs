@@ -9,9 +9,9 @@ use carillon_simulation::{
     invariants::{Tally, Violation},
     shrink::shrink,
     trace::Keep,
-    world::{Fault, World, WorldSettings, script},
+    world::{Fault, Mode, World, WorldSettings},
 };
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 
 /// Limit for the runs of the search for fewer faults.
 const SHRINKING_MAX: usize = 300;
@@ -25,6 +25,9 @@ struct Cli {
     /// Hosts in each cluster; by default 3, 5 and 7 in turn, and some that grow from 3 to 5.
     #[arg(long)]
     nodes: Option<usize>,
+    /// The question to ask; by default each seed runs in every mode.
+    #[arg(long)]
+    mode: Option<Mode>,
     /// Continue after a failed seed, and count the failures.
     #[arg(long)]
     keep_going: bool,
@@ -52,9 +55,9 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let start = Instant::now();
     let (mut total, mut events, mut seconds, mut failed) = (Tally::default(), 0, 0, Vec::new());
-    for seed in cli.seeds.clone() {
-        let settings = WorldSettings::of_seed(seed, cli.nodes);
-        let faults = script(&settings, seed);
+    let modes = Mode::ALL.into_iter().filter(|mode| cli.mode.is_none_or(|wanted| wanted == *mode));
+    for (seed, mode) in cli.seeds.clone().flat_map(|seed| modes.clone().map(move |mode| (seed, mode))) {
+        let (settings, faults) = mode.plan(seed, cli.nodes);
         let world = run(&settings, seed, &faults, if cli.trace { Keep::All } else { Keep::Nothing });
         if cli.trace {
             eprintln!("{}", world.trace);
@@ -69,10 +72,13 @@ fn main() -> ExitCode {
         events += world.events;
         seconds += world.now() / SECOND;
         if let Some(violation) = world.judge.violation() {
-            eprintln!("seed {seed}, {} hosts: {violation}", settings.hosts);
+            let mode = mode.to_possible_value().expect("every mode has a name");
+            eprintln!("seed {seed}, {}, {} hosts: {violation}", mode.get_name(), settings.hosts);
             failed.push(seed);
             if !cli.keep_going {
                 explain(&settings, seed, &faults, violation);
+                let nodes = cli.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+                eprintln!("repeat with: simulate --seeds {seed} --mode {}{nodes}", mode.get_name());
                 break;
             }
         }
@@ -116,7 +122,4 @@ fn explain(settings: &WorldSettings, seed: u64, faults: &[Fault], violation: &Vi
     if let Some(violation) = world.judge.violation() {
         eprintln!("{violation}");
     }
-    let is_default = WorldSettings::of_seed(seed, None).hosts == settings.hosts;
-    let nodes = if is_default { String::new() } else { format!(" --nodes {}", settings.hosts) };
-    eprintln!("repeat with: simulate --seeds {seed}{nodes}");
 }

@@ -9,7 +9,7 @@ use carillon_simulation::{
     world::{
         Cue, Fault,
         FaultKind::{self, Arrive, CutAndKill, Kill, Leave, Link, Move, OldDisk, OneWay, Partition},
-        Moment, World, WorldSettings, script,
+        Mode, Moment, World, WorldSettings,
     },
 };
 
@@ -124,7 +124,7 @@ fn run(seed: u64, faults: &[Fault], has_streams: bool) -> World {
 }
 
 fn assert_kept(seed: u64) -> Tally {
-    let world = run(seed, &script(&WorldSettings::of_seed(seed, None), seed), true);
+    let world = run(seed, &Mode::Mixed.plan(seed, None).1, true);
     if let Some(violation) = world.judge.violation() {
         panic!("seed {seed}: {violation}\nsimulate --seeds {seed} shows the trace");
     }
@@ -203,8 +203,7 @@ fn earlier_failures_pass() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in [1, 2, 3, 4, 8] {
-        let settings = WorldSettings::of_seed(seed, None);
-        let faults = script(&settings, seed);
+        let (settings, faults) = Mode::Mixed.plan(seed, None);
         let trace = |keep| {
             let mut world = World::new(settings, seed, &faults, keep);
             world.run();

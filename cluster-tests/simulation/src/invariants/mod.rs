@@ -12,6 +12,7 @@ mod leases;
 mod links;
 mod positions;
 mod recovery;
+mod service;
 mod voters;
 mod waits;
 
@@ -36,6 +37,7 @@ use leases::Leases;
 use links::Links;
 use positions::Positions;
 use recovery::Recovery;
+use service::Service;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +92,7 @@ pub struct Judge {
     older_disks: OlderDisks,
     entries: Entries,
     keeping_up: KeepingUp,
+    service: Service,
 }
 
 impl Judge {
@@ -109,6 +112,7 @@ impl Judge {
             older_disks: OlderDisks::default(),
             entries: Entries::default(),
             keeping_up: KeepingUp::new(settings),
+            service: Service::new(settings),
         }
     }
 
@@ -171,7 +175,7 @@ impl Judge {
     pub(crate) fn closed(&mut self, at: Nanos, host: usize) {
         self.deliveries.closed(host);
         self.links.closed(host);
-        let _ = at;
+        self.verdict(at, "service", self.service.closed(at, host));
     }
 
     pub(crate) fn published(&mut self, at: Nanos, host: usize, origin: NodeIncarnation, number: u64) {
@@ -180,8 +184,9 @@ impl Judge {
         self.deliveries.published(at, origin, number);
     }
 
-    pub(crate) fn answered(&mut self, at: Nanos, origin: NodeIncarnation, number: u64) {
+    pub(crate) fn answered(&mut self, at: Nanos, host: usize, origin: NodeIncarnation, number: u64) {
         self.tally.answered += 1;
+        self.service.answered(at, host);
         let result = self.deliveries.answered(at, origin, number);
         self.verdict(at, "delivery", result);
     }
@@ -309,6 +314,7 @@ impl Judge {
     pub(crate) fn look(&mut self, at: Nanos) {
         let result = self.deliveries.look(at);
         self.verdict(at, "delivery", result);
+        self.verdict(at, "service", self.service.look(at));
     }
 
     /// Called after a long time without faults: every message with a reply must be everywhere.

@@ -254,10 +254,10 @@ impl<M> Network<M> {
         }
         let is_double = lane.path.duplication > 0.0 && self.rng.f64() < lane.path.duplication;
         if is_double {
-            let at = lane.transit(now, bytes, &mut self.rng);
+            let at = lane.transit(now, Stream::Single, bytes, &mut self.rng);
             out.push(Effect::Arrival { at, from, to, generation: 0, message: message.clone() });
         }
-        let at = lane.transit(now, bytes, &mut self.rng);
+        let at = lane.transit(now, Stream::Single, bytes, &mut self.rng);
         out.push(Effect::Arrival { at, from, to, generation: 0, message });
     }
 

@@ -68,6 +68,8 @@ pub enum Stream {
     Single,
     /// A message on the stream with this number, after all earlier ones on the same stream and link.
     Ordered(u64),
+    /// The same for a stream that can fill the path. Messages of the other kinds overtake its backlog: QUIC serves its streams in turn.
+    Bulk(u64),
 }
 
 /// A message that waits at its sender until the path is repaired.
@@ -85,6 +87,8 @@ pub(super) struct Lane<M> {
     pub(super) path: Path,
     /// When all messages so far have passed the bottleneck.
     free_at: Nanos,
+    /// When those have passed that overtake [`Stream::Bulk`].
+    urgent_free_at: Nanos,
     /// For each ordered stream, the arrival of its last message.
     streams: Vec<(u64, Nanos)>,
     /// Messages that were sent on a broken path before the link noticed.
@@ -95,7 +99,14 @@ pub(super) struct Lane<M> {
 
 impl<M> Lane<M> {
     pub(super) fn new() -> Self {
-        Self { path: Path::default(), free_at: 0, streams: Vec::new(), held: VecDeque::new(), cut_at: 0 }
+        Self {
+            path: Path::default(),
+            free_at: 0,
+            urgent_free_at: 0,
+            streams: Vec::new(),
+            held: VecDeque::new(),
+            cut_at: 0,
+        }
     }
 
     /// Bytes that wait to pass.
@@ -105,12 +116,16 @@ impl<M> Lane<M> {
     }
 
     /// The arrival of the last byte of a message that is sent now, without packet loss.
-    pub(super) fn transit(&mut self, now: Nanos, bytes: u64, rng: &mut Rng) -> Nanos {
+    pub(super) fn transit(&mut self, now: Nanos, stream: Stream, bytes: u64, rng: &mut Rng) -> Nanos {
         let mut at = now;
         if self.path.bytes_per_second > 0 {
             let takes = u128::from(bytes) * u128::from(SECOND) / u128::from(self.path.bytes_per_second);
             self.free_at = self.free_at.max(now) + takes as Nanos;
             at = self.free_at;
+            if !matches!(stream, Stream::Bulk(_)) {
+                self.urgent_free_at = self.urgent_free_at.max(now) + takes as Nanos;
+                at = self.urgent_free_at;
+            }
         }
         at + self.path.delay + below(rng, self.path.jitter)
     }
@@ -125,13 +140,13 @@ impl<M> Lane<M> {
         retry: Nanos,
         rng: &mut Rng,
     ) -> Nanos {
-        let mut at = self.transit(now, bytes, rng);
+        let mut at = self.transit(now, stream, bytes, rng);
         let mut losses = 0;
         while losses < LOSSES_MAX && self.path.is_lost(rng) {
             at += retry << losses;
             losses += 1;
         }
-        let Stream::Ordered(number) = stream else { return at };
+        let (Stream::Ordered(number) | Stream::Bulk(number)) = stream else { return at };
         if let Some((_, last)) = self.streams.iter_mut().find(|(stream, _)| *stream == number) {
             at = at.max(*last);
             *last = at;

@@ -4,7 +4,7 @@ use carillon_cluster::Input;
 
 use super::{
     Happening, SETTLING, World,
-    script::{Fault, FaultKind, Moment},
+    script::{Fault, FaultKind, Impairment, Moment, Way},
 };
 use crate::{
     MILLISECOND, Nanos,
@@ -91,7 +91,8 @@ impl World {
             }
             FaultKind::Clock(host, rate) => self.hosts[*host].clock.set_rate(self.now, *rate),
             FaultKind::Quiet(hosts) => hosts.iter().for_each(|host| self.hosts[*host].is_quiet = true),
-            FaultKind::Busy(host) => self.hosts[*host].is_busy = true,
+            FaultKind::Busy(host) => self.hosts[*host].load = 10,
+            FaultKind::Flood(host) => self.hosts[*host].load = 40,
             FaultKind::Move(hosts) => self.leave_clients(hosts),
             FaultKind::Arrive(host) => self.start(*host),
             _ => self.paint_paths(),
@@ -149,7 +150,7 @@ impl World {
             FaultKind::LateApply(host, _) => self.set_apply_lag(*host, (0, 2 * MILLISECOND)),
             FaultKind::Clock(host, _) => self.hosts[*host].clock.set_rate(self.now, 0),
             FaultKind::Quiet(hosts) => hosts.iter().for_each(|host| self.hosts[*host].is_quiet = false),
-            FaultKind::Busy(host) => self.hosts[*host].is_busy = false,
+            FaultKind::Busy(host) | FaultKind::Flood(host) => self.hosts[*host].load = 1,
             FaultKind::Move(_) | FaultKind::Arrive(_) => {}
             _ => self.paint_paths(),
         }
@@ -278,6 +279,18 @@ impl World {
                 FaultKind::Bad(host, delay, loss) if from == *host || to == *host => {
                     path.delay = path.delay.max(*delay);
                     path.loss = path.loss.max(*loss);
+                }
+                FaultKind::Impaired(host, way, impairment)
+                    if from == *host && *way != Way::In || to == *host && *way != Way::Out =>
+                {
+                    match *impairment {
+                        Impairment::Delay(delay) => path.delay = path.delay.max(delay),
+                        Impairment::Loss(loss) => path.loss = path.loss.max(loss),
+                        Impairment::Rate(rate) => {
+                            path.bytes_per_second = rate + rate / 8 * ((from + to) % 3) as u64
+                        }
+                        Impairment::Cut => path.is_open = false,
+                    }
                 }
                 FaultKind::Far(delay) => path.delay = path.delay.max(*delay),
                 FaultKind::ThinLink(one, other, rate) if is_pair(*one, *other) => {

@@ -37,8 +37,8 @@ pub(super) struct Host {
     pub(super) faults: u32,
     /// Whether its clients are silent.
     pub(super) is_quiet: bool,
-    /// Whether its clients publish much.
-    pub(super) is_busy: bool,
+    /// Its clients publish this many times as much as usual.
+    pub(super) load: u64,
     pub(super) disk: DiskTimes,
     /// The path to each other host without faults.
     pub(super) path: Path,
@@ -65,7 +65,7 @@ impl Host {
             process: None,
             faults: 0,
             is_quiet: false,
-            is_busy: false,
+            load: 1,
             disk: settings.disk,
             path: Path { delay: settings.delay, ..Path::default() },
             full_since: None,

@@ -14,6 +14,9 @@ impl World {
     pub(super) fn write(&mut self, host: usize, change: LogChange, pending: PendingWrite<Asker>) {
         let (id, now) = (self.hosts[host].id, self.now);
         trace_line!(self.trace, now, id, "writes {change:?}");
+        if !self.has_timely_heartbeats(host) {
+            return self.input(host, Input::Written(pending, Err(WriteError::NotLeader(None))));
+        }
         let proposed = match change {
             LogChange::State(command) => self.raft.propose(now, id, command),
             LogChange::Nothing => unreachable!("simulated clients read without the leader"),
@@ -48,6 +51,15 @@ impl World {
             Err(Refused::ChangeInProgress) => WriteError::InProgress,
         };
         self.input(host, Input::Written(pending, Err(error)));
+    }
+
+    /// openraft accepts no write while the answers to its heartbeats come too late.
+    fn has_timely_heartbeats(&self, host: usize) -> bool {
+        let is_near =
+            |of: &usize| *of == host || self.network.round_trip(host, *of) < self.settings.raft.heartbeat;
+        let voters = self.hosts[host].process.as_ref().map(|process| &process.role.voters);
+        voters
+            .is_some_and(|voters| voters.have_majority(|voter| self.host_of.get(&voter).is_some_and(is_near)))
     }
 
     /// A node has applied an entry that it had proposed, or another leader has replaced it.

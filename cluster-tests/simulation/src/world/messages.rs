@@ -119,7 +119,7 @@ impl World {
         let last = process.exchange.outbound().first_unanswered() - 1;
         let first = last + 1 - completions.len() as u64;
         for (number, (sent, _)) in (first..).zip(completions) {
-            self.judge.answered(now, origin, number);
+            self.judge.answered(now, host, origin, number);
             self.check_wait(host, sent);
         }
     }

@@ -9,6 +9,7 @@ mod host;
 mod keys;
 mod log;
 mod messages;
+mod modes;
 mod processes;
 mod script;
 mod streams;
@@ -30,7 +31,8 @@ use crate::{
 use calls::Message;
 use host::Host;
 pub(crate) use keys::Entry;
-pub use script::{Cue, Fault, FaultKind, Moment, script};
+pub use modes::Mode;
+pub use script::{Cue, Fault, FaultKind, Impairment, Moment, Way};
 
 /// The sizes and times of a world.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +65,8 @@ pub struct WorldSettings {
     pub delay: Nanos,
     /// Whether clients also add entries to a stream.
     pub has_streams: bool,
+    /// One bit for each host that must serve all the time.
+    pub spared: u64,
 }
 
 impl WorldSettings {
@@ -132,7 +136,22 @@ impl WorldSettings {
             disk: DiskTimes::default(),
             delay: Path::default().delay,
             has_streams: true,
+            spared: 0,
         }
+    }
+
+    /// All hosts except these must serve all the time.
+    pub fn spare_all_but(&mut self, faulty: &[usize]) {
+        self.spared = (0..self.hosts).filter(|host| !faulty.contains(host)).map(|host| 1 << host).sum();
+    }
+
+    pub(crate) fn is_spared(&self, host: usize) -> bool {
+        self.spared & (1 << host) != 0
+    }
+
+    /// From when on they must serve.
+    pub(crate) fn spared_since(&self) -> Nanos {
+        SETTLING + modes::QUIET
     }
 }
 

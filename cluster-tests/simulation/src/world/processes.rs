@@ -214,7 +214,7 @@ impl World {
                 }
             }
             NodeEvent::Publish => {
-                let every = self.settings.publish_every / if self.hosts[host].is_busy { 10 } else { 1 };
+                let every = self.settings.publish_every / self.hosts[host].load;
                 let next = self.rng.u64(..2 * every);
                 self.plan(host, self.now + next, NodeEvent::Publish);
                 self.publish(host);

@@ -41,6 +41,30 @@ pub enum Moment {
     Elected,
 }
 
+/// The packets of a host that a fault affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// Those that it sends.
+    Out,
+    /// Those that it receives.
+    In,
+    /// All.
+    Both,
+}
+
+/// What happens to packets.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Impairment {
+    /// They arrive this much later.
+    Delay(Nanos),
+    /// This fraction is lost.
+    Loss(f64),
+    /// About this many bytes a second pass on each path. Links never share a bottleneck evenly.
+    Rate(u64),
+    /// None arrives.
+    Cut,
+}
+
 /// Kinds of faults. Hosts are identified by their index.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FaultKind {
@@ -52,6 +76,8 @@ pub enum FaultKind {
     OneWay(usize, usize),
     /// A host's network is slow and lossy: delay, and fraction of lost packets.
     Bad(usize, Nanos, f64),
+    /// A fault of a host's own connection to the network.
+    Impaired(usize, Way, Impairment),
     /// The whole network has this delay.
     Far(Nanos),
     /// A host has little bandwidth, in bytes a second.
@@ -88,6 +114,8 @@ pub enum FaultKind {
     Quiet(Vec<usize>),
     /// The clients of a host publish ten times as much.
     Busy(usize),
+    /// They publish forty times as much.
+    Flood(usize),
     /// Resuming clients leave these hosts, as during the restart of a load balancer.
     Move(Vec<usize>),
     /// A new host starts.
@@ -95,7 +123,7 @@ pub enum FaultKind {
 }
 
 /// The faults of a seed.
-pub fn script(settings: &WorldSettings, seed: u64) -> Vec<Fault> {
+pub(super) fn script(settings: &WorldSettings, seed: u64) -> Vec<Fault> {
     let mut rng = Rng::with_seed(seed ^ 0x5eed);
     let mut faults = Vec::new();
     for host in settings.first_hosts..settings.hosts {
@@ -248,7 +276,7 @@ fn lasts(settings: &WorldSettings, rng: &mut Rng) -> Nanos {
 }
 
 /// A third of the faults wait for a change in the protocol.
-fn cue(rng: &mut Rng, kind: &FaultKind, hosts: usize) -> Option<Cue> {
+pub(super) fn cue(rng: &mut Rng, kind: &FaultKind, hosts: usize) -> Option<Cue> {
     let concerned = kind.hosts(hosts);
     let moment = match rng.u32(..12) {
         0 if !concerned.is_empty() => Moment::Enters(concerned[rng.usize(..concerned.len())]),
@@ -262,7 +290,7 @@ fn cue(rng: &mut Rng, kind: &FaultKind, hosts: usize) -> Option<Cue> {
 }
 
 /// A duration of any order of magnitude, from a millisecond on.
-fn up_to(rng: &mut Rng, longest: Nanos) -> Nanos {
+pub(super) fn up_to(rng: &mut Rng, longest: Nanos) -> Nanos {
     let magnitude = (longest / MILLISECOND) as f64;
     (MILLISECOND as f64 * magnitude.powf(rng.f64())) as Nanos
 }
@@ -313,6 +341,7 @@ impl FaultKind {
             | Self::ThinLink(one, other, _)
             | Self::CutAndKill(one, other) => vec![*one, *other],
             Self::Bad(host, ..)
+            | Self::Impaired(host, ..)
             | Self::Thin(host, _)
             | Self::Leave(host)
             | Self::Wipe(host)
@@ -324,7 +353,7 @@ impl FaultKind {
             | Self::LateApply(host, _)
             | Self::Clock(host, _) => vec![*host],
             Self::Far(_) => (0..all).collect(),
-            Self::Quiet(_) | Self::Busy(_) | Self::Move(_) | Self::Arrive(_) => Vec::new(),
+            Self::Quiet(_) | Self::Busy(_) | Self::Flood(_) | Self::Move(_) | Self::Arrive(_) => Vec::new(),
         }
     }
 }

@@ -182,12 +182,14 @@ impl World {
     }
 
     fn send_frame(&mut self, host: usize, id: StreamId, frame: Frame) {
-        let (peer, bytes) = match &frame {
-            Frame::Publish(frame) => (id.receiver, frame.len() as u64),
-            Frame::Open(_) | Frame::Start(_) => (id.receiver, 0),
-            Frame::Position(_) | Frame::Ack(_) | Frame::Closed => (id.origin, 0),
+        // Both ends number their own streams from 1.
+        let (forth, back) = (2 * id.number, 2 * id.number + 1);
+        let (peer, stream, bytes) = match &frame {
+            Frame::Publish(frame) => (id.receiver, Stream::Bulk(forth), frame.len() as u64),
+            Frame::Open(_) | Frame::Start(_) => (id.receiver, Stream::Ordered(forth), 0),
+            Frame::Position(_) | Frame::Ack(_) | Frame::Closed => (id.origin, Stream::Ordered(back), 0),
         };
         let to = self.host_of[&peer.0];
-        self.send(host, to, Stream::Ordered(id.number), OVERHEAD + bytes, Message::Stream(id, frame));
+        self.send(host, to, stream, OVERHEAD + bytes, Message::Stream(id, frame));
     }
 }
