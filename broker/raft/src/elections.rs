@@ -1,14 +1,20 @@
-//! Two rules besides openraft's, which let the first election succeed although disks are slow.
+//! Lets an election end however slow the disks are.
 //!
-//! A vote takes two syncs: the candidate writes it to disk before it asks others, and they write theirs before
-//! they answer. openraft starts the next attempt after `election_min_ms`, which can be shorter. Without these
-//! rules, candidates interrupted themselves and each other, and leases expired.
+//! openraft waits for the disk with each vote, does nothing else meanwhile, and starts the next election after a fixed time. With slower
+//! syncs nobody is ever elected, and a node with a hung disk never learns of another leader. Here the store writes a vote in the
+//! background. Everything that relies on it waits for [`Ballot::stored`], and no other election begins meanwhile.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
 use super::NodeId;
+
+/// Timeout for a vote, which waits for the disk of the other node. A lost link ends the request earlier.
+pub const VOTE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How often the time for an election doubles.
+const DOUBLINGS_MAX: u32 = 3;
 
 /// A node that wants to lead in a term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,16 +25,47 @@ pub struct Candidate {
     pub node: NodeId,
 }
 
-/// The pre-votes of a node: it supports one candidate at a time.
+/// When a node takes part in pre-votes, with which every election begins. Pure: times are measured from any fixed one.
 #[derive(Debug, Default)]
 pub struct PreVotes {
-    /// The last one, and how long it excludes others.
+    /// The last supported candidate, and how long it excludes others.
     last: Option<(Candidate, Duration)>,
+    /// Votes on their way to the disk, and when the last one arrived there.
+    unstored: u32,
+    stored: Duration,
+    /// Votes since the node last knew a leader.
+    rounds: u32,
 }
 
 impl PreVotes {
-    /// Whether the node supports a candidate, if openraft has no objection. `vote` is the node's own vote. Times
-    /// are measured from any fixed one.
+    /// The node writes another vote to its disk.
+    pub fn begin_vote(&mut self) {
+        self.unstored += 1;
+        self.rounds += 1;
+    }
+
+    /// A vote is on disk.
+    pub fn end_vote(&mut self, now: Duration) {
+        (self.unstored, self.stored) = (self.unstored - 1, now);
+    }
+
+    /// The election is over.
+    pub fn know_leader(&mut self) {
+        self.rounds = 0;
+    }
+
+    /// Whether the node's vote is on disk.
+    pub fn is_stored(&self) -> bool {
+        self.unstored == 0
+    }
+
+    /// Whether the election of the node's vote may still succeed. Its time begins when the vote is on disk, and doubles with each round.
+    pub fn is_open(&self, now: Duration, election_min: Duration) -> bool {
+        let time = |failed: u32| election_min * (1 << failed.min(DOUBLINGS_MAX));
+        !self.is_stored() || self.rounds.checked_sub(1).is_some_and(|failed| now < self.stored + time(failed))
+    }
+
+    /// Whether the node supports a candidate, if openraft has no objection. It supports one at a time. `vote` is the node's own vote.
     pub fn support(
         &mut self,
         now: Duration,
@@ -37,7 +74,7 @@ impl PreVotes {
         election_min: Duration,
     ) -> bool {
         let is_other = |other: Candidate| other.node != candidate.node;
-        if vote.term == candidate.term && is_other(vote) {
+        if self.is_open(now, election_min) || vote.term == candidate.term && is_other(vote) {
             return false;
         }
         match self.last {
@@ -50,37 +87,36 @@ impl PreVotes {
     }
 }
 
-/// This node's requests for votes that have no answer yet. Its next pre-vote waits for them, because an answer to
-/// that would start another election.
-#[derive(Clone, Debug, Default)]
-pub(super) struct OpenVotes(watch::Sender<usize>);
+/// The [`PreVotes`] of a running node, shared by its store and its network.
+#[derive(Clone, Debug)]
+pub(crate) struct Ballot {
+    pre_votes: watch::Sender<PreVotes>,
+    started: Instant,
+}
 
-/// Counts one request until it is dropped.
-pub(super) struct OpenVote<'a>(&'a OpenVotes);
-
-impl OpenVotes {
-    pub(super) fn begin(&self) -> OpenVote<'_> {
-        self.0.send_modify(|open| *open += 1);
-        OpenVote(self)
-    }
-
-    /// Waits until all are answered or have timed out.
-    pub(super) async fn wait_for_answers(&self) {
-        // The sender exists as long as `self`.
-        let _ = self.0.subscribe().wait_for(|open| *open == 0).await;
+impl Default for Ballot {
+    fn default() -> Self {
+        Self { pre_votes: watch::Sender::default(), started: Instant::now() }
     }
 }
 
-impl Drop for OpenVote<'_> {
-    fn drop(&mut self) {
-        self.0.0.send_modify(|open| *open -= 1);
+impl Ballot {
+    /// Changes them. `change` also gets the time.
+    pub(crate) fn update<T: Default>(&self, change: impl FnOnce(&mut PreVotes, Duration) -> T) -> T {
+        let mut result = T::default();
+        self.pre_votes.send_modify(|pre_votes| result = change(pre_votes, self.started.elapsed()));
+        result
+    }
+
+    /// Waits until the node's vote is on disk. No other node may rely on it earlier.
+    pub(crate) async fn stored(&self) {
+        // The sender exists as long as `self`.
+        let _ = self.pre_votes.subscribe().wait_for(PreVotes::is_stored).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
-
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_millis(300);
@@ -117,12 +153,17 @@ mod tests {
     }
 
     #[test]
-    fn a_pre_vote_waits_for_the_answers_to_votes() {
-        let votes = OpenVotes::default();
-        let (one, other) = (votes.begin(), votes.begin());
-        drop(one);
-        assert!(votes.wait_for_answers().now_or_never().is_none());
-        drop(other);
-        assert!(votes.wait_for_answers().now_or_never().is_some());
+    fn an_election_has_its_time_after_the_disk_and_more_in_each_round() {
+        let (mut votes, ms) = (PreVotes::default(), Duration::from_millis);
+        let mut now = ms(0);
+        for time in [300, 600, 1200, 2400, 2400].map(ms) {
+            votes.begin_vote();
+            now += ms(9000);
+            assert!(!support(&mut votes, now.as_millis() as u64, (9, 3)), "the disk is slow");
+            votes.end_vote(now);
+            assert!(votes.is_open(now + time - ms(1), TIMEOUT) && !votes.is_open(now + time, TIMEOUT));
+        }
+        votes.know_leader();
+        assert!(!votes.is_open(now, TIMEOUT));
     }
 }

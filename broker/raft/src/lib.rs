@@ -21,7 +21,7 @@ mod times;
 mod types;
 
 pub use durable_logs::{DurableLogs, OwnLog, lost_entries};
-pub use elections::{Candidate, PreVotes};
+pub use elections::{Candidate, PreVotes, VOTE_TIME_MAX};
 pub use keys::EncodedBatch;
 pub use network::{APPEND_TIME_MAX, Network, Peers, Unanswered, serve_rpc, transfer_time_max};
 pub use node::{RaftNode, Role, StartError as RaftStartError, WriteError};

@@ -31,7 +31,7 @@ use tokio::sync::{mpsc, watch};
 use super::{
     NodeId, RaftMember, RaftNode, TypeConfig,
     durable_logs::DurableLogs,
-    elections::{Candidate, OpenVotes},
+    elections::{Ballot, Candidate, VOTE_TIME_MAX},
     keys, long_work,
     store::StateCopy,
     succession::CONFIRM_END,
@@ -86,7 +86,7 @@ pub trait Peers: Send + Sync + 'static {
 pub struct Network {
     peers: Arc<dyn Peers>,
     logs: Arc<DurableLogs>,
-    open_votes: OpenVotes,
+    pub(super) ballot: Ballot,
     /// The first entry that is still sent.
     first_kept: watch::Sender<u64>,
     /// The last entry in the snapshot that a node got or is getting.
@@ -99,7 +99,7 @@ impl Network {
         Self {
             peers,
             logs: Arc::default(),
-            open_votes: OpenVotes::default(),
+            ballot: Ballot::default(),
             first_kept: watch::Sender::new(0),
             in_snapshots: Arc::default(),
         }
@@ -269,9 +269,9 @@ impl Client {
         &self,
         method: &str,
         request: &VoteRequest<TypeConfig>,
-        option: &RPCOption,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer: VoteResponse<TypeConfig> = self.call(method, request, option.hard_ttl()).await?;
+        let answer: VoteResponse<TypeConfig> = self.call(method, request, timeout).await?;
         let log_end = answer.last_log_id.as_ref().map_or(0, LogId::index);
         match self.network.logs.lost(self.target, log_end).filter(|_| answer.vote_granted) {
             None => Ok(answer),
@@ -292,6 +292,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // An only voter leads before its vote is on disk. After a crash it could write other entries in the same term.
+        self.network.ballot.stored().await;
         let body = serde_json::to_vec(&rpc).map_err(network_error)?;
         let batches = rpc.entries.iter().filter_map(keys::batch_of).cloned().collect();
         let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
@@ -337,10 +339,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let _open = self.network.open_votes.begin();
-        self.ask_for_vote("vote", &rpc, &option).await
+        // Both disks work at the same time. openraft has already counted this node's own vote.
+        let answer = self.ask_for_vote("vote", &rpc, VOTE_TIME_MAX).await;
+        self.network.ballot.stored().await;
+        answer
     }
 
     async fn pre_vote(
@@ -348,8 +352,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.network.open_votes.wait_for_answers().await;
-        self.ask_for_vote("pre_vote", &rpc, &option).await
+        // openraft passes the shortest election time.
+        let election_min = option.hard_ttl();
+        if self.network.ballot.update(|pre_votes, now| pre_votes.is_open(now, election_min)) {
+            let early = Unanswered { node: self.target, reason: "the last election is not over".to_owned() };
+            return Err(RPCError::Unreachable(Unreachable::new(&early)));
+        }
+        self.ask_for_vote("pre_vote", &rpc, election_min).await
     }
 
     async fn full_snapshot(
@@ -364,6 +373,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             .insert(self.target, meta.last_log_id.as_ref().map_or(0, LogId::index));
         let time = option.hard_ttl().max(SNAPSHOT_TIME_MAX);
         let transfer = async {
+            self.network.ballot.stored().await;
             let keys = match keys {
                 Some(keys) => Some(self.send_keys(keys, time).await?),
                 None => None,
@@ -437,9 +447,14 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
                 if !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
                     node.heard.send_replace(());
                 }
+                node.network.ballot.stored().await;
                 write(answer)
             }
-            "vote" => write(raft.vote(vote_request()?).await),
+            "vote" => {
+                let answer = raft.vote(vote_request()?).await;
+                node.network.ballot.stored().await;
+                write(answer)
+            }
             "pre_vote" => {
                 let request = vote_request()?;
                 let candidate = candidate_of(&request.vote);

@@ -23,10 +23,10 @@ use super::{
     commit_wait::CommitWait,
     compaction,
     durable_logs::{DurableLogs, OwnLog},
-    elections::{Candidate, PreVotes},
+    elections::Candidate,
     heartbeats,
     network::{Network, ReceivedKeys},
-    runtime::with_tasks,
+    runtime::Scope,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
 };
 
@@ -146,8 +146,6 @@ pub struct RaftNode {
     log: LogReach,
     pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
-    pre_votes: Arc<Mutex<PreVotes>>,
-    started: Instant,
     /// Signals that this node has accepted a request of a leader.
     pub(super) heard: watch::Sender<()>,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
@@ -200,7 +198,7 @@ impl RaftNode {
                 ..Config::default()
             };
             let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
-            let log = LogStore::open(disk)?;
+            let log = LogStore::open(disk)?.with_ballot(network.ballot.clone());
             let (machine, state, views) = StateMachine::open(disk, keys)?;
             log.check(machine.applied())?;
             let has_started = machine.has_started();
@@ -209,10 +207,10 @@ impl RaftNode {
             logs.follow(state.clone());
             let reach = log.reach();
             let own_log = Arc::new(Mutex::new(OwnLog::found(reach.end())));
-            let raft =
-                with_tasks(tasks.clone(), Raft::new(id, Arc::new(config), network.clone(), log, machine))
-                    .await
-                    .map_err(|error| StartError::Raft(error.to_string()))?;
+            let scope =
+                Scope { tasks: tasks.clone(), vote_time: Duration::from_millis(times.election_min_ms) };
+            let raft = scope.run(Raft::new(id, Arc::new(config), network.clone(), log, machine)).await;
+            let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
             let compaction = compaction::run(raft.clone(), reach.clone(), network.clone());
             let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
@@ -233,8 +231,6 @@ impl RaftNode {
                 log: reach,
                 logs,
                 own_log,
-                pre_votes: Arc::default(),
-                started: Instant::now(),
                 heard,
                 received_keys: Arc::default(),
                 commit_wait,
@@ -257,7 +253,7 @@ impl RaftNode {
     /// Whether this node, with this vote, supports a candidate to which openraft has no objection.
     pub(super) fn supports(&self, candidate: Candidate, vote: Candidate) -> bool {
         let election_min = Duration::from_millis(self.times.election_min_ms);
-        lock(&self.pre_votes).support(self.started.elapsed(), candidate, vote, election_min)
+        self.network.ballot.update(|pre_votes, now| pre_votes.support(now, candidate, vote, election_min))
     }
 
     /// The replicated state that this node has applied.

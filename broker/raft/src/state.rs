@@ -87,6 +87,11 @@ fn is_old(version: &u32) -> bool {
     *version == 0
 }
 
+impl Command {
+    /// An entry without an effect that every version can read. No node has the id 0.
+    pub const NOTHING: Self = Self::Leave { node: 0, incarnation: 0, by_itself: false };
+}
+
 impl fmt::Display for Command {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{self:?}")

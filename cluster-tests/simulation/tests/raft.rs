@@ -244,20 +244,19 @@ fn both_majorities_of_a_joint_change_are_needed() {
     cluster.check();
 }
 
+/// With syncs above the shortest election time, every vote once came too late.
 #[test]
-fn a_slow_disk_keeps_a_cluster_from_electing() {
-    // Two writes, at the candidate and then at the voter. The voter's must be in time.
-    let elects = |sync| {
-        let mut cluster = three(2);
+fn a_leader_is_elected_however_slow_the_disks_are() {
+    for (sync, seed) in
+        [160, 500, 2000, 9000].into_iter().flat_map(|ms| (0..50).map(move |seed| (ms * MILLISECOND, seed)))
+    {
+        let mut cluster = three(seed);
         (1..=3).for_each(|node| cluster.raft.set_disk(node, DiskTimes::constant(sync)));
         let old = cluster.leader().expect("a leader");
         cluster.crash(old);
-        cluster.run_until(cluster.now() + 30 * SECOND);
-        (cluster.leader().is_some(), (1..=3).map(|node| cluster.raft.term(node)).max())
-    };
-    assert!(elects(40 * MILLISECOND).0);
-    let (is_elected, term) = elects(160 * MILLISECOND);
-    assert!(!is_elected && term > Some(10), "it tries for ever: term {term:?}");
+        // Two candidates at once need a second round.
+        cluster.wait("a new leader", 2 * SECOND + 3 * sync, |cluster| cluster.leader().is_some());
+    }
 }
 
 #[test]
@@ -317,8 +316,10 @@ fn terms_have_one_leader_only_with_that_option() {
             let settings = RaftSettings { term_rule, pre_vote: false, ..RaftSettings::default() };
             let mut cluster = Cluster::new(5, settings, seed);
             cluster.grow(&[1, 2, 3, 4, 5]);
-            // Slow enough that candidates overlap.
-            (1..=5).for_each(|node| cluster.raft.set_disk(node, DiskTimes::constant(60 * MILLISECOND)));
+            // Far enough apart that candidates overlap.
+            for (from, to) in (0..25).map(|pair| (pair / 5, pair % 5)).filter(|(from, to)| from != to) {
+                cluster.path(from, to, |path| Path { delay: 30 * MILLISECOND, ..path });
+            }
             // Separated: the rejected candidate would give up.
             cluster.path(3, 4, Path::cut);
             cluster.path(4, 3, Path::cut);

@@ -43,6 +43,9 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 /// Timeout for the first frame of a stream.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// After this time without an answer, the node checks whether the peer still waits for it.
+const ABANDONED_AFTER: Duration = Duration::from_secs(1);
+
 /// What a node remembers of its peers, linked or not.
 #[derive(Debug, Default)]
 pub(super) struct KnownPeers {
@@ -299,7 +302,16 @@ impl ClusterNode {
                 self.tell_at_once(cursor, channel).await
             };
         }
-        let reply = self.answer(peer, request).await;
+        // A hung disk never answers Raft. The streams of abandoned requests would use up all that the peer may open.
+        let abandoned = async {
+            tokio::time::sleep(ABANDONED_AFTER).await;
+            channel.sender.stopped().await
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = self.answer(peer, request) => reply,
+            _ = abandoned => return Ok(()),
+        };
         channel.send(&Reply { kind: Some(reply) }).await
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use carillon_mesh::quic::Link;
-use carillon_raft::LeaseBudget;
+use carillon_raft::{LeaseBudget, store::Disk};
 use carillon_system::chores;
 
 use super::ClusterNode;
@@ -14,6 +14,9 @@ use crate::status::DelaysStatus;
 
 /// Interval of repeated warnings.
 const REPEAT: Duration = Duration::from_secs(60);
+
+/// A disk without a write for this time gets a probe.
+const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// With more messages a second, requests for leases do not wait. That would save little, and the node survives an interruption that is up to a
 /// quarter of a second longer.
@@ -77,12 +80,13 @@ impl ClusterNode {
     }
 
     /// Warns if disk or network are too slow, or if Raft cannot commit. Also decides how long requests for leases may wait.
-    pub(super) async fn watch_delays(self: Arc<Self>) {
+    pub(super) async fn watch_delays(self: Arc<Self>, disk: Disk) {
         let mut interval = chores::every(chores::SECOND);
         let (mut slow_warned, mut stuck_warned, mut messages) = (None, None, 0);
         let eviction = Duration::from_nanos(self.settings.times.eviction);
         loop {
             let now = interval.tick().await;
+            disk.probe(PROBE_AFTER);
             let is_due = |warned: Option<tokio::time::Instant>| warned.is_none_or(|at| now - at >= REPEAT);
             let Some(delays) = self.delays() else { continue };
             let before = std::mem::replace(&mut messages, self.clients.messages());

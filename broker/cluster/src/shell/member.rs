@@ -130,7 +130,7 @@ impl ClusterNode {
                 self.tasks().spawn("change of keys", async move {
                     if raft.has_applied(index, time_max).await {
                         let nearest = node.links.all().iter().map(Link::round_trip).min().unwrap_or_default();
-                        let own_delay = (raft.sync_times().latest() + nearest).as_nanos() as u64;
+                        let own_delay = (raft.sync_times().write_time() + nearest).as_nanos() as u64;
                         node.input(Input::Applied { index, own_delay });
                     }
                 });

@@ -6,6 +6,7 @@ use std::{
     io::{self, Read as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use carillon_system::lock::lock;
@@ -191,6 +192,13 @@ impl Disk {
     /// The times of its syncs.
     pub fn sync_times(&self) -> &SyncTimes {
         &self.times
+    }
+
+    /// Measures a sync, unless a write has done so within this time or is doing it. An idle node would not notice a hung disk.
+    pub fn probe(&self, idle: Duration) {
+        if self.times.is_idle_for(idle) {
+            self.writer.probe();
+        }
     }
 
     /// A value at the time when the folder was opened.

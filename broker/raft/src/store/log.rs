@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     compaction::{self, Compaction, Positions},
+    elections::{Ballot, PreVotes},
     keys,
     types::{Entry, LogId, TypeConfig, Vote},
 };
@@ -66,6 +67,7 @@ pub struct LogStore {
     synced: Arc<AtomicU64>,
     /// Signals new entries.
     appended: Arc<Notify>,
+    ballot: Ballot,
 }
 
 impl LogStore {
@@ -91,7 +93,12 @@ impl LogStore {
         }
         let synced = Arc::new(AtomicU64::new(memory.end()));
         let (memory, appended) = (Arc::new(Mutex::new(memory)), Arc::default());
-        Ok(Self { disk: disk.clone(), memory, synced, appended })
+        Ok(Self { disk: disk.clone(), memory, synced, appended, ballot: Ballot::default() })
+    }
+
+    /// Reports to `ballot` when votes are on disk.
+    pub(crate) fn with_ballot(self, ballot: Ballot) -> Self {
+        Self { ballot, ..self }
     }
 
     /// Checks that the log continues the snapshot that ends with this entry, and has all committed entries.
@@ -212,13 +219,24 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let before = self.memory().vote.replace(*vote);
         let mut batch = Batch::default();
         batch.put(VOTE_KEY, vote)?;
-        // The vote itself is already on disk. That it won is repeated in the leader's next request, and is
+        // The vote itself is already written. That it won is repeated in the leader's next request, and is
         // written before the first entry of that leader. Nobody waits for it, which matters with a slow disk.
         if before.is_some_and(|before| before.leader_id == vote.leader_id && vote.committed) {
             self.disk.write_with_next(batch);
-            return Ok(());
+        } else {
+            // openraft does nothing else until this returns. `network.rs` waits instead, and the disk reports its own failure.
+            self.ballot.update(|pre_votes, _| pre_votes.begin_vote());
+            let ballot = self.ballot.clone();
+            self.disk.write(batch, move |result| {
+                if result.is_ok() {
+                    ballot.update(PreVotes::end_vote);
+                }
+            });
         }
-        self.disk.write_and_wait(batch).await
+        if vote.committed {
+            self.ballot.update(|pre_votes, _| pre_votes.know_leader());
+        }
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {

@@ -24,7 +24,8 @@ const TRIAL_BYTES: usize = 4096;
 struct Slowest {
     now: Duration,
     before: Duration,
-    latest: Duration,
+    /// The duration of the last write, with all its syncs, and its end.
+    latest: Option<(Duration, Instant)>,
     since: Option<Instant>,
     /// The start of a write that has not ended.
     unfinished: Option<Instant>,
@@ -43,13 +44,16 @@ impl Slowest {
 
     fn note(&mut self, took: Duration, at: Instant) {
         self.rotate(at);
-        (self.now, self.latest) = (self.now.max(took), took);
+        self.now = self.now.max(took);
     }
 
     fn get(&mut self, at: Instant) -> Duration {
         self.rotate(at);
-        let unfinished = self.unfinished.map_or(Duration::ZERO, |start| at.saturating_duration_since(start));
-        self.now.max(self.before).max(unfinished)
+        self.now.max(self.before).max(self.unfinished_for(at))
+    }
+
+    fn unfinished_for(&self, at: Instant) -> Duration {
+        self.unfinished.map_or(Duration::ZERO, |start| at.saturating_duration_since(start))
     }
 }
 
@@ -93,16 +97,25 @@ impl SyncTimes {
         lock(&self.slowest).get(Instant::now())
     }
 
-    /// The last sync that has ended.
-    pub fn latest(&self) -> Duration {
-        lock(&self.slowest).latest
+    /// How long a write takes now: the last one with all its syncs, or the present one if that is longer.
+    pub fn write_time(&self) -> Duration {
+        let slowest = lock(&self.slowest);
+        slowest.latest.map_or(self.at_start, |(took, _)| took).max(slowest.unfinished_for(Instant::now()))
+    }
+
+    /// Whether nothing has been written for this time.
+    pub(super) fn is_idle_for(&self, time: Duration) -> bool {
+        let slowest = lock(&self.slowest);
+        slowest.unfinished.is_none() && slowest.latest.is_none_or(|(_, end)| end.elapsed() >= time)
     }
 
     /// Runs a write, which counts as a slow sync while it has not ended.
     pub(super) fn watch<T>(&self, write: impl FnOnce() -> T) -> T {
-        lock(&self.slowest).unfinished = Some(Instant::now());
+        let start = Instant::now();
+        lock(&self.slowest).unfinished = Some(start);
         let written = write();
-        lock(&self.slowest).unfinished = None;
+        let mut slowest = lock(&self.slowest);
+        (slowest.unfinished, slowest.latest) = (None, Some((start.elapsed(), Instant::now())));
         written
     }
 

@@ -11,7 +11,6 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
         mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel},
     },
     thread::JoinHandle,
@@ -37,13 +36,6 @@ pub(super) const BLOBS_FOLDER: &str = "blobs";
 /// Log entries up to this size are moved to the tree when the node stops.
 const MOVED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Limit for the memory of queued batches. A member whose disk cannot follow leaves the view before it reaches this. Above it, the disk has
-/// failed: the threads that send batches also extend leases, and must not wait.
-const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Memory of a queued batch besides its keys and values.
-const BATCH_BYTES: usize = 256;
-
 /// How long a stopping node waits for its last writes. A hung disk may never end them.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(8);
 
@@ -55,6 +47,8 @@ pub(super) const SETTLE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     changes: Vec<Change>,
+    /// It only measures the disk.
+    is_probe: bool,
 }
 
 impl Batch {
@@ -72,11 +66,6 @@ impl Batch {
     /// Removes a value.
     pub(super) fn remove(&mut self, key: &[u8]) {
         self.changes.push((key.to_vec(), None));
-    }
-
-    fn bytes(&self) -> usize {
-        let of = |(key, value): &Change| BATCH_BYTES / 2 + key.len() + value.as_ref().map_or(0, Vec::len);
-        BATCH_BYTES + self.changes.iter().map(of).sum::<usize>()
     }
 }
 
@@ -117,10 +106,11 @@ pub(super) struct Opened {
 }
 
 /// The writer's thread and its queue. Batches that wait together are synced together.
+///
+/// The senders limit the queue: the leader admits few entries at a time, and all others wait for their last batch.
 #[derive(Debug)]
 pub(super) struct Writer {
     queue: Option<Sender<(Batch, Option<Done>)>>,
-    waiting_bytes: Arc<AtomicUsize>,
     failure: Failure,
     /// Closed when the thread has ended.
     end: Mutex<Receiver<()>>,
@@ -129,7 +119,6 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn start(opened: Opened) -> io::Result<Self> {
         let (queue, waiting) = channel();
-        let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let failure = Failure { first: Arc::default(), tell: watch::Sender::new(false) };
         let Opened { folder, lock, journal, store_writer, last_batch, times } = opened;
         let mark = store_writer.mark.file.try_clone()?;
@@ -147,7 +136,6 @@ impl Writer {
             last_batch,
             times,
             failure: failure.clone(),
-            waiting_bytes: Arc::clone(&waiting_bytes),
             postponed: Vec::new(),
             pending: Pending::default(),
             store_writer: Some((settle, store_writer)),
@@ -159,7 +147,7 @@ impl Writer {
             writing.run(&waiting);
             drop(running);
         })?;
-        Ok(Self { queue: Some(queue), waiting_bytes, failure, end: Mutex::new(end) })
+        Ok(Self { queue: Some(queue), failure, end: Mutex::new(end) })
     }
 
     /// Becomes true when writing has failed, even if nobody waits for the failed write.
@@ -183,16 +171,14 @@ impl Writer {
         self.send(batch, None);
     }
 
+    /// Syncs a few bytes, to measure the disk.
+    pub(super) fn probe(&self) {
+        self.send(Batch { changes: Vec::new(), is_probe: true }, None);
+    }
+
     /// Never blocks.
     fn send(&self, batch: Batch, done: Option<Done>) {
         let Some(queue) = &self.queue else { return };
-        let bytes = batch.bytes();
-        if self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > WAITING_BYTES_MAX {
-            self.failure.set(&io::Error::new(
-                io::ErrorKind::TimedOut,
-                format!("the disk is too slow: more than {WAITING_BYTES_MAX} bytes wait to be written"),
-            ));
-        }
         let refused = match self.failure.outcome() {
             Ok(()) => match queue.send((batch, done)) {
                 Ok(()) => return,
@@ -237,7 +223,6 @@ struct Writing {
     last_batch: u64,
     times: SyncTimes,
     failure: Failure,
-    waiting_bytes: Arc<AtomicUsize>,
     /// Changes for the next batch, one for each key.
     postponed: Vec<Change>,
     pending: Pending,
@@ -251,9 +236,9 @@ struct Writing {
 impl Writing {
     fn run(mut self, waiting: &Receiver<(Batch, Option<Done>)>) {
         while let Some(group) = self.next_group(waiting) {
-            let (mut changes, mut done, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let (mut changes, mut done, mut is_probe) = (Vec::new(), Vec::new(), false);
             for (batch, tell) in group {
-                bytes += batch.bytes();
+                is_probe |= batch.is_probe;
                 match tell {
                     Some(tell) => {
                         changes.append(&mut self.postponed);
@@ -263,11 +248,12 @@ impl Writing {
                     None => self.postpone(batch.changes),
                 }
             }
+            let times = self.times.clone();
             if !changes.is_empty() {
-                let times = self.times.clone();
                 times.watch(|| self.try_to(|writing| writing.commit(changes)));
+            } else if is_probe {
+                times.watch(|| self.probe());
             }
-            self.waiting_bytes.fetch_sub(bytes, Ordering::Relaxed);
             for done in done {
                 done(self.failure.outcome());
             }
@@ -304,6 +290,17 @@ impl Writing {
             && let Err(error) = act(self)
         {
             self.failure.set(&error);
+        }
+    }
+
+    /// Writes the number of the last batch again. Nothing depends on it, so a failure ends no node.
+    fn probe(&self) {
+        let start = Instant::now();
+        match self.mark.write_acknowledged(self.last_batch).and_then(|()| self.mark.file.sync_data()) {
+            Ok(()) => self.times.note(start.elapsed()),
+            Err(error) => {
+                tracing::warn!(%error, "a probe of the disk has failed; check the volume of the data folder")
+            }
         }
     }
 
@@ -582,7 +579,7 @@ mod tests {
     }
 
     /// With 8,192 waiting batches, the thread that extends leases waited for the disk. Its clients stayed connected after the node had been
-    /// evicted.
+    /// evicted. Later, a long queue counted as a failed disk, and ended a healthy leader.
     #[test]
     fn a_hung_disk_blocks_no_sender() {
         let folder = tempfile::tempdir().unwrap();
@@ -595,13 +592,13 @@ mod tests {
         writer.write(first, Box::new(move |_| assert!(hung.recv().is_err(), "nothing is sent")));
         let (done, outcomes) = channel();
         let value = "x".repeat(1024 * 1024);
-        for _ in 0..=WAITING_BYTES_MAX / value.len() {
+        for _ in 0..70 {
             let (mut batch, done) = (Batch::default(), done.clone());
             batch.put(b"key", &value).unwrap();
             writer.write(batch, Box::new(move |outcome| done.send(outcome.is_ok()).unwrap()));
         }
-        assert_eq!(outcomes.try_recv(), Ok(false), "the last one exceeds the limit");
-        assert!(*writer.has_failed().borrow());
-        drop(hang);
+        assert!(!*writer.has_failed().borrow());
+        drop((hang, done));
+        assert_eq!(outcomes.iter().collect::<Vec<_>>(), [true; 70]);
     }
 }

@@ -72,7 +72,7 @@ impl<C> Raft<C> {
             self.role_changed(node);
         }
         // The leader's disk and the other nodes work in parallel.
-        self.write(now, node, now, Then::Nothing);
+        self.write(now, node, Then::Nothing);
         self.replicate_all(now, node, false);
         index
     }

@@ -1,5 +1,7 @@
 //! Elections.
 
+use std::time::Duration;
+
 use super::{
     Effect, Raft,
     event::{Body, Kind, Then},
@@ -132,7 +134,10 @@ impl<C> Raft<C> {
             return;
         }
         self.nodes[node].is_behind = false;
-        if self.settings.pre_vote {
+        let [time, election_min] = [now, self.settings.election_min].map(Duration::from_nanos);
+        if self.nodes[node].pre_votes.is_open(time, election_min) {
+            self.plan_round(now, node);
+        } else if self.settings.pre_vote {
             self.pre_elect(now, node);
         } else {
             self.elect(now, node, false);
@@ -164,7 +169,7 @@ impl<C> Raft<C> {
         self.at(at, node, Kind::Election(check));
     }
 
-    /// Becomes a candidate in a new term. Its own vote must be on disk before it asks others.
+    /// Becomes a candidate in a new term. It asks the others while it writes its own vote.
     pub(super) fn elect(&mut self, now: Nanos, node: usize, is_transfer: bool) {
         if self.nodes[node].leader.is_some() {
             return;
@@ -173,13 +178,13 @@ impl<C> Raft<C> {
         let vote = self.next_vote(node);
         self.set_vote(now, node, vote);
         self.nodes[node].candidate = Some(Candidate { vote, started: now, granted: Vec::new() });
-        self.nodes[node].asked.clear();
-        self.write_vote(now, node, Then::Campaign { is_transfer });
+        self.write_vote(now, node, Then::Campaign);
+        self.ask_votes(now, node, vote, false, is_transfer);
         self.plan_round(now, node);
     }
 
     /// The candidate's own vote is on disk.
-    pub(super) fn campaign(&mut self, now: Nanos, node: usize, vote: Vote, is_transfer: bool) {
+    pub(super) fn count_own_vote(&mut self, now: Nanos, node: usize, vote: Vote) {
         let id = self.id(node);
         let Some(candidate) = self.nodes[node].candidate.as_mut() else { return };
         if candidate.vote != vote {
@@ -187,30 +192,18 @@ impl<C> Raft<C> {
         }
         candidate.granted.push(id);
         let granted = candidate.granted.clone();
-        if !self.has_majority(node, &granted) {
-            return self.ask_votes(now, node, vote, false, is_transfer);
+        if self.has_majority(node, &granted) {
+            self.win(now, node);
         }
-        self.win(now, node);
     }
 
     fn ask_votes(&mut self, now: Nanos, node: usize, vote: Vote, is_pre: bool, is_transfer: bool) {
         let last = self.nodes[node].last();
-        // A pre-vote could end an election that others are about to answer.
-        let answered_until = self.nodes[node].asked.iter().map(|(_, until)| *until).max().unwrap_or_default();
         for peer in 0..self.nodes.len() {
             let id = self.id(peer);
             let is_voter = self.nodes[node].config().is_some_and(|config| config.is_voter(id));
-            if peer == node || !is_voter || !self.reaches(node, peer) {
-                continue;
-            }
-            let request = Body::AskVote { vote, last, is_pre, is_transfer, sent: now };
-            if is_pre && answered_until > now {
-                self.at(answered_until, node, Kind::Ask(peer, request));
-                continue;
-            }
-            self.send(node, peer, 100, request);
-            if !is_pre {
-                self.nodes[node].asked.push((peer, now + self.settings.election_min));
+            if peer != node && is_voter && self.reaches(node, peer) {
+                self.send(node, peer, 100, Body::AskVote { vote, last, is_pre, is_transfer, sent: now });
             }
         }
     }
@@ -228,6 +221,7 @@ impl<C> Raft<C> {
         self.oracle.elect(candidate.vote.leader, &self.nodes[node].log, has_one_leader);
         let of = &mut self.nodes[node];
         of.pre_candidate = None;
+        of.pre_votes.know_leader();
         of.vote = Vote { is_committed: true, ..candidate.vote };
         self.lead(now, node);
     }
@@ -243,7 +237,7 @@ impl<C> Raft<C> {
         self.follow_config(now, node);
         if !has_begun {
             self.append(node, Payload::Blank);
-            self.write(now, node, now, Then::Nothing);
+            self.write(now, node, Then::Nothing);
         }
         self.replicate_all(now, node, true);
     }

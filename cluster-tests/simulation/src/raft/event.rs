@@ -17,8 +17,6 @@ pub struct Event<C> {
 pub(super) enum Kind<C> {
     /// Check for an election, unless a later check was planned.
     Election(u32),
-    /// A pre-vote that waited for the answer to a request for a vote.
-    Ask(usize, Body<C>),
     /// The process of the leader with this vote has ended.
     Succeed(Vote),
     /// A leader's heartbeat to a newly reachable peer.
@@ -43,16 +41,16 @@ pub(super) struct Write {
     /// If the log was truncated since, the write no longer matches it.
     pub(super) truncations: u32,
     pub(super) applied: u64,
+    /// The vote has changed with this write.
+    pub(super) has_new_vote: bool,
     pub(super) then: Then,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Then {
     Nothing,
-    /// Ask for votes.
-    Campaign {
-        is_transfer: bool,
-    },
+    /// Count the candidate's own vote.
+    Campaign,
     /// Send this node's vote to a candidate.
     Grant {
         to: usize,

@@ -22,6 +22,8 @@ mod replication;
 mod types;
 mod vote;
 
+use std::time::Duration;
+
 use fastrand::Rng;
 
 pub use self::{
@@ -125,7 +127,7 @@ impl<C> Raft<C> {
         self.nodes[node].vote = Vote { leader, is_committed: true };
         let payload = Payload::Config(Config::uniform(&[id], &[]));
         self.nodes[node].push(SharedEntry::new(Entry { leader, index: 0, payload }));
-        self.write(now, node, now, Then::Nothing);
+        self.write(now, node, Then::Nothing);
         self.plan_election(now, node);
     }
 
@@ -209,13 +211,8 @@ impl<C> Raft<C> {
         if self.nodes[node].boot != boot || !self.nodes[node].is_alive {
             return;
         }
-        let busy_until = self.nodes[node].busy_until;
-        if now < busy_until {
-            return self.at(busy_until, node, kind);
-        }
         match kind {
             Kind::Election(check) => self.check_election(now, node, check),
-            Kind::Ask(peer, request) => self.send(node, peer, 100, request),
             Kind::Succeed(leader) => self.succeed(now, node, leader),
             Kind::Beat(peer) => self.replicate(now, node, peer, true),
             Kind::Written(write) => self.written(now, node, &write),
@@ -324,25 +321,34 @@ impl<C> Raft<C> {
         self.effects.push(Effect::At(at, Event { node, boot, kind }));
     }
 
-    /// Writes vote and log to the disk at `from`, or now if that has passed. Returns when they are durable.
-    fn write(&mut self, now: Nanos, node: usize, from: Nanos, then: Then) -> Nanos {
-        let of = &mut self.nodes[node];
-        let at = of.disk.write(from.max(now), &mut self.rng);
-        let write =
-            Write { vote: of.vote, len: of.len(), truncations: of.truncations, applied: of.applied, then };
-        self.at(at, node, Kind::Written(Box::new(write)));
-        at
+    /// Writes vote and log to the disk.
+    fn write(&mut self, now: Nanos, node: usize, then: Then) {
+        self.write_all(now, node, false, then);
     }
 
-    /// The same for a changed vote. openraft's task waits for it, and does nothing else meanwhile.
-    fn write_vote(&mut self, now: Nanos, node: usize, then: Then) -> Nanos {
-        let at = self.write(now, node, now, then);
-        self.nodes[node].busy_until = at;
-        at
+    /// The same for a changed vote.
+    fn write_vote(&mut self, now: Nanos, node: usize, then: Then) {
+        let of = &mut self.nodes[node];
+        of.pre_votes.begin_vote();
+        if of.vote.is_committed {
+            of.pre_votes.know_leader();
+        }
+        self.write_all(now, node, true, then);
+    }
+
+    fn write_all(&mut self, now: Nanos, node: usize, has_new_vote: bool, then: Then) {
+        let of = &mut self.nodes[node];
+        let at = of.disk.write(now, &mut self.rng);
+        let (vote, truncations, applied) = (of.vote, of.truncations, of.applied);
+        let write = Write { vote, len: of.len(), truncations, applied, has_new_vote, then };
+        self.at(at, node, Kind::Written(Box::new(write)));
     }
 
     fn written(&mut self, now: Nanos, node: usize, write: &Write) {
         let of = &mut self.nodes[node];
+        if write.has_new_vote {
+            of.pre_votes.end_vote(Duration::from_nanos(now));
+        }
         of.synced_vote = write.vote;
         of.saved = of.saved.max(write.applied);
         let is_same_log = of.truncations == write.truncations;
@@ -352,7 +358,7 @@ impl<C> Raft<C> {
         let synced = of.synced;
         match write.then {
             Then::Nothing => {}
-            Then::Campaign { is_transfer } => self.campaign(now, node, write.vote, is_transfer),
+            Then::Campaign => self.count_own_vote(now, node, write.vote),
             Then::Grant { to, vote, sent } => self.answer_vote(node, to, (vote, sent), false, true),
             Then::Answer { to, vote, id, sent, result } => {
                 let is_kept = match result {

@@ -16,8 +16,6 @@ pub(super) struct Node<C> {
     pub(super) is_alive: bool,
     pub(super) boot: u32,
     pub(super) disk: Disk,
-    /// Until when it writes a vote to disk. It does nothing else meanwhile.
-    pub(super) busy_until: Nanos,
     /// When it checks for elections: at this time, and every tick later.
     pub(super) tick_phase: Nanos,
     pub(super) vote: Vote,
@@ -56,8 +54,6 @@ pub(super) struct Node<C> {
     /// A pre-vote does not end an election that is under way.
     pub(super) pre_candidate: Option<Candidate>,
     pub(super) pre_votes: PreVotes,
-    /// The peers that have not answered its requests for votes, and when their time ends.
-    pub(super) asked: Vec<(usize, Nanos)>,
     pub(super) leader: Option<Leader>,
     /// Indices of this node's undecided proposals.
     pub(super) waiting: Vec<u64>,
@@ -109,7 +105,6 @@ impl<C> Node<C> {
             is_alive: true,
             boot: 0,
             disk: Disk::default(),
-            busy_until: 0,
             tick_phase,
             vote: Vote::default(),
             synced_vote: Vote::default(),
@@ -133,7 +128,6 @@ impl<C> Node<C> {
             check: 0,
             candidate: None,
             pre_candidate: None,
-            asked: Vec::new(),
             pre_votes: PreVotes::default(),
             leader: None,
             waiting: Vec::new(),
@@ -200,8 +194,6 @@ impl<C> Node<C> {
         self.is_alive = false;
         self.boot += 1;
         self.disk.reset();
-        self.busy_until = 0;
-        self.asked.clear();
         self.pre_votes = PreVotes::default();
         self.vote = self.synced_vote;
         self.truncate(self.synced);

@@ -174,15 +174,12 @@ impl<C> Raft<C> {
         of.has_snapshot |= is_snapshot;
         let result = Appended::Matched(upto);
         let answer = Then::Answer { to: from, vote, id, sent, result };
-        match (is_new_vote, of.synced < upto) {
-            (true, true) => {
-                // The vote is written first, and separately.
-                let saved = self.write_vote(now, node, Then::Nothing);
-                self.write(now, node, saved, answer);
-            }
-            (true, false) => _ = self.write_vote(now, node, answer),
-            (false, true) => _ = self.write(now, node, now, answer),
-            (false, false) => self.answer_append(node, from, vote, (id, sent), result),
+        if is_new_vote {
+            self.write_vote(now, node, answer);
+        } else if of.synced < upto || !of.pre_votes.is_stored() {
+            self.write(now, node, answer);
+        } else {
+            self.answer_append(node, from, vote, (id, sent), result);
         }
         self.learn_committed(now, node, committed.min(upto));
     }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use carillon_raft::Candidate;
+use carillon_raft::{Candidate, VOTE_TIME_MAX};
 
 use super::{
     Message, Raft,
-    event::{Body, Envelope, Kind, Then},
+    event::{Body, Envelope, Then},
     types::{LeaderId, Vote},
 };
 use crate::Nanos;
@@ -17,11 +17,6 @@ impl<C> Raft<C> {
         let Envelope { from, to, body } = *message.0;
         if !self.nodes[to].is_alive {
             return;
-        }
-        let busy_until = self.nodes[to].busy_until;
-        if now < busy_until {
-            let message = Message(Box::new(Envelope { from, to, body }));
-            return self.at(busy_until, to, Kind::Message(message));
         }
         match body {
             Body::AskVote { vote, last, is_pre: true, sent, .. } => {
@@ -37,6 +32,8 @@ impl<C> Raft<C> {
                 if is_granted && vote != self.nodes[to].vote {
                     self.set_vote(now, to, vote);
                     self.write_vote(now, to, Then::Grant { to: from, vote, sent });
+                } else if is_granted && !self.nodes[to].pre_votes.is_stored() {
+                    self.write(now, to, Then::Grant { to: from, vote, sent });
                 } else {
                     self.answer_vote(to, from, (vote, sent), false, is_granted);
                 }
@@ -46,11 +43,9 @@ impl<C> Raft<C> {
                 }
             }
             Body::AnswerVote { asked, is_pre, is_granted, vote, last, sent } => {
-                if !is_pre {
-                    self.nodes[to].asked.retain(|(peer, _)| *peer != from);
-                }
-                let is_late = now - sent > self.settings.election_min;
-                if !is_late {
+                let time_max =
+                    if is_pre { self.settings.election_min } else { VOTE_TIME_MAX.as_nanos() as Nanos };
+                if now - sent <= time_max {
                     self.hear_vote(now, (to, from), (asked, is_pre, is_granted), vote, last);
                 }
             }
@@ -119,7 +114,7 @@ impl<C> Raft<C> {
                 candidate.granted.push(from);
             }
             let granted = candidate.granted.clone();
-            if !self.has_majority(node, &granted) {
+            if !granted.contains(&self.id(node)) || !self.has_majority(node, &granted) {
                 return;
             }
             if is_pre {
@@ -173,6 +168,7 @@ impl<C> Raft<C> {
                 && self.reaches(leader, node);
         let of = &mut self.nodes[node];
         (of.touched, of.has_lease) = (Some(now), true);
+        of.pre_votes.know_leader();
         (of.candidate, of.pre_candidate, of.is_behind) = (None, None, false);
         if sends_heartbeats {
             of.contact = Some(leader);
