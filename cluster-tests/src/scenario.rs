@@ -142,6 +142,7 @@ impl Scenario {
         history.stalls = stalls.finish();
         history.healthy = std::mem::take(&mut self.healthy);
         history.stopped.clone_from(&self.cluster.stopped);
+        history.overloaded.clone_from(&self.cluster.overloaded);
         history
     }
 

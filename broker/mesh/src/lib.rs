@@ -15,7 +15,7 @@ mod voters;
 use crate::retention::Age;
 pub use crate::retention::RecentBounds;
 pub use exchange::{
-    Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, Installed, LossReason, NO_NODE,
+    Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, Holdings, Installed, LossReason, NO_NODE,
     NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, origin,
 };
 pub use inbound::{Arrival, Inbound};

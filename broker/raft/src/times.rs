@@ -90,6 +90,11 @@ impl RaftTimes {
         }
     }
 
+    /// Whether the answer to a heartbeat may come too late. A leader with such links to a majority can write nothing.
+    pub fn is_too_far(&self, round_trip: Duration) -> bool {
+        round_trip >= Duration::from_millis(self.heartbeat_ms) * 3 / 4
+    }
+
     /// The slowest sync with which a new leader is elected before leases expire, even after a failed
     /// election. `None` if that is impossible with any disk.
     pub fn disk_sync_max(&self, round_trip: Duration, budget: LeaseBudget) -> Option<Duration> {

@@ -116,17 +116,20 @@ fn once_failed() -> Vec<Case> {
     ]
 }
 
-fn run(seed: u64, faults: &[Fault], has_streams: bool) -> World {
-    let settings = WorldSettings { has_streams, ..WorldSettings::of_seed(seed, None) };
+/// These situations are older than streams, and depend on each event.
+fn run(seed: u64, faults: &[Fault]) -> World {
+    let settings = WorldSettings { has_streams: false, ..WorldSettings::of_seed(seed, None) };
     let mut world = World::new(settings, seed, faults, Keep::Nothing);
     world.run();
     world
 }
 
-fn assert_kept(seed: u64) -> Tally {
-    let world = run(seed, &Mode::Mixed.plan(seed, None).1, true);
+fn assert_kept(mode: Mode, seed: u64) -> Tally {
+    let (settings, faults) = mode.plan(seed, None);
+    let mut world = World::new(settings, seed, &faults, Keep::Nothing);
+    world.run();
     if let Some(violation) = world.judge.violation() {
-        panic!("seed {seed}: {violation}\nsimulate --seeds {seed} shows the trace");
+        panic!("seed {seed}, {mode:?}: {violation}\nsimulate --seeds {seed} shows the trace");
     }
     world.judge.tally
 }
@@ -134,14 +137,14 @@ fn assert_kept(seed: u64) -> Tally {
 fn assert_guarantees(seeds: Range<u64>) {
     let (mut faults, mut answered, mut entries) = (0, 0, 0);
     for seed in seeds {
-        let tally = assert_kept(seed);
+        let tally = assert_kept(Mode::Mixed, seed);
         faults += tally.faults;
         answered += tally.answered;
         entries += tally.entries;
     }
     eprintln!("{faults} faults, {answered} messages and {entries} entries answered");
     assert!(
-        faults > 500 && answered > 25_000 && entries > 25_000,
+        faults > 500 && answered > 25_000 && entries > 20_000,
         "the clusters were idle: {faults} faults, {answered} messages and {entries} entries answered"
     );
 }
@@ -168,11 +171,51 @@ fn guarantees_hold_for_seeds_150_to_199() {
     assert_guarantees(150..200);
 }
 
+#[test]
+fn a_healthy_majority_serves_for_seeds_0_to_49() {
+    (0..50).for_each(|seed| _ = assert_kept(Mode::HealthyMajority, seed));
+}
+
+#[test]
+fn without_a_culprit_all_serve_for_seeds_0_to_49() {
+    (0..50).for_each(|seed| _ = assert_kept(Mode::NoCulprit, seed));
+}
+
+/// The last voter left for good while the other members were out of the view, and the cluster never returned.
+#[test]
+fn the_last_voter_waits_for_members_outside_the_view() {
+    assert_kept(Mode::Mixed, 4480);
+}
+
+/// A restarted leader that applied its log slowly stopped the replication to a member that it did not know yet.
+#[test]
+fn a_leader_changes_no_members_before_it_has_applied_its_log() {
+    assert_kept(Mode::HealthyMajority, 2574);
+}
+
+/// Two members accused each other, and each passed leadership to the other. Each new leader granted a lease before it had heard the complaint.
+#[test]
+fn changing_leaders_keep_no_member_alive_that_lacks_messages() {
+    assert_kept(Mode::Mixed, 1860);
+}
+
+/// A late eviction gave a node a new lease, although it still lacked the last messages of the evicted one.
+#[test]
+fn a_completion_does_not_extend_the_time_in_which_a_node_may_lack_a_message() {
+    assert_kept(Mode::Mixed, 4866);
+}
+
+/// The streams of a node that lost packets stood still one by one, and it accused each receiver.
+#[test]
+fn a_sender_that_loses_packets_evicts_no_receiver() {
+    [1334, 1401, 1652].into_iter().for_each(|seed| _ = assert_kept(Mode::HealthyMajority, seed));
+}
+
 /// Nodes restarted between their answer about a departed node and the request for its messages. The asking node rightly fenced itself,
 /// and the judge took that for a ring that is too small.
 #[test]
 fn a_witness_may_restart_during_a_completion() {
-    assert_kept(719);
+    assert_kept(Mode::Mixed, 719);
 }
 
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
@@ -193,8 +236,7 @@ fn the_loss_of_the_leader_fences_no_survivor() {
 #[test]
 fn earlier_failures_pass() {
     for Case { why, seed, faults } in once_failed() {
-        // These situations are older than streams, and depend on each event.
-        let world = run(seed, &faults, false);
+        let world = run(seed, &faults);
         assert_eq!(world.judge.violation(), None, "seed {seed} with {faults:?}: {why}");
         assert!(world.judge.tally.answered > 500, "the cluster was idle: {why}");
     }

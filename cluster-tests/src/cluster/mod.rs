@@ -15,8 +15,8 @@ pub use node::Node;
 pub use status::{MemberStatus, Status};
 
 use crate::{
-    Ports, ProcessorWait, UdpProxy, eventually,
-    history::{Bounds, Stopped},
+    Ports, ProcessorWait, SlowDisk, UdpProxy, eventually,
+    history::{Bounds, Period},
 };
 
 /// Time limit of everything that waits for the cluster.
@@ -116,7 +116,9 @@ pub struct Cluster {
     /// Its settings.
     pub settings: ClusterSettings,
     /// When nodes were paused, for the check of the history.
-    pub stopped: Vec<Stopped>,
+    pub stopped: Vec<Period>,
+    /// When nodes were offered more than they could send.
+    pub overloaded: Vec<Period>,
     /// Random numbers from the seed.
     pub random: fastrand::Rng,
     folder: TempDir,
@@ -169,7 +171,16 @@ impl Cluster {
             node.set_gate(network.switch(index));
         }
         let random = fastrand::Rng::with_seed(settings.seed);
-        Self { nodes, network, settings, stopped: Vec::new(), random, folder, _ports: ports }
+        Self {
+            nodes,
+            network,
+            settings,
+            stopped: Vec::new(),
+            overloaded: Vec::new(),
+            random,
+            folder,
+            _ports: ports,
+        }
     }
 
     /// Forms a cluster: starts its nodes and waits until all of them serve.
@@ -190,6 +201,14 @@ impl Cluster {
             let known = |index: &usize| Some(self.status(*index)?.voters.len());
             all.iter().all(|index| known(index) == Some(voters)).then_some(())
         });
+    }
+
+    /// Gives each node a disk whose syncs can be delayed, from its next start on. Needs a C compiler.
+    pub fn use_slow_disks(&mut self) {
+        for node in &mut self.nodes {
+            let disk = SlowDisk::prepare(self.folder.path(), &node.name);
+            node.set_slow_disk(disk.expect("cc can be run: install a C compiler"));
+        }
     }
 
     /// Number of voters in a cluster of `nodes` nodes: always odd.
@@ -290,7 +309,7 @@ impl Cluster {
     /// Resumes a paused process, and records the pause for the check of the history.
     pub fn go_on(&mut self, index: usize) {
         if let Some(from) = self.nodes[index].go_on() {
-            self.stopped.push(Stopped { node: index, from, to: Instant::now() });
+            self.stopped.push(Period { node: index, from, to: Instant::now() });
         }
     }
 

@@ -126,7 +126,7 @@ impl History {
                 .enumerate()
                 .filter(|(_, publication)| publication.answer == Answer::Never);
             for (sequence, publication) in unanswered {
-                let due = self.due(publication.node, publication.sent, bounds.settle);
+                let due = self.publication_due(publication, bounds.settle);
                 let was_there = |subscription: &Subscription| {
                     let stays = match subscription.closed {
                         Closed::AtTheEnd(_) => true,

@@ -127,9 +127,9 @@ pub struct Subscription {
     pub is_slow: bool,
 }
 
-/// A period in which a node's process was paused. Its clients' connections stay open meanwhile.
+/// A period in which a node was paused or overloaded. Its clients' connections stay open meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stopped {
+pub struct Period {
     /// The node.
     pub node: usize,
     /// The beginning.
@@ -186,7 +186,9 @@ pub struct History {
     /// In no particular order.
     pub subscriptions: Vec<Subscription>,
     /// When nodes were paused.
-    pub stopped: Vec<Stopped>,
+    pub stopped: Vec<Period>,
+    /// When nodes were offered more than they could send: their publishers waited.
+    pub overloaded: Vec<Period>,
     /// When the test and its nodes had no processor, in order and without gaps.
     pub stalls: Vec<Stall>,
     /// Periods without any fault, in which answers must be exact.
@@ -220,11 +222,21 @@ impl History {
     /// The time by which something that may take `allowed` must have happened on `node` after `start`. Pauses
     /// of the node do not count, and after a pause the time starts again.
     fn due(&self, node: usize, start: Instant, allowed: Duration) -> Instant {
-        let mut stopped: Vec<&Stopped> = self.stopped.iter().filter(|stopped| stopped.node == node).collect();
-        stopped.sort_unstable_by_key(|stopped| stopped.from);
-        let is_in_the_way = |due: Instant, stopped: &Stopped| stopped.from <= due && stopped.to > start;
-        stopped.iter().fold(start + allowed, |due, stopped| {
-            if is_in_the_way(due, stopped) { due.max(stopped.to + allowed) } else { due }
-        })
+        due_after(self.stopped.iter().filter(|period| period.node == node), start, allowed)
     }
+
+    /// The same for a publication, which also waits while its node is overloaded.
+    fn publication_due(&self, publication: &Publication, allowed: Duration) -> Instant {
+        let periods = self.stopped.iter().chain(&self.overloaded);
+        due_after(periods.filter(|period| period.node == publication.node), publication.sent, allowed)
+    }
+}
+
+fn due_after<'a>(periods: impl Iterator<Item = &'a Period>, start: Instant, allowed: Duration) -> Instant {
+    let mut periods: Vec<&Period> = periods.collect();
+    periods.sort_unstable_by_key(|period| period.from);
+    let is_in_the_way = |due: Instant, period: &Period| period.from <= due && period.to > start;
+    periods.iter().fold(start + allowed, |due, period| {
+        if is_in_the_way(due, period) { due.max(period.to + allowed) } else { due }
+    })
 }

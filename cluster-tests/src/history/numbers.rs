@@ -26,7 +26,7 @@ impl History {
                 verdict.published += 1;
                 match &publication.answer {
                     Answer::Never => {
-                        let due = self.due(publication.node, publication.sent, bounds.answer_max);
+                        let due = self.publication_due(publication, bounds.answer_max);
                         let ended = self.hangups.get(&(publisher, publication.connection));
                         if let Some(ended) = ended.filter(|ended| **ended > due) {
                             let waited = *ended - publication.sent;
@@ -38,7 +38,7 @@ impl History {
                     }
                     Answer::Receivers(receivers, at) => {
                         verdict.answered += 1;
-                        if *at > self.due(publication.node, publication.sent, bounds.answer_max) {
+                        if *at > self.publication_due(publication, bounds.answer_max) {
                             let waited = *at - publication.sent;
                             verdict.add(Violation::AnsweredLate { publisher, sequence, waited });
                         }

@@ -141,7 +141,7 @@ fn a_late_message_is_found_unless_the_node_was_paused() {
         matches!(found[..], [Violation::Late { subscription: 0, publisher: 1, sequence: 19, .. }]),
         "{found:?}"
     );
-    history.stopped.push(Stopped { node: 1, from: start + ms(250), to: start + ms(8000) });
+    history.stopped.push(Period { node: 1, from: start + ms(250), to: start + ms(8000) });
     assert_eq!(violations(&history), []);
 }
 
@@ -246,7 +246,7 @@ fn a_missing_answer_is_found_unless_the_connection_ends_in_time() {
     history.hangups.insert((1, 1), start + ms(5300));
     let found = violations(&history);
     assert!(matches!(found[..], [Violation::NeverAnswered { publisher: 1, sequence: 19, .. }]), "{found:?}");
-    history.stopped.push(Stopped { node: 1, from: start + ms(1000), to: start + ms(2000) });
+    history.stopped.push(Period { node: 1, from: start + ms(1000), to: start + ms(2000) });
     assert_eq!(violations(&history), [], "its node was stopped meanwhile");
 }
 

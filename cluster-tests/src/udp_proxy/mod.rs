@@ -65,8 +65,8 @@ struct Shared {
     nodes: usize,
     /// By sender and receiver.
     paths: Mutex<Vec<Path>>,
-    /// By node: the bandwidth of its own connection to the network, in each direction; 0 for no limit.
-    access: Vec<AtomicU64>,
+    /// By node: the bandwidth of its own connection to the network, outgoing and incoming; 0 for no limit.
+    access: Vec<[AtomicU64; 2]>,
     passed: Vec<AtomicU64>,
     lost: Vec<AtomicU64>,
     strangers: AtomicU64,
@@ -107,7 +107,7 @@ impl UdpProxy {
         let shared = Arc::new(Shared {
             nodes: nodes.len(),
             paths: Mutex::new(vec![Path::default(); pairs]),
-            access: nodes.iter().map(|_| AtomicU64::new(0)).collect(),
+            access: nodes.iter().map(|_| Default::default()).collect(),
             passed: counters(),
             lost: counters(),
             strangers: AtomicU64::new(0),
@@ -161,13 +161,18 @@ impl UdpProxy {
     /// Limits the bandwidth of a node's own connection to the network: everything that it sends shares one
     /// bottleneck, and everything that is sent to it shares another one. 0 for no limit.
     pub fn set_access(&self, node: usize, bits_per_s: u64) {
-        self.shared.access[node].store(bits_per_s, Relaxed);
+        self.shared.access[node].iter().for_each(|access| access.store(bits_per_s, Relaxed));
+    }
+
+    /// The same only for what the node sends.
+    pub fn set_uplink(&self, node: usize, bits_per_s: u64) {
+        self.shared.access[node][0].store(bits_per_s, Relaxed);
     }
 
     /// Removes all faults.
     pub fn heal(&self) {
         self.set_all(Path::default());
-        self.shared.access.iter().for_each(|access| access.store(0, Relaxed));
+        self.shared.access.iter().flatten().for_each(|access| access.store(0, Relaxed));
     }
 
     /// Datagrams from one node to another so far.

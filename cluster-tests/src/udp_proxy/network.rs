@@ -162,9 +162,9 @@ impl Network {
         let count = bytes.len().div_ceil(stride) as u64;
         let path = self.shared.path(from, to);
         let rates = Rates {
-            out: self.shared.access[from].load(Relaxed),
+            out: self.shared.access[from][0].load(Relaxed),
             between: path.bits_per_s,
-            into: self.shared.access[to].load(Relaxed),
+            into: self.shared.access[to][1].load(Relaxed),
         };
         if path == Path::default() && rates == Rates::default() {
             self.shared.passed[pair].fetch_add(count, Relaxed);

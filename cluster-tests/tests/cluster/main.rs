@@ -29,6 +29,7 @@ mod positions;
 mod real_clients;
 mod released;
 mod scripts;
+mod service;
 mod slow_disks;
 mod slow_members;
 mod slow_nodes;

@@ -60,11 +60,7 @@ fn slow_down(
     recover: impl FnOnce(&mut Cluster, usize),
 ) {
     let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
-    let folder = cluster.folder().to_owned();
-    for index in 0..3 {
-        let disk = SlowDisk::prepare(&folder, &format!("disk{index}")).expect("cc can be run");
-        cluster.nodes[index].set_slow_disk(disk);
-    }
+    cluster.use_slow_disks();
     cluster.start();
     let leader = cluster.wait_for_leader(&[0, 1, 2]);
     let slow = if which == Slow::Leader { leader } else { (leader + 1) % 3 };

@@ -8,6 +8,7 @@ mod data;
 mod frame;
 mod hello;
 mod keys;
+mod leases;
 mod rpc;
 #[cfg(test)]
 mod schema;
@@ -17,6 +18,7 @@ pub use data::{Ack, DataOpen, DataPosition, DataStart, Publish, PublishRef, enco
 pub use frame::{FrameError, FrameReader, encode_frame, encode_frame_to};
 pub use hello::{Hello, Verdict, Welcome, verdict};
 pub use keys::{KeysReply, KeysRequest};
+pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
 pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
     CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, EnterRequest, JoinReply, JoinRequest,
@@ -26,7 +28,7 @@ pub use rpc::{
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 8;
+pub const VERSION: u32 = 9;
 
 /// The first version that supports users. Older nodes cannot read log entries about users.
 pub const VERSION_WITH_USERS: u32 = 2;
@@ -37,6 +39,9 @@ pub const VERSION_WITH_KEYS: u32 = 7;
 
 /// The first version with the second rules for keys. Older nodes would apply log entries with these rules differently.
 pub const VERSION_WITH_SECOND_RULES: u32 = 8;
+
+/// The first version in which voters vouch for members. An older leader would evict a member that has such a lease.
+pub const VERSION_WITH_VOUCHING: u32 = 9;
 
 /// The first version that agrees with other new nodes on the one that forms the cluster.
 pub const VERSION_WITH_CONSENT: u32 = 6;

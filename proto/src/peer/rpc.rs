@@ -50,7 +50,7 @@ pub struct ClientBytes {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerRequest {
     /// The question.
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     pub kind: Option<request::Kind>,
 }
 
@@ -101,6 +101,12 @@ pub mod request {
         /// Asks a new node to agree that this one forms the cluster. Since version 6.
         #[prost(message, tag = "14")]
         Form(super::JoinRequest),
+        /// Asks a voter to vouch for this member. Since version 9.
+        #[prost(message, tag = "15")]
+        Vouch(crate::peer::VouchRequest),
+        /// Asks a voter when it has last vouched for this incarnation. Since version 9.
+        #[prost(message, tag = "16")]
+        LastVouch(crate::peer::Incarnation),
     }
 }
 
@@ -108,7 +114,7 @@ pub mod request {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Reply {
     /// The content.
-    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     pub kind: Option<reply::Kind>,
 }
 
@@ -159,6 +165,12 @@ pub mod reply {
         /// The requests about keys are in the log.
         #[prost(message, tag = "14")]
         Keys(crate::peer::KeysReply),
+        /// Whether the voter vouches for the member.
+        #[prost(message, tag = "15")]
+        Vouch(crate::peer::VouchReply),
+        /// When it has last done so.
+        #[prost(message, tag = "16")]
+        LastVouch(crate::peer::LastVouchReply),
     }
 }
 
@@ -299,6 +311,21 @@ pub struct LeaseRequest {
     /// Whether clients of the node may resume at another one. Older versions do not send it, which counts as true.
     #[prost(bool, optional, tag = "13")]
     pub has_resuming_clients: Option<bool>,
+    /// Members of the view whose link to this node is slow, or was lost lately. Since version 9.
+    #[prost(uint64, repeated, tag = "14")]
+    pub poor_links: Vec<u64>,
+    /// How long a write to the node's disk takes. Since version 9.
+    #[prost(uint64, tag = "15")]
+    pub write_ns: u64,
+    /// Whether the voters can extend the node's lease instead. Since version 9.
+    #[prost(bool, tag = "16")]
+    pub can_ask_voters: bool,
+    /// The epoch of the node's view. Since version 9.
+    #[prost(uint64, optional, tag = "17")]
+    pub epoch: Option<u64>,
+    /// Whether it may still lack messages of a node that has left that view. Since version 9.
+    #[prost(bool, tag = "18")]
+    pub is_completing: bool,
 }
 
 /// The leader's answer.
@@ -334,6 +361,12 @@ pub struct LeaseReply {
     /// Whether any member has reported such clients. Older versions do not send it, which counts as true.
     #[prost(bool, optional, tag = "12")]
     pub has_resuming_clients: Option<bool>,
+    /// The members of the view that must leave it. Since version 9.
+    #[prost(message, repeated, tag = "13")]
+    pub condemned: Vec<crate::peer::Incarnation>,
+    /// The views after that of the request, in order. Since version 9.
+    #[prost(message, repeated, tag = "14")]
+    pub views: Vec<crate::peer::CommittedView>,
 }
 
 /// Asks for a change of the view.

@@ -8,12 +8,14 @@ use carillon_proto::peer::{
 use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_entries};
 use prost::Message as _;
 
-use super::{Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, majority};
+use super::{
+    Admission, Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, Views, majority,
+};
 
 /// Answers a request, or starts the write that it needs.
 pub(super) fn answer<A>(
     leader: Option<&mut Leader>,
-    versions: &Versions,
+    (versions, views, admission): (&Versions, &Views, &mut Admission),
     asker: A,
     request: request::Kind,
     cx: &mut Context<'_, A>,
@@ -24,7 +26,7 @@ pub(super) fn answer<A>(
     let output = match request {
         request::Kind::Lease(request) => Output::Reply(
             asker,
-            leader.grant(&request, cx).map_or_else(reply::Kind::Refusal, reply::Kind::Lease),
+            leader.grant(request, views, cx).map_or_else(reply::Kind::Refusal, reply::Kind::Lease),
         ),
         request::Kind::Accuse(report) => {
             leader.note_lag(&report, cx.facts.now);
@@ -51,9 +53,10 @@ pub(super) fn answer<A>(
                 Err(refusal) => refuse(asker, refusal),
             }
         }
-        request::Kind::Keys(request) => match change_keys(&request, versions, cx) {
+        request::Kind::Keys(request) => match change_keys(&request, versions, admission, cx) {
             Ok(change) => {
-                Output::Write(change, PendingWrite(Purpose::Keys { asker, now_ms: cx.facts.unix_ms }))
+                let bytes = (change != LogChange::Nothing).then_some(request.batch.len());
+                Output::Write(change, PendingWrite(Purpose::Keys { asker, now_ms: cx.facts.unix_ms, bytes }))
             }
             Err(why) => refuse(asker, Refusal::temporary(why)),
         },
@@ -69,6 +72,7 @@ pub(super) fn answer<A>(
 /// Continues after a write. This node may no longer be the leader.
 pub(super) fn finish<A>(
     leader: Option<&mut Leader>,
+    admission: &mut Admission,
     purpose: Purpose<A>,
     result: Result<Outcome, WriteError>,
     cx: &mut Context<'_, A>,
@@ -91,6 +95,7 @@ pub(super) fn finish<A>(
             Output::Reply(asker, reply::Kind::Join(JoinReply { cluster_id, node, addrs }))
         }
         Purpose::Enter { asker, key: (node, incarnation), log_end } => {
+            leader.into_iter().for_each(|leader| leader.end_entry(node));
             // A new leader has now applied the reports to earlier ones. Reports in its memory can be newer than the request.
             let logs = log_end.zip(state.durable.get(&node)).filter(|_| node != cx.settings.node);
             match logs.and_then(|(end, durable)| lost_entries(node, end, *durable)) {
@@ -109,11 +114,17 @@ pub(super) fn finish<A>(
             }
             view_changed(asker, result, cx.facts)
         }
-        Purpose::Keys { asker, now_ms } => match result {
-            Ok(Outcome::At(index)) => Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })),
-            Ok(outcome) => refuse(asker, Refusal::temporary(outcome.to_string())),
-            Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
-        },
+        Purpose::Keys { asker, now_ms, bytes } => {
+            let (index, output) = match result {
+                Ok(Outcome::At(index)) => {
+                    (index, Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })))
+                }
+                Ok(outcome) => (0, refuse(asker, Refusal::temporary(outcome.to_string()))),
+                Err(error) => (0, refuse(asker, Refusal::temporary(error.to_string()))),
+            };
+            bytes.into_iter().for_each(|bytes| admission.end(bytes, index));
+            output
+        }
         Purpose::Users(asker) => match result {
             Ok(Outcome::UsersChanged { revision, removed }) => {
                 Output::Reply(asker, reply::Kind::Users(UsersReply { revision, removed }))
@@ -129,6 +140,7 @@ pub(super) fn finish<A>(
             }
             return;
         }
+        Purpose::Trial => return leader.into_iter().for_each(|leader| leader.end_trial(result.is_ok())),
     };
     cx.outputs.push(output);
 }
@@ -163,7 +175,7 @@ fn admit<A>(JoinRequest { name, addr }: JoinRequest, cx: &Context<'_, A>) -> Res
 /// Adds a node to the view. Rejects one with an older disk, which must join as a new node. Also rejects one that a member of the view cannot
 /// reach, or that lacks much of the log: it would have to leave again, and disconnect its clients each time. Older versions do not send what
 /// these checks need.
-fn enter<A>(leader: &Leader, request: EnterRequest, cx: &Context<'_, A>) -> Result<Command, Refusal> {
+fn enter<A>(leader: &mut Leader, request: EnterRequest, cx: &Context<'_, A>) -> Result<Command, Refusal> {
     let EnterRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
     let Facts { state, role, links, logs, now, .. } = *cx.facts;
     let is_own = node == cx.settings.node;
@@ -181,9 +193,7 @@ fn enter<A>(leader: &Leader, request: EnterRequest, cx: &Context<'_, A>) -> Resu
             names.join(" and ")
         )));
     }
-    if let Some(lag) = applied.and_then(|applied| leader.leases().lag_at_entry(applied, now)) {
-        return Err(Refusal::untouched(lag));
-    }
+    leader.begin_entry(node, applied, now)?;
     // A node that has just started does not know how far its log is committed, but this leader may have a report. A delayed request can be
     // older than that report.
     let durable = kept.max(logs.durable(node)).min(log_end.unwrap_or(u64::MAX));
@@ -195,6 +205,7 @@ fn enter<A>(leader: &Leader, request: EnterRequest, cx: &Context<'_, A>) -> Resu
 fn change_keys<A>(
     request: &KeysRequest,
     versions: &Versions,
+    admission: &mut Admission,
     cx: &Context<'_, A>,
 ) -> Result<LogChange, String> {
     let Facts { state, keys, unix_ms, .. } = *cx.facts;
@@ -208,6 +219,7 @@ fn change_keys<A>(
     if keys.is_new() {
         versions.all_support(VERSION_WITH_KEYS, "keys", cx)?;
     }
+    admission.admit(request.batch.len(), cx.facts.log.applied)?;
     let is_second = keys.rules() == Rules::Second
         || versions.all_support(VERSION_WITH_SECOND_RULES, "counters", cx).is_ok();
     let rules = if is_second { Rules::Second } else { Rules::First };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use carillon_keys::NodeKeys;
-use carillon_mesh::Nanos;
+use carillon_mesh::{Holdings, Nanos};
 use carillon_raft::{ClusterState, DurableLogs, Role};
 
 /// The state of a node's clock, Raft, links and keys.
@@ -25,6 +25,12 @@ pub struct Facts<'a> {
     pub has_resuming_clients: bool,
     /// The nodes with a link, each with its version of the peer protocol.
     pub links: &'a BTreeMap<u64, u32>,
+    /// The nodes whose link loses many packets, or is [too slow](carillon_raft::RaftTimes::is_too_far) for Raft's heartbeats.
+    pub slow_links: &'a [u64],
+    /// The messages that this node has.
+    pub holdings: &'a Holdings,
+    /// How long a write to its disk takes now.
+    pub write_time: Nanos,
     /// This node's log.
     pub log: LogPositions,
     /// What the other nodes have reported about theirs.

@@ -9,13 +9,13 @@ use carillon_proto::peer::{KeysReply, KeysRequest, reply, request};
 use carillon_raft::transfer_time_max;
 use prost::Message as _;
 
-use super::{ChangeTimes, Context, Facts, Output, PendingQuestion, Question};
+use super::{ChangeTimes, Context, Facts, Output, PendingQuestion, Question, slow_leader::transfer_time};
 
 /// Timeout for an answer of the same leader, and for applying what it has written. It is long, because a request that is repeated to a
 /// slow disk makes it slower.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Pause before the next attempt to reach the leader.
+/// Pause before the next attempt to reach the leader, beside the time that its requests have taken on the network.
 const PAUSE: Nanos = 20_000_000;
 
 /// How long requests fail before the log says why, which is longer than an election. The report is repeated.
@@ -141,7 +141,7 @@ impl Forwarding {
     }
 
     fn fail(&mut self, error: impl Display, now: Nanos) {
-        self.stage = Stage::Paused { until: now + PAUSE };
+        self.stage = Stage::Paused { until: now + PAUSE + transfer_time(std::mem::take(&mut self.bytes)) };
         if now >= *self.report_at.get_or_insert(now + PATIENCE) {
             self.report_at = Some(now + REPEAT);
             tracing::warn!(%error, "clients wait: changes of keys cannot be written yet");

@@ -1,16 +1,20 @@
 //! What the leader remembers during its term: leases, departures, and the rounds in which it evicts members and changes the voters.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
-use carillon_mesh::{Nanos, NodeIncarnation, View};
-use carillon_proto::peer::{AccuseRequest, EnterRequest, LeaseReply, LeaseRequest, Refusal};
-use carillon_raft::{Command, Outcome, Role, WriteError};
+use carillon_mesh::{Nanos, NodeIncarnation};
+use carillon_proto::peer::{AccuseRequest, EnterRequest, LeaseReply, LeaseRequest, Refusal, request};
+use carillon_raft::{Command, Outcome, WriteError};
 
 use super::{
-    Context, Facts, LogChange, Output, PendingWrite, SlowLeader,
+    Context, Facts, LogChange, Output, PendingWrite, Question, SlowLeader, Versions, Views,
     absences::Absences,
-    autopilot, is_removed,
-    lease::{Asking, Denial, Grant, Judgement, LeaderLeases},
+    autopilot, heirs, is_removed,
+    judge::{Evidence, Judge, Ruling},
+    lease::{Asking, Denial, LeaderLeases},
+    questions,
+    reports::Reports,
+    views::to_wire,
 };
 
 /// Interval of the leader's checks.
@@ -39,15 +43,17 @@ pub(super) enum Purpose<A> {
         asker: A,
         term: u64,
     },
-    /// `now_ms` is the time of the entry.
+    /// `now_ms` is the time of the entry, and `bytes` what it was charged, unless it only reads.
     Keys {
         asker: A,
         now_ms: u64,
+        bytes: Option<usize>,
     },
     Users(A),
     Round {
         term: u64,
     },
+    Trial,
 }
 
 /// The write of a round.
@@ -61,6 +67,10 @@ enum Duty {
 #[derive(Debug)]
 pub(super) struct Leader {
     leases: LeaderLeases,
+    reports: Reports,
+    judge: Judge,
+    /// Before this time it does not step aside: it has just tried, or has not heard all members.
+    next_transfer: Nanos,
     absences: Absences,
     next_round: Nanos,
     /// At the last round, every member had a fresh lease and there was nothing to write.
@@ -69,6 +79,8 @@ pub(super) struct Leader {
     duty: Option<Duty>,
     /// Evictions that have been logged: a leader that has lost its majority retries until it notices.
     announced: BTreeSet<NodeIncarnation>,
+    /// Nodes whose entry into the view is being written. A second one would only replace the first.
+    entering: BTreeSet<u64>,
     /// A member is leaving gracefully. The next one must see the result.
     is_one_leaving: bool,
     /// Members that leave and will not return.
@@ -91,14 +103,18 @@ impl Leader {
             }
         } else if leader.as_ref().is_none_or(|leader| leader.leases.term() != role.term) {
             tracing::info!(term = role.term, voters = ?role.voters.all(), "this node leads");
-            let leases = LeaderLeases::new(cx.settings.node, role.term, cx.settings.times, now);
+            let (node, times) = (cx.settings.node, cx.settings.times);
             *leader = Some(Self {
-                leases: leases.with_log_end(role.last_log_index),
+                leases: LeaderLeases::new(node, role.term, times, now),
+                reports: Reports::new(node, times, role.last_log_index),
+                judge: Judge::default(),
+                next_transfer: now + times.eviction / 2,
                 absences: Absences::default(),
                 next_round: now,
                 is_calm: false,
                 duty: None,
                 announced: BTreeSet::new(),
+                entering: BTreeSet::new(),
                 is_one_leaving: false,
                 departing: BTreeSet::new(),
                 resuming_until: 0,
@@ -123,48 +139,144 @@ impl Leader {
     }
 
     /// Performs a round, if it is due.
-    pub(super) fn proceed<A>(&mut self, slowness: &mut SlowLeader, cx: &mut Context<'_, A>) {
+    pub(super) fn proceed<A>(
+        &mut self,
+        slowness: &mut SlowLeader,
+        versions: &Versions,
+        cx: &mut Context<'_, A>,
+    ) {
         let Facts { role, state, now, .. } = *cx.facts;
         if now < self.next_round {
             return;
         }
         self.next_round = now + ROUND;
-        self.leases.note_committed(role.committed, now);
+        self.reports.advance(role, &state.view, now);
+        self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied, now);
         self.leases.forget(&state.view, &role.voters, now);
         self.announced.retain(|(node, incarnation)| state.view.has(*node, *incarnation));
         self.departing.retain(|node| state.members.contains_key(node));
-        let overdue = self.leases.overdue(&state.view, now);
-        self.judge(slowness, cx);
+        let expired = self.find_expired(versions, cx);
+        let mut evidence = self.reports.evidence(cx.facts);
+        evidence.condemned = self.leases.condemned(&state.view).map(|(node, _)| node).collect();
+        self.judge(&evidence, cx);
+        if self.reports.lags(cx.facts.log.applied, now) || cx.facts.write_time >= cx.settings.times.eviction {
+            self.step_aside(&evidence, "it does not keep up with the log", cx);
+        } else if slowness.is_too_slow(self.is_unfit(&evidence, cx), cx.settings.times.eviction, now) {
+            self.step_aside(&evidence, "it is slow or out of reach for other nodes", cx);
+        }
         if self.duty.is_some() {
             return;
         }
-        let next = overdue.first().map(|key| self.evict(*key)).or_else(|| self.look_after_voters(cx));
-        self.is_calm = next.is_none() && self.leases.are_fresh(&state.view, now);
+        let next = expired.map(|key| self.evict(key)).or_else(|| self.look_after_voters(cx));
+        self.is_calm =
+            next.is_none() && evidence.complaints.is_empty() && self.leases.are_fresh(&state.view, now);
         if let Some((duty, change)) = next {
             self.duty = Some(duty);
             cx.outputs.push(Output::Write(change, PendingWrite(Purpose::Round { term: role.term })));
         }
     }
 
-    /// Decides which member must leave if some cannot reach each other, and whether this node should lead.
-    fn judge<A>(&mut self, slowness: &mut SlowLeader, cx: &mut Context<'_, A>) {
+    /// A member of the view whose lease has certainly expired. Asks the voters about those whose lease may have.
+    fn find_expired<A>(&mut self, versions: &Versions, cx: &mut Context<'_, A>) -> Option<NodeIncarnation> {
         let Facts { role, state, now, .. } = *cx.facts;
-        let judgement =
-            if slowness.is_too_slow(self.leases.changes(&state.view, now), cx.settings.times.eviction, now) {
-                Some(Judgement::HandOver("changes of the log take long for most nodes".to_owned()))
-            } else {
-                self.leases.judge(&state.view, &role.voters, now)
-            };
-        match judgement {
-            None => {}
-            Some(Judgement::Condemned((node, _), reason)) => {
-                tracing::warn!(node, reason, "removing a node from the view: its lease is not extended");
+        let mut expired = None;
+        for member in self.leases.overdue(&state.view, now) {
+            if self.leases.has_expired(member, &role.voters) {
+                self.leases.condemn(member, "the node did not ask for a lease within the eviction time");
+                expired = expired.or(Some(member));
+                continue;
             }
-            Some(Judgement::HandOver(reason)) => {
-                tracing::warn!(reason, "this node should not lead: transferring leadership");
-                hand_over(cx);
+            for voter in questions::reachable_voters(cx) {
+                if let Some(since) = versions.never_vouches_since(voter) {
+                    self.leases.note_quiet(member, voter, since..now);
+                } else {
+                    let question = Question::LastVouch { member, voter, asked: now };
+                    questions::ask(voter, question, request::Kind::LastVouch(to_wire(member)), cx);
+                }
             }
         }
+        expired
+    }
+
+    /// A voter, asked at this time, has not vouched for a member within `ago` before its answer.
+    pub(super) fn note_quiet(
+        &mut self,
+        member: NodeIncarnation,
+        voter: u64,
+        (asked, ago): (Nanos, Nanos),
+        facts: &Facts<'_>,
+    ) {
+        self.leases.note_quiet(member, voter, facts.now.saturating_sub(ago)..asked);
+        if self.leases.has_expired(member, &facts.role.voters) {
+            self.hurry();
+        }
+    }
+
+    /// Executes what the judge rules.
+    fn judge<A>(&mut self, evidence: &Evidence, cx: &mut Context<'_, A>) {
+        let Facts { role, state, .. } = *cx.facts;
+        match self.judge.rule(evidence, cx.settings.node, role.last_log_index, &role.voters) {
+            None => {}
+            Some(Ruling::Try) => {
+                cx.outputs
+                    .push(Output::Write(LogChange::State(Command::NOTHING), PendingWrite(Purpose::Trial)));
+            }
+            Some(Ruling::Condemn(node, reason)) => {
+                tracing::warn!(node, reason, "removing a node from the view: its lease is not extended");
+                self.leases.condemn((node, state.view.members[&node]), &reason);
+            }
+            Some(Ruling::HandOver(reason)) => self.step_aside(evidence, &reason, cx),
+        }
+    }
+
+    /// The write of a trial has ended.
+    pub(super) fn end_trial(&mut self, is_committed: bool) {
+        if is_committed { self.hurry() } else { self.judge.abandon_trial() }
+    }
+
+    /// Whether this leader can grant no lease, is not in the view, makes changes slow for most members, or has poor links to a majority.
+    fn is_unfit<A>(&self, evidence: &Evidence, cx: &Context<'_, A>) -> bool {
+        let (Facts { role, state, now, .. }, me) = (*cx.facts, cx.settings.node);
+        let is_far = !role.voters.have_majority(|voter| !evidence.is_poor(me, voter));
+        let is_nearer = |heir: u64| evidence.poor_links_of(heir) < evidence.poor_links_of(me);
+        self.leases.own_until(&role.voters, now) <= now
+            || !state.view.members.contains_key(&me)
+            || self.reports.are_changes_slow(now)
+            || is_far && self.heir(evidence, cx.facts).is_some_and(is_nearer)
+    }
+
+    /// Transfers leadership, unless the next leader's disk would make the election slow.
+    fn step_aside<A>(&mut self, evidence: &Evidence, reason: &str, cx: &mut Context<'_, A>) {
+        let now = cx.facts.now;
+        let is_fit = |heir: u64| cx.facts.links.contains_key(&heir) && !self.reports.has_slow_disk(heir);
+        if now >= self.next_transfer && self.heir(evidence, cx.facts).is_some_and(is_fit) {
+            self.next_transfer = now + cx.settings.times.eviction;
+            tracing::warn!(reason, "this node should not lead");
+            self.hand_over(cx);
+        }
+    }
+
+    /// Transfers leadership, if another node can take it.
+    pub(super) fn hand_over<A>(&self, cx: &mut Context<'_, A>) {
+        if let Some(heir) = self.heir(&self.reports.evidence(cx.facts), cx.facts) {
+            tracing::info!(to = heir, "transferring leadership");
+            cx.outputs.push(Output::Transfer(heir));
+        }
+    }
+
+    /// The best next leader.
+    fn heir(&self, evidence: &Evidence, Facts { role, state, .. }: &Facts<'_>) -> Option<u64> {
+        heirs(role, &state.view).max_by_key(|voter| {
+            let (has_link, has_quick_disk) =
+                (role.reachable.contains(voter), !self.reports.has_slow_disk(*voter));
+            (
+                has_link,
+                has_quick_disk,
+                Reverse(evidence.poor_links_of(*voter)),
+                role.matched.get(voter),
+                *voter,
+            )
+        })
     }
 
     fn evict(&mut self, (node, incarnation): NodeIncarnation) -> (Duty, LogChange) {
@@ -180,6 +292,10 @@ impl Leader {
 
     fn look_after_voters<A>(&mut self, cx: &Context<'_, A>) -> Option<(Duty, LogChange)> {
         let Facts { role, state, links, now, .. } = *cx.facts;
+        if role.last_applied < self.reports.inherited() {
+            // It would take members that it does not know yet for removed ones.
+            return None;
+        }
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);
         let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.departing)?;
         tracing::info!(?step, "autopilot");
@@ -205,48 +321,66 @@ impl Leader {
     /// Answers a member that asks for its lease.
     pub(super) fn grant<A>(
         &mut self,
-        request: &LeaseRequest,
+        request: LeaseRequest,
+        views: &Views,
         cx: &mut Context<'_, A>,
     ) -> Result<LeaseReply, Refusal> {
         let Facts { role, state, log, now, .. } = *cx.facts;
+        let LeaseRequest { node, incarnation, echo_ns: echo, voters_index, can_ask_voters, epoch, .. } =
+            request;
         if request.term != role.term {
             return Err(Refusal::temporary("this node is not the leader in that term"));
         }
-        cx.outputs.push(Output::NoteDurable { node: request.node, index: request.kept });
-        self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied);
+        cx.outputs.push(Output::NoteDurable { node, index: request.kept });
+        self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied, now);
         if request.has_resuming_clients != Some(false) {
             self.resuming_until = now + cx.settings.times.lease;
         }
-        let asking = Asking {
-            by: (request.node, request.incarnation),
-            echo: request.echo_ns,
-            voters_index: request.voters_index,
-            unlinked: &request.unlinked,
-            applied: request.applied,
-            are_changes_slow: request.are_changes_slow,
-        };
+        let (by, is_in_view) = ((node, incarnation), state.view.has(node, incarnation));
+        let is_completing = request.is_completing || epoch.is_some_and(|epoch| epoch < state.view.epoch);
+        if is_in_view {
+            self.reports.note_request(request, now);
+        }
+        let may_lack_messages = is_completing || self.reports.may_lack_messages(by, now);
+        let asking = Asking { by, echo, voters_index, may_lack_messages, can_ask_voters };
         let grant = self.leases.request(asking, &state.view, &role.voters, now);
-        let (lease_ns, refusal) = match &grant {
-            Grant::Lease(lease) => (*lease, String::new()),
-            Grant::Refused(denial) => (0, denial.to_string()),
-        };
         Ok(LeaseReply {
             stamp_ns: now,
-            lease_ns,
             epoch: state.view.epoch,
-            is_in_view: state.view.has(request.node, request.incarnation),
-            is_member: !is_removed(request.node, state, role.last_applied),
-            refusal,
-            is_condemned: matches!(grant, Grant::Refused(Denial::Condemned(_))),
+            is_in_view,
+            is_member: !is_removed(node, state, role.last_applied),
+            refusal: grant.as_ref().err().map(Denial::to_string).unwrap_or_default(),
+            is_condemned: matches!(grant, Err(Denial::Condemned(_))),
+            lease_ns: grant.unwrap_or_default(),
             leader: cx.settings.node,
             kept: log.durable,
             has_resuming_clients: Some(now < self.resuming_until),
+            condemned: self.leases.condemned(&state.view).map(to_wire).collect(),
+            views: epoch.map(|epoch| views.after(epoch)).unwrap_or_default(),
         })
     }
 
-    /// Records a report about a lagging member.
+    /// Records a report about a lagging member. Publishers may be waiting for the ruling.
     pub(super) fn note_lag(&mut self, report: &AccuseRequest, now: Nanos) {
-        self.leases.note_lag(report.by, (report.node, report.incarnation), now);
+        if self.reports.note_accusation(report, now) {
+            self.hurry();
+        }
+    }
+
+    /// Decides whether a node that has applied the log up to here may enter the view now; otherwise it asks again.
+    pub(super) fn begin_entry(&mut self, node: u64, applied: Option<u64>, now: Nanos) -> Result<(), Refusal> {
+        if let Some(lag) = applied.and_then(|applied| self.reports.lag_at_entry(applied, now)) {
+            return Err(Refusal::untouched(lag));
+        }
+        if !self.entering.insert(node) {
+            return Err(Refusal::untouched("an earlier request of the node waits for the disks"));
+        }
+        Ok(())
+    }
+
+    /// The write after [`begin_entry`](Self::begin_entry) has ended.
+    pub(super) fn end_entry(&mut self, node: u64) {
+        self.entering.remove(&node);
     }
 
     /// Decides whether a member may leave gracefully now; otherwise it asks again. If its departure would cost the majority, it must wait
@@ -263,7 +397,9 @@ impl Leader {
         }
         if request.is_final {
             self.departing.insert(node);
-            if role.voters.contains(node) && state.view.members.len() > 1 {
+            let stays = |member: &u64| !self.departing.contains(member);
+            if role.voters.contains(node) && (state.view.members.len() > 1 || state.members.keys().any(stays))
+            {
                 return Err(Refusal::temporary("another node must take over its vote first"));
             }
         }
@@ -280,21 +416,5 @@ impl Leader {
     /// The write after [`begin_leave`](Self::begin_leave) has ended.
     pub(super) fn end_leave(&mut self) {
         self.is_one_leaving = false;
-    }
-}
-
-/// The next leader: the other voter in the view with a link and the longest log. `None` unless this node leads.
-pub(crate) fn heir(role: &Role, view: &View) -> Option<u64> {
-    let me = role.leader.filter(|_| role.is_leader)?;
-    let heirs =
-        role.voters.all().iter().copied().filter(|voter| *voter != me && view.members.contains_key(voter));
-    heirs.max_by_key(|voter| (role.reachable.contains(voter), role.matched.get(voter), *voter))
-}
-
-/// Transfers leadership, if there is an [`heir`].
-pub(super) fn hand_over<A>(cx: &mut Context<'_, A>) {
-    if let Some(heir) = heir(cx.facts.role, &cx.facts.state.view) {
-        tracing::info!(to = heir, "transferring leadership");
-        cx.outputs.push(Output::Transfer(heir));
     }
 }

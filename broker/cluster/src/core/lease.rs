@@ -5,10 +5,13 @@
 //! than its own authority lasts. Each request repeats the time stamp of the leader's last answer, so the
 //! leader knows a time until which a majority of the voters followed it. No other leader was elected before
 //! that time. A new leader evicts nobody before the eviction time has passed since its election, and that is
-//! longer than any lease. An evicted node has therefore always fenced itself before, whichever messages were
-//! lost.
+//! longer than any lease.
+//!
+//! A majority of the voters can also [extend](super::vouching) a lease. Before an eviction, the leader therefore asks them for a moment
+//! at which no majority had done so for the eviction time. The lease had expired at that moment, and an expired lease is never extended.
+//! An evicted node has therefore always fenced itself before, whichever messages were lost.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{collections::BTreeMap, ops::Range};
 
 use carillon_mesh::{Nanos, NodeIncarnation, View, Voters};
 
@@ -24,7 +27,7 @@ pub struct LeaseTimes {
 
 impl LeaseTimes {
     /// Whether a request or a grant at `then` is fresh: a healthy member has several in each lease.
-    fn is_fresh(self, then: Nanos, now: Nanos) -> bool {
+    pub(super) fn is_fresh(self, then: Nanos, now: Nanos) -> bool {
         now.saturating_sub(then) < self.lease / 2
     }
 }
@@ -38,12 +41,12 @@ struct Member {
     echo: Nanos,
     /// The last granted lease.
     granted: Nanos,
-    /// Members of the view that have had no link to it for the eviction time.
-    unlinked: Vec<u64>,
+    /// Since when it may have lacked messages.
+    doubted: Option<Nanos>,
     /// Why it must leave: it gets no more leases.
     condemned: Option<String>,
-    /// Whether the latest changes of its clients were slow.
-    are_changes_slow: Option<bool>,
+    /// For each voter, a time in which that has not vouched for the member.
+    quiet: BTreeMap<u64, Range<Nanos>>,
 }
 
 /// The leader's side, for one term.
@@ -54,44 +57,25 @@ pub(super) struct LeaderLeases {
     started: Nanos,
     times: LeaseTimes,
     members: BTreeMap<NodeIncarnation, Member>,
-    /// Reports about lagging members, by reporting node and lagging incarnation, each with its time.
-    lagging: BTreeMap<(u64, NodeIncarnation), Nanos>,
     /// Log index of the newest voters that are certainly committed.
     voters_index: u64,
-    /// When the leader last decided to transfer leadership.
-    handed_over: Option<Nanos>,
-    /// How far the log was committed at earlier times.
-    committed: VecDeque<(Nanos, u64)>,
-    /// The end of the log when this leader was elected.
-    inherited: u64,
-    /// Why the leader itself does not keep up with the log.
-    own_lag: Option<String>,
+    /// Log index of the voters in the leader's log, and since when they are there.
+    voters_since: (u64, Nanos),
 }
 
 /// A member's request for a lease.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Asking<'a> {
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Asking {
     /// The member.
     pub(super) by: NodeIncarnation,
     /// The repeated time stamp of the leader.
     pub(super) echo: Nanos,
     /// Log index of the voters that the member knows; `None` from older versions.
     pub(super) voters_index: Option<u64>,
-    /// Members of the view that have had no link to it for the eviction time.
-    pub(super) unlinked: &'a [u64],
-    /// Index up to which the member has applied the log and has it on disk; `None` from older versions.
-    pub(super) applied: Option<u64>,
-    /// Whether the latest changes of the member's clients were slow, if there were some.
-    pub(super) are_changes_slow: Option<bool>,
-}
-
-/// The answer to a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Grant {
-    /// The lease lasts for this time after the request.
-    Lease(Nanos),
-    /// No lease, with the reason.
-    Refused(Denial),
+    /// A member has complained about it, or it lacks a link or the last messages of a departed node.
+    pub(super) may_lack_messages: bool,
+    /// The voters can extend its lease.
+    pub(super) can_ask_voters: bool,
 }
 
 /// Why a member gets no lease.
@@ -109,18 +93,9 @@ pub(super) enum Denial {
     /// The member would count majorities among earlier voters.
     #[error("the node does not know the current voters: its log is behind entry {0}")]
     VotersUnknown(u64),
-    /// The member does not keep up, but it cannot be removed now.
-    #[error("{0}")]
-    Lags(String),
-}
-
-/// The decision about members that cannot reach each other.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Judgement {
-    /// This member gets no more leases, and is evicted when its last one has expired.
-    Condemned(NodeIncarnation, String),
-    /// The leader itself is the cause: another leader must decide.
-    HandOver(String),
+    /// Only the voters can tell whether it has all messages.
+    #[error("the node may lack messages of another member")]
+    Doubt,
 }
 
 impl LeaderLeases {
@@ -132,19 +107,9 @@ impl LeaderLeases {
             started: now,
             times,
             members: BTreeMap::new(),
-            lagging: BTreeMap::new(),
             voters_index: 0,
-            handed_over: None,
-            committed: VecDeque::new(),
-            inherited: 0,
-            own_lag: None,
+            voters_since: (0, now),
         }
-    }
-
-    /// Sets the end of the log at the election.
-    #[must_use]
-    pub(super) fn with_log_end(self, inherited: u64) -> Self {
-        Self { inherited, ..self }
     }
 
     /// The leader's term.
@@ -155,78 +120,60 @@ impl LeaderLeases {
     /// Records the voters in the leader's log, with index and term, and how far the leader has applied the
     /// log. A member that does not know the committed voters gets no lease. All active members therefore
     /// count majorities among the current voters, or among those of less than a lease ago.
-    pub(super) fn note_voters(&mut self, index: u64, term: u64, last_applied: u64) {
+    pub(super) fn note_voters(&mut self, index: u64, term: u64, last_applied: u64, now: Nanos) {
+        if index != self.voters_since.0 {
+            self.voters_since = (index, now);
+        }
         // Voters from an earlier term may have been committed by the earlier leader.
         if term < self.term || index <= last_applied {
             self.voters_index = self.voters_index.max(index);
         }
     }
 
-    /// Records how far the log is committed. Called several times in each eviction time.
-    pub(super) fn note_committed(&mut self, index: u64, now: Nanos) {
-        self.committed.push_back((now, index));
-        while self.committed.get(1).is_some_and(|(then, _)| now.saturating_sub(*then) >= self.times.eviction)
-        {
-            self.committed.pop_front();
-        }
-    }
-
-    /// Why a node that has applied the log up to this index does not keep up: it lacks an entry that was committed an eviction time ago. A
-    /// node can answer quickly although its disk hangs, its network is too slow for the log, or it has too little processor time.
-    fn lag(&self, applied: u64, now: Nanos) -> Option<String> {
-        let (_, expected) = self
-            .committed
-            .front()
-            .filter(|(then, index)| now.saturating_sub(*then) >= self.times.eviction && applied < *index)?;
-        Some(format!(
-            "the node does not keep up: it has the log up to entry {applied}, and entry {expected} was committed {} ms ago",
-            self.times.eviction / 1_000_000
-        ))
-    }
-
-    /// Why a node that has applied the log up to this index may not enter the view yet. It needs all entries of earlier leaders, because
-    /// this one does not know their age.
-    pub(super) fn lag_at_entry(&self, applied: u64, now: Nanos) -> Option<String> {
-        let lacks =
-            || format!("the node has the log up to entry {applied}, and needs entry {}", self.inherited);
-        self.lag(applied, now).or_else(|| (applied < self.inherited).then(lacks))
-    }
-
-    /// Processes a request for a lease.
-    pub(super) fn request(&mut self, asking: Asking<'_>, view: &View, voters: &Voters, now: Nanos) -> Grant {
-        let Asking { by, echo, voters_index, unlinked, applied, are_changes_slow } = asking;
+    /// Processes a request. Returns how long the lease lasts after it.
+    pub(super) fn request(
+        &mut self,
+        asking: Asking,
+        view: &View,
+        voters: &Voters,
+        now: Nanos,
+    ) -> Result<Nanos, Denial> {
+        let Asking { by, echo, voters_index, may_lack_messages, can_ask_voters } = asking;
         let member = self.members.entry(by).or_default();
         member.echo = member.echo.max(echo.min(now));
-        member.unlinked.clear();
-        member.unlinked.extend_from_slice(unlinked);
-        member.are_changes_slow = are_changes_slow;
+        let (until, is_doubted) =
+            (self.own_until(voters, now), may_lack_messages || !self.has_heard_all(view, now));
+        let member = self.members.entry(by).or_default();
         if let Some(reason) = &member.condemned {
-            return Grant::Refused(Denial::Condemned(reason.clone()));
+            return Err(Denial::Condemned(reason.clone()));
         }
         member.heard = now;
+        member.doubted = is_doubted.then(|| member.doubted.unwrap_or(now));
+        // A member that cannot ask the voters has the time for an eviction.
+        let patience = if can_ask_voters { 0 } else { self.times.eviction * 3 / 2 };
         if !view.has(by.0, by.1) {
-            return Grant::Refused(Denial::NotInView);
+            Err(Denial::NotInView)
+        } else if voters_index.is_some_and(|index| index < self.voters_index) {
+            Err(Denial::VotersUnknown(self.voters_index))
+        } else if until <= now {
+            Err(Denial::NoMajority)
+        } else if member.doubted.is_some_and(|since| now >= since + patience) {
+            Err(Denial::Doubt)
+        } else {
+            member.granted = now;
+            Ok(until - now)
         }
-        if voters_index.is_some_and(|index| index < self.voters_index) {
-            return Grant::Refused(Denial::VotersUnknown(self.voters_index));
-        }
-        let lag = applied.and_then(|applied| self.lag(applied, now));
-        if by.0 == self.node {
-            self.own_lag.clone_from(&lag);
-        }
-        if let Some(lag) = lag {
-            if !self.can_go(by.0, view, voters) || self.has_condemned(view) {
-                return Grant::Refused(Denial::Lags(lag));
-            }
-            self.condemn(by, &lag);
-            return Grant::Refused(Denial::Condemned(lag));
-        }
-        let until = self.own_until(voters, now);
-        if until <= now {
-            return Grant::Refused(Denial::NoMajority);
-        }
-        self.members.entry(by).and_modify(|member| member.granted = now);
-        Grant::Lease(until - now)
+    }
+
+    /// Whether every member of the view follows this leader, and has had the time to complain. The last messages of a silent one may have
+    /// reached only some.
+    fn has_heard_all(&self, view: &View, now: Nanos) -> bool {
+        let follows = |member: &Member| member.echo > 0 && now < member.echo + self.times.eviction;
+        now >= self.started + self.times.eviction / 4
+            && view
+                .members
+                .iter()
+                .all(|(node, incarnation)| self.members.get(&(*node, *incarnation)).is_some_and(follows))
     }
 
     /// The end of the leader's own lease.
@@ -248,114 +195,50 @@ impl LeaderLeases {
         Some(voters.reached(echo)).filter(|echo| *echo >= self.started)
     }
 
-    /// Records a report that a member lags or is given up.
-    pub(super) fn note_lag(&mut self, by: u64, lagging: NodeIncarnation, now: Nanos) {
-        self.lagging.insert((by, lagging), now);
-    }
-
-    /// Decides which member must leave if some cannot reach each other. Only one leaves at a time, and only
-    /// if the others remain a majority of the voters.
-    ///
-    /// If two members have no link, the cause can be either of them. A member that lacks messages of another
-    /// is itself the cause. The member that the most others cannot work with leaves. If two are equal, it is
-    /// the one without a vote, otherwise the one with the higher number.
-    pub(super) fn judge(&mut self, view: &View, voters: &Voters, now: Nanos) -> Option<Judgement> {
-        if self.has_condemned(view) {
-            return None;
-        }
-        if let Some(lag) = self.own_lag.take() {
-            return self.hand_over(now).then_some(Judgement::HandOver(lag));
-        }
-        let against = self.complaints(view, now);
-        let score = |node: u64| against.get(&node).map_or(0, BTreeSet::len);
-        let worst = against.keys().copied().filter(|node| self.can_go(*node, view, voters));
-        let worst = worst.max_by_key(|node| (score(*node), !voters.contains(*node), *node));
-        let tell = |node: u64| {
-            let by: Vec<String> = against[&node].iter().map(u64::to_string).collect();
-            format!("messages between the node and node {} do not arrive", by.join(", "))
-        };
-        if score(self.node) > worst.map_or(0, score) {
-            return self.hand_over(now).then(|| Judgement::HandOver(tell(self.node)));
-        }
-        let node = worst?;
-        let (key, reason) = ((node, view.members[&node]), tell(node));
-        self.condemn(key, &reason);
-        Some(Judgement::Condemned(key, reason))
-    }
-
-    /// Whether another member can leave: the others must remain a majority of the voters.
-    fn can_go(&self, node: u64, view: &View, voters: &Voters) -> bool {
-        node != self.node && voters.have_majority(|voter| voter != node && view.members.contains_key(&voter))
-    }
-
-    /// Whether it is time to transfer leadership: not again within an eviction time.
-    fn hand_over(&mut self, now: Nanos) -> bool {
-        let is_again = self.handed_over.is_some_and(|at| now.saturating_sub(at) < self.times.eviction);
-        if !is_again {
-            self.handed_over = Some(now);
-        }
-        !is_again
-    }
-
-    /// For each member of the view, the members that cannot work with it.
-    fn complaints(&self, view: &View, now: Nanos) -> BTreeMap<u64, BTreeSet<u64>> {
-        let mut against: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
-        for ((node, incarnation), member) in &self.members {
-            let is_recent = now.saturating_sub(member.heard) < self.times.eviction;
-            if !is_recent || !view.has(*node, *incarnation) {
-                continue;
-            }
-            for other in member.unlinked.iter().filter(|other| view.members.contains_key(other)) {
-                against.entry(*other).or_default().insert(*node);
-                if self.is_asking((*other, view.members[other]), now) {
-                    against.entry(*node).or_default().insert(*other);
-                }
-            }
-        }
-        for ((by, (node, incarnation)), said) in &self.lagging {
-            let is_recent = now.saturating_sub(*said) < self.times.eviction / 2;
-            if is_recent && by != node && view.members.contains_key(by) && view.has(*node, *incarnation) {
-                against.entry(*node).or_default().insert(*by);
-            }
-        }
-        against
-    }
-
-    /// Whether a member has lately asked this leader for a lease. Otherwise it is probably dead, and the only cause of its lost links.
-    fn is_asking(&self, key: NodeIncarnation, now: Nanos) -> bool {
-        let is_recent = |member: &Member| self.times.is_fresh(member.heard, now);
-        key.0 == self.node
-            || self.members.get(&key).is_some_and(|member| member.echo > 0 && is_recent(member))
-    }
-
     /// Grants the member no more leases.
-    fn condemn(&mut self, key: NodeIncarnation, reason: &str) {
+    pub(super) fn condemn(&mut self, key: NodeIncarnation, reason: &str) {
         self.members.entry(key).or_default().condemned.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// Whether a member of the view gets no more leases.
-    fn has_condemned(&self, view: &View) -> bool {
-        self.members
-            .iter()
-            .any(|((node, incarnation), member)| member.condemned.is_some() && view.has(*node, *incarnation))
+    /// The members of the view that get no more leases.
+    pub(super) fn condemned<'a>(&'a self, view: &'a View) -> impl Iterator<Item = NodeIncarnation> + 'a {
+        let condemned = self.members.iter().filter(|(_, member)| member.condemned.is_some());
+        condemned.map(|(key, _)| *key).filter(|(node, incarnation)| view.has(*node, *incarnation))
     }
 
-    /// The members of the view that must be evicted, and whose leases have expired. They get no more leases,
-    /// because the commit may take time. The eviction time of a new member starts when it is first seen in
-    /// the view.
+    /// From when on a member is silent or condemned for long enough: no lease of any leader, or of earlier voters, is left.
+    fn due(&self, member: &Member) -> Nanos {
+        let last = if member.condemned.is_some() { member.granted } else { member.heard };
+        last.max(self.voters_since.1) + self.times.eviction
+    }
+
+    /// The members of the view whose lease only the voters can have extended. The eviction time of a new member starts when it is first
+    /// seen in the view.
     pub(super) fn overdue(&mut self, view: &View, now: Nanos) -> Vec<NodeIncarnation> {
-        let mut overdue = Vec::new();
-        for (node, incarnation) in view.members.iter().filter(|(node, _)| **node != self.node) {
-            let arrived = Member { heard: now, ..Member::default() };
-            let member = self.members.entry((*node, *incarnation)).or_insert(arrived);
-            let last = if member.condemned.is_some() { member.granted } else { member.heard };
-            if now.saturating_sub(last.max(self.started)) >= self.times.eviction {
-                let silent = || "the node did not ask for a lease within the eviction time".to_owned();
-                member.condemned.get_or_insert_with(silent);
-                overdue.push((*node, *incarnation));
-            }
+        let others = view.members.iter().filter(|(node, _)| **node != self.node);
+        let mut overdue: Vec<NodeIncarnation> =
+            others.map(|(node, incarnation)| (*node, *incarnation)).collect();
+        for key in &overdue {
+            self.members.entry(*key).or_insert_with(|| Member { heard: now, ..Member::default() });
         }
+        overdue.retain(|key| now >= self.due(&self.members[key]));
         overdue
+    }
+
+    /// Records a time in which a voter has certainly not vouched for a member.
+    pub(super) fn note_quiet(&mut self, key: NodeIncarnation, voter: u64, time: Range<Nanos>) {
+        self.members.entry(key).and_modify(|member| _ = member.quiet.insert(voter, time));
+    }
+
+    /// Whether the lease of a member has certainly expired. It must get no further one, because the eviction may take time.
+    pub(super) fn has_expired(&self, key: NodeIncarnation, voters: &Voters) -> bool {
+        let Some(member) = self.members.get(&key) else { return false };
+        let moments = member.quiet.values().map(|time| time.end);
+        moments.filter(|moment| *moment >= self.due(member)).any(|moment| {
+            let covers =
+                |time: &Range<Nanos>| time.start + self.times.eviction <= moment && moment <= time.end;
+            !voters.have_majority_of_any(|voter| !member.quiet.get(&voter).is_some_and(covers))
+        })
     }
 
     /// Whether every member of the view has got a lease within half of its length.
@@ -366,27 +249,18 @@ impl LeaderLeases {
         })
     }
 
-    /// For each member of the view with changes, whether they are slow.
-    pub(super) fn changes(&self, view: &View, now: Nanos) -> impl Iterator<Item = bool> {
-        let is_recent = move |member: &Member| now.saturating_sub(member.heard) < self.times.eviction;
-        let members =
-            self.members.iter().filter(move |(key, member)| view.has(key.0, key.1) && is_recent(member));
-        members.filter_map(|(_, member)| member.are_changes_slow)
-    }
-
     /// The time of a member's last request, for status output.
     pub(super) fn heard(&self, node: u64, incarnation: u64) -> Option<Nanos> {
         self.members.get(&(node, incarnation)).map(|member| member.heard)
     }
 
-    /// Drops incarnations outside of the view, except for the votes of `voters`, and old reports.
+    /// Drops incarnations outside of the view, except for the votes of `voters`.
     pub(super) fn forget(&mut self, view: &View, voters: &Voters, now: Nanos) {
         let eviction = self.times.eviction;
         self.members.retain(|(node, incarnation), member| {
             view.has(*node, *incarnation)
                 || voters.contains(*node) && now.saturating_sub(member.heard) < eviction
         });
-        self.lagging.retain(|_, said| now.saturating_sub(*said) < eviction);
     }
 }
 
@@ -441,6 +315,10 @@ mod tests {
         View { epoch: 1, members: nodes.iter().map(|node| (*node, 1)).collect() }
     }
 
+    fn asking(node: u64, echo: Nanos) -> Asking {
+        Asking { by: (node, 1), echo, ..Asking::default() }
+    }
+
     fn ask(
         leader: &mut LeaderLeases,
         node: u64,
@@ -449,28 +327,7 @@ mod tests {
         voters: &Voters,
         now: Nanos,
     ) -> Nanos {
-        let asking = Asking {
-            by: (node, 1),
-            echo,
-            voters_index: None,
-            unlinked: &[],
-            applied: None,
-            are_changes_slow: None,
-        };
-        match leader.request(asking, view, voters, now) {
-            Grant::Lease(lease) => lease,
-            Grant::Refused(_) => 0,
-        }
-    }
-
-    /// In its first eviction time, a leader let every node enter, however much of the log it lacked.
-    #[test]
-    fn a_new_leader_lets_no_lagging_node_enter() {
-        let mut leader = LeaderLeases::new(1, 7, TIMES, 100).with_log_end(80);
-        leader.note_committed(90, 200);
-        assert!(leader.lag_at_entry(79, 300).is_some());
-        assert_eq!(leader.lag_at_entry(80, 300), None);
-        assert!(leader.lag_at_entry(89, 200 + TIMES.eviction).is_some());
+        leader.request(asking(node, echo), view, voters, now).unwrap_or_default()
     }
 
     #[test]
@@ -520,26 +377,18 @@ mod tests {
         let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
         let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
         let ask = |leader: &mut LeaderLeases, index| {
-            let asking = Asking {
-                by: (2, 1),
-                echo: 1,
-                voters_index: Some(index),
-                unlinked: &[],
-                applied: None,
-                are_changes_slow: None,
-            };
-            leader.request(asking, &view, &voters, 10)
+            leader.request(Asking { voters_index: Some(index), ..asking(2, 1) }, &view, &voters, 10)
         };
-        leader.note_voters(20, 7, 19);
-        assert!(matches!(ask(&mut leader, 5), Grant::Lease(_)), "the change may come to nothing");
-        leader.note_voters(20, 7, 20);
-        assert_eq!(ask(&mut leader, 5), Grant::Refused(Denial::VotersUnknown(20)));
-        assert!(matches!(ask(&mut leader, 20), Grant::Lease(_)));
+        leader.note_voters(20, 7, 19, 0);
+        assert!(ask(&mut leader, 5).is_ok(), "the change may come to nothing");
+        leader.note_voters(20, 7, 20, 0);
+        assert_eq!(ask(&mut leader, 5), Err(Denial::VotersUnknown(20)));
+        assert!(ask(&mut leader, 20).is_ok());
         let mut next = LeaderLeases::new(1, 8, TIMES, 0);
-        next.note_voters(20, 7, 3);
+        next.note_voters(20, 7, 3, 0);
         assert_eq!(
             ask(&mut next, 5),
-            Grant::Refused(Denial::VotersUnknown(20)),
+            Err(Denial::VotersUnknown(20)),
             "an earlier leader may have committed it"
         );
     }
@@ -559,25 +408,29 @@ mod tests {
         assert_eq!(leader.overdue(&view, 4501), [(2, 1), (3, 1)]);
     }
 
-    /// A silent member asked again before its eviction was committed. It got a lease, and was evicted while
-    /// it held it.
     #[test]
-    fn an_overdue_member_gets_no_lease_during_its_eviction() {
+    fn a_lease_has_expired_when_a_majority_was_quiet_at_the_same_moment() {
         let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
         let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
-        ask(&mut leader, 2, 0, &view, &voters, 1000);
-        leader.overdue(&view, 1000);
-        assert_eq!(leader.overdue(&view, 4500), [(2, 1), (3, 1)]);
-        let asking = Asking {
-            by: (3, 1),
-            echo: 4501,
-            voters_index: None,
-            unlinked: &[],
-            applied: None,
-            are_changes_slow: None,
+        leader.overdue(&view, 0);
+        leader.note_quiet((3, 1), 1, 0..4000);
+        leader.note_quiet((3, 1), 2, 1000..5000);
+        assert!(!leader.has_expired((3, 1), &voters), "node 1 may have vouched before node 2 was quiet");
+        leader.note_quiet((3, 1), 1, 0..4500);
+        assert!(leader.has_expired((3, 1), &voters));
+        leader.note_voters(9, 7, 9, 2000);
+        assert!(!leader.has_expired((3, 1), &voters), "earlier voters may have vouched");
+    }
+
+    #[test]
+    fn while_a_member_is_silent_the_voters_decide_about_the_others() {
+        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
+        let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
+        let mut ask = |can_ask_voters, now| {
+            leader.request(Asking { can_ask_voters, ..asking(2, now) }, &view, &voters, now)
         };
-        let refused = leader.request(asking, &view, &voters, 4501);
-        assert!(matches!(refused, Grant::Refused(Denial::Condemned(_))), "{refused:?}");
+        assert_eq!(ask(true, 10), Err(Denial::Doubt));
+        assert_eq!([5000, 5300].map(|now| ask(false, now)), [Ok(2500), Err(Denial::Doubt)]);
     }
 
     /// A new incarnation was once evicted at once, because it had not sent a request yet, and entered again
@@ -595,99 +448,7 @@ mod tests {
     fn an_incarnation_outside_the_view_gets_no_lease_but_its_vote_counts() {
         let (view, voters) = (view(&[1]), Voters::from([1, 2, 3]));
         let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
-        let asking = Asking {
-            by: (2, 9),
-            echo: 10,
-            voters_index: None,
-            unlinked: &[],
-            applied: None,
-            are_changes_slow: None,
-        };
-        assert_eq!(leader.request(asking, &view, &voters, 20), Grant::Refused(Denial::NotInView));
+        assert_eq!(leader.request(asking(2, 10), &view, &voters, 20), Err(Denial::NotInView));
         assert_eq!(leader.own_until(&voters, 20), 10 + TIMES.lease);
-    }
-
-    /// A leader with these members. Each reports the members without a link to it.
-    fn judge(
-        view: &View,
-        voters: &Voters,
-        unlinked: &[(u64, &[u64])],
-        lagging: &[(u64, u64)],
-    ) -> Option<Judgement> {
-        let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
-        for (node, unlinked) in unlinked {
-            leader.request(
-                Asking {
-                    by: (*node, 1),
-                    echo: 1,
-                    voters_index: None,
-                    unlinked,
-                    applied: None,
-                    are_changes_slow: None,
-                },
-                view,
-                voters,
-                10,
-            );
-        }
-        lagging.iter().for_each(|(by, node)| leader.note_lag(*by, (*node, 1), 10));
-        let judgement = leader.judge(view, voters, 11);
-        if let Some(Judgement::Condemned(..)) = judgement {
-            assert_eq!(leader.judge(view, voters, 12), None, "one at a time");
-        }
-        judgement
-    }
-
-    fn condemned(judgement: Option<Judgement>) -> u64 {
-        match judgement {
-            Some(Judgement::Condemned((node, _), _)) => node,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    /// Two followers without a link and without traffic both served for ever.
-    #[test]
-    fn one_of_two_members_without_a_link_is_evicted() {
-        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
-        assert_eq!(condemned(judge(&view, &voters, &[(2, &[3]), (3, &[2])], &[])), 3);
-        assert_eq!(
-            condemned(judge(&view, &voters, &[(2, &[3]), (3, &[])], &[])),
-            3,
-            "one is enough to say so"
-        );
-        assert_eq!(judge(&view, &voters, &[(2, &[]), (3, &[])], &[]), None);
-        assert_eq!(judge(&view, &voters, &[(2, &[9])], &[]), None, "it is not in the view");
-    }
-
-    #[test]
-    fn the_member_with_most_broken_links_is_evicted() {
-        let (view, voters) = (view(&[1, 2, 3, 4, 5]), Voters::from([1, 2, 3, 4, 5]));
-        let unlinked: &[(u64, &[u64])] = &[(2, &[4, 5]), (4, &[2]), (5, &[2])];
-        assert_eq!(condemned(judge(&view, &voters, unlinked, &[])), 2);
-        let three = Voters::from([1, 2, 4]);
-        assert_eq!(condemned(judge(&view, &three, &[(2, &[3])], &[])), 3, "it has no vote");
-    }
-
-    /// The first survivor that reported its lost link to a dead leader once had to leave, if it had the higher number.
-    #[test]
-    fn a_lost_link_to_a_silent_member_is_not_the_fault_of_the_other_end() {
-        let (view, voters) = (view(&[1, 2, 3, 4, 5]), Voters::from([1, 2, 3, 4, 5]));
-        assert_eq!(condemned(judge(&view, &voters, &[(5, &[2])], &[])), 2);
-        assert_eq!(condemned(judge(&view, &voters, &[(5, &[2, 3])], &[])), 3);
-    }
-
-    #[test]
-    fn no_member_that_the_majority_needs_is_evicted() {
-        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3, 4, 5]));
-        assert_eq!(judge(&view, &voters, &[(2, &[3]), (3, &[2])], &[(1, 2)]), None);
-    }
-
-    #[test]
-    fn a_member_that_lacks_messages_is_evicted_itself() {
-        let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
-        assert_eq!(condemned(judge(&view, &voters, &[], &[(3, 2)])), 2);
-        let slow_leader = judge(&view, &voters, &[], &[(2, 1)]);
-        assert!(matches!(slow_leader, Some(Judgement::HandOver(_))), "{slow_leader:?}");
-        assert_eq!(condemned(judge(&view, &voters, &[], &[(3, 2), (1, 2), (2, 1)])), 2, "not the leader");
     }
 }

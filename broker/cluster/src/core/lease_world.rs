@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::{
     LeaderTerm, LeaseTimes, MemberLease,
-    lease::{Asking, Grant, LeaderLeases},
+    lease::{Asking, LeaderLeases},
 };
 
 const TIMES: LeaseTimes = LeaseTimes { lease: 2500, eviction: 3500 };
@@ -25,6 +25,10 @@ enum WorldStep {
     LeaseAnswer(prop::sample::Index, bool),
     /// A member asks and gets the answer at once.
     Renew(u64),
+    /// A member gets the vouch of a voter, beside its own, for a request that it has sent this long ago.
+    Vouch(u64, u64, Nanos),
+    /// The leaders ask a voter when it has last vouched for each member.
+    Poll(u64),
     /// A node votes in a new term, for a candidate that is not elected.
     Vote(u64),
     /// A node is elected with the vote of another one.
@@ -40,6 +44,8 @@ fn step() -> impl Strategy<Value = WorldStep> {
         3 => (message(), prop::bool::weighted(0.1)).prop_map(|(message, is_lost)| WorldStep::Request(message, is_lost)),
         3 => (message(), prop::bool::weighted(0.1)).prop_map(|(message, is_lost)| WorldStep::LeaseAnswer(message, is_lost)),
         4 => node().prop_map(WorldStep::Renew),
+        3 => (node(), node(), 0_u64..900).prop_map(|(member, voter, ago)| WorldStep::Vouch(member, voter, ago)),
+        4 => node().prop_map(WorldStep::Poll),
         1 => node().prop_map(WorldStep::Vote),
         1 => (node(), node()).prop_map(|(candidate, voter)| WorldStep::Elect(candidate, voter)),
     ]
@@ -70,6 +76,8 @@ struct World {
     newest: u64,
     leases: BTreeMap<u64, MemberLease>,
     until: BTreeMap<u64, Nanos>,
+    /// By member and voter.
+    vouched: BTreeMap<(u64, u64), Nanos>,
     requests: Vec<Request>,
     answers: Vec<LeaseAnswer>,
 }
@@ -84,6 +92,7 @@ impl World {
             newest: 0,
             leases: BTreeMap::new(),
             until: BTreeMap::new(),
+            vouched: BTreeMap::new(),
             requests: Vec::new(),
             answers: Vec::new(),
         };
@@ -119,12 +128,26 @@ impl World {
                     self.granted(answer);
                 }
             }
+            WorldStep::Vouch(member, voter, ago) if member != voter => {
+                self.vouched.extend([member, voter].map(|by| ((member, by), self.now)));
+                if let Some(until) = self.until.get_mut(&member).filter(|until| self.now < **until) {
+                    *until = (*until).max(self.now.saturating_sub(ago) + TIMES.lease);
+                }
+            }
+            WorldStep::Poll(voter) => {
+                for member in NODES {
+                    let last = self.vouched.get(&(member, voter)).copied().unwrap_or_default();
+                    for leases in self.leaders.values_mut() {
+                        leases.note_quiet((member, INCARNATION), voter, last..self.now);
+                    }
+                }
+            }
             WorldStep::Vote(voter) => {
                 let term = self.terms.values().max().map_or(1, |term| term + 1);
                 self.follow(voter, term);
             }
             WorldStep::Elect(candidate, voter) if candidate != voter => self.elect(candidate, voter),
-            WorldStep::Elect(..) => {}
+            WorldStep::Elect(..) | WorldStep::Vouch(..) => {}
         }
     }
 
@@ -138,18 +161,8 @@ impl World {
     fn answer(&mut self, request: Request) -> Option<LeaseAnswer> {
         let leader = self.leaders.get_mut(&request.leader).filter(|leases| leases.term() == request.term)?;
         let by = (request.member, INCARNATION);
-        let asking = Asking {
-            by,
-            echo: request.echo,
-            voters_index: None,
-            unlinked: &[],
-            applied: None,
-            are_changes_slow: None,
-        };
-        let lease = match leader.request(asking, &self.view, &Voters::from(NODES), self.now) {
-            Grant::Lease(lease) => lease,
-            Grant::Refused(_) => 0,
-        };
+        let asking = Asking { by, echo: request.echo, ..Asking::default() };
+        let lease = leader.request(asking, &self.view, &Voters::from(NODES), self.now).unwrap_or_default();
         Some(LeaseAnswer { request, stamp: self.now, lease })
     }
 
@@ -181,8 +194,13 @@ impl World {
 
     /// The members that the newest leader would evict now, with the end of their leases.
     fn voted_out(&mut self) -> Vec<(u64, Nanos)> {
-        let newest = self.leaders.values_mut().filter(|leases| leases.term() == self.newest);
-        let overdue = newest.flat_map(|leases| leases.overdue(&self.view, self.now));
+        let Some(leases) = self.leaders.values_mut().find(|leases| leases.term() == self.newest) else {
+            return Vec::new();
+        };
+        let overdue = leases
+            .overdue(&self.view, self.now)
+            .into_iter()
+            .filter(|key| leases.has_expired(*key, &Voters::from(NODES)));
         overdue.map(|(node, _)| (node, self.until.get(&node).copied().unwrap_or_default())).collect()
     }
 }

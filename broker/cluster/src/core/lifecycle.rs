@@ -1,9 +1,9 @@
 //! When a member enters the view, extends its lease, and is fenced. It converts events to actions.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
-use carillon_mesh::{Nanos, PlaneEvent, PlaneProgress, View};
-use carillon_proto::peer::LeaseReply;
+use carillon_mesh::{Nanos, PlaneEvent, PlaneProgress, View, Voters};
+use carillon_proto::peer::{LeaseReply, VouchReply};
 
 use super::{LeaderTerm, LeaseTimes, MemberLease};
 
@@ -56,8 +56,6 @@ pub(super) enum Event {
         /// Raft has stopped because of a disk error.
         has_failed: bool,
     },
-    /// The nodes with a link have changed.
-    Links(BTreeSet<u64>),
     /// The leader has added this incarnation to the view.
     Entered {
         /// The incarnation.
@@ -87,6 +85,19 @@ pub(super) enum Event {
         /// The answer.
         reply: LeaseReply,
     },
+    /// A voter has answered a request to vouch.
+    Vouch {
+        /// The requesting incarnation.
+        incarnation: u64,
+        /// The voter.
+        voter: u64,
+        /// All voters, as this node knows them now.
+        voters: Voters,
+        /// The time of the request.
+        asked: Nanos,
+        /// The answer.
+        reply: VouchReply,
+    },
     /// An event of the data plane.
     Plane(PlaneEvent),
     /// The data plane has made progress.
@@ -106,6 +117,8 @@ pub(super) enum Action {
     Enter(u64),
     /// Ask the leader for a lease.
     AskLease(LeaseQuestion),
+    /// Ask the voters to extend the lease of this incarnation.
+    AskVoters(u64),
     /// Report a peer that lacks messages to the leader.
     Accuse {
         /// The peer.
@@ -136,10 +149,8 @@ pub(super) struct LeaseQuestion {
     pub(super) leader_term: LeaderTerm,
     /// The leader's last time stamp.
     pub(super) echo: Nanos,
-    /// The time of the request, at which the lease starts.
-    pub(super) asked: Nanos,
-    /// Members of the view without a link to this node for the eviction time.
-    pub(super) unlinked: Vec<u64>,
+    /// The incarnation has a lease. Only the leader grants the first one.
+    pub(super) has_lease: bool,
 }
 
 #[derive(Debug)]
@@ -162,11 +173,28 @@ struct Stay {
     is_open: bool,
     /// The end of the lease, after the first one.
     until: Option<Nanos>,
-    /// Why the leader does not extend it.
+    /// Why the leader, or a voter after it, does not extend it.
     refusal: String,
+    /// For each voter, the time of the last request for which it has vouched.
+    vouched: BTreeMap<u64, Nanos>,
     next_request: Nanos,
     /// It has repeated the leader's first time stamp at once.
     asks_again: bool,
+}
+
+impl Stay {
+    /// Extends the lease, unless it has expired: clients have then missed messages.
+    fn prolong(&mut self, until: Nanos, now: Nanos, actions: &mut Vec<Action>) {
+        if until > now && self.until.is_none_or(|before| now < before && before < until) {
+            self.until = Some(until);
+            actions.push(Action::Prolong(until));
+        }
+    }
+
+    /// Whether the leader refuses to extend the lease, or is several requests late.
+    fn needs_voters(&self, lease: Nanos, now: Nanos) -> bool {
+        self.until.is_some_and(|until| !self.refusal.is_empty() || until < now + lease * 3 / 5)
+    }
 }
 
 /// Why a stay has ended.
@@ -190,9 +218,6 @@ pub(super) struct Lifecycle {
     lease: MemberLease,
     leader_term: Option<LeaderTerm>,
     view: View,
-    linked: BTreeSet<u64>,
-    /// Members of the view without a link, each with the start of that time.
-    unlinked: BTreeMap<u64, Nanos>,
     progress: PlaneProgress,
     /// Consecutive short stays that the other nodes have ended.
     short_stays: u32,
@@ -214,8 +239,6 @@ impl Lifecycle {
             lease: MemberLease::default(),
             leader_term: None,
             view: View::default(),
-            linked: BTreeSet::new(),
-            unlinked: BTreeMap::new(),
             progress: PlaneProgress::default(),
             short_stays: 0,
             is_draining: false,
@@ -230,8 +253,7 @@ impl Lifecycle {
     }
 
     /// Whether it accepts clients.
-    #[cfg(test)]
-    fn is_open(&self) -> bool {
+    pub(super) fn is_open(&self) -> bool {
         matches!(&self.phase, Phase::In(stay) if stay.is_open)
     }
 
@@ -289,10 +311,6 @@ impl Lifecycle {
                     (stay.asks_again, stay.next_request) = (false, now);
                 }
             }
-            Event::Links(linked) => {
-                self.linked = linked;
-                self.look_for_links(now);
-            }
             Event::Entered { incarnation, epoch } if incarnation == self.incarnation => {
                 // Older versions do not send the epoch: then only seen views count.
                 self.stay(if epoch == 0 { u64::MAX } else { epoch }, now);
@@ -317,11 +335,18 @@ impl Lifecycle {
             Event::Lease { incarnation, leader_term, asked, reply } if incarnation == self.incarnation => {
                 return self.take_lease(leader_term, asked, &reply, now, actions);
             }
+            Event::Vouch { incarnation, voter, voters, asked, reply } if incarnation == self.incarnation => {
+                return Ok(self.take_vouch((voter, &voters), asked, &reply, now, actions));
+            }
             Event::Plane(event) => return Ok(self.take_finding(event, now, actions)),
             Event::Progress(progress) => self.progress = progress,
             Event::Drain => self.is_draining = true,
             // Time has passed, or the event belongs to an earlier incarnation.
-            Event::Wake | Event::Entered { .. } | Event::NotEntered { .. } | Event::Lease { .. } => {}
+            Event::Wake
+            | Event::Entered { .. }
+            | Event::NotEntered { .. }
+            | Event::Lease { .. }
+            | Event::Vouch { .. } => {}
         }
         Ok(None)
     }
@@ -348,7 +373,6 @@ impl Lifecycle {
         let (before, is_in) = (self.view.epoch, view.has(self.node, self.incarnation));
         let epoch = view.epoch;
         self.view = view;
-        self.look_for_links(now);
         if is_in {
             // The answer may have been lost.
             self.stay(epoch, now);
@@ -382,6 +406,7 @@ impl Lifecycle {
             is_open: false,
             until: None,
             refusal: String::new(),
+            vouched: BTreeMap::new(),
             next_request: now,
             asks_again: false,
         });
@@ -407,20 +432,15 @@ impl Lifecycle {
                 reply.epoch
             ))));
         }
-        // An expired lease is not extended: clients have missed messages.
         if stay.until.is_some_and(|until| now >= until) {
             return Ok(None);
         }
         stay.refusal.clone_from(&reply.refusal);
         if reply.is_condemned {
-            // The other nodes only wait for its end.
-            return Ok(Some(Leaving::unwanted(format!("this node must leave the view: {}", reply.refusal))));
+            return Ok(Some(Leaving::condemned(&reply.refusal)));
         }
         if let Some(until) = granted {
-            if until > now && stay.until.is_none_or(|before| until > before) {
-                stay.until = Some(until);
-                actions.push(Action::Prolong(until));
-            }
+            stay.prolong(until, now, actions);
         } else if !std::mem::replace(&mut stay.asks_again, true) {
             // The leader can grant the first lease only after its time stamp has been repeated.
             stay.next_request = now;
@@ -428,21 +448,38 @@ impl Lifecycle {
         Ok(None)
     }
 
+    fn take_vouch(
+        &mut self,
+        (voter, voters): (u64, &Voters),
+        asked: Nanos,
+        reply: &VouchReply,
+        now: Nanos,
+        actions: &mut Vec<Action>,
+    ) -> Option<Leaving> {
+        let Phase::In(stay) = &mut self.phase else { return None };
+        if reply.is_condemned {
+            return Some(Leaving::condemned(&reply.refusal));
+        }
+        if !reply.is_given {
+            stay.refusal = format!("node {voter} does not vouch for this node: {}", reply.refusal);
+            return None;
+        }
+        let last = stay.vouched.entry(voter).or_default();
+        *last = asked.max(*last);
+        let ends = |voter| stay.vouched.get(&voter).map_or(0, |asked| asked + self.times.lease);
+        stay.prolong(voters.reached(ends), now, actions);
+        None
+    }
+
     fn take_finding(&mut self, event: PlaneEvent, now: Nanos, actions: &mut Vec<Action>) -> Option<Leaving> {
         let Phase::In(stay) = &self.phase else { return None };
         match event {
-            PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } | PlaneEvent::Stuck { by, .. }
-                if by != self.incarnation => {}
+            PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } if by != self.incarnation => {}
             PlaneEvent::Hole { node, reason, .. } => {
                 return Some(Leaving {
                     reason: format!("messages of the departed node {node} are, or may be, lost: {reason}"),
                     is_unwanted: false,
                 });
-            }
-            PlaneEvent::Stuck { node, .. } => {
-                return Some(Leaving::unwanted(format!(
-                    "node {node} lacks messages of this node, and the leader has not evicted it"
-                )));
             }
             // A node that has just continued after a pause sees a lag of all others.
             PlaneEvent::Lags { .. } if stay.until.is_none_or(|until| now >= until) => {}
@@ -451,37 +488,13 @@ impl Lifecycle {
         None
     }
 
-    /// Updates the members of the view without a link.
-    fn look_for_links(&mut self, now: Nanos) {
-        let Self { view, linked, unlinked, node: me, .. } = self;
-        let is_missing =
-            |node: &u64| *node != *me && view.members.contains_key(node) && !linked.contains(node);
-        unlinked.retain(|node, _| is_missing(node));
-        for node in view.members.keys().filter(|node| is_missing(node)) {
-            unlinked.entry(*node).or_insert(now);
-        }
-    }
-
     /// The reason to leave because of the passed time.
     fn reason_to_leave(&self, now: Nanos) -> Option<Leaving> {
         let Phase::In(stay) = &self.phase else { return None };
-        if stay.until.is_some_and(|until| now >= until) {
+        stay.until.is_some_and(|until| now >= until).then(|| {
             let refusal =
                 if stay.refusal.is_empty() { "the leader did not extend it" } else { &stay.refusal };
-            return Some(Leaving { reason: format!("the lease expired: {refusal}"), is_unwanted: false });
-        }
-        // The leader usually removes one of the two nodes. If it cannot, the one with the higher number
-        // leaves by itself, and later the other one.
-        let patience = |node: u64| {
-            let patience = 2 * self.times.eviction + self.times.lease;
-            if node < self.node { patience } else { patience + self.times.eviction }
-        };
-        let stuck =
-            self.unlinked.iter().find(|(node, since)| now.saturating_sub(**since) >= patience(**node));
-        stuck.filter(|_| stay.was_in).map(|(node, _)| {
-            Leaving::unwanted(format!(
-                "there is no link to node {node}, and the leader has evicted neither node"
-            ))
+            Leaving { reason: format!("the lease expired: {refusal}"), is_unwanted: false }
         })
     }
 
@@ -497,16 +510,16 @@ impl Lifecycle {
             Phase::In(stay) => {
                 if now >= stay.next_request {
                     stay.next_request = now + self.renewal;
-                    let is_long = |since: &Nanos| now.saturating_sub(*since) >= self.times.eviction;
-                    let unlinked = self.unlinked.iter().filter(|(_, since)| is_long(since));
                     if let Some(leader_term) = self.leader_term {
                         actions.push(Action::AskLease(LeaseQuestion {
                             incarnation: self.incarnation,
                             leader_term,
                             echo: self.lease.echo(leader_term),
-                            asked: now,
-                            unlinked: unlinked.map(|(node, _)| *node).collect(),
+                            has_lease: stay.until.is_some(),
                         }));
+                    }
+                    if stay.needs_voters(self.times.lease, now) {
+                        actions.push(Action::AskVoters(self.incarnation));
                     }
                 }
                 if stay.is_open {
@@ -598,6 +611,11 @@ impl Leaving {
     fn unwanted(reason: String) -> Self {
         Self { reason, is_unwanted: true }
     }
+
+    /// The other nodes only wait for the end of its lease.
+    fn condemned(why: &str) -> Self {
+        Self::unwanted(format!("this node must leave the view: {why}"))
+    }
 }
 
 fn why_not_ready(is_in: bool, has_lease: bool) -> &'static str {
@@ -631,10 +649,7 @@ mod tests {
         fn new() -> Self {
             let mut member = Self { life: Lifecycle::new(1, TIMES, RENEWAL), next: 10, epoch: 3 };
             member.life.leader_term = Some(LEADER_TERM);
-            assert_eq!(
-                member.at(0, Event::Links([2, 3].into()))[..2],
-                [Action::Begin(10), Action::Enter(10)]
-            );
+            assert_eq!(member.at(0, Event::Wake)[..2], [Action::Begin(10), Action::Enter(10)]);
             member
         }
 
@@ -788,17 +803,19 @@ mod tests {
         assert!(fenced(&member.view(5, Some(10))).contains("snapshot"));
     }
 
+    fn vouch(voter: u64, asked: Nanos) -> Event {
+        let reply = VouchReply { is_given: true, ..VouchReply::default() };
+        Event::Vouch { incarnation: 10, voter, voters: [1, 2, 3].into(), asked, reply }
+    }
+
     #[test]
-    fn a_member_without_a_link_for_the_eviction_time_is_reported() {
+    fn a_majority_of_the_voters_extends_a_lease_that_the_leader_does_not() {
         let mut member = Member::serving();
-        member.at(100, Event::Links([2].into()));
-        for now in (200..=3700).step_by(100) {
-            let actions = member.lease(now, 2500, true);
-            let reported: Vec<_> =
-                questions(&actions).iter().map(|question| question.unlinked.clone()).collect();
-            let expected: &[u64] = if now >= 3600 { &[3] } else { &[] };
-            assert!(reported.iter().all(|unlinked| unlinked == expected), "at {now}: {reported:?}");
-        }
+        assert!(!member.at(900, Event::Wake).contains(&Action::AskVoters(10)));
+        assert!(member.at(1100, Event::Wake).contains(&Action::AskVoters(10)));
+        assert_eq!(member.at(1101, vouch(1, 1100)), []);
+        assert_eq!(member.at(1102, vouch(3, 1000)), [Action::Prolong(3500)]);
+        assert!(fenced(&member.at(3500, vouch(3, 1100))).contains("the lease expired"));
     }
 
     #[test]
@@ -816,18 +833,6 @@ mod tests {
             member.at(50, Event::Lease { incarnation: 10, leader_term: LEADER_TERM, asked: 50, reply });
         assert!(fenced(&actions).contains("must leave the view: slow"));
         assert!(actions.contains(&Action::Depart(10)) && actions.contains(&Action::Begin(11)), "{actions:?}");
-    }
-
-    /// The node with the higher number leaves first, so that only one does.
-    #[test]
-    fn without_a_link_and_a_decision_it_leaves_by_itself() {
-        let mut member = Member::serving();
-        member.at(100, Event::Links([2].into()));
-        let patience = 3 * TIMES.eviction + TIMES.lease;
-        for now in (200..100 + patience).step_by(100) {
-            assert!(!member.lease(now, 2500, true).iter().any(|action| matches!(action, Action::Fence(_))));
-        }
-        assert!(fenced(&member.lease(100 + patience, 2500, true)).contains("no link to node 3"));
     }
 
     #[test]

@@ -4,46 +4,54 @@
 //! write leaves with a note of its purpose, and the result returns with that note.
 
 mod absences;
+mod admission;
 mod answers;
 mod autopilot;
 pub(crate) mod bootstrap;
 mod departure;
 mod facts;
 mod forwarding;
+mod judge;
 mod leader;
 mod lease;
 #[cfg(test)]
 mod lease_world;
 mod lifecycle;
+mod link_watch;
 pub(crate) mod majority;
+mod member;
 mod questions;
+mod reports;
 mod slow_leader;
 #[cfg(test)]
 mod tests;
 mod versions;
+mod views;
+mod vouching;
 
 use std::{collections::BTreeSet, time::Duration};
 
 use carillon_keys::WaitingReader;
-use carillon_mesh::{Nanos, PlaneEvent, PlaneProgress, View, Voters, quic::PeerError};
+use carillon_mesh::{Nanos, NodeIncarnation, PlaneEvent, PlaneProgress, View, Voters, quic::PeerError};
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
-pub(crate) use self::leader::heir;
+pub(crate) use self::reports::heirs;
 use self::{
-    departure::Departure,
-    forwarding::Forwarding,
+    admission::Admission,
     leader::{Leader, Purpose},
     lease::{LeaderTerm, MemberLease},
-    lifecycle::{Action, Event, Lifecycle},
+    lifecycle::Event,
     questions::Question,
     slow_leader::{ChangeTimes, SlowLeader},
     versions::Versions,
+    views::Views,
 };
 pub use self::{
     facts::{Facts, LogPositions, is_removed},
     lease::LeaseTimes,
     lifecycle::{Condition, Ended},
+    member::Core,
 };
 
 /// What stays the same while a member runs.
@@ -82,7 +90,7 @@ pub enum Input<A> {
     Plane(PlaneEvent),
     /// The data plane has made progress.
     Progress(PlaneProgress),
-    /// A node, perhaps this one, asks the leader.
+    /// A node, perhaps this one, asks the leader or a voter.
     Request(A, request::Kind),
     /// The result of an [`Output::Ask`]. A refusal is an error.
     Reply(PendingQuestion, Result<reply::Kind, PeerError>),
@@ -112,7 +120,16 @@ pub enum Output<A> {
     /// Start this incarnation.
     Begin(u64),
     /// Install a view and its voters in the data plane.
-    Install(View, Voters),
+    Install {
+        /// The view.
+        view: View,
+        /// The voters.
+        voters: Voters,
+        /// Log index of voters that the nodes know which enter with this view.
+        voters_at_entry: u64,
+    },
+    /// Send nothing more to this peer, which the leader has condemned.
+    GiveUp(NodeIncarnation),
     /// The lease lasts until this time.
     Prolong(Nanos),
     /// Keep recent messages for their whole time: clients of some node may resume here.
@@ -125,7 +142,7 @@ pub enum Output<A> {
     Show(Condition),
     /// Send a request, and return one [`Input::Reply`].
     Ask {
-        /// The leader, which may be this node.
+        /// The node, which may be this one.
         to: u64,
         /// The request.
         request: request::Kind,
@@ -199,167 +216,4 @@ struct Context<'a, A> {
     settings: &'a CoreSettings,
     facts: &'a Facts<'a>,
     outputs: &'a mut Vec<Output<A>>,
-}
-
-/// The decisions of a member, which may be the leader.
-#[derive(Debug)]
-pub struct Core {
-    settings: CoreSettings,
-    life: Lifecycle,
-    /// What the data plane has.
-    installed: (View, Voters),
-    change_times: ChangeTimes,
-    /// `None` while another node leads.
-    leader: Option<Leader>,
-    /// Outlasts a term, so that its pauses can grow.
-    slowness: SlowLeader,
-    departure: Departure,
-    forwarding: Forwarding,
-    versions: Versions,
-}
-
-impl Core {
-    /// A member outside of any view.
-    pub fn new(settings: CoreSettings) -> Self {
-        Self {
-            life: Lifecycle::new(settings.node, settings.times, settings.renewal),
-            settings,
-            installed: Default::default(),
-            change_times: ChangeTimes::default(),
-            leader: None,
-            slowness: SlowLeader::default(),
-            departure: Departure::default(),
-            forwarding: Forwarding::default(),
-            versions: Versions::default(),
-        }
-    }
-
-    /// Processes an input, and appends what to do. `fresh` creates incarnations, each only once.
-    pub fn handle<A>(
-        &mut self,
-        facts: &Facts<'_>,
-        input: Input<A>,
-        fresh: &mut dyn FnMut() -> u64,
-        outputs: &mut Vec<Output<A>>,
-    ) {
-        let Self {
-            settings,
-            life,
-            installed,
-            change_times,
-            leader,
-            slowness,
-            departure,
-            forwarding,
-            versions,
-        } = self;
-        let (cx, role) = (&mut Context { settings, facts, outputs }, facts.role);
-        Leader::follow_role(leader, slowness, cx);
-        let event = match input {
-            Input::Wake => Event::Wake,
-            Input::View(view) => {
-                *installed = (view.clone(), role.voters.clone());
-                cx.outputs.push(Output::Install(view.clone(), role.voters.clone()));
-                Event::View(view)
-            }
-            Input::Role => {
-                if installed.1 != role.voters {
-                    installed.1 = role.voters.clone();
-                    cx.outputs.push(Output::Install(installed.0.clone(), role.voters.clone()));
-                }
-                leader.iter_mut().for_each(Leader::hurry);
-                let leader_term = role.leader.map(|leader| LeaderTerm { term: role.term, leader });
-                Event::Role { leader_term, has_failed: role.has_failed }
-            }
-            Input::Links => {
-                versions.note(facts);
-                Event::Links(facts.links.keys().copied().collect())
-            }
-            Input::Plane(event) => Event::Plane(event),
-            Input::Progress(progress) => Event::Progress(progress),
-            Input::Request(asker, request) => {
-                answers::answer(leader.as_mut(), versions, asker, request, cx);
-                Event::Wake
-            }
-            Input::Reply(PendingQuestion(Question::Leave), reply) => {
-                departure.take_reply(reply, cx);
-                Event::Wake
-            }
-            Input::Reply(PendingQuestion(Question::Keys(number)), reply) => {
-                forwarding.take_reply(number, reply, cx);
-                Event::Wake
-            }
-            Input::Applied { index, own_delay } => {
-                forwarding.applied(index, own_delay, change_times, cx);
-                Event::Wake
-            }
-            Input::Reply(PendingQuestion(question), reply) => questions::take_reply(question, reply, cx),
-            Input::Written(PendingWrite(purpose), result) => {
-                answers::finish(leader.as_mut(), purpose, result, cx);
-                Event::Wake
-            }
-            Input::Drain => {
-                leader::hand_over(cx);
-                Event::Drain
-            }
-            Input::Leave { is_final } => {
-                departure.begin(life.incarnation(), is_final, cx);
-                Event::Wake
-            }
-            Input::Removed => Event::Removed,
-        };
-        let (mut next, mut actions) = (Some(event), Vec::new());
-        while let Some(event) = next.take() {
-            life.handle(event, facts.now, fresh, &mut actions);
-            for action in actions.drain(..) {
-                match action {
-                    Action::Enter(incarnation) => next = questions::enter(incarnation, cx),
-                    Action::AskLease(question) => questions::lease(question, change_times, cx),
-                    Action::Accuse { node, incarnation } => questions::accuse(node, incarnation, cx),
-                    Action::Depart(incarnation) => questions::report_fence(incarnation, cx),
-                    Action::Begin(incarnation) => cx.outputs.push(Output::Begin(incarnation)),
-                    Action::Prolong(until) => cx.outputs.push(Output::Prolong(until)),
-                    Action::Open => cx.outputs.push(Output::Open),
-                    Action::Fence(reason) => cx.outputs.push(Output::Fence(reason)),
-                    Action::Show(condition) => cx.outputs.push(Output::Show(condition)),
-                    Action::End(ended) => return cx.outputs.push(Output::End(ended)),
-                }
-            }
-        }
-        if let Some(leader) = leader {
-            leader.proceed(slowness, cx);
-        }
-        departure.proceed(cx);
-        forwarding.proceed(cx);
-    }
-
-    /// When to pass [`Input::Wake`], unless another input comes first.
-    pub fn next_wake(&self, facts: &Facts<'_>) -> Option<Nanos> {
-        let renewal_max = self.settings.renewal + facts.renewal_slack;
-        let round = self.leader.as_ref().map(|leader| leader.next_wake(renewal_max));
-        [
-            self.life.next_wake(facts.renewal_slack),
-            round,
-            self.departure.next_wake(),
-            self.forwarding.next_wake(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
-    }
-
-    /// Whether to pass [`Input::Wake`] when a client has a request about keys. Otherwise it goes with the next question.
-    pub fn wants_keys(&self) -> bool {
-        self.forwarding.is_idle()
-    }
-
-    /// The current incarnation; 0 for none.
-    pub fn incarnation(&self) -> u64 {
-        self.life.incarnation()
-    }
-
-    /// Only on the leader: when a member last asked for its lease.
-    pub fn last_request(&self, node: u64, incarnation: u64) -> Option<Nanos> {
-        self.leader.as_ref()?.leases().heard(node, incarnation)
-    }
 }

@@ -1,19 +1,14 @@
-//! What a member asks the leader, and what the replies mean for its [`Lifecycle`](super::Lifecycle).
+//! What a member asks the leader and the voters.
 
 use std::time::Duration;
 
-use carillon_mesh::{Nanos, quic::PeerError};
-use carillon_proto::peer::{
-    AccuseRequest, DoneReply, EnterRequest, LeaseRequest, Nodes, Refusal, reply, request,
-};
+use carillon_mesh::{Nanos, NodeIncarnation, quic::PeerError};
+use carillon_proto::peer::{AccuseRequest, DoneReply, EnterRequest, Nodes, Refusal, reply, request};
 
-use super::{ChangeTimes, Context, Event, LeaderTerm, Output, PendingQuestion, lifecycle::LeaseQuestion};
+use super::{Context, Event, Facts, LeaderTerm, Output, PendingQuestion, vouching};
 
 /// Timeout for a change of the view.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// Timeout for a lease, in intervals of its renewal. Requests overlap: a lost or late one must not delay the next.
-const LEASE_RENEWALS_MAX: u64 = 4;
 
 /// A question without a reply.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +19,17 @@ pub(super) enum Question {
         leader_term: LeaderTerm,
         asked: Nanos,
     },
+    Vouch {
+        incarnation: u64,
+        voter: u64,
+        asked: Nanos,
+    },
+    /// Of the leader, about another member.
+    LastVouch {
+        member: NodeIncarnation,
+        voter: u64,
+        asked: Nanos,
+    },
     Leave,
     /// Requests about keys, with the number of the attempt.
     Keys(u64),
@@ -31,16 +37,30 @@ pub(super) enum Question {
     Report,
 }
 
+/// Asks a node, which may be this one.
+pub(super) fn ask<A>(to: u64, question: Question, request: request::Kind, cx: &mut Context<'_, A>) {
+    let time_max = match question {
+        // Requests overlap, so a late one delays no other. Its answer is of use as long as the lease that it brings.
+        Question::Lease { .. } | Question::Vouch { .. } => Duration::from_nanos(cx.settings.times.lease),
+        _ => CHANGE_TIME_MAX,
+    };
+    cx.outputs.push(Output::Ask { to, request, time_max, pending: PendingQuestion(question) });
+}
+
 /// Returns false if no leader is known.
 pub(super) fn ask_leader<A>(question: Question, request: request::Kind, cx: &mut Context<'_, A>) -> bool {
-    let Some(to) = cx.facts.role.leader else { return false };
-    cx.outputs.push(Output::Ask {
-        to,
-        request,
-        time_max: CHANGE_TIME_MAX,
-        pending: PendingQuestion(question),
-    });
-    true
+    cx.facts.role.leader.map(|leader| ask(leader, question, request, cx)).is_some()
+}
+
+/// The voters with a link, and this node if it is one.
+pub(super) fn reachable_voters<A>(cx: &Context<'_, A>) -> Vec<u64> {
+    let Facts { role, links, .. } = *cx.facts;
+    role.voters
+        .all()
+        .iter()
+        .copied()
+        .filter(|voter| *voter == cx.settings.node || links.contains_key(voter))
+        .collect()
 }
 
 /// Asks to enter the view. Returns the result if it is known at once.
@@ -60,26 +80,13 @@ pub(super) fn enter<A>(incarnation: u64, cx: &mut Context<'_, A>) -> Option<Even
         .then(|| not_entered(incarnation, &PeerError::Refused(Refusal::untouched("no leader is known"))))
 }
 
-pub(super) fn lease<A>(question: LeaseQuestion, change_times: &mut ChangeTimes, cx: &mut Context<'_, A>) {
-    let LeaseQuestion { incarnation, leader_term, echo, asked, unlinked } = question;
-    let request = LeaseRequest {
-        node: cx.settings.node,
-        incarnation,
-        term: leader_term.term,
-        echo_ns: echo,
-        kept: cx.facts.log.durable,
-        voters_index: Some(cx.facts.role.voters_index),
-        unlinked,
-        applied: Some(cx.facts.log.applied),
-        are_changes_slow: change_times.are_slow(cx.settings.times.eviction, asked),
-        has_resuming_clients: Some(cx.facts.has_resuming_clients),
-    };
-    cx.outputs.push(Output::Ask {
-        to: leader_term.leader,
-        request: request::Kind::Lease(request),
-        time_max: Duration::from_nanos(cx.settings.renewal * LEASE_RENEWALS_MAX),
-        pending: PendingQuestion(Question::Lease { incarnation, leader_term, asked }),
-    });
+/// Asks the voters to extend the lease.
+pub(super) fn vouch<A>(incarnation: u64, cx: &mut Context<'_, A>) {
+    let request = vouching::request((cx.settings.node, incarnation), cx.facts);
+    for voter in reachable_voters(cx) {
+        let question = Question::Vouch { incarnation, voter, asked: cx.facts.now };
+        ask(voter, question, request::Kind::Vouch(request.clone()), cx);
+    }
 }
 
 /// Reports a member that lacks messages of this node.
@@ -88,39 +95,32 @@ pub(super) fn accuse<A>(node: u64, incarnation: u64, cx: &mut Context<'_, A>) {
     ask_leader(Question::Report, request::Kind::Accuse(request), cx);
 }
 
-/// Sent once. If it is lost, the leader evicts the incarnation after its lease.
+/// Sent once, through the voters if the leader is out of reach. If it is lost, the leader evicts the incarnation after its lease.
 pub(super) fn report_fence<A>(incarnation: u64, cx: &mut Context<'_, A>) {
-    let request =
-        EnterRequest { node: cx.settings.node, incarnation, is_fenced: true, ..EnterRequest::default() };
-    ask_leader(Question::Report, request::Kind::Leave(request), cx);
+    let (Facts { role, links, .. }, node) = (*cx.facts, cx.settings.node);
+    let request = EnterRequest { node, incarnation, is_fenced: true, ..EnterRequest::default() };
+    let leader = role.leader.filter(|leader| *leader == node || links.contains_key(leader));
+    for to in leader.map_or_else(|| reachable_voters(cx), |leader| vec![leader]) {
+        ask(to, Question::Report, request::Kind::Leave(request.clone()), cx);
+    }
 }
 
-pub(super) fn take_reply<A>(
-    question: Question,
+/// What the reply to a request to enter means.
+pub(super) fn entered<A>(
+    incarnation: u64,
     reply: Result<reply::Kind, PeerError>,
     cx: &mut Context<'_, A>,
 ) -> Event {
-    match (question, reply) {
-        (Question::Enter(incarnation), Ok(reply::Kind::Done(DoneReply { epoch }))) => {
+    match reply {
+        Ok(reply::Kind::Done(DoneReply { epoch })) => {
             cx.outputs.push(Output::LogAccepted);
             Event::Entered { incarnation, epoch }
         }
-        (Question::Enter(incarnation), Ok(_)) => {
+        Ok(_) => {
             let reason = "this version does not know the leader's answer".to_owned();
             Event::NotEntered { incarnation, reason, is_removed: false, is_untouched: false }
         }
-        (Question::Enter(incarnation), Err(error)) => not_entered(incarnation, &error),
-        (Question::Lease { incarnation, leader_term, asked }, Ok(reply::Kind::Lease(reply))) => {
-            // The next leader needs this if the current one dies. Older versions do not send it.
-            if reply.leader != 0 {
-                cx.outputs.push(Output::NoteDurable { node: reply.leader, index: reply.kept });
-            }
-            if reply.has_resuming_clients != Some(false) {
-                cx.outputs.push(Output::KeepRecent);
-            }
-            Event::Lease { incarnation, leader_term, asked, reply }
-        }
-        (Question::Lease { .. } | Question::Leave | Question::Keys(_) | Question::Report, _) => Event::Wake,
+        Err(error) => not_entered(incarnation, &error),
     }
 }
 

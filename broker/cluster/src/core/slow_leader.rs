@@ -15,6 +15,16 @@ const BYTES_IN_MS: u64 = 12_500;
 /// The longest pause between two attempts, in eviction times: an hour with the default.
 const PAUSE_MAX: u64 = 1024;
 
+/// How long a good network needs for so many bytes.
+pub(super) fn transfer_time(bytes: usize) -> Nanos {
+    bytes as u64 / BYTES_IN_MS * 1_000_000
+}
+
+/// Whether most of these reports say that changes are slow.
+pub(super) fn are_most_slow(reports: impl Iterator<Item = bool>) -> bool {
+    reports.map(|are_slow| if are_slow { 1 } else { -1 }).sum::<i32>() > 0
+}
+
 /// How long the changes of a node's clients take, from the node to the leader and back. Reported with each request for a lease.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ChangeTimes {
@@ -30,7 +40,7 @@ impl ChangeTimes {
     /// Records a change of this size. `own_delay` is a sync of this node's disk and a round trip to the nearest other node: with any leader,
     /// a change can need each of them three times.
     pub(super) fn note(&mut self, took: Nanos, bytes: usize, own_delay: Nanos) {
-        let explained = bytes as u64 / BYTES_IN_MS * 1_000_000 + 3 * own_delay;
+        let explained = transfer_time(bytes) + 3 * own_delay;
         let count = if took > explained + UNEXPLAINED_MAX { &mut self.slow } else { &mut self.fast };
         *count = count.saturating_add(1);
     }
@@ -61,15 +71,9 @@ impl SlowLeader {
         self.since = None;
     }
 
-    /// Whether to transfer leadership: for the eviction time, most nodes with changes have reported them as slow.
-    pub(super) fn is_too_slow(
-        &mut self,
-        reports: impl Iterator<Item = bool>,
-        eviction: Nanos,
-        now: Nanos,
-    ) -> bool {
-        let (slow, fast): (Vec<_>, Vec<_>) = reports.partition(|are_slow| *are_slow);
-        if slow.len() <= fast.len() {
+    /// Whether to transfer leadership: the leader has been slow for the eviction time.
+    pub(super) fn is_too_slow(&mut self, is_slow: bool, eviction: Nanos, now: Nanos) -> bool {
+        if !is_slow {
             self.since = None;
             return false;
         }
@@ -101,7 +105,7 @@ mod tests {
                 }
                 times.are_slow(EVICTION, ms * MS)
             });
-            leader.is_too_slow(times, EVICTION, ms * MS)
+            leader.is_too_slow(are_most_slow(times), EVICTION, ms * MS)
         });
         attempts.collect()
     }

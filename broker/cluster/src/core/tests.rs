@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use carillon_keys::{Batch, NodeKeys, Proposal, Proposer, Rules};
+use carillon_mesh::Holdings;
 use carillon_proto::peer::{
     EnterRequest, KeysReply, KeysRequest, LeaseRequest, Refusal, VERSION, VERSION_WITH_KEYS,
 };
@@ -10,6 +11,19 @@ use carillon_raft::{ClusterState, DurableLogs, Member, Role};
 use prost::Message as _;
 
 use super::*;
+
+fn settings() -> CoreSettings {
+    CoreSettings {
+        node: 1,
+        cluster_id: "c".to_owned(),
+        name: "1".to_owned(),
+        addr: String::new(),
+        times: LeaseTimes { lease: 2500, eviction: 3500 },
+        renewal: 200,
+        dead_after: 60_000,
+        batch_bytes_max: 1000,
+    }
+}
 
 /// Node 1, which leads three voters. The incarnation of each node is ten times its id.
 struct TestLeader {
@@ -28,16 +42,7 @@ impl TestLeader {
         let (voters, replicated_to) = ([1, 2, 3].into(), [1, 2, 3].into());
         let role =
             Role { term: 1, leader: Some(1), is_leader: true, voters, replicated_to, ..Role::default() };
-        let core = Core::new(CoreSettings {
-            node: 1,
-            cluster_id: "c".to_owned(),
-            name: "1".to_owned(),
-            addr: String::new(),
-            times: LeaseTimes { lease: 2500, eviction: 3500 },
-            renewal: 200,
-            dead_after: 60_000,
-            batch_bytes_max: 1000,
-        });
+        let core = Core::new(settings());
         Self { core, role, state, links: [(2, VERSION), (3, VERSION)].into(), keys: NodeKeys::default() }
     }
 
@@ -53,6 +58,9 @@ impl TestLeader {
             keys,
             has_resuming_clients: false,
             links,
+            slow_links: &[],
+            holdings: &Holdings::default(),
+            write_time: 0,
             log,
             logs,
         };
@@ -224,9 +232,9 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
 #[test]
 fn a_lease_and_a_round_wait_for_another_input_only_while_all_leases_are_fresh() {
     const MS: Nanos = 1_000_000;
-    let TestLeader { core, role, state, links, keys } = &TestLeader::new();
+    let TestLeader { role, state, links, keys, .. } = &TestLeader::new();
     let times = LeaseTimes { lease: 2500 * MS, eviction: 3500 * MS };
-    let mut core = Core::new(CoreSettings { times, renewal: 150 * MS, ..core.settings.clone() });
+    let mut core = Core::new(CoreSettings { times, renewal: 150 * MS, ..settings() });
     let (log, logs) = (LogPositions::default(), &DurableLogs::default());
     // Returns whether it asks for its lease, and its next wake-up.
     let mut at = |ms: u64, input: Input<()>| {
@@ -240,6 +248,9 @@ fn a_lease_and_a_round_wait_for_another_input_only_while_all_leases_are_fresh() 
             keys,
             has_resuming_clients,
             links,
+            slow_links: &[],
+            holdings: &Holdings::default(),
+            write_time: 0,
             log,
             logs,
         };

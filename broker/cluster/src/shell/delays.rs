@@ -6,10 +6,10 @@ use std::{
 };
 
 use carillon_mesh::quic::Link;
-use carillon_raft::{LeaseBudget, store::Disk};
-use carillon_system::chores;
+use carillon_raft::{LeaseBudget, RaftTimes, store::Disk};
+use carillon_system::{chores, lock::lock};
 
-use super::ClusterNode;
+use super::{ClusterNode, slow_links::SlowLinks};
 use crate::status::DelaysStatus;
 
 /// Interval of repeated warnings.
@@ -80,7 +80,8 @@ impl ClusterNode {
     }
 
     /// Warns if disk or network are too slow, or if Raft cannot commit. Also decides how long requests for leases may wait.
-    pub(super) async fn watch_delays(self: Arc<Self>, disk: Disk) {
+    pub(super) async fn watch_delays(self: Arc<Self>, disk: Disk, times: RaftTimes) {
+        let mut links = SlowLinks::default();
         let mut interval = chores::every(chores::SECOND);
         let (mut slow_warned, mut stuck_warned, mut messages) = (None, None, 0);
         let eviction = Duration::from_nanos(self.settings.times.eviction);
@@ -89,6 +90,7 @@ impl ClusterNode {
             disk.probe(PROBE_AFTER);
             let is_due = |warned: Option<tokio::time::Instant>| warned.is_none_or(|at| now - at >= REPEAT);
             let Some(delays) = self.delays() else { continue };
+            *lock(&self.slow_links) = links.among(&self.peers_in_view(), times);
             let before = std::mem::replace(&mut messages, self.clients.messages());
             let is_quiet = messages.saturating_sub(before) <= QUIET_MESSAGES_MAX;
             let slack = if is_quiet { delays.renewal_slack } else { Duration::ZERO };

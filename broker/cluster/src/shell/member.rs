@@ -16,7 +16,7 @@ use carillon_system::{clock, lock::lock};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ClusterNode, Membership};
-use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Output, heir};
+use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Output, heirs};
 
 /// Timeout for a transfer of leadership.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
 /// Without a deadline, an input wakes the core.
 const FAR: Duration = Duration::from_secs(3600);
 
-/// Waits for the leader's reply.
+/// Waits for the core's reply.
 pub(super) type Asker = oneshot::Sender<reply::Kind>;
 
 impl ClusterNode {
@@ -50,11 +50,7 @@ impl ClusterNode {
             }
             let wait = wake.map_or(FAR, |at| Duration::from_nanos(at.saturating_sub(clock::now_ns())));
             input = tokio::select! {
-                Some(view) = views.recv() => {
-                    Self::count(&self.counters.views);
-                    tracing::info!(epoch = view.epoch, members = ?view.members.keys().collect::<Vec<_>>(), "view");
-                    Input::View(view)
-                }
+                Some(view) = views.recv() => Input::View(view),
                 Ok(()) = role.changed() => Input::Role,
                 Ok(()) = links.changed() => Input::Links,
                 Some(event) = events.recv() => Input::Plane(event),
@@ -75,7 +71,8 @@ impl ClusterNode {
         let raft = &membership.raft;
         // In this order: the state must be at least as new as the positions in the role.
         let (role, state) = (self.role(), self.state().unwrap_or_default());
-        let links = self.links.versions();
+        let (links, slow_links) = (self.links.versions(), lock(&self.slow_links).clone());
+        let holdings = Arc::clone(&self.holdings.borrow());
         let log = LogPositions { end: raft.log_end(), durable: raft.durable(), applied: raft.applied() };
         decide(&Facts {
             now: clock::now_ns(),
@@ -86,6 +83,9 @@ impl ClusterNode {
             keys: self.clients.keys(),
             has_resuming_clients: self.clients.has_resuming_clients(),
             links: &links,
+            slow_links: &slow_links,
+            holdings: &holdings,
+            write_time: raft.sync_times().write_time().as_nanos() as u64,
             log,
             logs: raft.logs(),
         })
@@ -98,7 +98,14 @@ impl ClusterNode {
                 self.clients.keys().begin(self.node(), incarnation);
                 let _ = self.plane.send(PlaneCommand::Begin { node: self.node(), incarnation });
             }
-            Output::Install(view, voters) => drop(self.plane.send(PlaneCommand::Install { view, voters })),
+            Output::Install { view, voters, voters_at_entry } => {
+                if std::mem::replace(&mut *lock(&self.view), view.clone()) != view {
+                    Self::count(&self.counters.views);
+                    tracing::info!(epoch = view.epoch, members = ?view.members.keys().collect::<Vec<_>>(), "view");
+                }
+                let _ = self.plane.send(PlaneCommand::Install { view, voters, voters_at_entry });
+            }
+            Output::GiveUp(peer) => drop(self.plane.send(PlaneCommand::GiveUp(peer))),
             Output::Prolong(until) => self.clients.prolong(until),
             Output::KeepRecent => self.clients.expect_resuming_clients(),
             Output::Open => {
@@ -114,7 +121,7 @@ impl ClusterNode {
             Output::Show(condition) => self.set_condition(condition),
             Output::Ask { to, request, time_max, pending } => {
                 let node = Arc::clone(self);
-                self.tasks().spawn("question to the leader", async move {
+                self.tasks().spawn("question to another node", async move {
                     node.input(Input::Reply(pending, node.ask(to, request, time_max).await));
                 });
             }
@@ -158,8 +165,11 @@ impl ClusterNode {
         self.clients.fence();
         // Ends the requests about keys of these clients.
         self.clients.keys().begin(self.node(), 0);
-        Self::count(&self.counters.fences);
         let _ = self.plane.send(PlaneCommand::Fence);
+        if clients == 0 && *self.condition.borrow() == Condition::Draining {
+            return tracing::info!("left the view");
+        }
+        Self::count(&self.counters.fences);
         tracing::warn!(
             why,
             clients,
@@ -167,17 +177,17 @@ impl ClusterNode {
         );
     }
 
-    /// Asks the leader. If a lease is late, Raft checks whether the leader's process has ended.
+    /// Asks a node. If a lease is late, Raft checks whether the leader's process has ended.
     async fn ask(
         &self,
-        leader: u64,
+        to: u64,
         request: request::Kind,
         time_max: Duration,
     ) -> Result<reply::Kind, PeerError> {
         let raft = self.raft.get().filter(|_| matches!(request, request::Kind::Lease(_)));
-        let mut answer = pin!(self.ask_as_leader(leader, request, time_max));
+        let mut answer = pin!(self.call(to, request, time_max));
         let Some(raft) = raft else { return answer.await };
-        let round_trip = self.links.get(leader).map(|link| link.round_trip()).unwrap_or_default();
+        let round_trip = self.links.get(to).map(|link| link.round_trip()).unwrap_or_default();
         match tokio::time::timeout((self.settings.renewal / 2).max(2 * round_trip), &mut answer).await {
             Ok(answer) => answer,
             Err(_) => tokio::join!(answer, raft.replace_ended_leader()).0,
@@ -189,7 +199,7 @@ impl ClusterNode {
         self.condition.send_replace(Condition::Draining);
         self.input(Input::Drain);
         if let Some(membership) = self.membership.get()
-            && heir(&self.role(), &self.view()).is_some()
+            && heirs(&self.role(), &self.view()).next().is_some()
         {
             let mut role = membership.role.clone();
             let follows = role.wait_for(|role| !role.is_leader && role.leader.is_some());

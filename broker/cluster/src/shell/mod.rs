@@ -14,6 +14,7 @@ mod majority;
 mod member;
 mod remote_clients;
 mod rpc_server;
+mod slow_links;
 mod start;
 mod status;
 mod users;
@@ -28,7 +29,7 @@ use std::{
 };
 
 use carillon_mesh::{
-    Lag, Links, PlaneCommand, PlaneInlet, PlaneProgress, View,
+    Holdings, Lag, Links, PlaneCommand, PlaneInlet, PlaneProgress, View,
     quic::{Link, PeerEndpoint, PeerError},
 };
 use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
@@ -98,6 +99,9 @@ pub struct ClusterNode {
     clients: Arc<dyn LocalNode>,
     plane: mpsc::UnboundedSender<PlaneCommand>,
     progress: watch::Receiver<PlaneProgress>,
+    holdings: watch::Receiver<Arc<Holdings>>,
+    /// The view of the data plane. With a slow disk it is ahead of that in the replicated state.
+    view: Mutex<View>,
     /// The lag of each peer.
     pub lags: watch::Receiver<BTreeMap<u64, Lag>>,
     /// Set once the node belongs to a cluster.
@@ -118,6 +122,8 @@ pub struct ClusterNode {
     majority: LostMajority,
     /// The latest [`Facts::renewal_slack`](crate::Facts::renewal_slack).
     renewal_slack: AtomicU64,
+    /// The latest [`Facts::slow_links`](crate::Facts::slow_links).
+    slow_links: Mutex<Vec<u64>>,
     foreign: ForeignClusters,
     /// Held while names are listed for another node.
     census: tokio::sync::Mutex<()>,
@@ -155,6 +161,8 @@ impl ClusterNode {
             clients,
             plane,
             progress: inlet.progress.clone(),
+            holdings: inlet.holdings.clone(),
+            view: Mutex::default(),
             lags: inlet.lags.clone(),
             membership: OnceLock::new(),
             raft: OnceLock::new(),
@@ -167,6 +175,7 @@ impl ClusterNode {
             consent: Consent::default(),
             majority: LostMajority::default(),
             renewal_slack: AtomicU64::default(),
+            slow_links: Mutex::default(),
             foreign: ForeignClusters::default(),
             census: tokio::sync::Mutex::default(),
             next_host: AtomicUsize::default(),
@@ -213,12 +222,15 @@ impl ClusterNode {
         self.clients.lease_until()
     }
 
+    /// The nodes with which this one exchanges messages.
+    pub fn view(&self) -> View {
+        lock(&self.view).clone()
+    }
+
     /// Links to the other nodes of the view.
     pub fn peers_in_view(&self) -> Vec<Link> {
-        let Some(state) = self.state() else { return Vec::new() };
         let me = self.node();
-        state
-            .view
+        self.view()
             .members
             .keys()
             .filter(|node| **node != me)
@@ -232,10 +244,6 @@ impl ClusterNode {
 
     fn node(&self) -> u64 {
         self.identity().map_or(0, |identity| identity.node)
-    }
-
-    fn view(&self) -> View {
-        self.state().map(|state| state.view.clone()).unwrap_or_default()
     }
 
     /// Increments a counter.
@@ -276,28 +284,21 @@ impl ClusterNode {
     async fn ask_leader(&self, request: request::Kind, time: Duration) -> Result<reply::Kind, PeerError> {
         match self.role().leader {
             None => Err(PeerError::Refused(Refusal::untouched("no leader is known"))),
-            Some(leader) => self.ask_as_leader(leader, request, time).await,
+            Some(leader) => self.call(leader, request, time).await,
         }
     }
 
-    /// Sends a request to a node that should be the leader, which may be this node.
-    async fn ask_as_leader(
-        &self,
-        leader: u64,
-        request: request::Kind,
-        time: Duration,
-    ) -> Result<reply::Kind, PeerError> {
-        if leader == self.node() && matches!(request, request::Kind::Keys(_)) {
+    /// Sends a request to the core of a node, which may be this one.
+    async fn call(&self, to: u64, request: request::Kind, time: Duration) -> Result<reply::Kind, PeerError> {
+        if to == self.node() && matches!(request, request::Kind::Keys(_)) {
             // It cannot be lost on its way, and repeating it would make a slow disk slower.
-            Ok(self.answer_as_leader(request).await)
-        } else if leader == self.node() {
-            tokio::time::timeout(time, self.answer_as_leader(request))
-                .await
-                .map_err(|_| PeerError::Timeout(time))
+            Ok(self.ask_core(request).await)
+        } else if to == self.node() {
+            tokio::time::timeout(time, self.ask_core(request)).await.map_err(|_| PeerError::Timeout(time))
         } else {
-            match self.links.get(leader) {
+            match self.links.get(to) {
                 Some(link) => link.call(request, time).await,
-                None => Err(PeerError::NoLink(leader)),
+                None => Err(PeerError::NoLink(to)),
             }
         }
         .and_then(|reply| match reply {

@@ -37,7 +37,7 @@ impl ClusterNode {
         let is_member = self.is_member(peer);
         match request {
             request::Kind::Who(()) => reply::Kind::Who(self.who_reply()),
-            request::Kind::Join(_) => self.answer_as_leader(request).await,
+            request::Kind::Join(_) => self.ask_core(request).await,
             request::Kind::Form(_) => refuse(Refusal::temporary("this node is in a cluster")),
             request::Kind::Status(()) => {
                 reply::Kind::Status(NodeStatus { json: serde_json::json!(self.status().await).to_string() })
@@ -63,8 +63,10 @@ impl ClusterNode {
             | request::Kind::Enter(_)
             | request::Kind::Leave(_)
             | request::Kind::Accuse(_)
+            | request::Kind::Vouch(_)
+            | request::Kind::LastVouch(_)
             | request::Kind::Users(_)
-            | request::Kind::Keys(_) => self.answer_as_leader(request).await,
+            | request::Kind::Keys(_) => self.ask_core(request).await,
         }
     }
 
@@ -73,8 +75,8 @@ impl ClusterNode {
         self.identity().is_some_and(|own| peer.cluster_id == own.cluster_id && peer.node != 0)
     }
 
-    /// Answers a request for the leader, or returns the leader's address. Only for a member.
-    pub(super) async fn answer_as_leader(&self, request: request::Kind) -> reply::Kind {
+    /// Lets the core answer. If only the leader can, it returns the leader's address. Only for a member.
+    pub(super) async fn ask_core(&self, request: request::Kind) -> reply::Kind {
         let (asker, reply) = oneshot::channel();
         self.input(Input::Request(asker, request));
         reply.await.unwrap_or_else(|_| refuse(Refusal::temporary("this node is stopping")))

@@ -63,9 +63,9 @@ impl ClusterNode {
     /// The clients on the other nodes of the view that get messages of a channel. Each node has its name and
     /// its subscribers, or `null` if it does not answer. Older versions do not answer.
     pub async fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> Vec<Value> {
-        let state = self.state().unwrap_or_default();
+        let (state, view) = (self.state().unwrap_or_default(), self.view());
         let kind = number_of(kind);
-        let others = state.view.members.keys().filter(|node| **node != self.node());
+        let others = view.members.keys().filter(|node| **node != self.node());
         let asked = others.map(|node| {
             let what = Some(query_request::What::Listeners(channel.clone()));
             let name = state.members.get(node).map(|member| member.name.clone());
@@ -139,14 +139,14 @@ impl ClusterNode {
                 Condition::Serving => ("serving", None),
                 Condition::Draining => ("draining", None),
             };
-            let (now, lags) = (clock::now_ns(), self.lags.borrow().clone());
+            let (now, lags, view) = (clock::now_ns(), self.lags.borrow().clone(), self.view());
             let members = state
                 .members
                 .iter()
                 .map(|(node, member)| {
                     let link = self.links.get(*node);
                     let lag = lags.get(node);
-                    let incarnation = state.view.members.get(node);
+                    let incarnation = view.members.get(node);
                     let heard = incarnation.and_then(|incarnation| {
                         lock(&self.membership.get()?.core).last_request(*node, *incarnation)
                     });
@@ -192,7 +192,7 @@ impl ClusterNode {
                 cluster_id: state.cluster_id.clone(),
                 reason: why,
                 incarnation: self.incarnation(),
-                epoch: state.view.epoch,
+                epoch: view.epoch,
                 lease_ms_left: self.clients.lease_until().saturating_sub(now) / 1_000_000,
                 role: role_label,
                 leader: role.leader,

@@ -11,7 +11,9 @@
 //!
 //! - if the nodes that may have a message and do not answer could be a majority of the voters;
 //! - if the nodes that had it have dropped it;
-//! - after one and a half eviction times.
+//! - if it may still lack a message with a reply after one and a half eviction times.
+//!
+//! A node that is slow to answer harms only itself: it is reported to the leader, and the completion ends when it has left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +65,8 @@ pub(super) struct Questions {
     asked: BTreeMap<u64, Witness>,
     /// Number of messages from other nodes.
     taken: u64,
+    /// This node has every message with a reply: too few nodes can have more.
+    has_answered: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,16 +103,14 @@ impl Witness {
 
 impl Questions {
     /// The next questions, with their times. Only one node at a time sends messages, because the others may
-    /// have the same ones.
+    /// have the same ones. After a failure, another one has its turn.
     fn next(&self, last: u64) -> impl Iterator<Item = (u64, AskFor, Nanos)> {
-        let gives = |witness: &Witness| matches!(witness.question(last), Some(AskFor::Messages(_)));
-        let mut is_given = self.asked.values().any(|witness| witness.due.is_none() && gives(witness));
+        let gives = move |witness: &Witness| matches!(witness.question(last), Some(AskFor::Messages(_)));
+        let givers = self.asked.iter().filter(|(_, witness)| gives(witness));
+        let giver = givers.min_by_key(|(_, witness)| witness.due.map(|due| (witness.pause, due)));
         self.asked.iter().filter_map(move |(node, witness)| {
-            let (question, due) = (witness.question(last)?, witness.due?);
-            if matches!(question, AskFor::Messages(_)) && std::mem::replace(&mut is_given, true) {
-                return None;
-            }
-            Some((*node, question, due))
+            let has_turn = !gives(witness) || giver.is_some_and(|(giver, _)| giver == node);
+            has_turn.then_some((*node, witness.question(last)?, witness.due?))
         })
     }
 }
@@ -191,29 +193,42 @@ impl Departed {
         self.inbound.as_ref().map(Inbound::last)
     }
 
-    /// Whether the nodes that may have a message and have not answered for it may be a majority of the
-    /// voters.
-    fn are_holders_gone(&self, me: u64, questions: &Questions) -> bool {
+    /// Whether the nodes that were in a view with it, except this one and those whose answer is `is_counted`, may be a majority of the voters.
+    fn may_be_majority(&self, me: u64, questions: &Questions, is_counted: impl Fn(u64) -> bool) -> bool {
         let is_here = |node: u64| {
             let said = questions.asked.get(&node).map(|witness| witness.said);
-            node == me || matches!(said, Some(Said::Through(_) | Said::Forgotten(_)))
+            node == me
+                || matches!(said, Some(Said::Through(last) | Said::Forgotten(last)) if is_counted(last))
         };
         self.voters.have_majority_of_any(|node| self.companions.contains(&node) && !is_here(node))
+    }
+
+    /// Notices when this node has every message with a reply. That stays true when the view changes.
+    fn note_answered(&mut self, me: u64) {
+        let (End::Asked(questions), Some(last)) = (&self.end, self.last()) else { return };
+        let has_answered = !self.may_be_majority(me, questions, |through| through <= last);
+        if let End::Asked(questions) = &mut self.end {
+            questions.has_answered |= has_answered;
+        }
     }
 
     /// The result of the completion at `now`; `None` if it is in progress.
     fn verdict(&self, key: NodeIncarnation, me: u64, deadline: Nanos, now: Nanos) -> Option<CompletionStep> {
         let End::Asked(questions) = &self.end else { return None };
         let last = self.last()?;
+        let unanswered = |node: &u64| {
+            let is_over = now >= deadline && !questions.has_answered;
+            is_over.then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)))
+        };
         if let Some((node, _)) = questions.asked.iter().find(|(_, witness)| witness.said == Said::Nothing) {
-            return (now >= deadline).then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)));
+            return unanswered(node);
         }
-        if self.are_holders_gone(me, questions) {
+        if !questions.has_answered && self.may_be_majority(me, questions, |_| true) {
             return Some(CompletionStep::Lost(key, LossReason::HoldersGone));
         }
         let has_more = |witness: &Witness| matches!(witness.said, Said::Through(through) if through > last);
         if let Some((node, _)) = questions.asked.iter().find(|(_, witness)| has_more(witness)) {
-            return (now >= deadline).then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)));
+            return unanswered(node);
         }
         let has_forgotten =
             |witness: &Witness| matches!(witness.said, Said::Forgotten(through) if through > last);
@@ -249,7 +264,7 @@ impl<T> Exchange<T> {
         let others = self.origins.keys().map(|(node, incarnation)| (*node, witness(*incarnation)));
         let asked = others.collect();
         if let Some(departed) = self.departed.get_mut(&key) {
-            departed.end = End::Asked(Questions { asked, taken: 0 });
+            departed.end = End::Asked(Questions { asked, ..Questions::default() });
         }
     }
 
@@ -270,6 +285,7 @@ impl<T> Exchange<T> {
         let (me, by, epoch, time) =
             (self.node, self.incarnation, self.view.epoch, self.settings.completion());
         for (key, departed) in &mut self.departed {
+            departed.note_answered(me);
             if let Some(step) = departed.verdict(*key, me, departed.since + time, now) {
                 departed.end =
                     if matches!(step, CompletionStep::Complete(..)) { End::Reached } else { End::Failed };
@@ -289,16 +305,33 @@ impl<T> Exchange<T> {
 
     /// When to call [`advance`](Self::advance) again without a change.
     pub fn next_ask(&self) -> Option<Nanos> {
-        let asked = self.departed.values().filter_map(|departed| match &departed.end {
-            End::Asked(questions) => Some((departed, questions)),
-            End::Unknown | End::Failed | End::Reached => None,
-        });
-        asked
+        self.completions()
             .flat_map(|(departed, questions)| {
                 let due = questions.next(departed.last().unwrap_or_default()).map(|(_, _, due)| due);
-                due.chain([departed.since + self.settings.completion()])
+                due.chain((!questions.has_answered).then(|| departed.since + self.settings.completion()))
             })
             .min()
+    }
+
+    /// The nodes for which a completion has waited for the eviction time, although enough others have answered.
+    pub(super) fn late_witnesses(&self, now: Nanos) -> impl Iterator<Item = NodeIncarnation> {
+        let is_late = move |(departed, questions): &(&Departed, &Questions)| {
+            questions.has_answered && now.saturating_sub(departed.since) >= self.settings.eviction
+        };
+        self.completions().filter(is_late).flat_map(|(departed, questions)| {
+            let last = departed.last().unwrap_or_default();
+            let is_failing =
+                move |witness: &Witness| witness.question(last).is_some() && witness.pause > PAUSE;
+            let failing = questions.asked.iter().filter(move |(_, witness)| is_failing(witness));
+            failing.map(|(node, witness)| (*node, witness.incarnation))
+        })
+    }
+
+    fn completions(&self) -> impl Iterator<Item = (&Departed, &Questions)> {
+        self.departed.values().filter_map(|departed| match &departed.end {
+            End::Asked(questions) => Some((departed, questions)),
+            End::Unknown | End::Failed | End::Reached => None,
+        })
     }
 
     /// A node has reported which messages it has.

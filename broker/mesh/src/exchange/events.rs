@@ -6,7 +6,7 @@ use crate::Nanos;
 /// An event of the data plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlaneEvent {
-    /// A peer of the view has lacked messages for the eviction time, or is given up.
+    /// A peer of the view does not keep up with this node.
     Lags {
         /// The reporting incarnation of this node. Reports of earlier ones are outdated.
         by: u64,
@@ -23,14 +23,6 @@ pub enum PlaneEvent {
         node: u64,
         /// The reason.
         reason: LossReason,
-    },
-    /// A peer lacks messages and stays in the view: this node must leave, so that others complete its
-    /// messages.
-    Stuck {
-        /// The reporting incarnation of this node.
-        by: u64,
-        /// The peer.
-        node: u64,
     },
 }
 
@@ -55,11 +47,15 @@ impl<T> Exchange<T> {
         }
     }
 
-    /// The events about peers that lack messages. They repeat as long as that lasts.
+    /// The events about peers that lack messages, or that do not answer about a departed node. They repeat as long as that lasts.
     pub fn events(&self, now: Nanos) -> impl Iterator<Item = PlaneEvent> {
         let by = self.incarnation;
-        let lagging =
-            self.laggards(now).map(move |(node, incarnation)| PlaneEvent::Lags { by, node, incarnation });
-        lagging.chain(self.stuck(now).map(|(node, _)| PlaneEvent::Stuck { by, node }))
+        let peers = self.outbound.laggards(now).chain(self.late_witnesses(now)).filter(|_| self.is_in());
+        peers.map(move |(node, incarnation)| PlaneEvent::Lags { by, node, incarnation })
+    }
+
+    /// Whether the [`events`](Self::events) cannot wait for the next tick: publishers would wait. True once for each tick.
+    pub fn has_urgent_events(&mut self, now: Nanos) -> bool {
+        self.outbound.is_filled_by_a_peer(now) && !std::mem::replace(&mut self.has_hurried, true)
     }
 }

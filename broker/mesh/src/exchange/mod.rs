@@ -4,6 +4,7 @@
 mod completion;
 mod events;
 mod frames;
+mod holdings;
 mod recent;
 mod streams;
 #[cfg(test)]
@@ -12,12 +13,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use carillon_proto::position::Position;
 
 use super::{Age, Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
 use completion::Departed;
 pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
 pub use events::{PlaneEvent, PlaneProgress};
 use frames::Frames;
+pub use holdings::Holdings;
 pub use recent::{NO_NODE, origin};
 pub use streams::PublishOptions;
 
@@ -56,19 +59,24 @@ impl ExchangeSettings {
     }
 
     /// See [`RING_STEPS`].
-    fn step_bytes(&self) -> usize {
+    pub(crate) fn step_bytes(&self) -> usize {
         self.unacked_bytes_max / RING_STEPS
     }
 
-    /// How long a completion may take. A node that dies when it is asked leaves the view shortly after the
+    /// How long a node may lack messages of a departed one that may have a reply. A node that dies when it is asked leaves the view shortly after the
     /// eviction time, and its answer is then not needed.
     fn completion(&self) -> Nanos {
         self.eviction + self.eviction / 2
     }
 
-    /// If a peer has lacked messages for this long, the leader does not evict it, for some unknown reason. The
-    /// sum of: the eviction time until the report, the same until its last lease has expired, and a lease.
-    fn stuck(&self) -> Nanos {
+    /// A majority that needs this long for a message is slow. So is a peer that is far behind for this long: a busy machine pauses for less.
+    pub(crate) fn slow(&self) -> Nanos {
+        self.eviction / 4
+    }
+
+    /// A peer that has been behind for this long is given up without a verdict: there is no leader, or it cannot commit. It is
+    /// [about to lose its lease](Holdings) in any case.
+    pub(crate) fn behind_max(&self) -> Nanos {
         2 * self.eviction + self.lease
     }
 }
@@ -123,6 +131,8 @@ pub struct Exchange<T> {
     /// Earlier voters, each with the time of their replacement. A publisher may have learned of the change
     /// later than this node.
     voters_before: VecDeque<(Voters, Nanos)>,
+    /// Log index of voters that every node knows which enters the view from now on.
+    voters_at_entry: u64,
     /// Index of the voters that were last sent to the other nodes.
     voters_reported: u64,
     /// Bytes published since the last report of stable messages.
@@ -131,6 +141,8 @@ pub struct Exchange<T> {
     untrimmed_bytes: usize,
     /// Until this time, another message of this node is likely to follow soon.
     sends_until: Nanos,
+    /// Events were urgent since the last tick.
+    has_hurried: bool,
     frames: Frames,
     outbound: Outbound<T>,
     /// The first view that contains this incarnation.
@@ -141,6 +153,8 @@ pub struct Exchange<T> {
     recent_until: Nanos,
     /// The age of the arrivals, for the time after that.
     unwanted: Age,
+    /// What this incarnation had at earlier times, for its [`Holdings`]. The oldest first.
+    held_before: VecDeque<(Nanos, Position)>,
     origins: BTreeMap<NodeIncarnation, Origin>,
     departed: BTreeMap<NodeIncarnation, Departed>,
 }
@@ -155,16 +169,19 @@ impl<T> Exchange<T> {
             view: View::default(),
             voters: Voters::default(),
             voters_before: VecDeque::new(),
+            voters_at_entry: 0,
             voters_reported: 0,
             unreported_bytes: 0,
             untrimmed_bytes: 0,
             sends_until: 0,
+            has_hurried: false,
             frames: Frames::default(),
-            outbound: outbound(0, &settings),
+            outbound: Outbound::new(0, settings),
             in_since: 0,
             arrivals: 0,
             recent_until: 0,
             unwanted: Age::new(1, settings.lease),
+            held_before: VecDeque::new(),
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
         }
@@ -204,13 +221,19 @@ impl<T> Exchange<T> {
     /// messages that others may lack. All streams must end first. The present view may already contain the new incarnation.
     pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) -> Installed {
         (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
-        self.outbound = outbound(node, &self.settings);
+        self.outbound = Outbound::new(node, self.settings);
+        self.held_before.clear();
         for (key, origin) in std::mem::take(&mut self.origins) {
             self.depart(key, origin, now);
         }
         // The new incarnation cannot know whether the completions of the old one would have been complete.
         self.departed.values_mut().for_each(Departed::stop_asking);
         self.install(self.view.clone(), self.voters.clone(), now)
+    }
+
+    /// The nodes that enter with the following views know the voters with this log index, or later ones.
+    pub fn set_voters_at_entry(&mut self, index: u64) {
+        self.voters_at_entry = index;
     }
 
     /// Installs a view and its voters. Every view must be installed, in order: otherwise this node would not
@@ -236,7 +259,7 @@ impl<T> Exchange<T> {
         if self.in_since == 0 {
             self.in_since = self.view.epoch;
         }
-        self.outbound.install(&self.view, self.voters.clone());
+        self.outbound.install(&self.view, self.voters.clone(), now);
         let is_gone = |(node, incarnation): &NodeIncarnation| !self.view.has(*node, *incarnation);
         installed.left = self.origins.keys().copied().filter(is_gone).collect();
         for key in &installed.left {
@@ -265,7 +288,7 @@ impl<T> Exchange<T> {
                     inbound,
                     seen_since: self.view.epoch,
                     companions: BTreeSet::new(),
-                    voters_index: 0,
+                    voters_index: if was_in { self.voters_at_entry } else { 0 },
                     repeats_after: None,
                     awaited: 0,
                     frames: Frames::default(),
@@ -311,8 +334,7 @@ impl<T> Exchange<T> {
         if first >= self.outbound.first_unanswered() { self.voters.index() } else { 0 }
     }
 
-    /// Appends complete publishes to `answered`, in order. Afterwards, more peers may be
-    /// [given up](Self::given_up).
+    /// Appends complete publishes to `answered`, in order.
     pub fn complete(&mut self, now: Nanos, answered: &mut Vec<Answered<T>>) {
         if self.incarnation != 0 {
             self.outbound.complete(now, answered);
@@ -321,15 +343,10 @@ impl<T> Exchange<T> {
 
     /// The number from which to continue for a peer with this position, and the last one that it has
     /// acknowledged. `None` if that is impossible: the peer is given up.
-    pub(crate) fn resume(
-        &mut self,
-        (node, incarnation): NodeIncarnation,
-        position: Option<u64>,
-        now: Nanos,
-    ) -> Option<(u64, u64)> {
-        let resumed = self.outbound.resume(node, incarnation, position);
+    pub(crate) fn resume(&mut self, peer: NodeIncarnation, position: Option<u64>) -> Option<(u64, u64)> {
+        let resumed = self.outbound.resume(peer.0, peer.1, position);
         if resumed.is_none() {
-            self.outbound.give_up(node, incarnation, now);
+            self.give_up(peer);
         }
         resumed
     }
@@ -338,6 +355,11 @@ impl<T> Exchange<T> {
     #[must_use]
     fn ack(&mut self, (node, incarnation): NodeIncarnation, through: u64, receivers: &[u64]) -> bool {
         self.outbound.ack(node, incarnation, through, receivers)
+    }
+
+    /// Sends nothing more to a peer that must leave the view, and keeps nothing for it.
+    pub fn give_up(&mut self, peer: NodeIncarnation) {
+        self.outbound.give_up(peer);
     }
 
     /// The peers that get nothing more and must leave the view.
@@ -405,6 +427,8 @@ impl<T> Exchange<T> {
             .filter_map(|origin| origin.inbound.as_mut())
             .for_each(|inbound| inbound.age(now));
         self.outbound.tick(now);
+        self.note_holdings(now);
+        self.has_hurried = false;
         self.trim();
         self.forget_unwanted(now);
         let (stored_time, ring_time) = (2 * self.settings.stored_time(), self.settings.ring_time);
@@ -416,20 +440,6 @@ impl<T> Exchange<T> {
         }
     }
 
-    /// The peers that have lacked a message for the eviction time, or are given up: the leader must know
-    /// them.
-    fn laggards(&self, now: Nanos) -> impl Iterator<Item = NodeIncarnation> {
-        let is_in = self.is_in();
-        self.outbound.laggards(now, self.settings.eviction).filter(move |_| is_in)
-    }
-
-    /// A peer that lacks messages and has been in the view for far too long, because the leader does not
-    /// evict it. This node must leave instead: the others then complete its messages, also for that peer, or
-    /// the peer is fenced.
-    fn stuck(&self, now: Nanos) -> Option<NodeIncarnation> {
-        self.outbound.stuck(now, self.settings.stuck()).filter(|_| self.is_in())
-    }
-
     fn inbound(&self, key: NodeIncarnation) -> Option<&Inbound> {
         self.origins.get(&key)?.inbound.as_ref()
     }
@@ -437,10 +447,6 @@ impl<T> Exchange<T> {
     fn inbound_mut(&mut self, key: NodeIncarnation) -> Option<&mut Inbound> {
         self.origins.get_mut(&key)?.inbound.as_mut()
     }
-}
-
-fn outbound<T>(node: u64, settings: &ExchangeSettings) -> Outbound<T> {
-    Outbound::new(node, settings.grace, settings.unacked_bytes_max, settings.recent.time)
 }
 
 fn inbound(first: u64, settings: &ExchangeSettings) -> Inbound {

@@ -70,10 +70,9 @@ impl<T> Exchange<T> {
         &mut self,
         to: NodeIncarnation,
         position: &DataPosition,
-        now: Nanos,
     ) -> Result<DataStart, Violation> {
         let position = position.has_started.then_some(position.last);
-        let (first, acked) = self.resume(to, position, now).ok_or(Violation::Position(position))?;
+        let (first, acked) = self.resume(to, position).ok_or(Violation::Position(position))?;
         Ok(DataStart { first, acked: Some(acked), voters: self.voters_from(first) })
     }
 

@@ -7,7 +7,7 @@ use carillon_proto::{
 
 use super::{
     Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation, OriginReport,
-    PublishOptions, streams::ACK_DELAY,
+    PlaneEvent, PublishOptions, streams::ACK_DELAY,
 };
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
@@ -317,23 +317,81 @@ fn messages_are_numbered_only_in_a_view() {
     exchange.begin(1, 10, 0);
     assert_eq!(exchange.publish(Bytes::from_static(b"late"), 1, 0), None);
     exchange.install(view(1, &[(1, 10), (2, 20)]), [1, 2].into(), 0);
-    assert_eq!(exchange.resume((2, 20), Some(0), 0), Some((1, 0)));
+    assert_eq!(exchange.resume((2, 20), Some(0)), Some((1, 0)));
     assert_eq!(exchange.publish(Bytes::from_static(b"first"), 2, 0), Some(1));
 }
 
 #[test]
-fn a_peer_with_an_outdated_view_is_stuck() {
-    let mut exchange: Exchange<u32> = Exchange::new(SETTINGS);
-    exchange.begin(1, 10, 0);
-    exchange.install(view(1, &[(1, 10), (2, 20), (3, 30)]), [1, 2, 3].into(), 0);
+fn a_peer_that_lacks_a_message_is_reported_and_given_up_much_later() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
     exchange.publish(Bytes::from_static(b"x"), 1, 0);
     exchange.tick(100);
     assert!(exchange.ack((2, 20), 1, &[0]));
-    assert_eq!(exchange.laggards(EVICTION + 99).count(), 0);
-    assert_eq!(exchange.laggards(EVICTION + 100).collect::<Vec<_>>(), [(3, 30)]);
+    exchange.complete(SETTINGS.grace, &mut Vec::new());
+    assert_eq!(reported(&exchange, EVICTION + 99), []);
+    assert_eq!(reported(&exchange, EVICTION + 100), [3]);
     let patience = 2 * EVICTION + SETTINGS.lease;
-    assert_eq!(exchange.stuck(patience + 99), None);
-    assert_eq!(exchange.stuck(patience + 100), Some((3, 30)));
+    let given_up = [patience + 99, patience + 100].map(|now| {
+        exchange.tick(now);
+        exchange.given_up().count()
+    });
+    assert_eq!(given_up, [0, 1]);
+    assert!(exchange.holdings(patience + 100).lacked_by((3, 30), &exchange.position()).is_some());
+}
+
+fn reported(exchange: &Exchange<u32>, now: Nanos) -> Vec<u64> {
+    let node = |event| match event {
+        PlaneEvent::Lags { node, .. } => node,
+        other @ PlaneEvent::Hole { .. } => panic!("{other:?}"),
+    };
+    exchange.events(now).map(node).collect()
+}
+
+#[test]
+fn a_member_may_lack_what_a_voter_has_for_three_eviction_times() {
+    let (mut voter, member) = (one_of_three([1, 2, 3].into(), 2), one_of_three([1, 2, 3].into(), 1));
+    voter.tick(100);
+    let lacks = |now, position: &Position| voter.holdings(now).lacked_by((2, 20), position).is_some();
+    assert!(!lacks(3 * EVICTION + 99, &member.position()) && lacks(3 * EVICTION + 100, &member.position()));
+    assert!(!lacks(9 * EVICTION, &voter.position()));
+    assert!(lacks(9 * EVICTION, &Position { epoch: 4, seen: Vec::new() }), "it does not know node 3");
+    assert!(!lacks(9 * EVICTION, &Position { epoch: 6, seen: Vec::new() }), "it has completed its messages");
+}
+
+/// One slow node of five made all others disconnect their clients when another one left.
+#[test]
+fn a_slow_witness_is_reported_and_fences_no_other_node() {
+    let voters = Voters::from([1, 2, 3, 4, 5]);
+    let mut exchange = one_of_three(voters.clone(), 2);
+    exchange.install(view(6, &[(1, 10), (2, 20), (3, 30), (4, 40), (5, 50)]), voters.clone(), 0);
+    exchange.install(view(7, &[(1, 10), (2, 20), (4, 40), (5, 50)]), voters.clone(), 0);
+    let asked = asks(&mut exchange, 0);
+    exchange.unanswered(&asked[0], 1);
+    asked[1..].iter().for_each(|ask| exchange.take_held(ask, Held { last: Some(2) }, 1));
+    assert_eq!(asks(&mut exchange, 2 * EVICTION).len(), 1);
+    assert_eq!(reported(&exchange, 2 * EVICTION), [2]);
+    exchange.install(view(8, &[(1, 10), (4, 40), (5, 50)]), voters, 2 * EVICTION);
+    for ask in asks(&mut exchange, 2 * EVICTION) {
+        exchange.take_held(&ask, Held { last: Some(if ask.about == (3, 30) { 2 } else { 0 }) }, 2 * EVICTION);
+    }
+    assert!(exchange.advance(2 * EVICTION).contains(&CompletionStep::Complete((3, 30), 0)));
+}
+
+/// The founder entered soon after the voters had changed, and left before it had opened a stream.
+#[test]
+fn voters_before_the_entry_of_a_node_do_not_count() {
+    let three = Voters::from([1, 2, 3]).at(9);
+    let mut exchange = one_of_three(Voters::from([3]).at(1), 0);
+    exchange.install(view(6, &[(1, 10), (2, 20)]), three.clone(), 0);
+    exchange.set_voters_at_entry(9);
+    exchange.install(view(7, &[(1, 10), (2, 20), (3, 31)]), three.clone(), 0);
+    exchange.install(view(8, &[(1, 10), (2, 20)]), three, 0);
+    for ask in asks(&mut exchange, 0) {
+        exchange.take_held(&ask, Held { last: Some(0) }, 0);
+    }
+    let expected =
+        [CompletionStep::Lost((3, 30), LossReason::HoldersGone), CompletionStep::Complete((3, 31), 0)];
+    assert_eq!(exchange.advance(0), expected);
 }
 
 /// Each node once stored 64 MiB of messages of every other node, although no node needed them.

@@ -1,13 +1,13 @@
 //! Commands to the data plane, and its events.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use carillon_proto::peer::{
     CompletionFetchReply, CompletionFetchRequest, CompletionQueryReply, CompletionQueryRequest, DataOpen,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::{Lag, PlaneEvent, PlaneProgress, View, Voters, quic::Channel};
+use crate::{Holdings, Lag, NodeIncarnation, PlaneEvent, PlaneProgress, View, Voters, quic::Channel};
 
 /// A command to the data plane.
 #[derive(Debug)]
@@ -25,7 +25,11 @@ pub enum PlaneCommand {
         view: View,
         /// The voters.
         voters: Voters,
+        /// Log index of voters that the nodes know which enter with this view.
+        voters_at_entry: u64,
     },
+    /// The leader has condemned this peer.
+    GiveUp(NodeIncarnation),
     /// The node is fenced: stop.
     Fence,
     /// Another node has opened a stream of messages.
@@ -49,6 +53,7 @@ pub struct PlaneOutlet {
     events: mpsc::UnboundedSender<PlaneEvent>,
     progress: watch::Sender<PlaneProgress>,
     lags: watch::Sender<BTreeMap<u64, Lag>>,
+    holdings: watch::Sender<Arc<Holdings>>,
 }
 
 /// The receiver for a [`PlaneOutlet`].
@@ -60,15 +65,27 @@ pub struct PlaneInlet {
     pub progress: watch::Receiver<PlaneProgress>,
     /// The lag of each peer.
     pub lags: watch::Receiver<BTreeMap<u64, Lag>>,
+    /// The messages that the node has.
+    pub holdings: watch::Receiver<Arc<Holdings>>,
 }
 
 impl PlaneOutlet {
     /// Creates both ends.
     pub fn new() -> (Self, PlaneInlet) {
         let (events, receiver) = mpsc::unbounded_channel();
-        let (progress, lags) = (watch::Sender::default(), watch::Sender::default());
-        let inlet = PlaneInlet { events: receiver, progress: progress.subscribe(), lags: lags.subscribe() };
-        (Self { events, progress, lags }, inlet)
+        let outlet = Self {
+            events,
+            progress: watch::Sender::default(),
+            lags: watch::Sender::default(),
+            holdings: watch::Sender::default(),
+        };
+        let inlet = PlaneInlet {
+            events: receiver,
+            progress: outlet.progress.subscribe(),
+            lags: outlet.lags.subscribe(),
+            holdings: outlet.holdings.subscribe(),
+        };
+        (outlet, inlet)
     }
 
     /// Without a receiver.
@@ -82,6 +99,10 @@ impl PlaneOutlet {
 
     pub(super) fn progress(&self) -> &watch::Sender<PlaneProgress> {
         &self.progress
+    }
+
+    pub(super) fn hold(&self, holdings: Holdings) {
+        self.holdings.send_replace(Arc::new(holdings));
     }
 
     pub(super) fn show(&self, lags: BTreeMap<u64, Lag>) {

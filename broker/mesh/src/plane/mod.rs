@@ -274,24 +274,14 @@ impl<S: FirstShard> Plane<S> {
         let mut answered = self.answered.take();
         {
             let mut state = self.state.borrow_mut();
-            let state = &mut *state;
-            state.exchange.complete(clock::now_ns(), &mut answered);
-            if self.is_full.get() {
-                for key in state.exchange.given_up() {
-                    if state.streams.stop_writing(key) {
-                        let bytes = self.settings.unacked_bytes_max;
-                        tracing::warn!(
-                            peer = key.0,
-                            bytes,
-                            "gave up a peer: it left this many bytes unacknowledged and publishers waited for it as \
-                             long as a working one needs; it must leave the view"
-                        );
-                    }
-                }
-                if state.exchange.outbound().has_room() {
-                    self.is_full.set(false);
-                    self.shard.set_full(false);
-                }
+            let now = clock::now_ns();
+            state.exchange.complete(now, &mut answered);
+            if state.exchange.has_urgent_events(now) {
+                state.exchange.events(now).for_each(|event| self.outlet.tell(event));
+            }
+            if self.is_full.get() && state.exchange.outbound().has_room() {
+                self.is_full.set(false);
+                self.shard.set_full(false);
             }
         }
         for (ticket, receivers) in answered.drain(..) {
@@ -300,11 +290,29 @@ impl<S: FirstShard> Plane<S> {
         *self.answered.borrow_mut() = answered;
     }
 
+    /// Stops writing to the peers that are given up. Publishers no longer wait for them.
+    fn end_streams_to_given_up(&self) {
+        {
+            let State { exchange, streams, .. } = &mut *self.state.borrow_mut();
+            for (peer, _) in exchange.given_up().filter(|key| streams.stop_writing(*key)) {
+                tracing::warn!(peer, "gave up a peer: it gets no more messages, and must leave the view");
+            }
+        }
+        self.complete();
+    }
+
     async fn execute(self: &Rc<Self>, mut commands: mpsc::UnboundedReceiver<PlaneCommand>) {
         while let Some(command) = commands.recv().await {
             match command {
                 PlaneCommand::Begin { node, incarnation } => self.begin(node, incarnation),
-                PlaneCommand::Install { view, voters } => self.install(view, voters),
+                PlaneCommand::Install { view, voters, voters_at_entry } => {
+                    self.state.borrow_mut().exchange.set_voters_at_entry(voters_at_entry);
+                    self.install(view, voters);
+                }
+                PlaneCommand::GiveUp(peer) => {
+                    self.state.borrow_mut().exchange.give_up(peer);
+                    self.end_streams_to_given_up();
+                }
                 PlaneCommand::Fence => self.fence(),
                 PlaneCommand::Data { open, channel } => {
                     let receive = Rc::clone(self).receive_from(open, channel);

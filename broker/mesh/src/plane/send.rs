@@ -4,7 +4,6 @@ use std::{rc::Rc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use carillon_proto::peer::{Ack, DataPosition, StreamHead, stream_head};
-use carillon_system::clock;
 use tokio::sync::Notify;
 
 use super::{FirstShard, NodeIncarnation, Plane};
@@ -44,7 +43,7 @@ impl<S: FirstShard> Plane<S> {
         let mut channel = link.open().await?;
         channel.send(&StreamHead { kind: Some(stream_head::Kind::Data(open)) }).await?;
         let position: DataPosition = channel.receive().await?;
-        let start = self.state.borrow_mut().exchange.resume_stream(key, &position, clock::now_ns())?;
+        let start = self.state.borrow_mut().exchange.resume_stream(key, &position)?;
         channel.send(&start).await?;
         let (mut sender, mut receiver) = (channel.sender, channel.receiver);
         tokio::select! {

@@ -110,9 +110,11 @@ fn a_message_from_before_a_fence_is_not_numbered_by_the_next_incarnation() {
         plane.publish(Message::new(b"news", b"late"), PublishOptions::default(), 1);
         plane.flush();
         let view = View { epoch: 1, members: [(1, 10), (2, 20)].into() };
-        commands.send(PlaneCommand::Install { view, voters: [1, 2].into() }).expect("the plane runs");
+        commands
+            .send(PlaneCommand::Install { view, voters: [1, 2].into(), voters_at_entry: 0 })
+            .expect("the plane runs");
         assert_eq!(settle().await.published, 0);
-        assert_eq!(plane.state.borrow_mut().exchange.resume((2, 20), Some(0), 0), Some((1, 0)));
+        assert_eq!(plane.state.borrow_mut().exchange.resume((2, 20), Some(0)), Some((1, 0)));
         plane.publish(Message::new(b"news", b"first"), PublishOptions::default(), 2);
         plane.flush();
         assert_eq!(settle().await.published, 1);

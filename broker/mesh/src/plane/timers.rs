@@ -67,8 +67,9 @@ impl<S: FirstShard> Plane<S> {
             state.exchange.tick(now);
             self.warn_of_lags(state.exchange.lags(now), &mut warned);
             state.exchange.events(now).for_each(|event| self.outlet.tell(event));
+            self.outlet.hold(state.exchange.holdings(now));
             drop(state);
-            self.complete();
+            self.end_streams_to_given_up();
             if now.saturating_sub(position_sent) >= POSITION_INTERVAL {
                 position_sent = now;
                 self.tell_position();
@@ -90,8 +91,7 @@ impl<S: FirstShard> Plane<S> {
                     messages,
                     ms,
                     limit_ms,
-                    "a peer is lagging: it must leave the view if its \
-                     oldest unacknowledged message reaches the limit"
+                    "a peer is lagging: it must leave the view if it stays behind the other nodes until the limit"
                 );
             }
         }

@@ -6,7 +6,7 @@ use carillon_system::clock;
 use tokio::sync::Notify;
 
 use super::{FirstShard, Plane, streams::Streams};
-use crate::{Installed, NodeIncarnation, View, Voters};
+use crate::{Holdings, Installed, NodeIncarnation, View, Voters};
 
 impl<S: FirstShard> Plane<S> {
     /// Drops the state of the previous incarnation, except for messages that others may lack.
@@ -17,6 +17,7 @@ impl<S: FirstShard> Plane<S> {
             state.left.clear();
             state.exchange.begin(node, incarnation, clock::now_ns())
         };
+        self.outlet.hold(Holdings::default());
         if self.is_full.replace(false) {
             self.shard.set_full(false);
         }

@@ -238,6 +238,12 @@ impl Link {
         self.connection.rtt()
     }
 
+    /// How many packets this end has sent, and how many of them were lost.
+    pub fn packets(&self) -> (u64, u64) {
+        let path = self.connection.stats().path;
+        (path.sent_packets, path.lost_packets)
+    }
+
     /// The peer's address, as seen by this node.
     pub fn addr(&self) -> SocketAddr {
         self.connection.remote_address()

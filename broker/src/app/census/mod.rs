@@ -85,11 +85,8 @@ impl ClusterCensus {
 
 /// The other nodes of the view that have a link. The others count as gone.
 fn linked(cluster: &ClusterNode) -> Vec<(NodeIncarnation, Link)> {
-    let (Some(state), Some(identity)) = (cluster.state(), cluster.identity()) else { return Vec::new() };
-    let others = state.view.members.iter().filter(|(node, _)| **node != identity.node);
-    others
-        .filter_map(|(node, incarnation)| Some(((*node, *incarnation), cluster.links.get(*node)?)))
-        .collect()
+    let members = cluster.view().members.into_iter();
+    members.filter_map(|(node, incarnation)| Some(((node, incarnation), cluster.links.get(node)?))).collect()
 }
 
 /// A question in progress.

@@ -58,6 +58,10 @@ impl Deliveries {
         published.sent.push(at);
     }
 
+    pub(super) fn sent_at(&self, origin: NodeIncarnation, number: u64) -> Option<Nanos> {
+        self.origins.get(&origin)?.sent.get(number as usize - 1).copied()
+    }
+
     pub(super) fn answered(&mut self, at: Nanos, origin: NodeIncarnation, number: u64) -> Result<(), String> {
         let published = self.origins.entry(origin).or_default();
         let last = published.answered.last().map_or(0, |(last, _)| *last);

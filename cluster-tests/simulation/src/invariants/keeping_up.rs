@@ -1,4 +1,4 @@
-//! A node that serves has applied what was committed some time ago, and has it on disk.
+//! A node that serves has applied what was committed some time ago, and has it on disk, if the cluster has keys and can do without it.
 
 use std::collections::VecDeque;
 
@@ -13,13 +13,19 @@ pub(super) struct KeepingUp {
 
 impl KeepingUp {
     pub(super) fn new(settings: &WorldSettings) -> Self {
-        // A new leader first has to see how far the log was, and the last lease may not have ended.
+        // Another member may have to leave first, and the last lease may not have ended.
         let bound = 2 * settings.times.eviction + settings.times.lease + SECOND;
         Self { bound, committed: VecDeque::new() }
     }
 
+    /// Each leader measures the lag anew.
+    pub(super) fn restart(&mut self) {
+        self.committed.clear();
+    }
+
     /// Called once a second.
-    pub(super) fn committed(&mut self, at: Nanos, entries: u64) {
+    pub(super) fn committed(&mut self, at: Nanos, entries: Option<u64>) {
+        let Some(entries) = entries else { return self.restart() };
         self.committed.push_back((at, entries));
         while self.committed.get(1).is_some_and(|(then, _)| at - then >= self.bound) {
             self.committed.pop_front();

@@ -1,5 +1,5 @@
 //! Two serving nodes can reach each other, with or without traffic, or one of them disconnects its clients in
-//! time.
+//! time, if the cluster can commit its eviction.
 
 use crate::{Nanos, SECOND, world::WorldSettings};
 
@@ -14,7 +14,7 @@ pub(super) struct Links {
 impl Links {
     pub(super) fn new(settings: &WorldSettings) -> Self {
         let times = settings.times;
-        // The leader learns of it after the eviction time. If it does nothing, the nodes leave by themselves.
+        // The leader learns of it after the eviction time, and other members may have to leave first.
         let bound = 3 * times.eviction + times.lease + 2 * SECOND;
         Self { hosts: settings.hosts, bound, since: vec![None; settings.hosts * settings.hosts] }
     }

@@ -18,7 +18,7 @@ mod waits;
 
 use std::fmt;
 
-use carillon_mesh::NodeIncarnation;
+use carillon_mesh::{NodeIncarnation, View};
 use carillon_proto::position::{Gap, Origin, Position, Stamp};
 
 use crate::{
@@ -184,6 +184,11 @@ impl Judge {
         self.deliveries.published(at, origin, number);
     }
 
+    /// When a message was published, if it was.
+    pub(crate) fn sent_at(&self, origin: NodeIncarnation, number: u64) -> Option<Nanos> {
+        self.deliveries.sent_at(origin, number)
+    }
+
     pub(crate) fn answered(&mut self, at: Nanos, host: usize, origin: NodeIncarnation, number: u64) {
         self.tally.answered += 1;
         self.service.answered(at, host);
@@ -204,7 +209,7 @@ impl Judge {
     pub(crate) fn completed(
         &mut self,
         at: Nanos,
-        by: NodeIncarnation,
+        by: (NodeIncarnation, &View),
         origin: NodeIncarnation,
         last: Option<u64>,
     ) {
@@ -215,6 +220,7 @@ impl Judge {
 
     pub(crate) fn took_office(&mut self, at: Nanos, term: u64, node: u64) {
         self.leases.took_office(at, (term, node));
+        self.keeping_up.restart();
     }
 
     pub(crate) fn granted(&mut self, at: Nanos, leader_term: (u64, u64), until: Nanos) {
@@ -282,8 +288,8 @@ impl Judge {
         self.verdict(at, "entries", same);
     }
 
-    /// Called once a second with the number of committed entries.
-    pub(crate) fn committed(&mut self, at: Nanos, entries: u64) {
+    /// Called once a second with the number of committed entries; `None` without keys, or unless a majority serves without faults.
+    pub(crate) fn committed(&mut self, at: Nanos, entries: Option<u64>) {
         self.keeping_up.committed(at, entries);
     }
 

@@ -9,6 +9,9 @@ use crate::{MICROSECOND, MILLISECOND, Nanos, SECOND, below};
 /// Highest number of consecutive lost attempts in the simulation.
 const LOSSES_MAX: u32 = 10;
 
+/// The size of a packet that every path carries.
+const PACKET_BYTES: u64 = 1200;
+
 /// The properties of a path.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Path {
@@ -54,6 +57,11 @@ impl Path {
     #[must_use]
     pub fn open(self) -> Self {
         Self { is_open: true, ..self }
+    }
+
+    /// How long a full packet occupies the path.
+    pub fn packet_time(&self) -> Nanos {
+        (PACKET_BYTES * SECOND).checked_div(self.bytes_per_second).unwrap_or_default()
     }
 
     pub(super) fn is_lost(&self, rng: &mut Rng) -> bool {

@@ -32,6 +32,7 @@ impl World {
         self.update_positions(host);
         let (now, synced) = (self.local(host), self.raft.synced(self.hosts[host].id));
         let has_resuming_clients = self.has_resuming_clients(host);
+        let write_time = self.hosts[host].write_time(self.now);
         let process = self.hosts[host].running();
         let (role, own) = (&process.role, &process.own_log);
         let applied = process.applied.min(synced).saturating_sub(1);
@@ -45,6 +46,9 @@ impl World {
             keys: &process.keys,
             has_resuming_clients,
             links: &process.links,
+            slow_links: &process.slow_links,
+            holdings: &process.holdings,
+            write_time,
             log,
             logs: &process.logs,
         };
@@ -69,7 +73,14 @@ impl World {
                 process.keys.begin(id, incarnation);
                 self.begin_exchange(host, incarnation);
             }
-            Output::Install(view, voters) => self.install(host, view, voters),
+            Output::Install { view, voters, voters_at_entry } => {
+                process.exchange.set_voters_at_entry(voters_at_entry);
+                self.install(host, view, voters);
+            }
+            Output::GiveUp(peer) => {
+                process.exchange.give_up(peer);
+                self.complete(host);
+            }
             Output::KeepRecent => {
                 let local = self.local(host);
                 self.hosts[host].running().exchange.keep_recent(local);

@@ -181,7 +181,10 @@ impl World {
             self.go_on(host);
             percent
         } else {
-            self.pause(host);
+            // Links do not notice such a short pause: packets wait in the socket.
+            if self.hosts[host].is_alive {
+                self.hosts[host].pause.begin(self.now);
+            }
             100 - percent
         };
         self.queue.push(self.now + THROTTLE_PERIOD * part / 100, (None, Happening::Throttle(index, !runs)));
@@ -240,8 +243,20 @@ impl World {
         }
     }
 
+    /// Whether a majority of the voters serves and can commit without a host.
+    fn can_do_without(&self, host: usize, serving: &[usize]) -> bool {
+        let commits = |other: usize| {
+            other != host
+                && serving.contains(&other)
+                && self.hosts[other].disk.sync <= self.settings.disk.sync
+                && self.has_timely_heartbeats(other)
+        };
+        let voters = self.hosts[host].process.as_ref().map(|process| &process.role.voters);
+        voters.is_some_and(|voters| voters.have_majority(|voter| self.host_with(voter).is_some_and(commits)))
+    }
+
     fn set_disk(&mut self, host: usize, times: DiskTimes) {
-        self.hosts[host].disk = times;
+        (self.hosts[host].disk, self.hosts[host].disk_since) = (times, self.now);
         if self.hosts[host].id != 0 {
             self.raft.set_disk(self.hosts[host].id, times);
         }
@@ -313,7 +328,8 @@ impl World {
                 let is_linked =
                     self.network.link(*one, *other).is_some() && self.network.link(*other, *one).is_some();
                 let is_paused = [one, other].iter().any(|host| self.hosts[**host].pause.since().is_some());
-                self.judge.linked(self.now, (*one, *other), is_linked || is_paused);
+                let must_stay = ![one, other].iter().any(|host| self.can_do_without(**host, &serving));
+                self.judge.linked(self.now, (*one, *other), is_linked || is_paused || must_stay);
             }
         }
         for host in 0..self.hosts.len() {
@@ -321,7 +337,13 @@ impl World {
                 self.judge.stands_still(self.now, host);
             }
         }
-        self.judge.committed(self.now, self.raft.committed());
+        let is_well = |voter: u64| {
+            self.host_with(voter).is_some_and(|host| serving.contains(&host) && self.hosts[host].faults == 0)
+        };
+        let mut processes = serving.iter().filter_map(|host| self.hosts[*host].process.as_ref());
+        let can_evict =
+            self.settings.has_streams && processes.all(|process| process.role.voters.have_majority(is_well));
+        self.judge.committed(self.now, can_evict.then(|| self.raft.committed()));
         for &host in &serving {
             let local = self.local(host);
             let (id, Some(process)) = (self.hosts[host].id, &self.hosts[host].process) else { continue };

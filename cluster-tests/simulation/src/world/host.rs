@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_cluster::{Core, CoreSettings, Input, PendingWrite};
 use carillon_keys::NodeKeys;
-use carillon_mesh::{Exchange, Nanos as LocalNanos, NodeIncarnation};
+use carillon_mesh::{Exchange, Holdings, Nanos as LocalNanos, NodeIncarnation};
 use carillon_proto::peer::{CompletionQueryRequest, DataOpen};
 use carillon_raft::{ClusterState, DurableLogs, Outcome, OwnLog, Role};
 use fastrand::Rng;
@@ -40,6 +40,8 @@ pub(super) struct Host {
     /// Its clients publish this many times as much as usual.
     pub(super) load: u64,
     pub(super) disk: DiskTimes,
+    /// Since when the disk has had these times.
+    pub(super) disk_since: Nanos,
     /// The path to each other host without faults.
     pub(super) path: Path,
     /// Since when its publishers have waited for room.
@@ -67,6 +69,7 @@ impl Host {
             is_quiet: false,
             load: 1,
             disk: settings.disk,
+            disk_since: 0,
             path: Path { delay: settings.delay, ..Path::default() },
             full_since: None,
             healthy_since: 0,
@@ -74,6 +77,11 @@ impl Host {
             calls: BTreeMap::new(),
             last_call: 0,
         }
+    }
+
+    /// What a process knows about its disk: a write that hangs shows only how long it has taken so far.
+    pub(super) fn write_time(&self, now: Nanos) -> Nanos {
+        self.disk.sync.min(now - self.disk_since)
     }
 
     /// The process, for code that runs in it.
@@ -91,6 +99,9 @@ pub(super) struct Process {
     pub(super) is_blocked: bool,
     pub(super) timers: BTreeMap<NodeEvent, Nanos>,
     pub(super) links: BTreeMap<u64, u32>,
+    /// These two are those of the last tick.
+    pub(super) slow_links: Vec<u64>,
+    pub(super) holdings: Holdings,
     /// The last linked run of each node's process.
     pub(super) runs: BTreeMap<u64, u32>,
     /// `None` until it is asked to stop.
@@ -109,6 +120,8 @@ pub(super) struct Process {
     pub(super) is_open: bool,
     pub(super) open_since: Nanos,
     pub(super) exchange: Exchange<Nanos>,
+    /// Since when it has had its incarnation.
+    pub(super) begun: Nanos,
     /// Since when it has counted majorities among the present voters.
     pub(super) voters_since: Nanos,
     /// The peers that get messages, each with its stream.
@@ -146,6 +159,8 @@ impl Process {
             is_blocked: false,
             timers: BTreeMap::new(),
             links: BTreeMap::new(),
+            slow_links: Vec::new(),
+            holdings: Holdings::default(),
             runs: BTreeMap::new(),
             leaves_for_good: None,
             role: Role::default(),
@@ -159,6 +174,7 @@ impl Process {
             is_open: false,
             open_since: 0,
             exchange: Exchange::new(settings.exchange),
+            begun: 0,
             voters_since: 0,
             targets: BTreeMap::new(),
             sources: BTreeMap::new(),

@@ -54,7 +54,7 @@ impl World {
     }
 
     /// openraft accepts no write while the answers to its heartbeats come too late.
-    fn has_timely_heartbeats(&self, host: usize) -> bool {
+    pub(super) fn has_timely_heartbeats(&self, host: usize) -> bool {
         let is_near =
             |of: &usize| *of == host || self.network.round_trip(host, *of) < self.settings.raft.heartbeat;
         let voters = self.hosts[host].process.as_ref().map(|process| &process.role.voters);

@@ -2,7 +2,8 @@
 
 use carillon_cluster::Input;
 use carillon_mesh::{
-    Ask, CompletionStep, Installed, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View, Voters,
+    Ask, CompletionStep, Holdings, Installed, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View,
+    Voters,
 };
 use carillon_proto::{message::Message, peer::reply};
 
@@ -22,6 +23,7 @@ impl World {
         let (id, local, process) = (self.hosts[host].id, self.local(host), self.hosts[host].running());
         process.targets.clear();
         process.sources.clear();
+        (process.holdings, process.begun) = (Holdings::default(), self.now);
         let installed = process.exchange.begin(id, incarnation, local);
         self.change_streams(host, installed);
     }
@@ -96,6 +98,9 @@ impl World {
         let Some(process) = &mut self.hosts[host].process else { return };
         let mut completions = Vec::new();
         process.exchange.complete(local, &mut completions);
+        if process.exchange.has_urgent_events(local) {
+            process.inbox.extend(process.exchange.events(local).map(Input::Plane));
+        }
         // Waiting publishers continue, also between two attempts of this simulated one.
         if process.exchange.outbound().has_room() {
             self.hosts[host].full_since = None;
@@ -166,9 +171,10 @@ impl World {
 
     /// Performs regular tasks.
     pub(super) fn tick(&mut self, host: usize) {
-        let local = self.local(host);
+        let (local, slow_links) = (self.local(host), self.slow_links(host));
         let Some(process) = &mut self.hosts[host].process else { return };
         process.exchange.tick(local);
+        (process.holdings, process.slow_links) = (process.exchange.holdings(local), slow_links);
         process.inbox.extend(process.exchange.events(local).map(Input::Plane));
         self.complete(host);
         self.tell_position(host);
@@ -192,7 +198,7 @@ impl World {
                         me.0,
                         "completed {key:?} up to {last:?}, {taken} from other nodes"
                     );
-                    self.judge.completed(now, me, key, last);
+                    self.judge.completed(now, (me, self.hosts[host].running().exchange.view()), key, last);
                     self.tell_position(host);
                 }
                 CompletionStep::Lost(key @ (node, _), reason) => {
@@ -215,12 +221,17 @@ impl World {
         self.set_timer(host, NodeEvent::Advance, next);
     }
 
-    /// Whether a member of a node's view has restarted, and with its memory lost the messages of a departed one.
+    /// Whether a member of a node's view has restarted or was fenced, and so has lost messages of a departed one that the node lacks.
     fn has_restarted_witness(&self, host: usize, departed: NodeIncarnation) -> bool {
-        let exchange = |host: usize| self.hosts[host].process.as_ref().map(|process| &process.exchange);
-        exchange(host).into_iter().flat_map(|own| &own.view().members).any(|(node, incarnation)| {
-            exchange(self.host_of[node])
-                .is_some_and(|other| other.me().1 != *incarnation && other.holds(departed).last.is_none())
+        let process = |host: usize| self.hosts[host].process.as_ref();
+        let Some(own) = process(host).map(|process| &process.exchange) else { return false };
+        let lacked_since = own.holds(departed).last.and_then(|last| self.judge.sent_at(departed, last + 1));
+        own.view().members.iter().any(|(node, incarnation)| {
+            process(self.host_of[node]).is_some_and(|other| {
+                let has_nothing =
+                    other.exchange.me().1 != *incarnation && other.exchange.holds(departed).last.is_none();
+                has_nothing || lacked_since.is_some_and(|since| since < other.begun)
+            })
         })
     }
 

@@ -128,7 +128,8 @@ fn without_disks(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
     (settings.faults, settings.has_streams) = (50 * SECOND, false);
     let gone = victim(settings, rng);
     let hung = (gone + rng.usize(1..settings.hosts)) % settings.hosts;
-    settings.spare_all_but(&[gone]);
+    // With learners, the voters change. A node cannot learn that without its disk, and the others then do not need it.
+    settings.spare_all_but(&[gone, hung][..if settings.hosts > 5 { 2 } else { 1 }]);
     let at = QUIET + up_to(rng, 10 * SECOND);
     vec![
         fault(QUIET, settings.faults, FaultKind::SlowDisk(hung, 600 * SECOND)),

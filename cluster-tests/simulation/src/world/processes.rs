@@ -1,7 +1,10 @@
 //! Starts and stops processes, and tells them of their links and timers.
 
+use std::time::Duration;
+
 use carillon_cluster::{Input, is_removed};
 use carillon_proto::peer::{JoinRequest, VERSION, reply, request};
+use carillon_raft::RaftTimes;
 
 use super::{Happening, NodeEvent, World, calls::Call, host::Process};
 use crate::{MILLISECOND, Nanos, SECOND, trace_line};
@@ -133,6 +136,22 @@ impl World {
         let peers = (0..self.hosts.len()).filter(|peer| *peer != host);
         let linked = peers.filter(|peer| self.network.link(host, *peer).is_some());
         linked.map(|peer| self.hosts[peer].id).filter(|id| *id != 0).collect()
+    }
+
+    /// The nodes whose links a real node would measure as slow or lossy.
+    pub(super) fn slow_links(&self, host: usize) -> Vec<u64> {
+        let times = RaftTimes {
+            heartbeat_ms: self.settings.raft.heartbeat / MILLISECOND,
+            election_min_ms: 0,
+            election_max_ms: 0,
+        };
+        let is_slow = |node: &u64| {
+            let peer = self.host_of[node];
+            let (out, back) = (self.network.path(host, peer), self.network.path(peer, host));
+            let round_trip = self.network.round_trip(host, peer) + out.packet_time() + back.packet_time();
+            out.loss >= 0.1 || times.is_too_far(Duration::from_nanos(round_trip))
+        };
+        self.linked(host).into_iter().filter(is_slow).collect()
     }
 
     pub(super) fn link_changed(&mut self, host: usize, peer: usize, is_up: bool) {

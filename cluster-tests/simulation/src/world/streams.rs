@@ -110,7 +110,7 @@ impl World {
             // The stream has ended here.
             (_, None) => {}
             (Frame::Position(position), Some(side)) => {
-                match process.exchange.resume_stream(id.receiver, &position, local) {
+                match process.exchange.resume_stream(id.receiver, &position) {
                     Ok(start) => {
                         side.next = Some(start.first);
                         self.send_frame(host, id, Frame::Start(start));

@@ -1,0 +1,207 @@
+//! What the members tell the leader about their links, disks and peers, and how far the log was committed at earlier times. Pure.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use carillon_mesh::{Nanos, NodeIncarnation, View};
+use carillon_proto::peer::{AccuseRequest, LeaseRequest};
+use carillon_raft::Role;
+
+use super::{
+    Facts, LeaseTimes,
+    judge::{Complaint, Evidence, Trouble},
+    slow_leader::are_most_slow,
+};
+
+/// The reports to one leader.
+#[derive(Debug)]
+pub(super) struct Reports {
+    leader: u64,
+    times: LeaseTimes,
+    /// The last request of each member of the view, with its time.
+    requests: BTreeMap<NodeIncarnation, (Nanos, LeaseRequest)>,
+    /// By reporting node and lagging incarnation.
+    accusations: BTreeMap<(u64, NodeIncarnation), Nanos>,
+    /// How far the log was committed at earlier times, since it last stood still.
+    committed: VecDeque<(Nanos, u64)>,
+    /// The last time at which an entry was committed, or none waited.
+    flowed: Nanos,
+    inherited: u64,
+}
+
+impl Reports {
+    pub(super) fn new(leader: u64, times: LeaseTimes, inherited: u64) -> Self {
+        Self {
+            leader,
+            times,
+            requests: BTreeMap::new(),
+            accusations: BTreeMap::new(),
+            committed: VecDeque::new(),
+            flowed: 0,
+            inherited,
+        }
+    }
+
+    /// The end of the log when this leader was elected.
+    pub(super) fn inherited(&self) -> u64 {
+        self.inherited
+    }
+
+    pub(super) fn note_request(&mut self, request: LeaseRequest, now: Nanos) {
+        self.requests.insert((request.node, request.incarnation), (now, request));
+    }
+
+    /// Returns whether the accusation is new.
+    pub(super) fn note_accusation(&mut self, report: &AccuseRequest, now: Nanos) -> bool {
+        self.accusations.insert((report.by, (report.node, report.incarnation)), now).is_none()
+    }
+
+    /// Records how far the log is committed, and drops what is outdated. Called several times in each eviction time.
+    pub(super) fn advance(&mut self, role: &Role, view: &View, now: Nanos) {
+        let (eviction, committed) = (self.times.eviction, role.committed);
+        if committed >= role.last_log_index
+            || self.committed.back().is_none_or(|(_, before)| *before < committed)
+        {
+            self.flowed = now;
+        } else if now >= self.flowed + eviction / 4 {
+            // Most disks are slow. A lag shows only which one stalled first.
+            self.committed.clear();
+        }
+        self.committed.push_back((now, committed));
+        while self.committed.get(1).is_some_and(|(then, _)| now.saturating_sub(*then) >= eviction) {
+            self.committed.pop_front();
+        }
+        self.requests.retain(|(node, incarnation), _| view.has(*node, *incarnation));
+        self.accusations.retain(|(by, (node, incarnation)), said| {
+            now.saturating_sub(*said) < eviction / 2
+                && view.members.contains_key(by)
+                && view.has(*node, *incarnation)
+        });
+    }
+
+    /// How far the log was committed this long ago; 0 if that is not known.
+    fn committed_ago(&self, time: Nanos, now: Nanos) -> u64 {
+        let earlier = self.committed.iter().rev().find(|(then, _)| now.saturating_sub(*then) >= time);
+        earlier.map_or(0, |(_, index)| *index)
+    }
+
+    /// Whether a node that has applied the log up to this index lacks an entry that was committed an eviction time ago.
+    pub(super) fn lags(&self, applied: u64, now: Nanos) -> bool {
+        applied < self.committed_ago(self.times.eviction, now)
+    }
+
+    /// Why a node that has applied the log up to this index may not enter the view yet. It must be well within the lag that would remove it
+    /// again, and needs all entries of earlier leaders, whose age this one does not know.
+    pub(super) fn lag_at_entry(&self, applied: u64, now: Nanos) -> Option<String> {
+        let needed = self.committed_ago(self.times.eviction / 2, now).max(self.inherited);
+        (applied < needed)
+            .then(|| format!("the node has the log up to entry {applied}, and needs entry {needed}"))
+    }
+
+    fn fresh(&self, now: Nanos) -> impl Iterator<Item = &LeaseRequest> {
+        self.requests
+            .values()
+            .filter(move |(heard, _)| self.times.is_fresh(*heard, now))
+            .map(|(_, request)| request)
+    }
+
+    /// Whether a member may lack messages: it is accused, or is one end of a missing link.
+    pub(super) fn may_lack_messages(&self, member: NodeIncarnation, now: Nanos) -> bool {
+        let is_end = |request: &LeaseRequest| {
+            request.unlinked.iter().any(|other| request.node == member.0 || *other == member.0)
+        };
+        self.accusations.keys().any(|(_, accused)| *accused == member) || self.fresh(now).any(is_end)
+    }
+
+    /// What the judge needs.
+    pub(super) fn evidence(&self, facts: &Facts<'_>) -> Evidence {
+        let (Facts { role, state, keys, links, now, .. }, leader) = (*facts, self.leader);
+        let is_in = |node: &&u64| state.view.members.contains_key(*node);
+        let mut evidence = Evidence { stored: role.matched.clone(), ..Evidence::default() };
+        evidence.stored.insert(leader, facts.log.applied);
+        let mut applied = evidence.stored.clone();
+        for request in self.fresh(now) {
+            let by = request.node;
+            evidence.witnesses.insert(by);
+            applied.extend(request.applied.map(|applied| (by, applied)));
+            for &other in request.unlinked.iter().chain(&request.poor_links).filter(is_in) {
+                evidence.poor_links.entry(by).or_default().insert(other);
+                evidence.poor_links.entry(other).or_default().insert(by);
+            }
+            let unlinked = request.unlinked.iter().filter(is_in);
+            evidence.complaints.extend(unlinked.map(|&about| Complaint {
+                by,
+                about,
+                trouble: Trouble::Link,
+            }));
+        }
+        let accusations = self.accusations.keys();
+        evidence.complaints.extend(accusations.map(|&(by, (about, _))| Complaint {
+            by,
+            about,
+            trouble: Trouble::Messages,
+        }));
+        // Without keys and users, a member needs no log: it gets the views with its leases.
+        if !keys.is_new() || state.users.is_some() {
+            let lagging = links
+                .keys()
+                .filter(is_in)
+                .filter(|node| self.lags(applied.get(node).copied().unwrap_or_default(), now));
+            evidence.complaints.extend(lagging.map(|&about| Complaint {
+                by: leader,
+                about,
+                trouble: Trouble::Log,
+            }));
+        }
+        evidence
+    }
+
+    /// Whether most members with changes report them as slow.
+    pub(super) fn are_changes_slow(&self, now: Nanos) -> bool {
+        are_most_slow(self.fresh(now).filter_map(|request| request.are_changes_slow))
+    }
+
+    /// Whether the last report of a member says that its disk is too slow for a quick election.
+    pub(super) fn has_slow_disk(&self, node: u64) -> bool {
+        self.requests
+            .values()
+            .any(|(_, request)| request.node == node && request.write_ns >= self.times.eviction / 4)
+    }
+}
+
+/// The nodes that can become the next leader: the other voters in the view. None unless this node leads.
+pub(crate) fn heirs<'a>(role: &'a Role, view: &'a View) -> impl Iterator<Item = u64> + 'a {
+    let is_heir =
+        |voter: &u64| role.is_leader && role.leader != Some(*voter) && view.members.contains_key(voter);
+    role.voters.all().iter().copied().filter(is_heir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMES: LeaseTimes = LeaseTimes { lease: 2500, eviction: 3500 };
+
+    fn log(committed: u64, last_log_index: u64) -> Role {
+        Role { committed, last_log_index, ..Role::default() }
+    }
+
+    /// All disks stalled, one a moment earlier. That node was condemned.
+    #[test]
+    fn time_in_which_nothing_can_be_committed_is_no_lag() {
+        let mut reports = Reports::new(1, TIMES, 0);
+        (0..9000).step_by(100).for_each(|now| reports.advance(&log(5, 6), &View::default(), now));
+        reports.advance(&log(6, 6), &View::default(), 9000);
+        assert_eq!([9000, 12_500].map(|now| reports.committed_ago(TIMES.eviction, now)), [0, 6]);
+    }
+
+    /// In its first eviction time, a leader let every node enter, however much of the log it lacked. Later it let a node enter that was just
+    /// within the limit, and condemned it at once.
+    #[test]
+    fn no_lagging_node_enters() {
+        let mut reports = Reports::new(1, TIMES, 80);
+        reports.advance(&log(90, 90), &View::default(), 200);
+        assert!(reports.lag_at_entry(79, 300).is_some());
+        assert_eq!(reports.lag_at_entry(80, 300), None);
+        assert!(reports.lag_at_entry(89, 2000).is_some());
+    }
+}

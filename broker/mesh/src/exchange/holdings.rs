@@ -1,0 +1,67 @@
+//! Which messages a node has, and had some time ago. Voters compare them before they vouch for a member.
+//!
+//! A message with a reply is on a majority of the voters. So a member that lacks one finds, in every majority, a voter that has it. Its
+//! lease then ends, also without a leader and without a change of the view.
+
+use carillon_proto::position::{Position, Stamp};
+
+use super::{Exchange, NodeIncarnation, origin};
+use crate::Nanos;
+
+/// The messages of an incarnation at its last tick.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holdings {
+    /// What it has. Of its own messages, only those with a reply count.
+    pub present: Position,
+    /// What it had three eviction times ago. The leader has had the time to evict a node, and the others to complete its messages.
+    earlier: Position,
+    given_up: Vec<NodeIncarnation>,
+}
+
+impl Holdings {
+    /// Why a member with this position cannot promise delivery, if it cannot.
+    pub fn lacked_by(&self, member: NodeIncarnation, position: &Position) -> Option<String> {
+        if self.given_up.contains(&member) {
+            return Some("it gets no more messages from a member".to_owned());
+        }
+        if position.epoch < self.earlier.epoch {
+            return Some(format!("it lacks the view with epoch {}", self.earlier.epoch));
+        }
+        // It does not name an origin whose messages it has completed, or that had left when it entered.
+        let is_lacked = |had: &&Stamp| {
+            position.seen.iter().any(|has| has.origin == had.origin && has.number < had.number)
+        };
+        let Stamp { origin, number } = self.earlier.seen.iter().find(is_lacked)?;
+        Some(format!("it has lacked message {number} of node {} for too long", origin.node))
+    }
+}
+
+impl<T> Exchange<T> {
+    /// The holdings at the last [`tick`](Self::tick).
+    pub fn holdings(&self, now: Nanos) -> Holdings {
+        let earlier = self.held_before.front().filter(|(at, _)| self.is_long_ago(*at, now));
+        let position = |held: Option<&(Nanos, Position)>| held.map(|(_, position)| position.clone());
+        Holdings {
+            present: position(self.held_before.back()).unwrap_or_default(),
+            earlier: position(earlier).unwrap_or_default(),
+            given_up: self.given_up().collect(),
+        }
+    }
+
+    pub(super) fn note_holdings(&mut self, now: Nanos) {
+        let mut position = self.position();
+        for own in position.seen.iter_mut().filter(|stamp| stamp.origin == origin(self.me())) {
+            own.number = self.outbound.first_unanswered() - 1;
+        }
+        if self.held_before.back().is_none_or(|(_, last)| *last != position) {
+            self.held_before.push_back((now, position));
+        }
+        while self.held_before.get(1).is_some_and(|(at, _)| self.is_long_ago(*at, now)) {
+            self.held_before.pop_front();
+        }
+    }
+
+    fn is_long_ago(&self, at: Nanos, now: Nanos) -> bool {
+        now.saturating_sub(at) >= self.settings.ring_time
+    }
+}

@@ -1,0 +1,90 @@
+//! Situations in which the cluster's own defences disconnected the clients of healthy nodes.
+
+use carillon_simulation::{
+    MILLISECOND, SECOND,
+    trace::Keep,
+    world::{
+        Fault,
+        FaultKind::{self, Busy, Flood, Impaired, Kill, Leave, SlowDisk, ThinLink},
+        Impairment::{Delay, Rate},
+        Way, World, WorldSettings,
+    },
+};
+
+/// The first leader of three hosts, and its followers.
+const LEADER: usize = 0;
+const FOLLOWERS: [usize; 2] = [1, 2];
+
+const HUNG: u64 = 600 * SECOND;
+
+/// A fault that starts this many milliseconds after the quiet time, and lasts for so many.
+fn fault(at: u64, lasts: u64, kind: FaultKind) -> Fault {
+    Fault { at: (10_000 + at) * MILLISECOND, cue: None, lasts: lasts * MILLISECOND, kind }
+}
+
+fn all_disks(lasts: u64, sync: u64) -> impl Iterator<Item = Fault> {
+    (0..3).map(move |host| fault(0, lasts, SlowDisk(host, sync)))
+}
+
+/// With any timing, all hosts except the faulty ones serve all the time.
+fn assert_service(faulty: &[usize], has_streams: bool, faults: impl IntoIterator<Item = Fault>) {
+    let faults: Vec<Fault> = faults.into_iter().collect();
+    let mut settings = WorldSettings { faults: 50 * SECOND, has_streams, ..WorldSettings::of(3) };
+    settings.spare_all_but(faulty);
+    for seed in 0..10 {
+        let mut world = World::new(settings, seed, &faults, Keep::All);
+        world.run();
+        assert_eq!(world.judge.violation(), None, "seed {seed}:\n{}", world.trace);
+    }
+}
+
+#[test]
+fn a_delayed_leader_fences_no_follower() {
+    for ms in [600, 750, 900] {
+        let delayed = Impaired(LEADER, Way::Out, Delay(ms * MILLISECOND));
+        assert_service(&[LEADER], false, [fault(0, 40_000, delayed)]);
+    }
+}
+
+#[test]
+fn overload_fences_no_node() {
+    let links = [ThinLink(0, 1, 16_000), ThinLink(1, 2, 14_000), ThinLink(0, 2, 12_000)];
+    let kinds = links.into_iter().chain((0..3).map(Flood));
+    assert_service(&[], false, kinds.map(|kind| fault(0, 30_000, kind)));
+}
+
+#[test]
+fn a_thin_uplink_evicts_no_receiver() {
+    for slow in 0..3 {
+        let kinds = [Impaired(slow, Way::Out, Rate(4000)), Busy(slow)];
+        assert_service(&[slow], false, kinds.map(|kind| fault(0, 40_000, kind)));
+    }
+}
+
+#[test]
+fn slow_disks_and_a_stopping_leader_fence_no_follower() {
+    let restart = fault(2000, 12_000, Leave(LEADER));
+    assert_service(&[LEADER], false, all_disks(40_000, 500 * MILLISECOND).chain([restart]));
+}
+
+#[test]
+fn a_stall_of_all_disks_fences_no_node() {
+    for first in 0..3 {
+        let stall = |host| fault(if host == first { 0 } else { 900 }, 16_000, SlowDisk(host, HUNG));
+        assert_service(&[], true, (0..3).map(stall));
+    }
+}
+
+#[test]
+fn a_hung_disk_and_a_stopping_node_fence_no_other() {
+    let [one, other] = FOLLOWERS;
+    for (hung, gone) in [(one, other), (one, LEADER), (other, LEADER), (LEADER, one)] {
+        for stop in [Leave(gone), Kill(vec![gone])] {
+            assert_service(
+                &[gone],
+                false,
+                [fault(0, 40_000, SlowDisk(hung, HUNG)), fault(1000, 20_000, stop)],
+            );
+        }
+    }
+}
