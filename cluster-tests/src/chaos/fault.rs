@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{Cluster, Path, SlowDisk};
+use crate::{Cluster, Flood, Path, SlowDisk};
 
 /// One-way latencies, in milliseconds, with which a round trip exceeds Raft's request timeout.
 const FAR_MS: std::ops::Range<u64> = 75..200;
@@ -13,6 +13,12 @@ const NARROW_MBIT: std::ops::Range<u64> = 1..20;
 /// Latency of each sync of a slow disk, in milliseconds: from a cloud volume with a spike to one that is
 /// overloaded.
 const SLOW_SYNC_MS: std::ops::Range<u64> = 10..250;
+
+/// Delay of all that a node sends, in milliseconds: its uplink has a full queue.
+const LATE_MS: std::ops::Range<u64> = 200..1500;
+
+/// The same as [`SLOW_SYNC_MS`] for shared storage that is too slow for a quick election.
+const STALLED_SYNC_MS: std::ops::Range<u64> = 250..1000;
 
 /// Which faults this machine can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +59,14 @@ pub enum Fault {
     Far(Path),
     /// The node's own connection has this bandwidth, in Mbit/s.
     Narrow(usize, u64),
+    /// The same only for what it sends.
+    ThinUplink(usize, u64),
+    /// All that the node sends is late by this time.
+    Late(usize, Duration),
+    /// The disks of all nodes are very slow or hang, one a moment after the other.
+    Stall(Duration),
+    /// Clients of these nodes publish large messages as fast as they can.
+    Flood(Vec<usize>),
     /// Every sync of these nodes' disks takes this long.
     SlowDisks(Vec<usize>, Duration),
     /// No sync of the node's disk ends.
@@ -84,6 +98,10 @@ impl Fault {
             Self::BadNode(..) => "bad way to one node",
             Self::Far(_) => "long round trips",
             Self::Narrow(..) => "little bandwidth",
+            Self::ThinUplink(..) => "thin uplink",
+            Self::Late(..) => "late packets",
+            Self::Stall(_) => "stall of all disks",
+            Self::Flood(_) => "flood",
             Self::SlowDisks(..) => "slow disks",
             Self::HungDisk(_) => "hung disk",
             Self::Throttle(..) => "little processor time",
@@ -99,7 +117,7 @@ impl Fault {
         let mut several: Vec<usize> = (0..nodes).collect();
         random.shuffle(&mut several);
         let minority = several[..random.usize(1..=(nodes - 1) / 2)].to_vec();
-        match random.u32(0..134) {
+        match random.u32(0..162) {
             0..16 => Self::Kill(minority),
             16..22 => Self::Kill(several[..random.usize(nodes / 2 + 1..=nodes)].to_vec()),
             22..30 => Self::Terminate(one),
@@ -121,6 +139,11 @@ impl Fault {
             108..114 if can.preload => Self::HungDisk(one),
             114..120 if can.preload => Self::Panic(one),
             120..126 => Self::Throttle(one, random.u32(2..30)),
+            126..132 => Self::ThinUplink(one, random.u64(NARROW_MBIT)),
+            132..140 => Self::Late(one, Duration::from_millis(random.u64(LATE_MS))),
+            140..144 if can.preload => Self::Stall(Duration::from_millis(random.u64(STALLED_SYNC_MS))),
+            144..148 if can.preload => Self::Stall(SlowDisk::HUNG),
+            148..154 => Self::Flood(several[..random.usize(1..=nodes)].to_vec()),
             _ => Self::CutAndKill(one, other),
         }
     }
@@ -178,21 +201,70 @@ impl Fault {
         }
     }
 
+    /// The nodes that may have to disconnect their clients because of it; `None` if all may. Of the two ends of a link, either may.
+    pub fn culprits(&self) -> Option<Vec<usize>> {
+        Some(match self {
+            Self::Bad(_) => return None,
+            Self::Far(_) | Self::Stall(_) | Self::Flood(_) | Self::SlowDisks(..) => Vec::new(),
+            Self::Part(nodes) => nodes.clone(),
+            Self::OneWay(one, other) | Self::Link(one, other) => vec![*one, *other],
+            Self::BadNode(node, _)
+            | Self::Narrow(node, _)
+            | Self::ThinUplink(node, _)
+            | Self::Late(node, _) => vec![*node],
+            _ => self.processes(),
+        })
+    }
+
+    /// The nodes whose publishers may have to wait until it ends.
+    pub fn overloads(&self, nodes: usize) -> Vec<usize> {
+        match self {
+            Self::Narrow(node, _) | Self::ThinUplink(node, _) => vec![*node],
+            Self::Flood(_) => (0..nodes).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether it may happen during `other`: each process has at most one fault at a time, and a node id is
     /// given up only while all other nodes are running.
     pub fn goes_with(&self, other: &Self) -> bool {
         let is_rare = |fault: &Self| {
-            matches!(fault, Self::Wipe(_) | Self::Corrupt(_))
+            matches!(fault, Self::Wipe(_) | Self::Corrupt(_) | Self::Stall(_) | Self::Flood(_))
                 || matches!(fault, Self::Kill(nodes) if nodes.len() > 1)
         };
         let others = other.processes();
         !is_rare(self) && !is_rare(other) && self.processes().iter().all(|node| !others.contains(node))
     }
 
-    /// Injects the fault.
-    pub fn begin(&self, cluster: &mut Cluster) {
+    /// Injects the fault. A flood lasts until its clients are dropped.
+    pub fn begin(&self, cluster: &mut Cluster) -> Option<Flood> {
         let cut = Path::CUT;
         match self {
+            Self::Flood(nodes) => {
+                let mut flood = Flood::default();
+                for addr in nodes.iter().map(|node| cluster.nodes[*node].client) {
+                    flood.subscribe(addr);
+                    (0..4).for_each(|_| flood.publish(addr, 16, 1 << 20));
+                }
+                return Some(flood);
+            }
+            Self::ThinUplink(node, mbit_per_s) => cluster.network.set_uplink(*node, mbit_per_s * 1_000_000),
+            Self::Late(node, delay) => {
+                // A queue fills step by step, so the links may stay.
+                for step in 1..=8 {
+                    let path = Path { delay: *delay * step / 8, ..Path::default() };
+                    (0..cluster.nodes.len())
+                        .filter(|other| other != node)
+                        .for_each(|other| cluster.network.set(*node, other, path));
+                    std::thread::sleep(Duration::from_millis(100));
+                }
+            }
+            Self::Stall(sync) => {
+                for node in &cluster.nodes[..cluster.settings.size] {
+                    node.set_sync_delay(*sync);
+                    std::thread::sleep(Duration::from_millis(cluster.random.u64(..100)));
+                }
+            }
             Self::Kill(nodes) => {
                 for node in nodes {
                     if cluster.random.bool() {
@@ -242,6 +314,7 @@ impl Fault {
                 cluster.nodes[*node].kill();
             }
         }
+        None
     }
 
     /// Ends the fault, except in the network, which is healed as a whole.
@@ -257,13 +330,24 @@ impl Fault {
             Self::SlowDisks(nodes, _) => {
                 nodes.iter().for_each(|node| cluster.nodes[*node].set_sync_delay(Duration::ZERO));
             }
+            Self::Stall(_) => cluster.nodes[..cluster.settings.size]
+                .iter()
+                .for_each(|node| node.set_sync_delay(Duration::ZERO)),
             _ => self.processes().iter().for_each(|node| cluster.nodes[*node].start()),
         }
     }
 
     /// Whether a node still answers, but may not keep up. That takes longer to show than silence.
     pub fn is_slowness(&self) -> bool {
-        matches!(self, Self::HungDisk(_) | Self::Throttle(..) | Self::Narrow(..))
+        matches!(
+            self,
+            Self::HungDisk(_)
+                | Self::Throttle(..)
+                | Self::Narrow(..)
+                | Self::ThinUplink(..)
+                | Self::Late(..)
+                | Self::Stall(_)
+        )
     }
 
     /// The node that may exit because of it.

@@ -3,6 +3,7 @@
 mod fault;
 mod ledger;
 mod resize;
+mod service;
 mod setting;
 mod tally;
 
@@ -13,13 +14,14 @@ use std::{
 
 pub use fault::{Can, Fault};
 use ledger::Ledger;
+use service::Service;
 pub use setting::ChaosSettings;
 pub use tally::Tally;
 
 use crate::{
-    Cluster, ClusterSettings, EntryLoad, PATIENCE, SlowDisk, SmallDisk, Workload,
+    Cluster, ClusterSettings, EntryLoad, Flood, PATIENCE, SlowDisk, SmallDisk, Workload,
     failover::{self, Load, Sent, Traffic},
-    history::{Count, History},
+    history::{Count, History, Period},
     numsub,
 };
 
@@ -45,6 +47,9 @@ const COUNTS_DIFFER_MAX: Duration = Duration::from_secs(1);
 
 /// In one of this many faults, two nodes join and leave.
 const RESIZE_EACH: u32 = 16;
+
+/// One of this many faults with healthy nodes lasts for longer than any node waits for another.
+const LASTING_EACH: u32 = 4;
 
 /// During one of this many faults, nobody publishes.
 const SILENT_EACH: u32 = 5;
@@ -76,6 +81,10 @@ pub struct Chaos {
     random: fastrand::Rng,
     /// Steps until the next long partition, including it.
     until_long_cut: u32,
+    /// The clients of a flood that lasts.
+    flood: Option<Flood>,
+    /// Healthy nodes that were fenced in this round, explained.
+    outages: Vec<String>,
     /// Statistics so far.
     pub tally: Tally,
     start: Instant,
@@ -111,7 +120,17 @@ impl Chaos {
         let can = Can { fill_disks, preload };
         let until_long_cut = random.u32(LONG_CUT_STEPS);
         let (tally, start) = (Tally::default(), Instant::now());
-        Self { cluster, settings, can, random, until_long_cut, tally, start }
+        Self {
+            cluster,
+            settings,
+            can,
+            random,
+            until_long_cut,
+            flood: None,
+            outages: Vec::new(),
+            tally,
+            start,
+        }
     }
 
     /// The settings of the cluster, which depend on the seed.
@@ -130,6 +149,7 @@ impl Chaos {
         let (publishers, subscribers) = setting::clients(&mut self.random, self.settings.nodes);
         let start = Instant::now();
         self.cluster.stopped.clear();
+        self.cluster.overloaded.clear();
         let workload = Workload::start(self.cluster.client_addrs(), publishers, subscribers);
         let nodes = &self.cluster.client_addrs()[..self.settings.nodes];
         let positions = Traffic::start(nodes, POSITIONS_LOAD);
@@ -154,12 +174,14 @@ impl Chaos {
         history.healthy = notes.healthy;
         history.counts = notes.counts;
         history.stopped.clone_from(&self.cluster.stopped);
+        history.overloaded.clone_from(&self.cluster.overloaded);
         self.tally.rounds += 1;
         let (of_positions, sent) = positions.finish_with_sent();
         history.slow_elsewhere = self.slow_answers(&sent);
         drop(entries);
         let problems = self.judge(&history, start).into_iter().chain(self.tally.add_entries(ledger.judge()));
-        let all: Vec<String> = problems.chain(self.judge_positions(&of_positions)).collect();
+        let all: Vec<String> =
+            problems.chain(self.judge_positions(&of_positions)).chain(self.outages.drain(..)).collect();
         (!all.is_empty()).then(|| all.join("\n"))
     }
 
@@ -180,18 +202,20 @@ impl Chaos {
     fn long_cut(&mut self) {
         let cut = Fault::any_cut(&mut self.random, self.settings.nodes);
         let time = Duration::from_millis(self.random.u64(LONG_CUT_MS));
+        let service = Service::before(&self.cluster);
         self.note(&format!("for {time:?}"));
         self.begin_as(&cut, &format!("long {}", cut.kind()));
         std::thread::sleep(time);
         self.cluster.network.heal();
         self.wait_until_back();
+        self.judge_service(&service, &[cut]);
     }
 
     /// Injects one fault, or two at once, ends them, and waits until the cluster has recovered.
     fn break_and_heal(&mut self) {
         let nodes = self.settings.nodes;
         let first = Fault::any(&mut self.random, nodes, self.can);
-        let mut faults = vec![first];
+        let (mut faults, service, from) = (vec![first], Service::before(&self.cluster), Instant::now());
         self.begin(&faults[0].clone());
         if faults[0].is_slowness() {
             std::thread::sleep(self.cluster.settings.eviction);
@@ -203,6 +227,14 @@ impl Chaos {
             faults.push(second);
             self.last();
         }
+        if !service.spared(&faults).is_empty() && self.flood.is_none() && self.random.u32(..LASTING_EACH) == 0
+        {
+            self.note("it lasts");
+            std::thread::sleep(self.cluster.settings.lease + 3 * self.cluster.settings.eviction);
+        }
+        self.flood = None;
+        let overloaded = faults.iter().flat_map(|fault| fault.overloads(nodes));
+        self.cluster.overloaded.extend(overloaded.map(|node| Period { node, from, to: Instant::now() }));
         self.random.shuffle(&mut faults);
         for fault in &faults {
             fault.end(&mut self.cluster);
@@ -212,6 +244,15 @@ impl Chaos {
             self.start_again_if_it_ends(node);
         }
         self.wait_until_back();
+        self.judge_service(&service, &faults);
+    }
+
+    fn judge_service(&mut self, service: &Service, faults: &[Fault]) {
+        let outages = service.judge(&self.cluster, faults);
+        outages.iter().for_each(|outage| self.note(outage));
+        self.tally.spared += service.spared(faults).len();
+        self.tally.violations += outages.len();
+        self.outages.extend(outages);
     }
 
     fn wait_until_back(&self) {
@@ -263,7 +304,7 @@ impl Chaos {
 
     fn begin_as(&mut self, fault: &Fault, kind: &str) {
         self.note(&fault.to_string());
-        fault.begin(&mut self.cluster);
+        self.flood = fault.begin(&mut self.cluster);
         *self.tally.faults.entry(kind.to_owned()).or_default() += 1;
     }
 

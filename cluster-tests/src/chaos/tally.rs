@@ -37,6 +37,8 @@ pub struct Tally {
     pub positions_reordered: usize,
     /// Acknowledged entries of streams that every node had.
     pub entries: usize,
+    /// How often a node had to serve throughout a fault.
+    pub spared: usize,
     /// Violated guarantees.
     pub violations: usize,
 }
@@ -86,6 +88,7 @@ impl fmt::Display for Tally {
             self.subscriptions,
             self.closed_by_nodes
         )?;
+        writeln!(formatter, "{} times a healthy node had to serve throughout a fault", self.spared)?;
         writeln!(formatter, "{} entries of streams checked on every node", self.entries)?;
         write!(
             formatter,
