@@ -5,6 +5,7 @@ use std::{io::Write as _, net::TcpStream};
 
 use carillon_cluster_tests::{Wire, command, eventually};
 use carillon_proto::resp::Value;
+use socket2::SockRef;
 
 use crate::{MIB, PATIENCE, Siege};
 
@@ -93,6 +94,59 @@ fn memory_of_disconnected_clients_is_released() {
     let found = carillon_cluster_tests::eventually(crate::PATIENCE, is_back);
     assert!(found.is_some(), "{} MiB are left", siege.server.resident_bytes() / MIB);
     siege.end(1000);
+}
+
+/// Publishers send two large messages each to subscribers that do not read. The node once enforced its budget after it had taken the
+/// memory, and a pod was killed at its limit.
+fn flood_deaf_subscribers(publishers: usize, payload_bytes: usize) {
+    const BUDGET_MIB: u64 = 512;
+    let siege = Siege::begin(&["--clients-bytes-max", &format!("{BUDGET_MIB}MiB")]);
+    // All clients share one kernel, which drops packets when their buffers take gigabytes.
+    let connect = || {
+        let wire = Wire::connect(siege.server.addr);
+        SockRef::from(&wire.socket).set_send_buffer_size(64 * 1024).expect("a socket has a buffer");
+        wire
+    };
+    let subscribe = |number: usize| {
+        let mut wire = connect();
+        wire.ask(&["subscribe", &format!("flood{number}")]);
+        wire
+    };
+    // Each stays below the limit of an outbox, so that only the budget protects the node.
+    let deaf: Vec<Wire> = (0..publishers.min(300)).map(subscribe).collect();
+    let payload = &vec![b'x'; payload_bytes];
+    let wires: Vec<Wire> = (0..publishers).map(|_| connect()).collect();
+    std::thread::scope(|scope| {
+        for (number, mut wire) in wires.into_iter().enumerate() {
+            let channel = format!("flood{}", number % deaf.len());
+            let head =
+                format!("*3\r\n$7\r\npublish\r\n${}\r\n{channel}\r\n${payload_bytes}\r\n", channel.len());
+            scope.spawn(move || {
+                wire.socket.set_read_timeout(Some(4 * PATIENCE)).expect("a socket takes a timeout");
+                for part in [head.as_bytes(), payload, b"\r\n"].repeat(2) {
+                    wire.socket.write_all(part).expect("a publisher waits, and is not disconnected");
+                }
+                (0..2).for_each(|_| assert!(matches!(wire.receive(), Value::Integer(0 | 1))));
+            });
+        }
+    });
+    assert!(siege.server.closed("memory_budget") > 0.0, "the budget was never reached");
+    siege.end(BUDGET_MIB * 5 / 4);
+}
+
+#[test]
+fn a_flood_of_large_messages_stays_within_the_budget() {
+    flood_deaf_subscribers(300, 4_000_000);
+}
+
+#[test]
+fn a_flood_of_the_largest_messages_stays_within_the_budget() {
+    flood_deaf_subscribers(100, 30_000_000);
+}
+
+#[test]
+fn ten_times_the_flood_stays_within_the_budget() {
+    flood_deaf_subscribers(3000, 4_000_000);
 }
 
 /// A subscriber with many rooms is not an attacker: clients with unfinished requests are closed first.

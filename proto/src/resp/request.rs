@@ -272,6 +272,11 @@ impl RequestDecoder {
         Ok(at)
     }
 
+    /// Where the incomplete argument will end in its request, if it is longer than all that precedes it.
+    pub fn end_of_long_argument(&self) -> Option<usize> {
+        self.bulk.filter(|len| *len > self.cursor).map(|len| self.cursor + len + 2)
+    }
+
     /// Memory of an unfinished request besides the input. First frees what an earlier request has left.
     pub fn bytes(&mut self) -> usize {
         if self.finished {

@@ -23,12 +23,15 @@ use crate::{
     },
     connection::{Connection, Deferred, DeferredReply, entries, error_loop::ErrorLoop},
     resume::replay::{self, Replay},
-    shard::{pause::Paused, turn::READ_BYTES},
+    shard::{large_requests::Admission, pause::Paused, turn::READ_BYTES},
 };
 
 /// An incomplete request up to this size is copied to the front of the shard's buffer. A longer one continues
 /// in its own buffer.
 const CONTINUED_BYTES_MAX: usize = 64 * 1024;
+
+/// So does one of which this much has arrived, if it declares more than that.
+const DECLARED_AFTER_BYTES: usize = 8 * 1024;
 
 /// Input that is read at a time while a command waits.
 const BEHIND_BYTES: usize = 4 * 1024;
@@ -82,6 +85,8 @@ pub(crate) struct Reader<'a> {
     input: Vec<u8>,
     /// How much of it has been processed.
     used: usize,
+    /// Until its large request has run, if it had to wait for memory.
+    admission: Option<Admission<'a>>,
     /// Since when the connection could have left, if it were not busy.
     busy_since: Option<Instant>,
     errors: ErrorLoop,
@@ -96,6 +101,7 @@ impl<'a> Reader<'a> {
             decoder,
             input: Vec::new(),
             used: 0,
+            admission: None,
             busy_since: None,
             errors: ErrorLoop::default(),
         }
@@ -143,8 +149,14 @@ impl<'a> Reader<'a> {
     /// Waits for the cause of the last stop. Returns a reason to end the connection.
     async fn after_read(&mut self, stop: Stop) -> Option<CloseReason> {
         match stop {
+            Stop::NeedsInput | Stop::TurnIsOver => {}
+            // The next request would only wait, too.
+            Stop::MustWait if self.shard.node.plane_is_full.load(Ordering::Relaxed) => {}
+            _ => self.admission = None,
+        }
+        match stop {
             Stop::NeedsInput => {}
-            Stop::Paused => self.wait_for_the_end_of_the_pause().await,
+            Stop::Paused => self.hold_back_for_others(self.shard.node.pause.over()).await,
             Stop::SubscribersAreBehind(until) => {
                 self.wait_for_subscribers(until).await;
             }
@@ -200,12 +212,14 @@ impl<'a> Reader<'a> {
             self.hold_back(tokio::time::sleep(pause)).await;
         }
         self.connection.waits_for_input.set(self.input.is_empty());
-        let ready = self.wait(For::Input).await;
+        let is_large = self.has_large_request();
+        let ready =
+            if is_large { Box::pin(self.wait_for_large_input()).await } else { self.wait(For::Input).await };
         self.connection.waits_for_input.set(false);
         if !ready? {
             return Ok(Some(Stop::NeedsInput));
         }
-        let (stop, has_more) = match self.read_now() {
+        let (stop, has_more) = match self.read_now(is_large) {
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if self.connection.stream.is_tls() {
@@ -243,22 +257,61 @@ impl<'a> Reader<'a> {
         Ok(stop)
     }
 
+    /// Whether the incomplete request needs a buffer of its own.
+    fn has_large_request(&self) -> bool {
+        let unfinished = self.input.len() - self.used;
+        unfinished > CONTINUED_BYTES_MAX
+            || unfinished >= DECLARED_AFTER_BYTES
+                && self.decoder.end_of_long_argument() > Some(CONTINUED_BYTES_MAX)
+    }
+
+    /// Waits for more of a large request, and for the memory that it needs. Returns whether to read now.
+    async fn wait_for_large_input(&mut self) -> io::Result<bool> {
+        let ready = match self.admission.as_ref().map(|admission| admission.until) {
+            None => self.wait(For::Input).await,
+            Some(until) => tokio::time::timeout_at(until, self.wait(For::Input)).await.unwrap_or_else(|_| {
+                self.admission = None;
+                Ok(false)
+            }),
+        };
+        if !ready? {
+            return Ok(false);
+        }
+        self.input.drain(..std::mem::take(&mut self.used));
+        let len = self.input.len();
+        if len < self.input.capacity() {
+            return Ok(true);
+        }
+        if self.admission.is_none() && self.shard.are_requests_at_their_share() {
+            self.connection.stream.keep_receive_buffer_small();
+            let mut admission = None;
+            self.hold_back_for_others(async { admission = Some(self.shard.admit_large_request().await) })
+                .await;
+            if self.connection.is_closing() {
+                return Ok(false);
+            }
+            self.admission = admission.filter(|_| self.shard.are_requests_at_their_share());
+        }
+        // No further than its argument: the start of the next request would keep the whole buffer.
+        let missing = self.decoder.end_of_long_argument().map_or(usize::MAX, |end| end - len);
+        let room = len.max(READ_BYTES).min(missing);
+        self.input.reserve_exact(room);
+        self.admission.iter_mut().for_each(|admission| admission.extend(room));
+        Ok(true)
+    }
+
     /// Reads once and runs what it can. Returns why it stopped (`None` at the end of input), and whether more
     /// input is likely.
-    fn read_now(&mut self) -> io::Result<(Option<Stop>, bool)> {
+    fn read_now(&mut self, is_large: bool) -> io::Result<(Option<Stop>, bool)> {
         let shard = Rc::clone(self.shard);
         let mut scratch = shard.scratch.borrow_mut();
         // Requests run directly from the shard's buffer, after the incomplete part of earlier input. A client
         // that sends single bytes therefore needs no buffer of its own. Only a request above the size of the
         // shard's buffer does.
         let unfinished = self.input.len() - self.used;
-        let is_large = unfinished > CONTINUED_BYTES_MAX;
         let room = shard.read_room();
         let mut short = Vec::new();
         let buffer = if is_large {
-            self.input.drain(..self.used);
-            self.used = 0;
-            self.input.reserve(room);
             &mut self.input
         } else {
             let buffer = if room < READ_BYTES {
@@ -283,7 +336,9 @@ impl<'a> Reader<'a> {
         let counts = || (shard.stats().errors.get(), shard.stats().commands.get());
         let before = counts();
         let stop = if is_large {
-            self.run_input()
+            let stop = self.run_input();
+            shard.enforce_memory_budget();
+            stop
         } else {
             let read = if short.is_empty() { &scratch } else { &short };
             let (used, stop) = self.run_requests(read);
@@ -315,6 +370,9 @@ impl<'a> Reader<'a> {
         let input = std::mem::take(&mut self.input);
         let (used, stop) = self.run_requests(&input[self.used..]);
         self.used += used;
+        if used > 0 {
+            self.admission = None;
+        }
         if self.used < input.len() {
             self.input = input;
         } else {
@@ -471,9 +529,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    async fn wait_for_the_end_of_the_pause(&self) {
+    /// The same as [`hold_back`](Self::hold_back), for a time that may be long. The client then counts neither as idle nor as stopped.
+    async fn hold_back_for_others(&self, over: impl Future<Output = ()>) {
         self.connection.is_held_back.set(true);
-        self.hold_back(self.shard.node.pause.over()).await;
+        self.hold_back(over).await;
         self.connection.is_held_back.set(false);
     }
 

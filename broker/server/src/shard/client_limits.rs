@@ -131,28 +131,28 @@ impl Shard {
     /// Usually it disconnects the client with the most unread or incomplete data, not a quiet subscriber with
     /// many rooms. The exception is a shard whose memory is nearly all subscriptions. Clients that have not authenticated, and
     /// those that have stopped in the middle of a request, come first: thousands of them, each with little data, once pushed
-    /// out every client with a large message.
+    /// out every client with a large message. While output takes most of the memory, the requests of other clients do not count.
     fn close_the_largest(&self, own: u64, held_by_all: u64) -> bool {
         let counts_subscriptions = self.hub.borrow().subscription_bytes() as u64 > own / 4 * 3;
-        let held = |connection: &Connection| {
+        let held_in_hub = |connection: &Connection| {
             let hub = self.hub.borrow();
-            let of_hub = if counts_subscriptions {
-                hub.held_by(connection.seat)
-            } else {
-                hub.unread_by(connection.seat)
-            };
-            of_hub + connection.held_bytes()
+            if counts_subscriptions { hub.held_by(connection.seat) } else { hub.unread_by(connection.seat) }
         };
+        let output = self.hub.borrow().held_bytes() - self.hub.borrow().subscription_bytes();
+        let is_output = output as u64 > own / 2;
         let connections = self.connections.all().into_iter().filter(|connection| !connection.is_closing());
         let rank = |connection: &Connection| {
-            let bytes = held(connection);
+            let (of_hub, of_requests) = (held_in_hub(connection), connection.held_bytes());
             let has_stopped = connection.unread_input.get() > 0
                 && !connection.was_heard.get()
+                && !connection.is_held_back.get()
                 && connection.heard.get().elapsed() >= STOPPED_TIME;
-            (bytes > 0 && (has_stopped || access::is_unauthenticated(self, connection)), bytes)
+            let bytes = of_hub + of_requests;
+            let is_first = bytes > 0 && (has_stopped || access::is_unauthenticated(self, connection));
+            (is_first, if is_output && !is_first { of_hub } else { bytes }, bytes)
         };
         let largest = connections.map(|one| (rank(&one), one)).max_by_key(|(rank, _)| *rank);
-        let Some(((_, bytes), largest)) = largest else { return false };
+        let Some(((_, _, bytes), largest)) = largest else { return false };
         if bytes == 0 {
             return false;
         }

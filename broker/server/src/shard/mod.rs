@@ -8,6 +8,7 @@ pub(crate) mod gate;
 mod gathering;
 pub(crate) mod hosts;
 pub(crate) mod inbox;
+pub(crate) mod large_requests;
 pub(crate) mod memory_account;
 pub(crate) mod pause;
 pub(crate) mod publish;
@@ -42,6 +43,7 @@ use crate::{
         drain::DrainPlan,
         gathering::Gathered,
         inbox::Envelope,
+        large_requests::LargeRequests,
         memory_account::MemoryAccount,
         rest::Pace,
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
@@ -68,6 +70,7 @@ pub struct Shard {
     pub(crate) monitors: Monitors,
     /// Memory of connections outside of the hub.
     pub(crate) memory_account: MemoryAccount,
+    large_requests: LargeRequests,
     /// Entries for the other shards, sent at the end of the turn.
     pub(crate) outgoing: RefCell<Vec<Vec<Envelope>>>,
     flusher: RefCell<Option<Waker>>,
@@ -124,6 +127,7 @@ impl Shard {
             connections: Connections::default(),
             monitors: Monitors::default(),
             memory_account: MemoryAccount::default(),
+            large_requests: LargeRequests::default(),
             outgoing: RefCell::new((0..node.settings.shards).map(|_| Vec::new()).collect()),
             flusher: RefCell::default(),
             plane: RefCell::default(),

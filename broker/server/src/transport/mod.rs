@@ -44,6 +44,9 @@ impl Liveness {
     }
 }
 
+/// A small receive buffer. Linux doubles it, which is its initial size.
+const RECEIVED_BYTES_MAX: usize = 64 * 1024;
+
 /// Interval of keep-alive probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -165,6 +168,16 @@ impl Stream {
         }
     }
 
+    /// Prevents the growth of the kernel's receive buffer, for a client that must wait for memory: thousands of them took gigabytes. A buffer
+    /// that has grown already stays, because the kernel would drop data.
+    pub(crate) fn keep_receive_buffer_small(&self) {
+        if let Some(socket) = self.tcp().map(SockRef::from)
+            && socket.recv_buffer_size().is_ok_and(|bytes| bytes <= 2 * RECEIVED_BYTES_MAX)
+        {
+            let _ = socket.set_recv_buffer_size(RECEIVED_BYTES_MAX);
+        }
+    }
+
     fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Self::Tcp(stream) => Some(stream),
@@ -248,8 +261,16 @@ impl Stream {
     }
 }
 
+/// The kernel takes this much for a client that does not read, instead of 4 MiB. A container's limit counts that memory, and the budget
+/// of the clients cannot. Data in flight has no such limit.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 256 * 1024;
+
 fn new_tcp(socket: std::net::TcpStream, liveness: Liveness) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
+    // A sandbox may lack this option.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
     set_liveness(&SockRef::from(&socket), liveness)?;
     TcpStream::from_std(socket)
 }
