@@ -11,12 +11,13 @@ use carillon_proto::resp::Value;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Reasons that other tests cover: the reason, the file, and text in that test.
-const ELSEWHERE: [(&str, &str, &str); 7] = [
+const ELSEWHERE: [(&str, &str, &str); 8] = [
     ("memory_budget", "tests/hostile/connections.rs", "\"memory_budget\""),
     ("address_limit", "tests/hostile/connections.rs", "\"address_limit\""),
     ("no_descriptors", "tests/hostile/descriptors.rs", "\"no_descriptors\""),
     ("panic", "../broker/server/src/connection/task.rs", "CloseReason::Panic.index()"),
     ("fenced", "tests/cluster/partitions.rs", "\"fenced\""),
+    ("reply_lost", "../broker/server/src/shard/publish.rs", "CloseReason::ReplyLost.index()"),
     ("tls_error", "tests/tls.rs", "\"tls_error\""),
     ("tls_timeout", "tests/tls.rs", "\"tls_timeout\""),
 ];

@@ -24,22 +24,22 @@ impl Identity {
     }
 
     /// Stores the identity on disk. The node uses it only after that.
-    pub fn store(&self, disk: &Disk) -> Result<(), DiskError> {
-        put(disk, IDENTITY_KEY, self)
+    pub async fn store(&self, disk: &Disk) -> Result<(), DiskError> {
+        put(disk, IDENTITY_KEY, self).await
     }
 }
 
 /// Loads the endpoint's keys from a data folder, or creates them.
-pub fn endpoint_keys(disk: &Disk) -> Result<EndpointKeys, DiskError> {
+pub async fn endpoint_keys(disk: &Disk) -> Result<EndpointKeys, DiskError> {
     if let Some(keys) = disk.found(ENDPOINT_KEY)? {
         return Ok(keys);
     }
     let keys =
         EndpointKeys::random().map_err(|source| DiskError::Io { path: disk.path().to_owned(), source })?;
-    put(disk, ENDPOINT_KEY, &keys)?;
+    put(disk, ENDPOINT_KEY, &keys).await?;
     Ok(keys)
 }
 
-fn put<T: Serialize>(disk: &Disk, key: &[u8], value: &T) -> Result<(), DiskError> {
-    disk.put_now(key, value).map_err(|source| DiskError::Io { path: disk.path().to_owned(), source })
+async fn put<T: Serialize>(disk: &Disk, key: &[u8], value: &T) -> Result<(), DiskError> {
+    disk.put(key, value).await.map_err(|source| DiskError::Io { path: disk.path().to_owned(), source })
 }

@@ -55,7 +55,7 @@ reasons! {
     Idle "idle" ["client-idle-s"]
         "The client was silent for the whole idle time and has no subscriptions."
     MemoryBudget "memory_budget" ["clients-bytes-max"]
-        "All clients together exceeded the memory budget. The node first disconnects clients that have not authenticated or have stopped in the middle of a request, then the one with the most unread or incomplete data."
+        "All clients together exceeded the memory budget. The node first disconnects clients that have not authenticated or have stopped in the middle of a request, then the one with the most unread data, or with the largest request if requests take most of the memory."
     TooManyClients "too_many_clients" ["clients-max"]
         "Rejected: `clients-max` reached."
     AddressLimit "address_limit" ["clients-per-address-max"]
@@ -68,6 +68,8 @@ reasons! {
         "The node stops or drains."
     Fenced "fenced" ["lease-ms"]
         "The node could no longer guarantee delivery: its lease expired, it lacks messages, or the leader removed it."
+    ReplyLost "reply_lost" []
+        "The client's change of keys has run, but its reply is unknown: the node was far behind the log, and got the result in a snapshot."
     UserRemoved "user_removed" ["acl-file"]
         "The client's user was deleted, by ACL DELUSER or in the ACL file."
     AccessRevoked "access_revoked" ["acl-file"]

@@ -26,7 +26,8 @@ impl AdminApi {
 
     /// The status without a membership.
     fn own_status(&self) -> Status {
-        let condition = if self.node.is_stopping() { "draining" } else { "serving" };
+        let running = if self.member.is_some() { "joining" } else { "serving" };
+        let condition = if self.node.is_stopping() { "draining" } else { running };
         Status::new(self.name.clone(), condition, self.member.is_none(), self.node.clients(), &self.node.keys)
     }
 }

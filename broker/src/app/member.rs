@@ -20,8 +20,7 @@ use carillon_system::lock::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::app::{
-    RunError, census::ClusterCensus, clients::NodeClients, cluster_users::ClusterUsers,
-    node_builder::open_disk, recorder::Recorder,
+    RunError, census::ClusterCensus, clients::NodeClients, cluster_users::ClusterUsers, recorder::Recorder,
 };
 
 /// Pause before a removed member starts again as a new one, to avoid a tight loop.
@@ -79,16 +78,20 @@ impl MemberNode {
             self.forget_cluster();
             drop(disk);
             tokio::time::sleep(RESTART_PAUSE).await;
-            let aside = replace_folder(&path)?;
-            tracing::warn!(aside = %aside.display(), "{why}; it joins as a new node, with its old data set aside");
-            disk = open_disk(settings, true)?;
+            // On another thread, so that the node can be stopped if its disk hangs.
+            let replaced = tokio::task::spawn_blocking(move || {
+                let aside = replace_folder(&path)?;
+                tracing::warn!(aside = %aside.display(), "{why}; it joins as a new node, with its old data set aside");
+                Ok::<_, RunError>(Disk::open(&path)?)
+            });
+            disk = replaced.await.map_err(|error| RunError::Panicked(error.to_string()))??;
             is_again = true;
         }
     }
 
     /// Runs as the member that has this data folder.
     async fn run_once(&self, settings: &Settings, disk: &Disk, is_again: bool) -> Result<Ended, RunError> {
-        let keys = endpoint_keys(disk)?;
+        let keys = endpoint_keys(disk).await?;
         let links = Arc::new(Links::default());
         let endpoint = self.bind(settings, keys, is_again).await?;
         let (commands, receiver) = mpsc::unbounded_channel();

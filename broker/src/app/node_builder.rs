@@ -244,7 +244,7 @@ fn admin_token(file: &Contents) -> Result<Token, RunError> {
 }
 
 /// Opens the data folder. A member of a cluster replaces a corrupt one and joins as a new node.
-pub(crate) fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
+fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
     let path = &settings.data_dir;
     match Disk::open(path) {
         Err(error @ DiskError::Corrupt { .. }) if is_member => {

@@ -33,6 +33,7 @@ mod service;
 mod slow_disks;
 mod slow_members;
 mod slow_nodes;
+mod starts_and_stops;
 mod upgrades;
 mod users;
 

@@ -27,7 +27,7 @@ const QUIET_MESSAGES_MAX: u64 = 100;
 pub struct Delays {
     /// The slowest sync of the last 30 to 60 seconds.
     pub disk_sync: Duration,
-    /// The slowest sync with which a leader's death disconnects no clients; `None` if no disk would be fast
+    /// The slowest sync with which a new leader is elected within a lease; `None` if no disk would be fast
     /// enough.
     pub disk_sync_max: Option<Duration>,
     /// The longest round trip to a node of the view.
@@ -37,7 +37,7 @@ pub struct Delays {
 }
 
 impl Delays {
-    /// Whether a leader's death disconnects no clients.
+    /// Whether a new leader is elected within a lease.
     pub fn are_fine(&self) -> bool {
         self.disk_sync_max.is_some_and(|max| self.disk_sync <= max)
     }
@@ -101,9 +101,8 @@ impl ClusterNode {
                     disk_sync_ms = delays.disk_sync.as_millis() as u64,
                     disk_sync_ms_max = delays.disk_sync_max.map(|max| max.as_millis() as u64),
                     round_trip_ms = delays.round_trip.as_millis() as u64,
-                    "disk or network are too slow for the lease: if the leader dies, nodes \
-                     may disconnect their clients before a new leader is elected; use a \
-                     faster volume, or raise --lease-ms and --eviction-ms on every node"
+                    "disk or network are too slow for the lease: an election takes longer than a lease, and changes of \
+                     keys and of the view wait; use a faster volume, or raise --lease-ms and --eviction-ms on every node"
                 );
             }
             let wait = self.commit_wait();

@@ -129,7 +129,9 @@ impl ClusterNode {
             Output::Write(change, pending) => {
                 let (node, raft) = (Arc::clone(self), raft.clone());
                 self.tasks().spawn("change of the log", async move {
-                    node.input(Input::Written(pending, write(&raft, change).await));
+                    if let Some(result) = raft.unless_stopped(write(&raft, change)).await {
+                        node.input(Input::Written(pending, result));
+                    }
                 });
             }
             Output::AwaitApplied { index, time_max } => {
@@ -166,8 +168,10 @@ impl ClusterNode {
         // Ends the requests about keys of these clients.
         self.clients.keys().begin(self.node(), 0);
         let _ = self.plane.send(PlaneCommand::Fence);
-        if clients == 0 && *self.condition.borrow() == Condition::Draining {
-            return tracing::info!("left the view");
+        if *self.condition.borrow() == Condition::Draining {
+            // Its clients must go in any case, and the other nodes may be stopping, too.
+            tracing::debug!(why, "the lease of the stopping node has ended");
+            return tracing::info!(clients, "left the view");
         }
         Self::count(&self.counters.fences);
         tracing::warn!(

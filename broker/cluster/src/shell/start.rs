@@ -105,7 +105,7 @@ impl ClusterNode {
                 (identity, true)
             } else {
                 let identity = self.find_cluster().await;
-                identity.store(disk)?;
+                identity.store(disk).await?;
                 (identity, false)
             };
             // The first node may have been killed before it wrote its first entry.

@@ -45,8 +45,9 @@ impl Shard {
     pub(crate) fn changed(&self, seat: Seat, client: u64, number: u64, applied: Option<Applied>) {
         let connection = self.connections.of_client(seat, client);
         let Some(Applied { reply, mut published }) = applied else {
-            // The client would wait for ever.
-            return connection.iter().for_each(|connection| connection.close(CloseReason::Fenced));
+            // The client would wait for ever. If the cause is a fence, that closes it first.
+            self.check_gate();
+            return connection.iter().for_each(|connection| connection.close(CloseReason::ReplyLost));
         };
         published.retain(|message| oversized::admits(self, connection.as_deref(), message.as_message()));
         let (ticket, mut parts, mut until) =
@@ -283,6 +284,7 @@ mod tests {
     };
 
     use ahash::RandomState;
+    use carillon_keys::{Batch, NodeKeys};
 
     use super::*;
     use crate::{
@@ -294,6 +296,36 @@ mod tests {
         let mut received = vec![0; answer.len()];
         client.read_exact(&mut received).unwrap();
         assert_eq!(String::from_utf8_lossy(&received), answer);
+    }
+
+    #[test]
+    fn a_reply_that_a_snapshot_replaces_closes_only_its_client() {
+        let node = Node::new(NodeSettings::of_test(1), false, RandomState::new(), String::new());
+        node.keys.begin(1, 10);
+        node.keys.serve(0);
+        let shards = node.start().unwrap();
+        let [mut writer, mut other] = [(); 2].map(|()| {
+            let (client, server) = UnixStream::pair().unwrap();
+            server.set_nonblocking(true).unwrap();
+            client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+            node.adopt(SocketKind::Unix(server), Ends::named("a test"), None).unwrap();
+            client
+        });
+        writer.write_all(b"SET key value\r\n").unwrap();
+        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(node.keys.asked());
+        let leader = NodeKeys::default();
+        leader.apply(
+            &Batch { now_ms: 1, proposals: node.keys.unapplied(usize::MAX), ..Batch::default() },
+            |_| true,
+        );
+        node.keys.replace(leader.copy());
+        assert_eq!(writer.read(&mut [0]).unwrap(), 0);
+        other.write_all(b"PING\r\n").unwrap();
+        expect(&mut other, "+PONG\r\n");
+        assert_eq!(node.stats[0].closed[CloseReason::ReplyLost.index()].get(), 1);
+        drop(other);
+        node.end();
+        shards.into_iter().for_each(|shard| shard.join().unwrap());
     }
 
     /// Two shards, each with a subscriber from before the other node left, and one from after.

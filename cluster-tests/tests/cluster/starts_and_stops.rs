@@ -1,0 +1,66 @@
+//! What a member shows and logs while it starts and stops.
+
+use carillon_cluster_tests::{Cluster, ClusterSettings, SlowDisk, scenario::Scenario};
+
+use crate::ms;
+
+/// `/status` said "serving" until the member had opened its peer port.
+#[test]
+fn a_member_that_starts_does_not_say_that_it_serves() {
+    let mut cluster = Cluster::prepare(ClusterSettings::of(3));
+    cluster.use_slow_disks();
+    // It stores the keys of that port first.
+    cluster.nodes[0].set_sync_delay(ms(300));
+    cluster.nodes[0].start();
+    let (_, first) = cluster.wait("it answers", || cluster.nodes[0].get("/status"));
+    let first: serde_json::Value = serde_json::from_str(&first).expect("the status is JSON");
+    assert_eq!(first["condition"], "joining", "{first}");
+}
+
+/// The thread that notices the signal waited for the disk, to store the node's new id.
+#[test]
+fn sigterm_ends_a_node_whose_disk_hangs_during_its_join() {
+    let mut cluster = Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::of(3) });
+    cluster.use_slow_disks();
+    cluster.start();
+    cluster.network.part(&[3]);
+    cluster.nodes[3].start();
+    cluster.wait("it looks for its cluster", || cluster.status(3)?.reason);
+    cluster.nodes[3].set_sync_delay(SlowDisk::HUNG);
+    cluster.network.heal();
+    cluster.wait("it is admitted", || cluster.status(0).filter(|status| status.members.len() == 4));
+    // Nothing shows that it has got the answer.
+    std::thread::sleep(ms(1000));
+    assert_eq!(cluster.nodes[3].terminate(), Some(0));
+}
+
+/// The first line of a log that would alarm an operator.
+fn alarm(log: &str) -> Option<&str> {
+    log.lines()
+        .find(|line| ["ERROR", "fenced", "may be, lost", "gave up"].iter().any(|text| line.contains(text)))
+}
+
+/// Each node of a rolling update logged that it was fenced, and errors of Raft.
+#[test]
+fn a_rolling_update_logs_no_fault() {
+    let mut scenario = Scenario::start(ClusterSettings::with_default_times(3));
+    for node in [0, 1, 2, 0, 1, 2] {
+        assert_eq!(scenario.cluster.nodes[node].terminate(), Some(0));
+        scenario.cluster.nodes[node].start();
+        scenario.recover();
+    }
+    let (cluster, _) = scenario.finish();
+    cluster.nodes.iter().for_each(|node| assert_eq!(alarm(&node.log()), None, "{}", node.name));
+}
+
+/// The last node logged that messages of the others may be lost.
+#[test]
+fn a_stop_of_all_nodes_logs_no_fault() {
+    let mut scenario = Scenario::start(ClusterSettings::with_default_times(3));
+    std::thread::scope(|scope| {
+        for node in &mut scenario.cluster.nodes {
+            scope.spawn(|| assert_eq!(node.terminate(), Some(0)));
+        }
+    });
+    scenario.cluster.nodes.iter().for_each(|node| assert_eq!(alarm(&node.log()), None, "{}", node.log()));
+}
