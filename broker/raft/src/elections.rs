@@ -161,7 +161,10 @@ mod tests {
             now += ms(9000);
             assert!(!support(&mut votes, now.as_millis() as u64, (9, 3)), "the disk is slow");
             votes.end_vote(now);
-            assert!(votes.is_open(now + time - ms(1), TIMEOUT) && !votes.is_open(now + time, TIMEOUT));
+            assert!(
+                votes.is_open(now + time.saturating_sub(ms(1)), TIMEOUT)
+                    && !votes.is_open(now + time, TIMEOUT)
+            );
         }
         votes.know_leader();
         assert!(!votes.is_open(now, TIMEOUT));

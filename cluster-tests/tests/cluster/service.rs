@@ -253,7 +253,7 @@ fn large_changes_during_a_stall_end_no_process() {
             let (mut client, text) = (Wire::connect(addr), &text);
             client.socket.set_read_timeout(Some(LONG * 3)).expect("a socket takes a timeout");
             scope.spawn(move || {
-                assert!(matches!(client.ask(&["xadd", "files", "*", "f", text]), Value::Bulk(_)))
+                assert!(matches!(client.ask(&["xadd", "files", "*", "f", text]), Value::Bulk(_)));
             });
         }
         scenario.work_for(Duration::from_secs(2));

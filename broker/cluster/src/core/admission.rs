@@ -20,9 +20,9 @@ impl Admission {
     /// Charges a change of this size, if there is room. The own disk has the log up to `stored`. Size does not matter for the decision:
     /// otherwise small changes could keep a large one out for ever.
     pub(super) fn admit(&mut self, bytes: usize, stored: u64) -> Result<(), String> {
-        while let Some((_, bytes)) = self.committed.pop_front_if(|(index, _)| *index <= stored) {
-            self.waiting_bytes -= ENTRY_BYTES + bytes;
-        }
+        let done = self.committed.iter().take_while(|(index, _)| *index <= stored).count();
+        self.waiting_bytes -=
+            self.committed.drain(..done).map(|(_, bytes)| ENTRY_BYTES + bytes).sum::<usize>();
         if self.waiting_bytes >= WAITING_BYTES_MAX {
             return Err(format!("{} MiB of earlier changes wait for the disks", self.waiting_bytes >> 20));
         }

@@ -109,7 +109,7 @@ impl Core {
                         self.events.push_back(Event::Removed);
                     }
                     None if self.life.is_open() && view.epoch > self.views.current().epoch + 1 => {
-                        self.after_gap = Some(view)
+                        self.after_gap = Some(view);
                     }
                     None => self.install(view, cx),
                 }
@@ -192,7 +192,7 @@ impl Core {
     ) {
         match (question, reply) {
             (Question::Enter(incarnation), reply) => {
-                self.events.push_back(questions::entered(incarnation, reply, cx))
+                self.events.push_back(questions::entered(incarnation, reply, cx));
             }
             (Question::Lease { incarnation, leader_term, asked }, Ok(reply::Kind::Lease(reply))) => {
                 self.take_news(&reply, cx);
@@ -245,7 +245,7 @@ impl Core {
             Action::Enter(incarnation) => self.events.extend(questions::enter(incarnation, cx)),
             Action::AskLease(question) => self.ask_lease(&question, cx),
             Action::AskVoters(incarnation) if self.versions.allow_vouching(cx) => {
-                questions::vouch(incarnation, cx)
+                questions::vouch(incarnation, cx);
             }
             Action::AskVoters(_) => {}
             Action::Accuse { node, incarnation } => questions::accuse(node, incarnation, cx),

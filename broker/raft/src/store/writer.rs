@@ -299,7 +299,7 @@ impl Writing {
         match self.mark.write_acknowledged(self.last_batch).and_then(|()| self.mark.file.sync_data()) {
             Ok(()) => self.times.note(start.elapsed()),
             Err(error) => {
-                tracing::warn!(%error, "a probe of the disk has failed; check the volume of the data folder")
+                tracing::warn!(%error, "a probe of the disk has failed; check the volume of the data folder");
             }
         }
     }

@@ -2,26 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Nanos, SECOND, world::WorldSettings};
+use crate::{
+    Nanos, SECOND,
+    world::{SPARED_SINCE, WorldSettings},
+};
 
 #[derive(Debug)]
 pub(super) struct Service {
     bound: Nanos,
     /// The spared hosts, each with the time of its last reply.
     spared: BTreeMap<usize, Nanos>,
-    since: Nanos,
 }
 
 impl Service {
     pub(super) fn new(settings: &WorldSettings) -> Self {
-        let (times, since) = (settings.times, settings.spared_since());
-        let spared = (0..settings.hosts).filter(|host| settings.is_spared(*host)).map(|host| (host, since));
+        let times = settings.times;
+        let spared =
+            (0..settings.hosts).filter(|host| settings.is_spared(*host)).map(|host| (host, SPARED_SINCE));
         // While nothing can be committed, a full backlog waits this long for a dead peer. `waits.rs` has the limit for other times.
-        Self { bound: 2 * times.eviction + times.lease, spared: spared.collect(), since }
+        Self { bound: 2 * times.eviction + times.lease, spared: spared.collect() }
     }
 
     pub(super) fn closed(&self, at: Nanos, host: usize) -> Result<(), String> {
-        if at < self.since || !self.spared.contains_key(&host) {
+        if at < SPARED_SINCE || !self.spared.contains_key(&host) {
             return Ok(());
         }
         Err(format!("host {host} has no fault of its own, and has disconnected its clients"))

@@ -302,7 +302,7 @@ impl World {
                         Impairment::Delay(delay) => path.delay = path.delay.max(delay),
                         Impairment::Loss(loss) => path.loss = path.loss.max(loss),
                         Impairment::Rate(rate) => {
-                            path.bytes_per_second = rate + rate / 8 * ((from + to) % 3) as u64
+                            path.bytes_per_second = rate + rate / 8 * ((from + to) % 3) as u64;
                         }
                         Impairment::Cut => path.is_open = false,
                     }

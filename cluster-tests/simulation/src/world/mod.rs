@@ -148,11 +148,6 @@ impl WorldSettings {
     pub(crate) fn is_spared(&self, host: usize) -> bool {
         self.spared & (1 << host) != 0
     }
-
-    /// From when on they must serve.
-    pub(crate) fn spared_since(&self) -> Nanos {
-        SETTLING + modes::QUIET
-    }
 }
 
 /// Raft's times, computed like those of a real node.
@@ -247,6 +242,9 @@ pub struct World {
 
 /// Time for the nodes to form a cluster before the first fault.
 const SETTLING: Nanos = 6 * SECOND;
+
+/// From when on the spared hosts must serve.
+pub(crate) const SPARED_SINCE: Nanos = SETTLING + modes::QUIET;
 
 impl World {
     /// A world at its start.
