@@ -56,6 +56,8 @@ struct Goal {
     end: Mark,
     acked: u64,
     held: u64,
+    /// The size of the backlog.
+    bytes: usize,
 }
 
 /// The lag of a peer.
@@ -280,11 +282,12 @@ impl<T> Outbound<T> {
             return;
         }
         let (end, held) = (Mark { next: self.ring.next(), at: now }, self.held_by_majority());
+        let bytes = self.ring.needed_bytes();
         for peer in self.peers.iter_mut().filter(|peer| !peer.keeps_up) {
             match peer.goal {
                 Some(goal) if peer.acked + 1 < goal.end.next => {}
                 Some(goal) if now <= goal.end.at + self.settings.grace => peer.keeps_up = true,
-                _ => peer.goal = Some(Goal { end, acked: peer.acked, held }),
+                _ => peer.goal = Some(Goal { end, acked: peer.acked, held, bytes }),
             }
         }
     }
@@ -351,8 +354,11 @@ impl<T> Outbound<T> {
     /// While a full backlog holds all peers to the same rate, this says nothing: it cannot blame the slowest of equal nodes.
     fn fills_backlog(&self, peer: &Peer, now: Nanos) -> bool {
         let is_slow = |goal: Goal| {
+            // A peer that frees a step of the backlog in each grace period lets nobody wait longer. A burst must not remove it.
+            let steps = (goal.bytes / self.settings.step_bytes()) as Nanos;
+            let allowed = self.settings.slow().max(8 * peer.majority_time).max(steps * self.settings.grace);
             peer.acked + 1 < goal.end.next.min(self.first_unanswered())
-                && now >= goal.end.at + self.settings.slow().max(8 * peer.majority_time)
+                && now >= goal.end.at + allowed
                 && 2 * (peer.acked - goal.acked) <= self.held_by_majority().saturating_sub(goal.held)
         };
         self.ring.needed_bytes() >= self.settings.unacked_bytes_max / 2

@@ -180,8 +180,11 @@ fn a_peer_that_fills_the_backlog_is_reported_and_given_up_only_on_request() {
     let mut outbound = outbound(&[2, 3], &[1, 2, 3]);
     fill(&mut outbound, 0);
     leave_behind(&mut outbound, 0);
-    assert!(!outbound.is_filled_by_a_peer(GRACE + SLOW - 1), "it may only have paused");
-    assert_eq!(outbound.laggards(GRACE + SLOW).collect::<Vec<_>>(), [(3, 30)]);
+    assert!(
+        !outbound.is_filled_by_a_peer(33 * GRACE - 1),
+        "a burst needs a grace period for each of 32 steps"
+    );
+    assert_eq!(outbound.laggards(33 * GRACE).collect::<Vec<_>>(), [(3, 30)]);
     outbound.tick(EVICTION);
     assert_eq!((outbound.given_up().count(), outbound.has_room()), (0, false));
     outbound.give_up((3, 30));
@@ -194,6 +197,16 @@ fn a_peer_that_fills_the_backlog_is_reported_and_given_up_only_on_request() {
     );
     install(&mut outbound, &[2], &[1, 2, 3]);
     assert_eq!(outbound.given_up().count(), 0);
+}
+
+#[test]
+fn a_peer_that_pauses_during_a_flood_is_not_reported_at_once() {
+    let mut outbound = outbound(&[2, 3], &[1, 2, 3]);
+    outbound.publish("a".into(), 0, 0, 0);
+    leave_behind(&mut outbound, 0);
+    fill(&mut outbound, GRACE);
+    leave_behind(&mut outbound, GRACE);
+    assert_eq!([SLOW - 1, SLOW].map(|time| outbound.is_filled_by_a_peer(GRACE + time)), [false, true]);
 }
 
 /// The other nodes complete its messages if this node must leave.
