@@ -91,6 +91,7 @@ pub struct Network {
     first_kept: watch::Sender<u64>,
     /// The last entry in the snapshot that a node got or is getting.
     in_snapshots: Arc<Mutex<BTreeMap<NodeId, u64>>>,
+    pub(super) is_stopping: watch::Sender<bool>,
 }
 
 impl Network {
@@ -102,6 +103,7 @@ impl Network {
             ballot: Ballot::default(),
             first_kept: watch::Sender::new(0),
             in_snapshots: Arc::default(),
+            is_stopping: watch::Sender::new(false),
         }
     }
 
@@ -237,6 +239,10 @@ impl Client {
         let request = RaftRequest { method: method.to_owned(), body: body.into(), batches };
         let timeout = timeout + transfer_time_max(request.encoded_len());
         let answer = self.network.peers.call(self.target, request, timeout).await;
+        if *self.network.is_stopping.borrow() {
+            // openraft logs an error for an answer that arrives after its end.
+            return Err(network_error(io::Error::other("this node is stopping")));
+        }
         // After this error, openraft waits a little before it retries.
         let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
         serde_json::from_slice(&answer).map_err(network_error)

@@ -150,7 +150,6 @@ pub struct RaftNode {
     pub(super) heard: watch::Sender<()>,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
     commit_wait: Arc<Mutex<CommitWait>>,
-    is_stopping: watch::Sender<bool>,
     /// Tasks that end when Raft stops. If Raft panics, they end before, which ends the node.
     running: Arc<Mutex<Vec<AbortHandle>>>,
     tasks: Tasks,
@@ -235,7 +234,6 @@ impl RaftNode {
                 heard,
                 received_keys: Arc::default(),
                 commit_wait,
-                is_stopping: watch::Sender::new(false),
                 running: Arc::new(Mutex::new(vec![compaction, heartbeats])),
                 tasks: tasks.clone(),
             })
@@ -442,7 +440,7 @@ impl RaftNode {
 
     /// Runs a call of Raft; `None` if Raft stops before its end. openraft would log an error for it.
     pub async fn unless_stopped<T>(&self, call: impl Future<Output = T>) -> Option<T> {
-        let mut is_stopping = self.is_stopping.subscribe();
+        let mut is_stopping = self.network.is_stopping.subscribe();
         tokio::select! {
             biased;
             _ = is_stopping.wait_for(|is_stopping| *is_stopping) => None,
@@ -453,7 +451,7 @@ impl RaftNode {
     /// Stops Raft.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.is_stopping.send_replace(true);
+            self.network.is_stopping.send_replace(true);
             lock(&self.running).drain(..).for_each(|task| task.abort());
             let _ = tokio::time::timeout(Duration::from_secs(2), self.raft.shutdown()).await;
         })

@@ -222,8 +222,10 @@ impl Shard {
             return true;
         }
         self.fences.set(fences);
+        // A stopping node gives up its lease itself.
+        let reason = if self.is_draining.get() { CloseReason::Shutdown } else { CloseReason::Fenced };
         for connection in self.connections.all() {
-            self.cut_off(&connection, CloseReason::Fenced);
+            self.cut_off(&connection, reason);
         }
         false
     }
