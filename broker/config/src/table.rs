@@ -234,7 +234,8 @@ settings! {
         is_live: true,
     }
     /// Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued
-    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. 0 means
+    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Above an
+    /// eighth of it in requests, large ones are read one at a time. 0 means
     /// half of the memory of the machine or container.
     clients_bytes_max: u64 = 0, {
         group: Group::Limits,
@@ -349,11 +350,11 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Text(NAME),
     }
-    /// Milliseconds for which a node serves without contact to the leader. Must be more than six times `election-ms`.
+    /// Milliseconds for which a node serves without contact to the majority. Must be more than six times `election-ms`.
     lease_ms: u64 = 2_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
-        why: Some("long enough for a failed and a second election, so the death of a leader interrupts no node"),
+        why: Some("long enough for a failed and a second election, and for a short pause of the network"),
     }
     /// Milliseconds of silence after which the leader removes a node from the view. Must be below 5000, and exceed `lease-ms` by 10 % or by 200, whichever is more.
     eviction_ms: u64 = 3_500, {

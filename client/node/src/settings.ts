@@ -66,7 +66,7 @@ export interface BrokerSettings {
   unauthenticatedInputBytesMax?: number | string;
   /** Bytes that may wait for a client that has not authenticated; above that the node disconnects it. 0 disables the limit. Default: `1KiB`. */
   unauthenticatedOutputBytesMax?: number | string;
-  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. 0 means half of the memory of the machine or container. Default: `0`. */
+  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Above an eighth of it in requests, large ones are read one at a time. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;
@@ -104,7 +104,7 @@ export interface BrokerSettings {
   peerKeyFile?: string | Uint8Array;
   /** DNS name in the certificates of all nodes. Default: `carillon`. */
   peerCertName?: string;
-  /** Milliseconds for which a node serves without contact to the leader. Must be more than six times `election-ms`. Default: `2500`. */
+  /** Milliseconds for which a node serves without contact to the majority. Must be more than six times `election-ms`. Default: `2500`. */
   leaseMs?: number;
   /** Milliseconds of silence after which the leader removes a node from the view. Must be below 5000, and exceed `lease-ms` by 10 % or by 200, whichever is more. Default: `3500`. */
   evictionMs?: number;
