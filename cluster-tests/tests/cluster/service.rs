@@ -262,6 +262,31 @@ fn large_changes_during_a_stall_end_no_process() {
     assert_served(scenario, &[0, 1, 2, 3, 4]);
 }
 
+/// The changes that waited for the disks filled the memory budget, and their writers were disconnected.
+#[test]
+fn writers_wait_in_a_stall_and_hold_up_no_publisher() {
+    let mut cluster =
+        Cluster::prepare(ClusterSettings { is_direct: true, ..ClusterSettings::with_default_times(3) });
+    cluster.use_slow_disks();
+    cluster.nodes[0].add_flag("--clients-bytes-max", "8MiB");
+    cluster.start();
+    let (addr, text) = (cluster.nodes[0].client, &"x".repeat(500_000));
+    cluster.nodes.iter().for_each(|node| node.set_sync_delay(SlowDisk::HUNG));
+    thread::scope(|scope| {
+        for _ in 0..30 {
+            scope.spawn(move || {
+                let mut client = Wire::connect(addr);
+                client.socket.set_read_timeout(Some(LONG * 3)).expect("a socket takes a timeout");
+                assert_eq!(client.ask(&["set", "file", text]), Value::Simple("OK".into()));
+            });
+        }
+        // Nothing shows that a client waits.
+        thread::sleep(Duration::from_secs(2));
+        assert_eq!(Wire::connect(addr).ask(&["publish", "files", text]), Value::Integer(0));
+        cluster.nodes.iter().for_each(|node| node.set_sync_delay(Duration::ZERO));
+    });
+}
+
 /// The founder returns soon after the voters have changed, and leaves before it has opened a stream. The survivors counted the holders of its
 /// messages among the first voters, where it was a majority alone.
 #[test]

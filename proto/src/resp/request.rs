@@ -18,7 +18,7 @@ const SPANS_KEPT: usize = 32;
 /// Below this position, an argument with a short length always fits into a span.
 const SHORT_CURSOR_MAX: usize = u32::MAX as usize - 10_usize.pow(SHORT_DIGITS_MAX as u32) - 64;
 
-/// The start and end of an argument, relative to the start of its request.
+/// The start of an argument, relative to the start of its request, and its length.
 type Span = (u32, u32);
 
 /// A request: a command's name and its arguments, as slices of the input.
@@ -277,6 +277,12 @@ impl RequestDecoder {
         self.bulk.filter(|len| *len > self.cursor).map(|len| self.cursor + len + 2)
     }
 
+    /// The first argument of the incomplete request with which `input` begins, if it has arrived.
+    pub fn command_name<'a>(&self, input: &'a [u8]) -> Option<&'a [u8]> {
+        let (start, len) = self.spans.first().filter(|_| self.missing > 0)?;
+        input.get(*start as usize..)?.get(..*len as usize)
+    }
+
     /// Memory of an unfinished request besides the input. First frees what an earlier request has left.
     pub fn bytes(&mut self) -> usize {
         if self.finished {
@@ -495,6 +501,16 @@ mod tests {
         assert!(decoder.decode(&input).expect("a request").is_some());
         assert_eq!(decoder.bytes(), 0);
         assert!(decoder.spans.capacity() <= SPANS_KEPT);
+    }
+
+    #[test]
+    fn an_incomplete_request_shows_its_command() {
+        let (mut decoder, input) = (RequestDecoder::new(1024), b"*2\r\n$4\r\nECHO\r\n$1\r\nx\r\n");
+        let names = [10, 18, input.len()].map(|len| {
+            decoder.decode(&input[..len]).expect("valid");
+            decoder.command_name(&input[..len])
+        });
+        assert_eq!(names, [None, Some(&b"ECHO"[..]), None]);
     }
 
     #[test]

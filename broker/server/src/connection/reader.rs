@@ -10,7 +10,7 @@ use std::{
 
 use carillon_keys::Reading;
 use carillon_proto::{
-    command::CommandSpec,
+    command::{self, CommandSpec},
     resp::{ProtocolError, RequestDecoder},
 };
 
@@ -30,7 +30,7 @@ use crate::{
 /// in its own buffer.
 const CONTINUED_BYTES_MAX: usize = 64 * 1024;
 
-/// So does one of which this much has arrived, if it declares more than that.
+/// A request that declares more than [`CONTINUED_BYTES_MAX`] gets its own buffer as soon as this much has arrived.
 const DECLARED_AFTER_BYTES: usize = 8 * 1024;
 
 /// Input that is read at a time while a command waits.
@@ -85,7 +85,7 @@ pub(crate) struct Reader<'a> {
     input: Vec<u8>,
     /// How much of it has been processed.
     used: usize,
-    /// Until its large request has run, if it had to wait for memory.
+    /// Until the memory of its large request is free again, if it had to wait for that memory.
     admission: Option<Admission<'a>>,
     /// Since when the connection could have left, if it were not busy.
     busy_since: Option<Instant>,
@@ -149,9 +149,8 @@ impl<'a> Reader<'a> {
     /// Waits for the cause of the last stop. Returns a reason to end the connection.
     async fn after_read(&mut self, stop: Stop) -> Option<CloseReason> {
         match stop {
-            Stop::NeedsInput | Stop::TurnIsOver => {}
-            // The next request would only wait, too.
-            Stop::MustWait if self.shard.node.plane_is_full.load(Ordering::Relaxed) => {}
+            Stop::NeedsInput | Stop::TurnIsOver | Stop::Script(_) => {}
+            Stop::MustWait if self.is_admission_blocked() => {}
             _ => self.admission = None,
         }
         match stop {
@@ -207,6 +206,9 @@ impl<'a> Reader<'a> {
     /// Waits for input and runs it. Returns `None` at its end: the client has closed the connection, or the
     /// node drains and there is no more input.
     async fn read(&mut self) -> io::Result<Option<Stop>> {
+        if self.admission.as_ref().is_some_and(|admission| admission.has_run) {
+            Box::pin(self.end_admission()).await;
+        }
         if let Some(pause) = self.errors.pause() {
             self.shard.stats().slowed.add(1);
             self.hold_back(tokio::time::sleep(pause)).await;
@@ -265,6 +267,28 @@ impl<'a> Reader<'a> {
                 && self.decoder.end_of_long_argument() > Some(CONTINUED_BYTES_MAX)
     }
 
+    /// Whether its admitted request waits for other nodes or for the disks. The next one in the queue would only wait, too.
+    fn is_admission_blocked(&self) -> bool {
+        match &self.admission {
+            None => false,
+            Some(admission) if admission.is_for_publish => {
+                self.shard.node.plane_is_full.load(Ordering::Relaxed)
+            }
+            Some(_) => self.connection.changes.get() > 0,
+        }
+    }
+
+    /// Gives the turn to the next large request, when the memory of its own is free.
+    async fn end_admission(&mut self) {
+        self.admission.take_if(|admission| admission.is_for_publish);
+        self.connection.is_held_back.set(true);
+        while self.is_admission_blocked() && !self.connection.is_closing() {
+            self.wait_for_room().await;
+        }
+        self.connection.is_held_back.set(false);
+        self.admission = None;
+    }
+
     /// Waits for more of a large request, and for the memory that it needs. Returns whether to read now.
     async fn wait_for_large_input(&mut self) -> io::Result<bool> {
         let ready = match self.admission.as_ref().map(|admission| admission.until) {
@@ -283,10 +307,12 @@ impl<'a> Reader<'a> {
             return Ok(true);
         }
         if self.admission.is_none() && self.shard.are_requests_at_their_share() {
-            self.connection.stream.keep_receive_buffer_small();
+            let spec = self.decoder.command_name(&self.input).and_then(command::find);
+            let admit = self.shard.admit_large_request(spec.is_some_and(CommandSpec::publishes), || {
+                self.connection.stream.keep_receive_buffer_small();
+            });
             let mut admission = None;
-            self.hold_back_for_others(async { admission = Some(self.shard.admit_large_request().await) })
-                .await;
+            self.hold_back_for_others(async { admission = Some(admit.await) }).await;
             if self.connection.is_closing() {
                 return Ok(false);
             }
@@ -370,8 +396,8 @@ impl<'a> Reader<'a> {
         let input = std::mem::take(&mut self.input);
         let (used, stop) = self.run_requests(&input[self.used..]);
         self.used += used;
-        if used > 0 {
-            self.admission = None;
+        if let Some(admission) = &mut self.admission {
+            admission.has_run |= used > 0;
         }
         if self.used < input.len() {
             self.input = input;

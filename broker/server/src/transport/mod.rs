@@ -168,8 +168,8 @@ impl Stream {
         }
     }
 
-    /// Prevents the growth of the kernel's receive buffer, for a client that must wait for memory: thousands of them took gigabytes. A buffer
-    /// that has grown already stays, because the kernel would drop data.
+    /// Prevents the growth of the kernel's receive buffer, for a client that must wait for memory: thousands of them took gigabytes. The
+    /// connection keeps this size for good. A buffer that has grown already stays, because the kernel would drop data.
     pub(crate) fn keep_receive_buffer_small(&self) {
         if let Some(socket) = self.tcp().map(SockRef::from)
             && socket.recv_buffer_size().is_ok_and(|bytes| bytes <= 2 * RECEIVED_BYTES_MAX)
