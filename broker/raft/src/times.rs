@@ -29,7 +29,7 @@ const TICKS_PER_HEARTBEAT: u64 = 4;
 pub struct RaftTimes {
     /// Interval of the leader's heartbeats, and the timeout for their answers.
     pub heartbeat_ms: u64,
-    /// Shortest silence after which a follower becomes a candidate, and the timeout for a vote.
+    /// Shortest silence after which a follower becomes a candidate.
     pub election_min_ms: u64,
     /// Longest such silence, and the time for which a follower grants no vote after it heard from the leader.
     pub election_max_ms: u64,
@@ -48,8 +48,8 @@ impl RaftTimes {
     /// The times for a start. `configured_ms` is the minimum from the settings, `disk_sync` the slowest
     /// measured sync, and `round_trip` the longest known one. The last two may be zero if they are unknown.
     ///
-    /// If no times fit the lease, returns those with which a leader can be elected at all: leases expire
-    /// before, and nodes disconnect their clients once, but the cluster recovers.
+    /// If no times fit the lease, returns those with which a leader can be elected at all. The voters extend the leases
+    /// meanwhile.
     pub fn fitting(
         configured_ms: u64,
         disk_sync: Duration,

@@ -140,8 +140,8 @@ impl Reports {
             about,
             trouble: Trouble::Messages,
         }));
-        // Without keys and users, a member needs no log: it gets the views with its leases.
-        if !keys.is_new() || state.users.is_some() {
+        // Without keys and users, a member needs no log: it gets the views with its leases. Older versions do not.
+        if !keys.is_new() || state.users.is_some() || self.fresh(now).any(|request| request.epoch.is_none()) {
             let lagging = links
                 .keys()
                 .filter(is_in)

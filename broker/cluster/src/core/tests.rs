@@ -229,6 +229,35 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
     assert_eq!(node.readers_at(9), 1);
 }
 
+/// An older member with a hung disk never learned of a new node, which waited for its stream for ever.
+#[test]
+fn an_older_member_needs_the_log_also_without_keys() {
+    let TestLeader { role, state, links, keys, .. } = &TestLeader::new();
+    let role = &Role { committed: 9, last_log_index: 9, matched: [(2, 9)].into(), ..role.clone() };
+    let facts = Facts {
+        now: 4000,
+        unix_ms: 0,
+        renewal_slack: 0,
+        role,
+        state,
+        keys,
+        has_resuming_clients: false,
+        links,
+        slow_links: &[],
+        holdings: &Holdings::default(),
+        write_time: 0,
+        log: LogPositions::default(),
+        logs: &DurableLogs::default(),
+    };
+    let accused = [Some(3), None].map(|epoch| {
+        let mut reports = reports::Reports::new(1, settings().times, 0);
+        reports.advance(role, &state.view, 0);
+        reports.note_request(LeaseRequest { node: 3, incarnation: 30, epoch, ..LeaseRequest::default() }, 4000);
+        reports.evidence(&facts).complaints.first().map(|complaint| complaint.about)
+    });
+    assert_eq!(accused, [None, Some(3)]);
+}
+
 #[test]
 fn a_lease_and_a_round_wait_for_another_input_only_while_all_leases_are_fresh() {
     const MS: Nanos = 1_000_000;
