@@ -205,6 +205,12 @@ fn a_completion_does_not_extend_the_time_in_which_a_node_may_lack_a_message() {
     assert_kept(Mode::Mixed, 4866);
 }
 
+/// A sender with a thin uplink reported its own trouble so late that the voters had stopped vouching for a healthy receiver.
+#[test]
+fn a_slow_sender_leaves_before_its_receiver_loses_the_lease() {
+    assert_kept(Mode::HealthyMajority, 556);
+}
+
 /// The streams of a node that lost packets stood still one by one, and it accused each receiver.
 #[test]
 fn a_sender_that_loses_packets_evicts_no_receiver() {

@@ -366,11 +366,12 @@ impl<T> Outbound<T> {
             && peer.goal.is_some_and(is_slow)
     }
 
-    /// The lag of a peer beyond twice the time of the majority. For a message with a reply, that allowance has a limit.
+    /// The lag of a peer beyond twice the time of the majority. For a message with a reply, that allowance has a limit: if this node is the
+    /// cause, it must be reported, condemned and evicted before the voters stop vouching for the peer.
     fn behind(&self, peer: &Peer, now: Nanos) -> Nanos {
         let lag = self.lag_of(peer, now).min(now.saturating_sub(peer.since));
         let limit =
-            if peer.acked + 1 < self.first_unanswered() { self.settings.eviction } else { Nanos::MAX };
+            if peer.acked + 1 < self.first_unanswered() { self.settings.eviction / 2 } else { Nanos::MAX };
         lag.saturating_sub(limit.min(2 * peer.majority_time))
     }
 
