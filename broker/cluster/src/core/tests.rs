@@ -252,7 +252,8 @@ fn an_older_member_needs_the_log_also_without_keys() {
     let accused = [Some(3), None].map(|epoch| {
         let mut reports = reports::Reports::new(1, settings().times, 0);
         reports.advance(role, &state.view, 0);
-        reports.note_request(LeaseRequest { node: 3, incarnation: 30, epoch, ..LeaseRequest::default() }, 4000);
+        reports
+            .note_request(LeaseRequest { node: 3, incarnation: 30, epoch, ..LeaseRequest::default() }, 4000);
         reports.evidence(&facts).complaints.first().map(|complaint| complaint.about)
     });
     assert_eq!(accused, [None, Some(3)]);

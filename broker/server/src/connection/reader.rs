@@ -308,9 +308,11 @@ impl<'a> Reader<'a> {
         }
         if self.admission.is_none() && self.shard.are_requests_at_their_share() {
             let spec = self.decoder.command_name(&self.input).and_then(command::find);
-            let admit = self.shard.admit_large_request(spec.is_some_and(CommandSpec::publishes), || {
-                self.connection.stream.keep_receive_buffer_small();
-            });
+            let bytes = self.decoder.end_of_long_argument().unwrap_or(len);
+            let admit =
+                self.shard.large_requests.admit(spec.is_some_and(CommandSpec::publishes), bytes, || {
+                    self.connection.stream.keep_receive_buffer_small();
+                });
             let mut admission = None;
             self.hold_back_for_others(async { admission = Some(admit.await) }).await;
             if self.connection.is_closing() {

@@ -1,8 +1,9 @@
 //! Admits large requests before they take memory.
 //!
-//! While the requests of a shard's clients fill their share of the memory budget, only one connection at a time may enlarge its buffer.
+//! While the requests of a shard's clients fill their share of the memory budget, only one connection of each queue may enlarge its buffer.
 //! It keeps its turn until the memory is free again: its message is sent, or its change of keys has a reply. The others wait in order, and
-//! TCP holds back their senders. Publishes have a queue of their own, so that they never wait for a disk.
+//! TCP holds back their senders. Publishes have queues of their own, so that they never wait for a disk. So do shorter requests, which
+//! would otherwise wait for each slow upload of a long one.
 //!
 //! A slow sender loses its turn, and keeps its buffer. Many of them can therefore still exceed the budget, which then disconnects some.
 
@@ -18,22 +19,22 @@ use crate::Shard;
 /// Requests may fill this part of the budget. A buffer at most doubles at once, so most of the budget stays for output.
 const SHARE: usize = 8;
 
+/// Longer requests have queues of their own.
+const SHORT_BYTES_MAX: usize = 1024 * 1024;
+
 /// A connection keeps its turn while it fills its buffer at this rate: 10 MB/s.
 const BYTES_IN_MS: usize = 10_000;
 
 /// Additional time for each enlargement, in which a sender can resume.
 const RESUME_TIME: Duration = Duration::from_millis(20);
 
-/// The queues of a shard.
+/// The queues of a shard: by whether a request publishes, and whether it is long.
 #[derive(Debug)]
-pub(crate) struct LargeRequests {
-    publishes: Semaphore,
-    others: Semaphore,
-}
+pub(crate) struct LargeRequests([[Semaphore; 2]; 2]);
 
 impl Default for LargeRequests {
     fn default() -> Self {
-        Self { publishes: Semaphore::new(1), others: Semaphore::new(1) }
+        Self([(); 2].map(|()| [(); 2].map(|()| Semaphore::new(1))))
     }
 }
 
@@ -64,14 +65,17 @@ impl Shard {
             .clients_bytes
             .is_exceeded_by(self.memory_account.bytes() * SHARE * settings.shards)
     }
+}
 
+impl LargeRequests {
     /// Waits until all connections that have asked earlier are done. Calls `before_waiting` if there are any.
-    pub(crate) async fn admit_large_request(
+    pub(crate) async fn admit(
         &self,
         is_for_publish: bool,
+        bytes: usize,
         before_waiting: impl FnOnce(),
     ) -> Admission<'_> {
-        let queue = if is_for_publish { &self.large_requests.publishes } else { &self.large_requests.others };
+        let queue = &self.0[usize::from(is_for_publish)][usize::from(bytes > SHORT_BYTES_MAX)];
         if queue.available_permits() == 0 {
             before_waiting();
         }
@@ -81,5 +85,24 @@ impl Shard {
             is_for_publish,
             has_run: false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    /// A message of 200 kB waited for seconds behind slow uploads of several megabytes.
+    #[test]
+    fn a_request_waits_only_for_others_of_its_kind() {
+        let queues = LargeRequests::default();
+        let admit = |is_for_publish, bytes| queues.admit(is_for_publish, bytes, || ()).now_or_never();
+        let long = admit(true, 6_000_000);
+        assert!(admit(true, 2_000_000).is_none());
+        assert!(admit(true, 200_000).is_some() && admit(false, 6_000_000).is_some());
+        drop(long);
+        assert!(admit(true, 2_000_000).is_some());
     }
 }

@@ -70,7 +70,7 @@ pub struct Shard {
     pub(crate) monitors: Monitors,
     /// Memory of connections outside of the hub.
     pub(crate) memory_account: MemoryAccount,
-    large_requests: LargeRequests,
+    pub(crate) large_requests: LargeRequests,
     /// Entries for the other shards, sent at the end of the turn.
     pub(crate) outgoing: RefCell<Vec<Vec<Envelope>>>,
     flusher: RefCell<Option<Waker>>,
