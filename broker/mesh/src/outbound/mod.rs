@@ -182,17 +182,19 @@ impl<T> Outbound<T> {
         }
     }
 
-    fn measure_majority(&mut self, now: Nanos) {
+    /// The age of the oldest message that the majority lacks.
+    fn majority_lag(&self, now: Nanos) -> Nanos {
         let first_lacked = (self.held_by_majority() + 1).saturating_sub(self.first_unanswered());
-        let time = self
-            .pending
-            .get(first_lacked as usize)
-            .map_or(0, |pending| now.saturating_sub(pending.published));
+        self.pending.get(first_lacked as usize).map_or(0, |pending| now.saturating_sub(pending.published))
+    }
+
+    fn measure_majority(&mut self, now: Nanos) {
+        let time = self.majority_lag(now);
         self.is_congested |= time >= self.settings.slow();
         for index in 0..self.peers.len() {
             let lag = self.lag_of(&self.peers[index], now);
             let peer = &mut self.peers[index];
-            peer.majority_time = peer.majority_time.max(time).min(lag);
+            peer.majority_time = peer.majority_time.min(lag).max(time);
         }
     }
 
@@ -356,7 +358,9 @@ impl<T> Outbound<T> {
         let is_slow = |goal: Goal| {
             // A peer that frees a step of the backlog in each grace period lets nobody wait longer. A burst must not remove it.
             let steps = (goal.bytes / self.settings.step_bytes()) as Nanos;
-            let allowed = self.settings.slow().max(8 * peer.majority_time).max(steps * self.settings.grace);
+            // A flood can begin between two ticks.
+            let majority_time = peer.majority_time.max(self.majority_lag(now));
+            let allowed = self.settings.slow().max(8 * majority_time).max(steps * self.settings.grace);
             peer.acked + 1 < goal.end.next.min(self.first_unanswered())
                 && now >= goal.end.at + allowed
                 && 2 * (peer.acked - goal.acked) <= self.held_by_majority().saturating_sub(goal.held)

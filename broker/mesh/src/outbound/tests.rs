@@ -209,6 +209,16 @@ fn a_peer_that_pauses_during_a_flood_is_not_reported_at_once() {
     assert_eq!([SLOW - 1, SLOW].map(|time| outbound.is_filled_by_a_peer(GRACE + time)), [false, true]);
 }
 
+/// A flood slowed all peers at once. The one that lacked the last answered message was reported before a tick had measured the others.
+#[test]
+fn a_peer_is_not_reported_while_the_majority_stands_still_too() {
+    let mut outbound = outbound(&[2, 3], &[1, 2, 3]);
+    outbound.publish("a".into(), 0, 0, 0);
+    leave_behind(&mut outbound, 0);
+    fill(&mut outbound, 2 * GRACE);
+    assert!(!outbound.is_filled_by_a_peer(GRACE + SLOW));
+}
+
 /// The other nodes complete its messages if this node must leave.
 #[test]
 fn messages_that_a_dropped_peer_lacks_are_not_stable() {
