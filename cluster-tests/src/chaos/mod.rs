@@ -232,9 +232,7 @@ impl Chaos {
             self.note("it lasts");
             std::thread::sleep(self.cluster.settings.lease + 3 * self.cluster.settings.eviction);
         }
-        self.flood = None;
-        let overloaded = faults.iter().flat_map(|fault| fault.overloads(nodes));
-        self.cluster.overloaded.extend(overloaded.map(|node| Period { node, from, to: Instant::now() }));
+        self.end_overload(&faults, from);
         self.random.shuffle(&mut faults);
         for fault in &faults {
             fault.end(&mut self.cluster);
@@ -245,6 +243,13 @@ impl Chaos {
         }
         self.wait_until_back();
         self.judge_service(&service, &faults);
+    }
+
+    /// Ends a flood, and records which nodes have held back their publishers since these faults began.
+    fn end_overload(&mut self, faults: &[Fault], from: Instant) {
+        self.flood = None;
+        let overloaded = faults.iter().flat_map(|fault| fault.overloads(self.settings.nodes));
+        self.cluster.overloaded.extend(overloaded.map(|node| Period { node, from, to: Instant::now() }));
     }
 
     fn judge_service(&mut self, service: &Service, faults: &[Fault]) {

@@ -1,6 +1,6 @@
 //! A cluster that grows by two nodes and shrinks again during faults.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{Chaos, Fault};
 use crate::{Cluster, PATIENCE, eventually};
@@ -17,7 +17,7 @@ impl Chaos {
         *self.tally.faults.entry("two join and leave".to_owned()).or_default() += 1;
         self.note("two nodes join");
         let fault = self.any_that_stays();
-        let is_before = self.random.bool();
+        let (is_before, from) = (self.random.bool(), Instant::now());
         if is_before {
             self.begin(&fault);
         }
@@ -31,6 +31,7 @@ impl Chaos {
         }
         self.last();
         let all: Vec<usize> = (0..nodes + 2).collect();
+        self.end_overload(std::slice::from_ref(&fault), from);
         self.make_good(&fault, &all);
         self.cluster.wait("the newcomers vote", || self.has_voters(nodes + 2).then_some(()));
         self.note("they leave");
