@@ -327,6 +327,11 @@ impl<T> Outbound<T> {
         Some(oldest.published + self.settings.grace)
     }
 
+    /// Whether the majority was slow, and not all peers have caught up since.
+    pub fn is_congested(&self) -> bool {
+        self.is_congested
+    }
+
     /// Whether publishers must wait, because a peer has too many unacknowledged bytes or the node is congested.
     pub fn is_full(&self) -> bool {
         self.ring.needed_bytes() > self.settings.unacked_bytes_max || self.is_congested

@@ -65,7 +65,11 @@ impl<S: FirstShard> Plane<S> {
                 state.exchange.keep_recent(now);
             }
             state.exchange.tick(now);
-            self.warn_of_lags(state.exchange.lags(now), &mut warned);
+            self.warn_of_lags(
+                state.exchange.lags(now),
+                state.exchange.outbound().is_congested(),
+                &mut warned,
+            );
             state.exchange.events(now).for_each(|event| self.outlet.tell(event));
             self.outlet.hold(state.exchange.holdings(now));
             drop(state);
@@ -78,12 +82,17 @@ impl<S: FirstShard> Plane<S> {
     }
 
     /// Reports the lag of the peers, and logs a warning long before one must leave the view. `warned`
-    /// contains the peers with a warning.
-    fn warn_of_lags(&self, lags: impl Iterator<Item = (u64, Lag)>, warned: &mut BTreeSet<u64>) {
+    /// contains the peers with a warning. In a congestion, no peer is the cause.
+    fn warn_of_lags(
+        &self,
+        lags: impl Iterator<Item = (u64, Lag)>,
+        is_congested: bool,
+        warned: &mut BTreeSet<u64>,
+    ) {
         let lags: BTreeMap<u64, Lag> = lags.collect();
         warned.retain(|node| lags.get(node).is_some_and(|lag| lag.time > 0));
         for (node, lag) in lags.iter().filter(|(_, lag)| lag.time >= self.settings.eviction / 4) {
-            if warned.insert(*node) {
+            if !is_congested && warned.insert(*node) {
                 let (messages, ms) = (lag.messages, lag.time / 1_000_000);
                 let limit_ms = self.settings.eviction / 1_000_000;
                 tracing::warn!(
