@@ -271,6 +271,17 @@ fn a_narrow_path_delays_streams_and_drops_datagrams() {
     assert_eq!(world.arrived.len() - before, 11, "those that fit the queue, and the one that fills it");
 }
 
+/// The messages of a dead process occupied the path for a minute, and its successor seemed unable to enter the view.
+#[test]
+fn a_backlog_ends_with_its_link() {
+    let mut world = World::new(2, 1);
+    world.path(0, 1, |path| Path { bytes_per_second: 1000, ..path });
+    (0..1000).for_each(|message| assert!(world.send(0, 1, Stream::Single, message)));
+    world.alive(0, false);
+    world.run(2 * SECOND);
+    assert_eq!(world.network.backlog(world.now, 0, 1), 0);
+}
+
 #[test]
 fn datagrams_are_lost_and_duplicated() {
     let mut world = World::new(2, 1);

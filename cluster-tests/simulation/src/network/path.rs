@@ -166,6 +166,7 @@ impl<M> Lane<M> {
 
     /// The link is lost, with its waiting messages.
     pub(super) fn reset(&mut self) {
+        (self.free_at, self.urgent_free_at) = (0, 0);
         self.streams.clear();
         self.held.clear();
     }
