@@ -49,6 +49,8 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
     let before = cluster.status(0).expect("answers");
     let (publishers, subscribers) = clients_of(&[0, 1, 2]);
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
+    // Up to version 0.1.0, nodes can fence themselves if the founder restarts within three eviction times of the cluster's formation.
+    scenario.work_for(4 * scenario.cluster.settings.eviction);
     roll(&mut scenario, None);
     roll(&mut scenario, Some(&previous));
     let after = scenario.cluster.status(0).expect("answers");
