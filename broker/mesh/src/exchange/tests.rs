@@ -325,8 +325,8 @@ fn messages_are_numbered_only_in_a_view() {
 fn a_peer_that_lacks_a_message_is_reported_and_given_up_much_later() {
     let mut exchange = one_of_three([1, 2, 3].into(), 0);
     exchange.publish(Bytes::from_static(b"x"), 1, 0);
-    exchange.tick(100);
     assert!(exchange.ack((2, 20), 1, &[0]));
+    exchange.tick(100);
     exchange.complete(SETTINGS.grace, &mut Vec::new());
     assert_eq!(reported(&exchange, EVICTION + 99), []);
     assert_eq!(reported(&exchange, EVICTION + 100), [3]);
