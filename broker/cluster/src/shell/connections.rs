@@ -227,9 +227,8 @@ impl ClusterNode {
 
     /// A new process only has the log from its disk.
     fn note_run(&self, peer: &PeerIdentity) {
-        if let Some(state) = self.state() {
-            self.peers.retain(|node| state.members.contains_key(&node));
-        }
+        // A new node links to members before its log names them.
+        self.peers.retain(|node| !self.knows_as_removed(node));
         if self.peers.has_restarted(peer)
             && let Some(membership) = self.membership.get()
         {
