@@ -39,8 +39,8 @@ fn three() -> (Scenario, usize) {
     start(ClusterSettings::with_default_times(3))
 }
 
-fn set_all_disks(scenario: &Scenario, sync: Duration) {
-    scenario.cluster.nodes.iter().for_each(|node| node.set_sync_delay(sync));
+fn set_all_disks(cluster: &Cluster, sync: Duration) {
+    cluster.nodes.iter().for_each(|node| node.set_sync_delay(sync));
 }
 
 /// Ends all faults. The healthy nodes must have kept all their clients, and no node may have broken a promise.
@@ -49,7 +49,7 @@ fn assert_served(mut scenario: Scenario, healthy: &[usize]) {
         healthy.iter().map(|node| scenario.cluster.nodes[*node].metric("carillon_fences_total")).collect()
     };
     assert_eq!(fences(&scenario), vec![Some(0.0); healthy.len()], "fences of {healthy:?}");
-    set_all_disks(&scenario, Duration::ZERO);
+    set_all_disks(&scenario.cluster, Duration::ZERO);
     scenario.recover();
     assert_eq!(fences(&scenario), vec![Some(0.0); healthy.len()], "fences of {healthy:?} in the recovery");
     let (_cluster, history) = scenario.finish();
@@ -140,7 +140,7 @@ fn a_thin_uplink_evicts_no_receiver() {
 fn slow_disks_and_a_stopping_leader_fence_no_follower() {
     let (mut scenario, leader) = three();
     let healthy = scenario.others(&[leader]);
-    set_all_disks(&scenario, ms(500));
+    set_all_disks(&scenario.cluster, ms(500));
     assert_eq!(scenario.cluster.nodes[leader].terminate(), Some(0));
     scenario.cluster.wait_until_serving(&healthy);
     // Without the old leader, too, the others elect one of them and commit.
@@ -157,7 +157,7 @@ fn slow_disks_and_a_stopping_leader_fence_no_follower() {
 fn slow_disks_and_large_entries_depose_no_leader() {
     let (scenario, leader) = three();
     let (before, text) = (term(&scenario, leader), "x".repeat(600_000));
-    set_all_disks(&scenario, ms(400));
+    set_all_disks(&scenario.cluster, ms(400));
     let end = Instant::now() + LONG;
     thread::scope(|scope| {
         for addr in scenario.cluster.client_addrs() {
@@ -184,10 +184,10 @@ fn a_stall_of_all_disks_fences_no_node() {
     scenario.cluster.nodes[(leader + 1) % 3].set_sync_delay(SlowDisk::HUNG);
     Wire::connect(scenario.cluster.nodes[leader].client).ask(&["set", "key", "value"]);
     scenario.work_for(ms(200));
-    set_all_disks(&scenario, SlowDisk::HUNG);
+    set_all_disks(&scenario.cluster, SlowDisk::HUNG);
     scenario.work_for(LONG);
     assert_publishes(&scenario, &[0, 1, 2]);
-    set_all_disks(&scenario, Duration::ZERO);
+    set_all_disks(&scenario.cluster, Duration::ZERO);
     load.take();
     scenario.cluster.wait("the load continues", || (load.take().count > 0).then_some(()));
     drop(load);
@@ -247,7 +247,7 @@ fn a_hung_disk_is_reported_although_nothing_is_written() {
 fn large_changes_during_a_stall_end_no_process() {
     let (scenario, _) = start(ClusterSettings { is_direct: true, ..ClusterSettings::with_default_times(5) });
     let text = "x".repeat(15_000_000);
-    set_all_disks(&scenario, SlowDisk::HUNG);
+    set_all_disks(&scenario.cluster, SlowDisk::HUNG);
     thread::scope(|scope| {
         for addr in scenario.cluster.client_addrs() {
             let (mut client, text) = (Wire::connect(addr), &text);
@@ -257,7 +257,7 @@ fn large_changes_during_a_stall_end_no_process() {
             });
         }
         scenario.work_for(Duration::from_secs(2));
-        set_all_disks(&scenario, Duration::ZERO);
+        set_all_disks(&scenario.cluster, Duration::ZERO);
     });
     assert_served(scenario, &[0, 1, 2, 3, 4]);
 }
@@ -271,7 +271,7 @@ fn writers_wait_in_a_stall_and_hold_up_no_publisher() {
     cluster.nodes[0].add_flag("--clients-bytes-max", "8MiB");
     cluster.start();
     let (addr, text) = (cluster.nodes[0].client, &"x".repeat(500_000));
-    cluster.nodes.iter().for_each(|node| node.set_sync_delay(SlowDisk::HUNG));
+    set_all_disks(&cluster, SlowDisk::HUNG);
     thread::scope(|scope| {
         for _ in 0..30 {
             scope.spawn(move || {
@@ -283,7 +283,7 @@ fn writers_wait_in_a_stall_and_hold_up_no_publisher() {
         // Nothing shows that a client waits.
         thread::sleep(Duration::from_secs(2));
         assert_eq!(Wire::connect(addr).ask(&["publish", "files", text]), Value::Integer(0));
-        cluster.nodes.iter().for_each(|node| node.set_sync_delay(Duration::ZERO));
+        set_all_disks(&cluster, Duration::ZERO);
     });
 }
 

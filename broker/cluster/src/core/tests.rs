@@ -46,9 +46,10 @@ impl TestLeader {
         Self { core, role, state, links: [(2, VERSION), (3, VERSION)].into(), keys: NodeKeys::default() }
     }
 
-    fn outputs(&mut self, input: Input<()>) -> Vec<Output<()>> {
+    /// Calls `run` with the core and its present facts.
+    fn with_facts<T>(&mut self, run: impl FnOnce(&mut Core, Facts<'_>) -> T) -> T {
         let Self { core, role, state, links, keys } = self;
-        let (log, logs, mut outputs) = (LogPositions::default(), &DurableLogs::default(), Vec::new());
+        let (log, logs) = (LogPositions::default(), &DurableLogs::default());
         let facts = Facts {
             now: 1,
             unix_ms: 99,
@@ -64,7 +65,12 @@ impl TestLeader {
             log,
             logs,
         };
-        core.handle(&facts, input, &mut || 10, &mut outputs);
+        run(core, facts)
+    }
+
+    fn outputs(&mut self, input: Input<()>) -> Vec<Output<()>> {
+        let mut outputs = Vec::new();
+        self.with_facts(|core, facts| core.handle(&facts, input, &mut || 10, &mut outputs));
         outputs
     }
 
@@ -232,29 +238,15 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
 /// An older member with a hung disk never learned of a new node, which waited for its stream for ever.
 #[test]
 fn an_older_member_needs_the_log_also_without_keys() {
-    let TestLeader { role, state, links, keys, .. } = &TestLeader::new();
-    let role = &Role { committed: 9, last_log_index: 9, matched: [(2, 9)].into(), ..role.clone() };
-    let facts = Facts {
-        now: 4000,
-        unix_ms: 0,
-        renewal_slack: 0,
-        role,
-        state,
-        keys,
-        has_resuming_clients: false,
-        links,
-        slow_links: &[],
-        holdings: &Holdings::default(),
-        write_time: 0,
-        log: LogPositions::default(),
-        logs: &DurableLogs::default(),
-    };
+    let mut node = TestLeader::new();
+    node.role = Role { committed: 9, last_log_index: 9, matched: [(2, 9)].into(), ..node.role };
     let accused = [Some(3), None].map(|epoch| {
         let mut reports = reports::Reports::new(1, settings().times, 0);
-        reports.advance(role, &state.view, 0);
+        reports.advance(&node.role, &node.state.view, 0);
         reports
             .note_request(LeaseRequest { node: 3, incarnation: 30, epoch, ..LeaseRequest::default() }, 4000);
-        reports.evidence(&facts).complaints.first().map(|complaint| complaint.about)
+        let evidence = node.with_facts(|_, facts| reports.evidence(&Facts { now: 4000, ..facts }));
+        evidence.complaints.first().map(|complaint| complaint.about)
     });
     assert_eq!(accused, [None, Some(3)]);
 }
@@ -262,36 +254,23 @@ fn an_older_member_needs_the_log_also_without_keys() {
 #[test]
 fn a_lease_and_a_round_wait_for_another_input_only_while_all_leases_are_fresh() {
     const MS: Nanos = 1_000_000;
-    let TestLeader { role, state, links, keys, .. } = &TestLeader::new();
     let times = LeaseTimes { lease: 2500 * MS, eviction: 3500 * MS };
-    let mut core = Core::new(CoreSettings { times, renewal: 150 * MS, ..settings() });
-    let (log, logs) = (LogPositions::default(), &DurableLogs::default());
+    let core = Core::new(CoreSettings { times, renewal: 150 * MS, ..settings() });
+    let mut leader = TestLeader { core, ..TestLeader::new() };
+    let view = leader.state.view.clone();
+    let is_lease =
+        |output: &Output<()>| matches!(output, Output::Ask { request: request::Kind::Lease(_), .. });
     // Returns whether it asks for its lease, and its next wake-up.
     let mut at = |ms: u64, input: Input<()>| {
-        let (now, renewal_slack, has_resuming_clients) = (ms * MS, 120 * MS, false);
-        let facts = Facts {
-            now,
-            unix_ms: 0,
-            renewal_slack,
-            role,
-            state,
-            keys,
-            has_resuming_clients,
-            links,
-            slow_links: &[],
-            holdings: &Holdings::default(),
-            write_time: 0,
-            log,
-            logs,
-        };
-        let mut outputs = Vec::new();
-        core.handle(&facts, input, &mut || 10, &mut outputs);
-        let is_lease =
-            |output: &Output<()>| matches!(output, Output::Ask { request: request::Kind::Lease(_), .. });
-        (outputs.iter().any(is_lease), core.next_wake(&facts).map(|wake| wake / MS))
+        leader.with_facts(|core, facts| {
+            let facts = Facts { now: ms * MS, renewal_slack: 120 * MS, ..facts };
+            let mut outputs = Vec::new();
+            core.handle(&facts, input, &mut || 10, &mut outputs);
+            (outputs.iter().any(is_lease), core.next_wake(&facts).map(|wake| wake / MS))
+        })
     };
     at(5000, Input::Role);
-    assert_eq!(at(5000, Input::View(state.view.clone())), (true, Some(5100)), "nobody has a lease");
+    assert_eq!(at(5000, Input::View(view)), (true, Some(5100)), "nobody has a lease");
     for node in [2, 3, 1] {
         let request = LeaseRequest {
             node,
