@@ -235,7 +235,7 @@ settings! {
     }
     /// Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued
     /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Above an
-    /// eighth of it in requests, large ones are read one at a time. 0 means
+    /// eighth of it in requests, large ones take turns. 0 means
     /// half of the memory of the machine or container.
     clients_bytes_max: u64 = 0, {
         group: Group::Limits,
