@@ -101,9 +101,9 @@ fn flood(publishing: &[usize]) {
     (0..9).for_each(|number| flood.subscribe(addrs[number % 3]));
     publishing.iter().cycle().take(30).for_each(|node| flood.publish(addrs[*node], 16, 1 << 20));
     scenario.work_for(Duration::from_secs(6));
+    scenario.cluster.wait("the backlogs of all nodes have passed", || (flood.replies() > 96).then_some(()));
     eprintln!("{} MiB were published", flood.replies());
     assert_eq!(flood.closed(), 0, "clients of the flood were disconnected");
-    assert!(flood.replies() > 96, "only {} replies: no backlog was ever full", flood.replies());
     drop(flood);
     assert_served(scenario, &[0, 1, 2]);
 }

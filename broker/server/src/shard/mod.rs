@@ -319,10 +319,9 @@ impl Shard {
         for &seat in &*seats {
             if let Some(connection) = self.connections.get(seat) {
                 connection.note_written();
-                if connection.is_write_blocked.get() {
-                    // Its task already waits for the socket.
-                    self.close_if_outbox_is_full(&connection);
-                } else {
+                // The task of a blocked connection waits for the socket. A subscriber that is far behind has no time for that.
+                if !connection.is_write_blocked.get() || self.is_far_behind(seat) {
+                    connection.is_write_blocked.set(false);
                     self.write(&connection);
                 }
             }

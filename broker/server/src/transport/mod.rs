@@ -5,7 +5,7 @@ pub(crate) mod tls;
 use std::{
     io::{self, IoSlice},
     net::SocketAddr,
-    os::fd::AsRawFd,
+    os::fd::{AsFd, AsRawFd},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -219,11 +219,11 @@ impl Stream {
 
     pub(crate) fn try_write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match (self, slices) {
-            (Self::Tcp(stream), [slice]) => stream.try_write(slice),
-            (Self::Tcp(stream), _) => stream.try_write_vectored(slices),
+            (Self::Tcp(stream), [slice]) => or_ask_kernel(stream.try_write(slice), stream, slices),
+            (Self::Tcp(stream), _) => or_ask_kernel(stream.try_write_vectored(slices), stream, slices),
             (Self::Tls(stream), _) => stream.try_write(slices),
-            (Self::Unix(stream), [slice]) => stream.try_write(slice),
-            (Self::Unix(stream), _) => stream.try_write_vectored(slices),
+            (Self::Unix(stream), [slice]) => or_ask_kernel(stream.try_write(slice), stream, slices),
+            (Self::Unix(stream), _) => or_ask_kernel(stream.try_write_vectored(slices), stream, slices),
             (Self::Pipe(_), _) => unreachable!("what waits for it is handed over in pieces"),
         }
     }
@@ -258,6 +258,21 @@ impl Stream {
             pipe.finish();
             Ok(())
         })
+    }
+}
+
+/// Repeats a write that the runtime has refused. It takes a socket for full until it checks all sockets again, after 61 tasks. In a flood
+/// of large messages, that is 100 ms later.
+fn or_ask_kernel(
+    written: io::Result<usize>,
+    socket: &impl AsFd,
+    slices: &[IoSlice<'_>],
+) -> io::Result<usize> {
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            SockRef::from(socket).send_vectored(slices)
+        }
+        other => other,
     }
 }
 

@@ -14,6 +14,8 @@ use std::{
 use rustls::{ServerConfig, ServerConnection};
 use tokio::net::TcpStream;
 
+use crate::transport::or_ask_kernel;
+
 /// Limit for data that is encrypted or waits for encryption: a few TLS records of 16 KiB. The rest waits in
 /// the outbox.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
@@ -43,11 +45,11 @@ impl io::Read for NonBlocking<'_> {
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        self.write_vectored(&[IoSlice::new(bytes)])
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(slices)
+        or_ask_kernel(self.0.try_write_vectored(slices), self.0, slices)
     }
 
     fn flush(&mut self) -> io::Result<()> {
