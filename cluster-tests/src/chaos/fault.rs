@@ -217,8 +217,11 @@ impl Fault {
     }
 
     /// The nodes whose publishers may have to wait until it ends.
-    pub fn overloads(&self, nodes: usize) -> Vec<usize> {
+    pub fn overloads(&self, nodes: usize, has_large_messages: bool) -> Vec<usize> {
         match self {
+            // A link that loses a fifth of its datagrams carries about 50 KB/s: seconds for the messages of one publisher.
+            Self::Bad(_) if has_large_messages => (0..nodes).collect(),
+            Self::BadNode(node, _) if has_large_messages => vec![*node],
             Self::Narrow(node, _) | Self::ThinUplink(node, _) => vec![*node],
             Self::Flood(_) => (0..nodes).collect(),
             _ => Vec::new(),

@@ -83,6 +83,8 @@ pub struct Chaos {
     until_long_cut: u32,
     /// The clients of a flood that lasts.
     flood: Option<Flood>,
+    /// Whether a publisher of this round sends messages of several datagrams.
+    has_large_messages: bool,
     /// Healthy nodes that were fenced in this round, explained.
     outages: Vec<String>,
     /// Statistics so far.
@@ -127,6 +129,7 @@ impl Chaos {
             random,
             until_long_cut,
             flood: None,
+            has_large_messages: false,
             outages: Vec::new(),
             tally,
             start,
@@ -147,6 +150,7 @@ impl Chaos {
     /// Runs one round. Returns the violations, explained.
     pub fn round(&mut self) -> Option<String> {
         let (publishers, subscribers) = setting::clients(&mut self.random, self.settings.nodes);
+        self.has_large_messages = publishers.iter().any(|plan| plan.payload_bytes == setting::LARGE_BYTES);
         let start = Instant::now();
         self.cluster.stopped.clear();
         self.cluster.overloaded.clear();
@@ -248,7 +252,8 @@ impl Chaos {
     /// Ends a flood, and records which nodes have held back their publishers since these faults began.
     fn end_overload(&mut self, faults: &[Fault], from: Instant) {
         self.flood = None;
-        let overloaded = faults.iter().flat_map(|fault| fault.overloads(self.settings.nodes));
+        let overloaded =
+            faults.iter().flat_map(|fault| fault.overloads(self.settings.nodes, self.has_large_messages));
         self.cluster.overloaded.extend(overloaded.map(|node| Period { node, from, to: Instant::now() }));
     }
 

@@ -40,6 +40,9 @@ impl ChaosSettings {
     }
 }
 
+/// The payload of one publisher in four.
+pub(super) const LARGE_BYTES: usize = 8192;
+
 /// Publishers and subscribers of all kinds on random nodes. In one of four rounds all publishers are on one
 /// node, so that only one side of a partition has publishers.
 pub(super) fn clients(random: &mut fastrand::Rng, nodes: usize) -> (Vec<PublisherPlan>, Vec<SubscriberPlan>) {
@@ -53,7 +56,7 @@ pub(super) fn clients(random: &mut fastrand::Rng, nodes: usize) -> (Vec<Publishe
             channels: vec!["news".into(), "nets".into(), "weather".into()],
             every: Duration::from_millis(random.u64(1..6)),
             in_flight: random.usize(1..40),
-            payload_bytes: if random.u32(0..4) == 0 { 8192 } else { 64 },
+            payload_bytes: if random.u32(0..4) == 0 { LARGE_BYTES } else { 64 },
             place: match only {
                 Some(only) => only,
                 None if node == 0 => NodeChoice::From(0),
