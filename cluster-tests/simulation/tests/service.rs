@@ -61,6 +61,15 @@ fn a_thin_uplink_evicts_no_receiver() {
     }
 }
 
+/// The links that a node had lacked during its restart made it the cause of its own complaint.
+#[test]
+fn a_restarted_node_is_not_blamed_for_a_slow_receiver() {
+    let [restarted, slow] = FOLLOWERS;
+    let restart = Fault { at: 4 * SECOND, ..fault(0, 1000, Kill(vec![restarted])) };
+    let kinds = [Impaired(slow, Way::In, Rate(16_000)), Flood(restarted)];
+    assert_service(&[slow], false, kinds.map(|kind| fault(0, 10_000, kind)).into_iter().chain([restart]));
+}
+
 #[test]
 fn slow_disks_and_a_stopping_leader_fence_no_follower() {
     let restart = fault(2000, 12_000, Leave(LEADER));

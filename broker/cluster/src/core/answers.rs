@@ -29,7 +29,7 @@ pub(super) fn answer<A>(
             leader.grant(request, views, cx).map_or_else(reply::Kind::Refusal, reply::Kind::Lease),
         ),
         request::Kind::Accuse(report) => {
-            leader.note_lag(&report, cx.facts.now);
+            leader.note_lag(&report, &cx.facts.state.view, cx.facts.now);
             Output::Reply(asker, reply::Kind::Done(DoneReply::default()))
         }
         request::Kind::Join(request) => match admit(request, cx) {

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use carillon_mesh::{Nanos, NodeIncarnation};
+use carillon_mesh::{Nanos, NodeIncarnation, View};
 use carillon_proto::peer::{AccuseRequest, EnterRequest, LeaseReply, LeaseRequest, Refusal, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
@@ -361,8 +361,8 @@ impl Leader {
     }
 
     /// Records a report about a lagging member. Publishers may be waiting for the ruling.
-    pub(super) fn note_lag(&mut self, report: &AccuseRequest, now: Nanos) {
-        if self.reports.note_accusation(report, now) {
+    pub(super) fn note_lag(&mut self, report: &AccuseRequest, view: &View, now: Nanos) {
+        if self.reports.note_accusation(report, view, now) {
             self.hurry();
         }
     }

@@ -15,16 +15,22 @@ struct Record {
     last_poor: Option<Nanos>,
 }
 
-/// The links of a member. A node that has restarted is another incarnation, with a clean record.
+/// The links of a member. A link has a clean record when either end has entered the view again.
 #[derive(Debug, Default)]
-pub(super) struct LinkWatch(BTreeMap<NodeIncarnation, Record>);
+pub(super) struct LinkWatch {
+    /// The member's own incarnation in the view.
+    own: Option<u64>,
+    records: BTreeMap<NodeIncarnation, Record>,
+}
 
 impl LinkWatch {
     /// Called when the view or the links of node `me` change, and before each report.
     pub(super) fn note(&mut self, me: u64, view: &View, facts: &Facts<'_>) {
-        self.0.retain(|(node, incarnation), _| view.has(*node, *incarnation));
+        let own = view.members.get(&me).copied();
+        self.records.retain(|(node, incarnation), _| own == self.own && view.has(*node, *incarnation));
+        self.own = own;
         for (&node, &incarnation) in view.members.iter().filter(|(node, _)| **node != me) {
-            let record = self.0.entry((node, incarnation)).or_default();
+            let record = self.records.entry((node, incarnation)).or_default();
             let is_missing = !facts.links.contains_key(&node);
             record.missing_since = is_missing.then(|| record.missing_since.unwrap_or(facts.now));
             if is_missing || facts.slow_links.contains(&node) {
@@ -44,6 +50,6 @@ impl LinkWatch {
     }
 
     fn nodes(&self, is_wanted: impl Fn(&Record) -> bool) -> Vec<u64> {
-        self.0.iter().filter(|(_, record)| is_wanted(record)).map(|((node, _), _)| *node).collect()
+        self.records.iter().filter(|(_, record)| is_wanted(record)).map(|((node, _), _)| *node).collect()
     }
 }

@@ -19,8 +19,10 @@ pub(super) struct Reports {
     times: LeaseTimes,
     /// The last request of each member of the view, with its time.
     requests: BTreeMap<NodeIncarnation, (Nanos, LeaseRequest)>,
-    /// By reporting node and lagging incarnation.
-    accusations: BTreeMap<(u64, NodeIncarnation), Nanos>,
+    /// The epoch in which this leader has first seen each member.
+    entered: BTreeMap<NodeIncarnation, u64>,
+    /// By reporting and lagging member.
+    accusations: BTreeMap<(NodeIncarnation, NodeIncarnation), Nanos>,
     /// How far the log was committed at earlier times, since it last stood still.
     committed: VecDeque<(Nanos, u64)>,
     /// The last time at which an entry was committed, or none waited.
@@ -34,6 +36,7 @@ impl Reports {
             leader,
             times,
             requests: BTreeMap::new(),
+            entered: BTreeMap::new(),
             accusations: BTreeMap::new(),
             committed: VecDeque::new(),
             flowed: 0,
@@ -51,8 +54,9 @@ impl Reports {
     }
 
     /// Returns whether the accusation is new.
-    pub(super) fn note_accusation(&mut self, report: &AccuseRequest, now: Nanos) -> bool {
-        self.accusations.insert((report.by, (report.node, report.incarnation)), now).is_none()
+    pub(super) fn note_accusation(&mut self, report: &AccuseRequest, view: &View, now: Nanos) -> bool {
+        let Some(&incarnation) = view.members.get(&report.by) else { return false };
+        self.accusations.insert(((report.by, incarnation), (report.node, report.incarnation)), now).is_none()
     }
 
     /// Records how far the log is committed, and drops what is outdated. Called several times in each eviction time.
@@ -71,10 +75,10 @@ impl Reports {
             self.committed.pop_front();
         }
         self.requests.retain(|(node, incarnation), _| view.has(*node, *incarnation));
-        self.accusations.retain(|(by, (node, incarnation)), said| {
-            now.saturating_sub(*said) < eviction / 2
-                && view.members.contains_key(by)
-                && view.has(*node, *incarnation)
+        let since = |member| (member, self.entered.get(&member).copied().unwrap_or(view.epoch));
+        self.entered = view.members.iter().map(|(node, incarnation)| since((*node, *incarnation))).collect();
+        self.accusations.retain(|(by, about), said| {
+            now.saturating_sub(*said) < eviction / 2 && view.has(by.0, by.1) && view.has(about.0, about.1)
         });
     }
 
@@ -123,11 +127,16 @@ impl Reports {
             let by = request.node;
             evidence.witnesses.insert(by);
             applied.extend(request.applied.map(|applied| (by, applied)));
-            for &other in request.unlinked.iter().chain(&request.poor_links).filter(is_in) {
+            // A report from before a member entered is about an earlier incarnation.
+            let is_meant = |other: &&u64| {
+                let since = state.view.members.get(*other).and_then(|its| self.entered.get(&(**other, *its)));
+                since.is_some_and(|since| request.epoch.is_none_or(|epoch| epoch >= *since))
+            };
+            for &other in request.unlinked.iter().chain(&request.poor_links).filter(is_meant) {
                 evidence.poor_links.entry(by).or_default().insert(other);
                 evidence.poor_links.entry(other).or_default().insert(by);
             }
-            let unlinked = request.unlinked.iter().filter(is_in);
+            let unlinked = request.unlinked.iter().filter(is_meant);
             evidence.complaints.extend(unlinked.map(|&about| Complaint {
                 by,
                 about,
@@ -135,7 +144,7 @@ impl Reports {
             }));
         }
         let accusations = self.accusations.keys();
-        evidence.complaints.extend(accusations.map(|&(by, (about, _))| Complaint {
+        evidence.complaints.extend(accusations.map(|&((by, _), (about, _))| Complaint {
             by,
             about,
             trouble: Trouble::Messages,
@@ -192,6 +201,18 @@ mod tests {
         (0..9000).step_by(100).for_each(|now| reports.advance(&log(5, 6), &View::default(), now));
         reports.advance(&log(6, 6), &View::default(), 9000);
         assert_eq!([9000, 12_500].map(|now| reports.committed_ago(TIMES.eviction, now)), [0, 6]);
+    }
+
+    /// A sender that was the cause of its own complaint entered again at once, and was condemned for the same complaint.
+    #[test]
+    fn an_accusation_ends_with_the_incarnation_that_made_it() {
+        let view = |sender: u64| View { members: [(2, sender), (3, 30)].into(), ..View::default() };
+        let mut reports = Reports::new(1, TIMES, 0);
+        reports.note_accusation(&AccuseRequest { by: 2, node: 3, incarnation: 30 }, &view(20), 0);
+        reports.advance(&log(5, 5), &view(20), 100);
+        assert!(reports.may_lack_messages((3, 30), 100));
+        reports.advance(&log(6, 6), &view(21), 200);
+        assert!(!reports.may_lack_messages((3, 30), 200));
     }
 
     /// In its first eviction time, a leader let every node enter, however much of the log it lacked. Later it let a node enter that was just
