@@ -224,6 +224,12 @@ fn a_witness_may_restart_during_a_completion() {
     assert_kept(Mode::Mixed, 719);
 }
 
+/// A node that the majority needed still applied late after its fault had ended, and the simulation expected its eviction.
+#[test]
+fn a_late_application_of_the_log_outlasts_its_fault() {
+    assert_kept(Mode::Mixed, 7231);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

@@ -111,17 +111,17 @@ impl<C> Raft<C> {
     pub(super) fn learn_committed(&mut self, now: Nanos, node: usize, len: u64) {
         let of = &mut self.nodes[node];
         of.committed = of.committed.max(len);
-        if of.committed > of.applied && !of.is_apply_planned {
-            of.is_apply_planned = true;
+        if of.committed > of.applied && of.applies_at.is_none() {
             let (min, max) = of.apply_lag;
             let at = now + min + below(&mut self.rng, max.saturating_sub(min));
+            of.applies_at = Some(at);
             self.at(at, node, Kind::Apply);
         }
     }
 
     pub(super) fn apply(&mut self, now: Nanos, node: usize) {
         let of = &mut self.nodes[node];
-        of.is_apply_planned = false;
+        of.applies_at = None;
         let (id, from, to) = (of.id, of.applied, of.committed);
         if from >= to {
             return;

@@ -205,6 +205,12 @@ impl<C> Raft<C> {
         self.nodes[node].apply_lag = lag;
     }
 
+    /// Whether a node still waits because of an earlier, longer delay before it applies entries.
+    pub(crate) fn still_applies_late(&self, now: Nanos, id: u64) -> bool {
+        let node = &self.nodes[self.index(id)];
+        node.applies_at.is_some_and(|at| at > now + node.apply_lag.1)
+    }
+
     /// Processes a planned event. For a paused node, call it after the pause.
     pub fn handle(&mut self, now: Nanos, event: Event<C>) {
         let Event { node, boot, kind } = event;

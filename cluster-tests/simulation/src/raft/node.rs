@@ -36,7 +36,8 @@ pub(super) struct Node<C> {
     pub(super) saved: u64,
     /// The next application comes from a snapshot.
     pub(super) has_snapshot: bool,
-    pub(super) is_apply_planned: bool,
+    /// When it will apply the committed entries.
+    pub(super) applies_at: Option<Nanos>,
     pub(super) apply_lag: (Nanos, Nanos),
     /// The leader whose heartbeats arrive.
     pub(super) contact: Option<usize>,
@@ -118,7 +119,7 @@ impl<C> Node<C> {
             removed: 0,
             saved: 0,
             has_snapshot: false,
-            is_apply_planned: false,
+            applies_at: None,
             apply_lag,
             contact: None,
             touched: None,
@@ -198,7 +199,7 @@ impl<C> Node<C> {
         self.vote = self.synced_vote;
         self.truncate(self.synced);
         (self.committed, self.applied, self.in_snapshot, self.removed) = (0, 0, 0, 0);
-        (self.has_snapshot, self.is_apply_planned) = (false, false);
+        (self.has_snapshot, self.applies_at) = (false, None);
         (self.contact, self.touched, self.has_lease) = (None, None, false);
         (self.is_behind, self.leader) = (false, None);
         (self.candidate, self.pre_candidate) = (None, None);

@@ -339,6 +339,7 @@ impl World {
         }
         let is_well = |voter: u64| {
             self.host_with(voter).is_some_and(|host| serving.contains(&host) && self.hosts[host].faults == 0)
+                && !self.raft.still_applies_late(self.now, voter)
         };
         let mut processes = serving.iter().filter_map(|host| self.hosts[*host].process.as_ref());
         let can_evict =
