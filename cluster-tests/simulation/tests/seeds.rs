@@ -230,6 +230,12 @@ fn a_late_application_of_the_log_outlasts_its_fault() {
     assert_kept(Mode::Mixed, 7231);
 }
 
+/// The voters that had stored a message left for good. The remaining one lacked it, and vouched for itself.
+#[test]
+fn a_message_with_a_reply_outlasts_the_voters_that_stored_it() {
+    assert_kept(Mode::Mixed, 7917);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

@@ -474,7 +474,13 @@ impl Lifecycle {
     fn take_finding(&mut self, event: PlaneEvent, now: Nanos, actions: &mut Vec<Action>) -> Option<Leaving> {
         let Phase::In(stay) = &self.phase else { return None };
         match event {
-            PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } if by != self.incarnation => {}
+            PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } | PlaneEvent::Stranded { by }
+                if by != self.incarnation => {}
+            PlaneEvent::Stranded { .. } => {
+                let reason =
+                    "the voters have changed, and the messages of this node do not reach the new ones";
+                return Some(Leaving { reason: reason.to_owned(), is_unwanted: false });
+            }
             PlaneEvent::Hole { node, reason, .. } => {
                 return Some(Leaving {
                     reason: format!("messages of the departed node {node} are, or may be, lost: {reason}"),

@@ -15,6 +15,11 @@ pub enum PlaneEvent {
         /// Its incarnation.
         incarnation: u64,
     },
+    /// New voters lack messages with a reply, and would vouch for each other. This node must leave, so that they complete its messages.
+    Stranded {
+        /// The incarnation of this node that has sent them.
+        by: u64,
+    },
     /// Messages of a departed node are, or may be, lost to this node, which must be fenced.
     Hole {
         /// The incarnation of this node that lacks them.
@@ -51,7 +56,8 @@ impl<T> Exchange<T> {
     pub fn events(&self, now: Nanos) -> impl Iterator<Item = PlaneEvent> {
         let by = self.incarnation;
         let peers = self.outbound.laggards(now).chain(self.late_witnesses(now)).filter(|_| self.is_in());
-        peers.map(move |(node, incarnation)| PlaneEvent::Lags { by, node, incarnation })
+        let stranded = self.outbound.is_stranded(now).then_some(PlaneEvent::Stranded { by });
+        peers.map(move |(node, incarnation)| PlaneEvent::Lags { by, node, incarnation }).chain(stranded)
     }
 
     /// Whether the [`events`](Self::events) cannot wait for the next tick: publishers would wait. True once for each tick.

@@ -342,7 +342,7 @@ fn a_peer_that_lacks_a_message_is_reported_and_given_up_much_later() {
 fn reported(exchange: &Exchange<u32>, now: Nanos) -> Vec<u64> {
     let node = |event| match event {
         PlaneEvent::Lags { node, .. } => node,
-        other @ PlaneEvent::Hole { .. } => panic!("{other:?}"),
+        other => panic!("{other:?}"),
     };
     exchange.events(now).map(node).collect()
 }

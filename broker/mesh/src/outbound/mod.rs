@@ -353,6 +353,17 @@ impl<T> Outbound<T> {
         })
     }
 
+    /// Whether a majority of the voters has lacked a message with a reply for the eviction time. Only new voters can: those that stored it
+    /// have lost their votes.
+    pub fn is_stranded(&self, now: Nanos) -> bool {
+        let has_lacked = |peer: &Peer| {
+            peer.acked + 1 < self.first_unanswered()
+                && (peer.is_given_up || self.lag_of(peer, now) >= self.settings.eviction)
+        };
+        self.voters
+            .have_majority(|voter| self.peers.iter().any(|peer| peer.node == voter && has_lacked(peer)))
+    }
+
     /// Whether publishers will soon wait for a peer that is less than half as fast as the majority, and needs eight times as long.
     pub fn is_filled_by_a_peer(&self, now: Nanos) -> bool {
         self.peers.iter().any(|peer| !peer.is_given_up && self.fills_backlog(peer, now))

@@ -64,6 +64,22 @@ fn after_the_grace_a_majority_is_enough_until_the_slow_node_has_caught_up() {
     assert!(completed(&mut outbound, GRACE + 2).is_empty(), "node 3 has caught up: it is waited for again");
 }
 
+#[test]
+fn a_sender_is_stranded_when_a_majority_of_new_voters_lacks_a_message_with_a_reply() {
+    let mut outbound = outbound(&[2, 3, 4], &[1, 2, 3]);
+    outbound.publish("a".into(), 0, 100, 0);
+    outbound.tick(0);
+    assert!(!outbound.is_stranded(EVICTION), "it has no reply");
+    assert!(outbound.ack(2, 20, 1, &[1]));
+    assert_eq!(completed(&mut outbound, GRACE), [(100, 1)]);
+    install(&mut outbound, &[3, 4], &[1, 2, 3]);
+    assert!(!outbound.is_stranded(EVICTION), "node 3 needs this node to vouch for it");
+    install(&mut outbound, &[3, 4], &[1, 3, 4]);
+    assert_eq!([EVICTION - 1, EVICTION].map(|now| outbound.is_stranded(now)), [false, true]);
+    assert!(outbound.ack(4, 40, 1, &[1]));
+    assert!(!outbound.is_stranded(EVICTION));
+}
+
 /// It had to have all messages at one moment. Under constant load this never happened, and replies lacked its receivers for ever.
 #[test]
 fn a_slow_node_catches_up_under_constant_load() {
