@@ -477,8 +477,7 @@ impl Lifecycle {
             PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } | PlaneEvent::Stranded { by }
                 if by != self.incarnation => {}
             PlaneEvent::Stranded { .. } => {
-                let reason =
-                    "the voters have changed, and the messages of this node do not reach the new ones";
+                let reason = "the voters have changed, and most of them lack messages of this node";
                 return Some(Leaving { reason: reason.to_owned(), is_unwanted: false });
             }
             PlaneEvent::Hole { node, reason, .. } => {

@@ -19,8 +19,8 @@ pub(super) struct Reports {
     times: LeaseTimes,
     /// The last request of each member of the view, with its time.
     requests: BTreeMap<NodeIncarnation, (Nanos, LeaseRequest)>,
-    /// The epoch in which this leader has first seen each member.
-    entered: BTreeMap<NodeIncarnation, u64>,
+    /// The incarnation of each member, and the epoch in which this leader has first seen it.
+    entered: BTreeMap<u64, (u64, u64)>,
     /// By reporting and lagging member.
     accusations: BTreeMap<(NodeIncarnation, NodeIncarnation), Nanos>,
     /// How far the log was committed at earlier times, since it last stood still.
@@ -75,8 +75,10 @@ impl Reports {
             self.committed.pop_front();
         }
         self.requests.retain(|(node, incarnation), _| view.has(*node, *incarnation));
-        let since = |member| (member, self.entered.get(&member).copied().unwrap_or(view.epoch));
-        self.entered = view.members.iter().map(|(node, incarnation)| since((*node, *incarnation))).collect();
+        self.entered.retain(|node, (incarnation, _)| view.has(*node, *incarnation));
+        for (&node, &incarnation) in &view.members {
+            self.entered.entry(node).or_insert((incarnation, view.epoch));
+        }
         self.accusations.retain(|(by, about), said| {
             now.saturating_sub(*said) < eviction / 2 && view.has(by.0, by.1) && view.has(about.0, about.1)
         });
@@ -108,6 +110,11 @@ impl Reports {
             .map(|(_, request)| request)
     }
 
+    /// Whether a request is from a view with the present incarnation of a member. Otherwise its links may be those of an earlier one.
+    fn knows(&self, request: &LeaseRequest, node: u64) -> bool {
+        self.entered.get(&node).is_some_and(|(_, since)| request.epoch.is_none_or(|epoch| epoch >= *since))
+    }
+
     /// Whether a member may lack messages: it is accused, or is one end of a missing link.
     pub(super) fn may_lack_messages(&self, member: NodeIncarnation, now: Nanos) -> bool {
         let is_end = |request: &LeaseRequest| {
@@ -127,11 +134,7 @@ impl Reports {
             let by = request.node;
             evidence.witnesses.insert(by);
             applied.extend(request.applied.map(|applied| (by, applied)));
-            // A report from before a member entered is about an earlier incarnation.
-            let is_meant = |other: &&u64| {
-                let since = state.view.members.get(*other).and_then(|its| self.entered.get(&(**other, *its)));
-                since.is_some_and(|since| request.epoch.is_none_or(|epoch| epoch >= *since))
-            };
+            let is_meant = |other: &&u64| self.knows(request, by) && self.knows(request, **other);
             for &other in request.unlinked.iter().chain(&request.poor_links).filter(is_meant) {
                 evidence.poor_links.entry(by).or_default().insert(other);
                 evidence.poor_links.entry(other).or_default().insert(by);

@@ -15,7 +15,8 @@ pub enum PlaneEvent {
         /// Its incarnation.
         incarnation: u64,
     },
-    /// New voters lack messages with a reply, and would vouch for each other. This node must leave, so that they complete its messages.
+    /// The voters have changed. Most of them lack messages with a reply, and would vouch for each other. This node must leave, so that they
+    /// complete its messages.
     Stranded {
         /// The incarnation of this node that has sent them.
         by: u64,
@@ -52,7 +53,8 @@ impl<T> Exchange<T> {
         }
     }
 
-    /// The events about peers that lack messages, or that do not answer about a departed node. They repeat as long as that lasts.
+    /// The events about peers or a majority that lack messages, and peers that do not answer about a departed node. They repeat as long as
+    /// that lasts.
     pub fn events(&self, now: Nanos) -> impl Iterator<Item = PlaneEvent> {
         let by = self.incarnation;
         let peers = self.outbound.laggards(now).chain(self.late_witnesses(now)).filter(|_| self.is_in());

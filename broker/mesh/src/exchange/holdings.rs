@@ -1,7 +1,7 @@
 //! Which messages a node has, and had some time ago. Voters compare them before they vouch for a member.
 //!
 //! A message with a reply is on a majority of the voters. So a member that lacks one finds, in every majority, a voter that has it. Its
-//! lease then ends, also without a leader and without a change of the view. If new voters lack it, [its origin leaves](super::PlaneEvent::Stranded).
+//! lease then ends, also without a leader and without a change of the view. If other voters have taken over and lack it, [its origin leaves](super::PlaneEvent::Stranded).
 
 use carillon_proto::position::{Position, Stamp};
 

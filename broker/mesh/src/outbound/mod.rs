@@ -353,8 +353,8 @@ impl<T> Outbound<T> {
         })
     }
 
-    /// Whether a majority of the voters has lacked a message with a reply for the eviction time. Only new voters can: those that stored it
-    /// have lost their votes.
+    /// Whether a majority of the voters lacks a message with a reply, which is older than the eviction time or is no longer sent to them.
+    /// That needs a change of the voters.
     pub fn is_stranded(&self, now: Nanos) -> bool {
         let has_lacked = |peer: &Peer| {
             peer.acked + 1 < self.first_unanswered()

@@ -65,7 +65,7 @@ fn after_the_grace_a_majority_is_enough_until_the_slow_node_has_caught_up() {
 }
 
 #[test]
-fn a_sender_is_stranded_when_a_majority_of_new_voters_lacks_a_message_with_a_reply() {
+fn a_sender_is_stranded_when_a_majority_of_changed_voters_lacks_a_message_with_a_reply() {
     let mut outbound = outbound(&[2, 3, 4], &[1, 2, 3]);
     outbound.publish("a".into(), 0, 100, 0);
     outbound.tick(0);
@@ -78,6 +78,9 @@ fn a_sender_is_stranded_when_a_majority_of_new_voters_lacks_a_message_with_a_rep
     assert_eq!([EVICTION - 1, EVICTION].map(|now| outbound.is_stranded(now)), [false, true]);
     assert!(outbound.ack(4, 40, 1, &[1]));
     assert!(!outbound.is_stranded(EVICTION));
+    install(&mut outbound, &[3, 4], &[3]);
+    outbound.give_up((3, 30));
+    assert!(outbound.is_stranded(GRACE), "it will never get the message");
 }
 
 /// It had to have all messages at one moment. Under constant load this never happened, and replies lacked its receivers for ever.
