@@ -433,11 +433,12 @@ impl<T> Exchange<T> {
         self.forget_unwanted(now);
         let (stored_time, ring_time) = (2 * self.settings.stored_time(), self.settings.ring_time);
         self.departed.retain(|_, departed| !departed.is_older_than(stored_time, now));
-        // After this time, no node of the view lacks a message from the time of these voters: it would have
-        // been evicted.
-        while self.voters_before.front().is_some_and(|(_, until)| now.saturating_sub(*until) >= ring_time) {
-            self.voters_before.pop_front();
-        }
+        // Earlier voters count until each origin has announced later ones. For an origin that announces none, the time must do.
+        let announced =
+            self.origins.values().map(|origin| origin.voters_index).filter(|index| *index > 0).min();
+        self.voters_before.retain(|(voters, until)| {
+            now.saturating_sub(*until) < ring_time || announced.is_some_and(|index| index <= voters.index())
+        });
     }
 
     fn inbound(&self, key: NodeIncarnation) -> Option<&Inbound> {

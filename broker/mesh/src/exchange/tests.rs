@@ -200,6 +200,20 @@ fn former_voters_do_not_count() {
     assert_eq!(exchange.advance(SETTINGS.ring_time), [complete((2, 20)), complete((3, 30))]);
 }
 
+/// The origin of a message that only former voters had was evicted late, after a stall of the disks. Nobody noticed the loss.
+#[test]
+fn former_voters_count_until_the_origin_announces_later_ones() {
+    let mut exchange = one_of_three(Voters::from([3]).at(4), 0);
+    exchange.note_report((3, 30), OriginReport { voters: 4, stable: 0 });
+    let (voters, late) = (Voters::from([1, 2, 3]).at(9), 2 * SETTINGS.ring_time);
+    exchange.install(view(5, &[(1, 10), (2, 20), (3, 30)]), voters.clone(), 0);
+    exchange.tick(late);
+    exchange.install(view(6, &[(1, 10), (2, 20)]), voters, late);
+    let ask = asks(&mut exchange, late)[0];
+    exchange.take_held(&ask, Held { last: Some(0) }, late);
+    assert_eq!(exchange.advance(late), [CompletionStep::Lost((3, 30), LossReason::HoldersGone)]);
+}
+
 /// A cluster of one node had just grown to three. When its first node died, the others had all its messages,
 /// and still disconnected their clients.
 #[test]
