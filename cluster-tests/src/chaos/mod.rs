@@ -81,6 +81,8 @@ pub struct Chaos {
     random: fastrand::Rng,
     /// Steps until the next long partition, including it.
     until_long_cut: u32,
+    /// The faults that have not ended yet, and when each began.
+    faults: Vec<(Fault, Instant)>,
     /// The clients of a flood that lasts.
     flood: Option<Flood>,
     /// Whether a publisher of this round sends messages of several datagrams.
@@ -128,6 +130,7 @@ impl Chaos {
             can,
             random,
             until_long_cut,
+            faults: Vec::new(),
             flood: None,
             has_large_messages: false,
             outages: Vec::new(),
@@ -210,7 +213,7 @@ impl Chaos {
         self.note(&format!("for {time:?}"));
         self.begin_as(&cut, &format!("long {}", cut.kind()));
         std::thread::sleep(time);
-        self.cluster.network.heal();
+        self.end_faults();
         self.wait_until_back();
         self.judge_service(&service, &[cut]);
     }
@@ -219,7 +222,7 @@ impl Chaos {
     fn break_and_heal(&mut self) {
         let nodes = self.settings.nodes;
         let first = Fault::any(&mut self.random, nodes, self.can);
-        let (mut faults, service, from) = (vec![first], Service::before(&self.cluster), Instant::now());
+        let (mut faults, service) = (vec![first], Service::before(&self.cluster));
         self.begin(&faults[0].clone());
         if faults[0].is_slowness() {
             std::thread::sleep(self.cluster.settings.eviction);
@@ -236,25 +239,25 @@ impl Chaos {
             self.note("it lasts");
             std::thread::sleep(self.cluster.settings.lease + 3 * self.cluster.settings.eviction);
         }
-        self.end_overload(&faults, from);
-        self.random.shuffle(&mut faults);
-        for fault in &faults {
-            fault.end(&mut self.cluster);
-        }
-        self.cluster.network.heal();
-        for node in faults.iter().filter_map(Fault::may_end) {
-            self.start_again_if_it_ends(node);
-        }
+        self.end_faults();
         self.wait_until_back();
         self.judge_service(&service, &faults);
     }
 
-    /// Ends a flood, and records which nodes have held back their publishers since these faults began.
-    fn end_overload(&mut self, faults: &[Fault], from: Instant) {
+    /// Ends all faults in a random order, and records which nodes had to hold back their publishers.
+    fn end_faults(&mut self) {
         self.flood = None;
-        let overloaded =
-            faults.iter().flat_map(|fault| fault.overloads(self.settings.nodes, self.has_large_messages));
-        self.cluster.overloaded.extend(overloaded.map(|node| Period { node, from, to: Instant::now() }));
+        let (mut faults, to) = (std::mem::take(&mut self.faults), Instant::now());
+        self.random.shuffle(&mut faults);
+        for (fault, from) in &faults {
+            let overloaded = fault.overloads(self.settings.nodes, self.has_large_messages);
+            self.cluster.overloaded.extend(overloaded.iter().map(|&node| Period { node, from: *from, to }));
+            fault.end(&mut self.cluster);
+        }
+        self.cluster.network.heal();
+        for node in faults.iter().filter_map(|(fault, _)| fault.may_end()) {
+            self.start_again_if_it_ends(node);
+        }
     }
 
     fn judge_service(&mut self, service: &Service, faults: &[Fault]) {
@@ -314,6 +317,7 @@ impl Chaos {
 
     fn begin_as(&mut self, fault: &Fault, kind: &str) {
         self.note(&fault.to_string());
+        self.faults.push((fault.clone(), Instant::now()));
         self.flood = fault.begin(&mut self.cluster);
         *self.tally.faults.entry(kind.to_owned()).or_default() += 1;
     }

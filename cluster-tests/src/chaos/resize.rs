@@ -1,6 +1,6 @@
 //! A cluster that grows by two nodes and shrinks again during faults.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{Chaos, Fault};
 use crate::{Cluster, PATIENCE, eventually};
@@ -17,7 +17,7 @@ impl Chaos {
         *self.tally.faults.entry("two join and leave".to_owned()).or_default() += 1;
         self.note("two nodes join");
         let fault = self.any_that_stays();
-        let (is_before, from) = (self.random.bool(), Instant::now());
+        let is_before = self.random.bool();
         if is_before {
             self.begin(&fault);
         }
@@ -31,8 +31,7 @@ impl Chaos {
         }
         self.last();
         let all: Vec<usize> = (0..nodes + 2).collect();
-        self.end_overload(std::slice::from_ref(&fault), from);
-        self.make_good(&fault, &all);
+        self.make_good(&all);
         self.cluster.wait("the newcomers vote", || self.has_voters(nodes + 2).then_some(()));
         self.note("they leave");
         let fault = Fault::any_on_the_way(&mut self.random, nodes);
@@ -41,7 +40,7 @@ impl Chaos {
             self.leave(node);
         }
         let base: Vec<usize> = (0..nodes).collect();
-        self.make_good(&fault, &base);
+        self.make_good(&base);
         if eventually(VOTES_TIME_MAX, || self.has_voters(nodes).then_some(())).is_some() {
             return;
         }
@@ -54,12 +53,8 @@ impl Chaos {
     }
 
     /// Ends the fault and waits until exactly these nodes serve.
-    fn make_good(&mut self, fault: &Fault, nodes: &[usize]) {
-        fault.end(&mut self.cluster);
-        self.cluster.network.heal();
-        if let Some(node) = fault.may_end() {
-            self.start_again_if_it_ends(node);
-        }
+    fn make_good(&mut self, nodes: &[usize]) {
+        self.end_faults();
         self.cluster.wait_until_serving(nodes);
         self.cluster.wait_until_caught_up(nodes);
     }
