@@ -5,7 +5,7 @@ use carillon_simulation::{
     trace::Keep,
     world::{
         Fault,
-        FaultKind::{self, Busy, Flood, Impaired, Kill, Leave, SlowDisk, ThinLink},
+        FaultKind::{self, Busy, Flood, Impaired, Kill, Leave, Quiet, SlowDisk, ThinLink},
         Impairment::{Delay, Rate},
         Way, World, WorldSettings,
     },
@@ -81,6 +81,24 @@ fn a_stall_of_all_disks_fences_no_node() {
     for first in 0..3 {
         let stall = |host| fault(if host == first { 0 } else { 900 }, 16_000, SlowDisk(host, HUNG));
         assert_service(&[], true, (0..3).map(stall));
+    }
+}
+
+/// Its replies wait for the dead node. The other voter, which had its messages, took them for lacked.
+#[test]
+fn a_congested_sender_keeps_its_lease_when_the_leader_dies_during_a_stall() {
+    let [sender, other] = FOLLOWERS;
+    let load = [Quiet(vec![LEADER]), ThinLink(sender, other, 1500), Flood(sender)];
+    let mut faults = Vec::from(load.map(|kind| fault(0, 30_000, kind)));
+    faults.extend(all_disks(30_000, HUNG).chain([fault(0, 30_000, Kill(vec![LEADER]))]));
+    // Publishers wait for longer than those of a spared host may.
+    let settings = WorldSettings { faults: 50 * SECOND, has_streams: false, ..WorldSettings::of(3) };
+    for seed in 0..10 {
+        let mut world = World::new(settings, seed, &faults, Keep::All);
+        world.run();
+        let mut during_faults = world.trace.lines().take_while(|line| !line.contains("END of"));
+        let fence = during_faults.find(|line| line.contains("fenced:"));
+        assert_eq!((world.judge.violation(), fence), (None, None), "seed {seed}:\n{}", world.trace);
     }
 }
 

@@ -28,8 +28,10 @@ impl Holdings {
             return Some(format!("it lacks the view with epoch {}", self.earlier.epoch));
         }
         // It does not name an origin whose messages it has completed, or that had left when it entered.
+        // It has all its own messages, also those without a reply.
         let is_lacked = |had: &&Stamp| {
-            position.seen.iter().any(|has| has.origin == had.origin && has.number < had.number)
+            had.origin != origin(member)
+                && position.seen.iter().any(|has| has.origin == had.origin && has.number < had.number)
         };
         let Stamp { origin, number } = self.earlier.seen.iter().find(is_lacked)?;
         Some(format!("it has lacked message {number} of node {} for too long", origin.node))
