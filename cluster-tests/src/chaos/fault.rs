@@ -228,6 +228,11 @@ impl Fault {
         }
     }
 
+    /// Whether it delays a majority so much that replies wait for every peer, also for one that another fault has silenced.
+    pub fn congests(&self, eviction: Duration) -> bool {
+        matches!(self, Self::Late(_, delay) if *delay >= eviction / 4)
+    }
+
     /// Whether it may happen during `other`: each process has at most one fault at a time, and a node id is
     /// given up only while all other nodes are running.
     pub fn goes_with(&self, other: &Self) -> bool {

@@ -250,7 +250,11 @@ impl Chaos {
         let (mut faults, to) = (std::mem::take(&mut self.faults), Instant::now());
         self.random.shuffle(&mut faults);
         for (fault, from) in &faults {
-            let overloaded = fault.overloads(self.settings.nodes, self.has_large_messages);
+            let overloaded = if faults.len() > 1 && fault.congests(self.cluster.settings.eviction) {
+                (0..self.settings.nodes).collect()
+            } else {
+                fault.overloads(self.settings.nodes, self.has_large_messages)
+            };
             self.cluster.overloaded.extend(overloaded.iter().map(|&node| Period { node, from: *from, to }));
             fault.end(&mut self.cluster);
         }
