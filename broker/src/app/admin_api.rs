@@ -42,8 +42,8 @@ impl Source for AdminApi {
         }
         let Some(cluster) = self.cluster() else { return Err("just started".to_owned()) };
         match cluster.condition() {
-            // Shards disconnect their clients before the thread `cluster` shows its condition.
-            Condition::Serving if !self.node.gate.is_open() => Err("the lease has ended".to_owned()),
+            // A shard can notice the end of the lease before the thread `cluster` does.
+            Condition::Serving if !self.node.gate.is_open() => Err("fenced: the lease expired".to_owned()),
             Condition::Serving => Ok(()),
             Condition::Joining(why) | Condition::Entering(why) => Err(cluster.explain(why)),
             Condition::Draining => Err("the node is draining".to_owned()),
