@@ -189,7 +189,13 @@ async fn a_fenced_node_closes_in_process_clients_and_they_resume_when_it_is_back
     third.shutdown().await.expect("leaves in order");
     let Event::Interrupted(lost) = next(&mut own).await else { panic!("the node has no majority any more") };
     assert!(matches!(lost.cause, LossCause::ClosedBecause("fenced")), "{lost}");
-    assert!(first.readiness().is_err());
+    // It may have entered the view again with the last vote of the third node, for one lease.
+    let is_fenced = async {
+        while first.readiness().is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, is_fenced).await.expect("it cannot serve alone");
 
     let second = start(cluster[1].clone()).await;
     let mut has_gone_on = false;
