@@ -234,9 +234,8 @@ settings! {
         is_live: true,
     }
     /// Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued
-    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Above an
-    /// eighth of it in requests, large ones take turns. 0 means
-    /// half of the memory of the machine or container.
+    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Requests
+    /// count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container.
     clients_bytes_max: u64 = 0, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },

@@ -66,7 +66,7 @@ export interface BrokerSettings {
   unauthenticatedInputBytesMax?: number | string;
   /** Bytes that may wait for a client that has not authenticated; above that the node disconnects it. 0 disables the limit. Default: `1KiB`. */
   unauthenticatedOutputBytesMax?: number | string;
-  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Above an eighth of it in requests, large ones take turns. 0 means half of the memory of the machine or container. Default: `0`. */
+  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Requests count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;

@@ -109,7 +109,7 @@ impl Shard {
         let mut own = self.note_held();
         let limit = &node.settings.live.limits.clients_bytes;
         let of_node = || node.stats.iter().map(|shard| shard.held_bytes.load(Ordering::Relaxed)).sum::<u64>();
-        while limit.is_exceeded_by(of_node() as usize) {
+        while limit.is_exceeded_by((of_node() + self.room_for_requests()) as usize) {
             // Only shards that use at least the average act. There is always one.
             let share = of_node() / node.stats.len() as u64;
             if own < share || !self.close_the_largest(own, of_node()) {

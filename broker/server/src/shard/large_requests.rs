@@ -65,6 +65,13 @@ impl Shard {
             .clients_bytes
             .is_exceeded_by(self.memory_account.bytes() * SHARE * settings.shards)
     }
+
+    /// The part of the budget that must stay free for this shard's requests: their size once more, up to the share. Running a request
+    /// copies it, and the allocator keeps its buffer for a moment.
+    pub(crate) fn room_for_requests(&self) -> u64 {
+        let budget = self.node.settings.live.limits.clients_bytes.get();
+        (self.memory_account.bytes() as u64).min(budget / SHARE as u64)
+    }
 }
 
 impl LargeRequests {
