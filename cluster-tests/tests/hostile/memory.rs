@@ -149,6 +149,30 @@ fn ten_times_the_flood_stays_within_the_budget() {
     flood_deaf_subscribers(3000, 4_000_000);
 }
 
+/// The copy of a request and its freed buffer once took the process more than a quarter above the budget.
+#[test]
+fn the_budget_keeps_room_for_the_copy_of_a_request() {
+    let siege = Siege::begin(&["--clients-bytes-max", "64MiB"]);
+    let mut publisher = Wire::connect(siege.server.addr);
+    let payload = "x".repeat(17 * MIB as usize);
+    let deaf = ["a", "b", "c"].map(|channel| {
+        let mut subscriber = Wire::connect(siege.server.addr);
+        subscriber.ask(&["subscribe", channel]);
+        assert_eq!(publisher.ask(&["publish", channel, &payload]), Value::Integer(1));
+        subscriber
+    });
+    assert_eq!(publisher.ask(&["publish", "nobody", &payload[..4 * MIB as usize]]), Value::Integer(0));
+    assert!(siege.server.closed("memory_budget") < 1.0, "51 MiB and twice 4 MiB are within the budget");
+    let request = command(&["publish", "nobody", &payload[..8 * MIB as usize]]);
+    let (most, end) = request.split_at(request.len() - 10);
+    publisher.send(most);
+    siege.wait_for_closed("memory_budget", 1.0);
+    publisher.send(end);
+    assert_eq!(publisher.receive(), Value::Integer(0), "a subscriber was disconnected, not the publisher");
+    drop(deaf);
+    siege.end(200);
+}
+
 /// A subscriber with many rooms is not an attacker: clients with unfinished requests are closed first.
 #[test]
 fn the_memory_limit_spares_a_quiet_subscriber_with_many_rooms() {
