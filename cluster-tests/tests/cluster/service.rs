@@ -118,21 +118,37 @@ fn a_flood_at_one_node_fences_none() {
     flood(&[1]);
 }
 
-/// The node can send 4 Mbit/s, and its clients publish 12. It accused the two healthy nodes in turn.
-#[test]
-fn a_thin_uplink_evicts_no_receiver() {
-    let cluster = form(ClusterSettings::with_default_times(3));
+/// One node has a thin uplink, and one of its receivers is farther away by this delay.
+fn thin_uplink(settings: ClusterSettings, bits_per_s: u64, delay: Duration, load: PublisherPlan) {
+    let cluster = form(settings);
     let slow = (cluster.wait_for_leader(&[0, 1, 2]) + cluster.settings.seed as usize % 2) % 3;
     let (mut publishers, subscribers) = clients_of(&[0, 1, 2]);
-    let steady = PublisherPlan::steady(NodeChoice::Only(slow));
-    publishers[slow] = PublisherPlan { every: ms(10), in_flight: 1000, payload_bytes: 15_000, ..steady };
+    publishers[slow] = PublisherPlan { place: NodeChoice::Only(slow), ..load };
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
     let (healthy, from) = (scenario.others(&[slow]), Instant::now());
-    scenario.cluster.network.set_uplink(slow, 4_000_000);
+    scenario.cluster.network.set(healthy[0], slow, Path { delay, ..Path::default() });
+    scenario.cluster.network.set_uplink(slow, bits_per_s);
     scenario.work_for(LONG);
     assert_publishes(&scenario, &healthy);
     scenario.cluster.overloaded.push(Period { node: slow, from, to: Instant::now() });
     assert_served(scenario, &healthy);
+}
+
+/// The node can send 4 Mbit/s, and its clients publish 12. It accused the two healthy nodes in turn.
+#[test]
+fn a_thin_uplink_evicts_no_receiver() {
+    let steady = PublisherPlan::steady(NodeChoice::Only(0));
+    let load = PublisherPlan { every: ms(10), in_flight: 1000, payload_bytes: 15_000, ..steady };
+    thin_uplink(ClusterSettings::with_default_times(3), 4_000_000, Duration::ZERO, load);
+}
+
+/// The publisher keeps pace with the nearer receiver, and the other one falls behind. The queue of the uplink was too short to count as a
+/// poor link, so that receiver was evicted.
+#[test]
+fn an_uplink_that_suffices_for_one_receiver_does_not_evict_the_other() {
+    let steady = PublisherPlan::steady(NodeChoice::Only(0));
+    let load = PublisherPlan { every: ms(3), in_flight: 12, payload_bytes: 8192, ..steady };
+    thin_uplink(ClusterSettings::of(3), 16_000_000, ms(15), load);
 }
 
 /// Every vote timed out before the disk had stored it.

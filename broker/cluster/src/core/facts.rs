@@ -25,7 +25,7 @@ pub struct Facts<'a> {
     pub has_resuming_clients: bool,
     /// The nodes with a link, each with its version of the peer protocol.
     pub links: &'a BTreeMap<u64, u32>,
-    /// The nodes whose link loses many packets, or is [too slow](carillon_raft::RaftTimes::is_too_far) for Raft's heartbeats.
+    /// The nodes whose link loses many packets, has a queue, or is [too slow](carillon_raft::RaftTimes::is_too_far) for Raft's heartbeats.
     pub slow_links: &'a [u64],
     /// The messages that this node has.
     pub holdings: &'a Holdings,

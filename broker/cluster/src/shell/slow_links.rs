@@ -1,12 +1,15 @@
-//! Finds the links that are slow or lose many packets. They show the leader which end of a complaint is its cause.
+//! Finds the links that are slow, full or lose many packets. They show the leader which end of a complaint is its cause.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use carillon_mesh::quic::Link;
 use carillon_raft::RaftTimes;
 
 /// Each measurement keeps this part of the earlier ones. An idle link has only a few packets a second.
 const MEMORY: f64 = 0.9;
+
+/// A link has a queue if its packets wait this much longer than on the best link of the node. A busy machine delays all of them.
+const LONG_QUEUE: Duration = Duration::from_millis(10);
 
 /// The losses of a link in about the last ten measurements.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,17 +30,31 @@ impl Losses {
     }
 }
 
+/// The queue of a link at the last measurement. Each peer of a node with a full uplink sees one, long before the link is too slow for Raft.
+#[derive(Clone, Copy, Debug, Default)]
+struct Queue(Duration);
+
+impl Queue {
+    /// Takes the present one. Returns whether both are long: a single pause is no queue.
+    fn stays_long(&mut self, time: Duration) -> bool {
+        std::mem::replace(&mut self.0, time).min(time) >= LONG_QUEUE
+    }
+}
+
 /// The measurements of a node's links.
 #[derive(Debug, Default)]
-pub(super) struct SlowLinks(BTreeMap<u64, Losses>);
+pub(super) struct SlowLinks(BTreeMap<u64, (Losses, Queue)>);
 
 impl SlowLinks {
     /// Measures these links, and returns the nodes of the slow ones. Called once a second.
     pub(super) fn among(&mut self, links: &[Link], times: RaftTimes) -> Vec<u64> {
         self.0.retain(|node, _| links.iter().any(|link| link.peer.node == *node));
+        let usual = links.iter().map(Link::queue_time).min().unwrap_or_default();
         let is_slow = |link: &&Link| {
-            self.0.entry(link.peer.node).or_default().are_many(link.packets())
-                || times.is_too_far(link.round_trip())
+            let (losses, queue) = self.0.entry(link.peer.node).or_default();
+            let is_lossy = losses.are_many(link.packets());
+            let is_full = queue.stays_long(link.queue_time().saturating_sub(usual));
+            is_lossy || is_full || times.is_too_far(link.round_trip())
         };
         links.iter().filter(is_slow).map(|link| link.peer.node).collect()
     }
@@ -56,5 +73,12 @@ mod tests {
         assert_eq!(last(4, |second| second), Some(true));
         assert_eq!(last(1, |second| second / 10), Some(false), "a single packet");
         assert_eq!(last(10_000, |second| 100 * second), Some(false), "congestion control loses some");
+    }
+
+    #[test]
+    fn a_single_pause_is_no_queue() {
+        let mut queue = Queue::default();
+        let found = [0, 40, 1, 30, 22, 2].map(|ms| queue.stays_long(Duration::from_millis(ms)));
+        assert_eq!(found, [false, false, false, false, true, false]);
     }
 }

@@ -238,6 +238,11 @@ impl Link {
         self.connection.rtt()
     }
 
+    /// How much longer that is than the shortest round trip: the time that packets wait in queues.
+    pub fn queue_time(&self) -> Duration {
+        self.connection.rtt().saturating_sub(self.connection.min_rtt())
+    }
+
     /// How many packets this end has sent, and how many of them were lost.
     pub fn packets(&self) -> (u64, u64) {
         let path = self.connection.stats().path;
