@@ -5,7 +5,9 @@ use carillon_simulation::{
     trace::Keep,
     world::{
         Fault,
-        FaultKind::{self, Busy, Flood, Impaired, Kill, Leave, Quiet, SlowDisk, ThinLink},
+        FaultKind::{
+            self, Arrive, Busy, Flood, Impaired, Kill, Leave, Link, Quiet, SlowDisk, ThinLink,
+        },
         Impairment::{Delay, Rate},
         Way, World, WorldSettings,
     },
@@ -28,8 +30,12 @@ fn all_disks(lasts: u64, sync: u64) -> impl Iterator<Item = Fault> {
 
 /// With any timing, all hosts except the faulty ones serve all the time.
 fn assert_service(faulty: &[usize], has_streams: bool, faults: impl IntoIterator<Item = Fault>) {
+    assert_service_in(WorldSettings { has_streams, ..WorldSettings::of(3) }, faulty, faults);
+}
+
+fn assert_service_in(mut settings: WorldSettings, faulty: &[usize], faults: impl IntoIterator<Item = Fault>) {
     let faults: Vec<Fault> = faults.into_iter().collect();
-    let mut settings = WorldSettings { faults: 50 * SECOND, has_streams, ..WorldSettings::of(3) };
+    settings.faults = 50 * SECOND;
     settings.spare_all_but(faulty);
     for seed in 0..10 {
         let mut world = World::new(settings, seed, &faults, Keep::All);
@@ -68,6 +74,18 @@ fn a_restarted_node_is_not_blamed_for_a_slow_receiver() {
     let restart = Fault { at: 4 * SECOND, ..fault(0, 1000, Kill(vec![restarted])) };
     let kinds = [Impaired(slow, Way::In, Rate(16_000)), Flood(restarted)];
     assert_service(&[slow], false, kinds.map(|kind| fault(0, 10_000, kind)).into_iter().chain([restart]));
+}
+
+/// The newcomers got votes while they waited for the dead node's stream. They could vouch for nobody, and with the dead node they counted as a
+/// majority that may have had its messages.
+#[test]
+fn a_death_while_two_nodes_join_fences_no_other() {
+    let [dead, other] = FOLLOWERS;
+    // Its new process has links to the newcomers before it can replace the old one in the view.
+    let death = [fault(0, 500, Kill(vec![dead])), fault(0, 5000, Link(dead, other))];
+    let arrivals = [3, 4].map(|host| fault(1000, 0, Arrive(host)));
+    let growing = WorldSettings { first_hosts: 3, ..WorldSettings::of(5) };
+    assert_service_in(growing, &[dead, 3, 4], death.into_iter().chain(arrivals));
 }
 
 #[test]

@@ -326,6 +326,9 @@ pub struct LeaseRequest {
     /// Whether it may still lack messages of a node that has left that view. Since version 9.
     #[prost(bool, tag = "18")]
     pub is_completing: bool,
+    /// Whether it does not accept clients yet. Since version 9.
+    #[prost(bool, tag = "19")]
+    pub is_entering: bool,
 }
 
 /// The leader's answer.

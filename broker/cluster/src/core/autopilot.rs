@@ -25,6 +25,7 @@ struct Sight<'a> {
     me: u64,
     state: &'a ClusterState,
     role: &'a Role,
+    serving: &'a BTreeSet<u64>,
 }
 
 impl Sight<'_> {
@@ -39,7 +40,8 @@ impl Sight<'_> {
     }
 
     /// Learners that can become voters. A learner without any acknowledgement has not caught up, however
-    /// short the log is, and one without a link to the leader could not take part.
+    /// short the log is, and one without a link to the leader could not take part. One that does not serve
+    /// could vouch for nobody, and may wait for a member that has died.
     fn candidates(&self) -> impl Iterator<Item = u64> {
         let (role, me) = (self.role, self.me);
         let has_caught_up = move |node: u64| {
@@ -51,6 +53,7 @@ impl Sight<'_> {
         self.state.members.keys().copied().filter(move |node| {
             !role.voters.contains(*node)
                 && self.is_alive(*node)
+                && self.serving.contains(node)
                 && !self.is_superseded(*node)
                 && has_caught_up(*node)
         })
@@ -81,8 +84,13 @@ impl Sight<'_> {
 /// A single voter of three or five that restarts keeps its vote, because removing it gains nothing. Nodes
 /// that crashed or are unreachable keep their votes until they are removed as dead, unless another one must
 /// go to make the number odd.
-pub(super) fn relief(me: u64, state: &ClusterState, role: &Role) -> Option<BTreeSet<u64>> {
-    let sight = Sight { me, state, role };
+pub(super) fn relief(
+    me: u64,
+    state: &ClusterState,
+    role: &Role,
+    serving: &BTreeSet<u64>,
+) -> Option<BTreeSet<u64>> {
+    let sight = Sight { me, state, role, serving };
     let has_left = |node: &u64| state.left.contains(node) && !sight.is_alive(*node);
     if !role.voters.all().iter().any(has_left) {
         return None;
@@ -103,6 +111,7 @@ pub(super) fn next_step(
     me: u64,
     state: &ClusterState,
     role: &Role,
+    serving: &BTreeSet<u64>,
     absent: &BTreeSet<u64>,
     departing: &BTreeSet<u64>,
 ) -> Option<LogChange> {
@@ -111,7 +120,7 @@ pub(super) fn next_step(
         // both majorities are needed.
         return Some(LogChange::Voters(wanted.clone()));
     }
-    let (sight, voters) = (Sight { me, state, role }, role.voters.all());
+    let (sight, voters) = (Sight { me, state, role, serving }, role.voters.all());
     let dead = absent | departing;
     let is_alive = |node: &u64| sight.is_alive(*node);
     let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || dead.contains(node);
@@ -120,7 +129,7 @@ pub(super) fn next_step(
     {
         return Some(LogChange::Replicate(*node));
     }
-    if let Some(voters) = relief(me, state, role) {
+    if let Some(voters) = relief(me, state, role, serving) {
         return Some(LogChange::Voters(voters));
     }
     // Current voters keep their votes as long as they may return.
@@ -172,6 +181,7 @@ mod tests {
     struct World {
         state: ClusterState,
         role: Role,
+        serving: BTreeSet<u64>,
         absent: BTreeSet<u64>,
         departing: BTreeSet<u64>,
     }
@@ -196,13 +206,14 @@ mod tests {
         World {
             state: ClusterState { cluster_id: "c".into(), members, view, ..ClusterState::default() },
             role,
+            serving: alive.iter().copied().collect(),
             absent: BTreeSet::new(),
             departing: BTreeSet::new(),
         }
     }
 
     fn step(world: &World) -> Option<LogChange> {
-        next_step(1, &world.state, &world.role, &world.absent, &world.departing)
+        next_step(1, &world.state, &world.role, &world.serving, &world.absent, &world.departing)
     }
 
     fn voters(nodes: &[u64]) -> LogChange {
@@ -223,6 +234,13 @@ mod tests {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1]);
         world.role.last_log_index = 500;
         world.role.matched.insert(2, 500);
+        assert_eq!(step(&world), None);
+    }
+
+    #[test]
+    fn a_learner_that_does_not_serve_yet_is_not_promoted() {
+        let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1]);
+        world.serving.remove(&3);
         assert_eq!(step(&world), None);
     }
 
@@ -347,6 +365,7 @@ mod tests {
         // They have returned.
         world.role.voters = [1, 2, 3].into();
         world.state.view.members.extend([(4, 2), (5, 2)]);
+        world.serving.insert(5);
         world.state.left.clear();
         assert_eq!(step(&world), Some(voters(&[1, 2, 3, 4, 5])));
     }

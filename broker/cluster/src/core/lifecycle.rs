@@ -151,6 +151,8 @@ pub(super) struct LeaseQuestion {
     pub(super) echo: Nanos,
     /// The incarnation has a lease. Only the leader grants the first one.
     pub(super) has_lease: bool,
+    /// It accepts clients.
+    pub(super) is_open: bool,
 }
 
 #[derive(Debug)]
@@ -521,6 +523,7 @@ impl Lifecycle {
                             leader_term,
                             echo: self.lease.echo(leader_term),
                             has_lease: stay.until.is_some(),
+                            is_open: stay.is_open,
                         }));
                     }
                     if stay.needs_voters(self.times.lease, now) {
@@ -533,7 +536,8 @@ impl Lifecycle {
                 let (has_lease, is_in) = (stay.until.is_some(), stay.was_in);
                 let is_complete = self.progress.incarnation == self.incarnation && self.progress.is_complete;
                 if is_in && has_lease && is_complete && !self.is_draining {
-                    stay.is_open = true;
+                    // The leader may be waiting for this, to give the node a vote.
+                    (stay.is_open, stay.next_request) = (true, now);
                     self.fenced = None;
                     actions.push(Action::Open);
                     self.show(Condition::Serving, actions);
@@ -721,13 +725,14 @@ mod tests {
     fn it_serves_with_a_lease_in_the_view_when_all_peers_have_sent_their_start() {
         let mut member = Member::serving();
         assert!(member.life.is_open());
-        assert_eq!(questions(&member.at(103, Event::Wake)).len(), 1, "the lease is renewed");
+        assert!(questions(&member.at(4, Event::Wake))[0].is_open, "the leader learns it at once");
+        assert_eq!(member.life.next_wake(0), Some(104));
+        assert_eq!(questions(&member.at(104, Event::Wake)).len(), 1, "the lease is renewed");
     }
 
     #[test]
     fn an_expired_lease_is_not_extended() {
         let mut member = Member::serving();
-        assert_eq!(member.life.next_wake(0), Some(101));
         let actions = member.lease(2503, 2500, true);
         assert!(fenced(&actions).contains("the lease expired"));
         assert!(actions.contains(&Action::Begin(11)) && actions.contains(&Action::Enter(11)), "{actions:?}");

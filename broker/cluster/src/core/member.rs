@@ -261,7 +261,7 @@ impl Core {
 
     /// Asks the leader for a lease, and reports what its judge needs.
     fn ask_lease<A>(&mut self, question: &LeaseQuestion, cx: &mut Context<'_, A>) {
-        let LeaseQuestion { incarnation, leader_term, echo, has_lease } = *question;
+        let LeaseQuestion { incarnation, leader_term, echo, has_lease, is_open } = *question;
         let (Facts { role, log, holdings, now, .. }, eviction) = (*cx.facts, cx.settings.times.eviction);
         let view = self.views.current();
         self.links.note(cx.settings.node, view, cx.facts);
@@ -280,6 +280,7 @@ impl Core {
             write_ns: cx.facts.write_time,
             can_ask_voters: has_lease && self.versions.allow_vouching(cx),
             epoch: Some(view.epoch),
+            is_entering: !is_open,
             is_completing: holdings
                 .present
                 .seen

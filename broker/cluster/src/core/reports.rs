@@ -1,6 +1,6 @@
 //! What the members tell the leader about their links, disks and peers, and how far the log was committed at earlier times. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_mesh::{Nanos, NodeIncarnation, View};
 use carillon_proto::peer::{AccuseRequest, LeaseRequest};
@@ -165,6 +165,15 @@ impl Reports {
             }));
         }
         evidence
+    }
+
+    /// The members that have said that they serve.
+    pub(super) fn serving(&self) -> BTreeSet<u64> {
+        self.requests
+            .values()
+            .filter(|(_, request)| !request.is_entering)
+            .map(|(_, request)| request.node)
+            .collect()
     }
 
     /// Whether most members with changes report them as slow.
