@@ -6,7 +6,7 @@ use carillon_simulation::{
     world::{
         Fault,
         FaultKind::{
-            self, Arrive, Busy, Flood, Impaired, Kill, Leave, Link, Quiet, SlowDisk, ThinLink,
+            self, Arrive, Busy, Flood, Impaired, Kill, Leave, Link, Partition, Quiet, SlowDisk, ThinLink,
         },
         Impairment::{Delay, Rate},
         Way, World, WorldSettings,
@@ -86,6 +86,22 @@ fn a_death_while_two_nodes_join_fences_no_other() {
     let arrivals = [3, 4].map(|host| fault(1000, 0, Arrive(host)));
     let growing = WorldSettings { first_hosts: 3, ..WorldSettings::of(5) };
     assert_service_in(growing, &[dead, 3, 4], death.into_iter().chain(arrivals));
+}
+
+/// Without members that serve, a leader is unfit. Each one stepped aside just before it could evict the dead nodes.
+#[test]
+fn an_outage_ends_with_the_first_election() {
+    let isolated = FOLLOWERS.map(|host| fault(0, 5000, Partition(vec![host])));
+    let faults: Vec<Fault> = isolated.into_iter().chain([fault(0, 40_000, Kill(vec![LEADER, 4]))]).collect();
+    let settings = WorldSettings { faults: 50 * SECOND, has_streams: false, ..WorldSettings::of(5) };
+    for seed in 0..10 {
+        let mut world = World::new(settings, seed, &faults, Keep::All);
+        world.run();
+        let healed = world.trace.lines().skip_while(|line| !line.contains("END of Partition"));
+        let elections =
+            healed.take_while(|line| !line.ends_with("serves")).filter(|line| line.contains("leads in term"));
+        assert_eq!((world.judge.violation(), elections.count()), (None, 1), "seed {seed}:\n{}", world.trace);
+    }
 }
 
 #[test]

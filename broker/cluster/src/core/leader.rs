@@ -119,7 +119,7 @@ impl Leader {
                 departing: BTreeSet::new(),
                 resuming_until: 0,
             });
-            slowness.begin();
+            slowness.begin(times.eviction, now);
             cx.outputs.push(Output::Elected);
         }
     }

@@ -66,9 +66,10 @@ pub(super) struct SlowLeader {
 }
 
 impl SlowLeader {
-    /// The node has become the leader.
-    pub(super) fn begin(&mut self) {
-        self.since = None;
+    /// The node has become the leader. It can evict only after the eviction time, and may be unfit until it has: each successor would
+    /// start from the beginning.
+    pub(super) fn begin(&mut self, eviction: Nanos, now: Nanos) {
+        self.since = Some(now + eviction / 2);
     }
 
     /// Whether to transfer leadership: the leader has been slow for the eviction time.
