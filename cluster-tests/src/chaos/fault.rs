@@ -230,7 +230,12 @@ impl Fault {
 
     /// Whether it delays a majority so much that replies wait for every peer, also for one that another fault has silenced.
     pub fn congests(&self, eviction: Duration) -> bool {
-        matches!(self, Self::Late(_, delay) if *delay >= eviction / 4)
+        match self {
+            Self::Late(_, delay) => *delay >= eviction / 4,
+            // Such links carry less than the streams get.
+            Self::Bad(_) => true,
+            _ => false,
+        }
     }
 
     /// Whether it may happen during `other`: each process has at most one fault at a time, and a node id is

@@ -213,7 +213,7 @@ impl Chaos {
         self.note(&format!("for {time:?}"));
         self.begin_as(&cut, &format!("long {}", cut.kind()));
         std::thread::sleep(time);
-        self.end_faults();
+        self.end_faults(&[]);
         self.wait_until_back();
         self.judge_service(&service, &[cut]);
     }
@@ -239,21 +239,23 @@ impl Chaos {
             self.note("it lasts");
             std::thread::sleep(self.cluster.settings.lease + 3 * self.cluster.settings.eviction);
         }
-        self.end_faults();
+        self.end_faults(&[]);
         self.wait_until_back();
         self.judge_service(&service, &faults);
     }
 
-    /// Ends all faults in a random order, and records which nodes had to hold back their publishers.
-    fn end_faults(&mut self) {
+    /// Ends all faults in a random order, and records which nodes had to hold back their publishers. `have_stopped` are nodes that were told to
+    /// leave meanwhile.
+    fn end_faults(&mut self, have_stopped: &[usize]) {
         self.flood = None;
         let (mut faults, to) = (std::mem::take(&mut self.faults), Instant::now());
         self.random.shuffle(&mut faults);
+        let (nodes, has_second) = (self.cluster.nodes.len(), faults.len() + have_stopped.len() > 1);
         for (fault, from) in &faults {
-            let overloaded = if faults.len() > 1 && fault.congests(self.cluster.settings.eviction) {
-                (0..self.settings.nodes).collect()
+            let overloaded = if has_second && fault.congests(self.cluster.settings.eviction) {
+                (0..nodes).collect()
             } else {
-                fault.overloads(self.settings.nodes, self.has_large_messages)
+                fault.overloads(nodes, self.has_large_messages)
             };
             self.cluster.overloaded.extend(overloaded.iter().map(|&node| Period { node, from: *from, to }));
             fault.end(&mut self.cluster);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Chaos, Fault};
+use super::{Chaos, Fault, Service};
 use crate::{Cluster, PATIENCE, eventually};
 
 /// Longest time until nodes that have left are no longer voters.
@@ -16,7 +16,7 @@ impl Chaos {
         let spare = [nodes, nodes + 1];
         *self.tally.faults.entry("two join and leave".to_owned()).or_default() += 1;
         self.note("two nodes join");
-        let fault = self.any_that_stays();
+        let (fault, service) = (self.any_that_stays(), Service::before(&self.cluster));
         let is_before = self.random.bool();
         if is_before {
             self.begin(&fault);
@@ -31,8 +31,9 @@ impl Chaos {
         }
         self.last();
         let all: Vec<usize> = (0..nodes + 2).collect();
-        self.make_good(&all);
+        self.make_good(&all, &[]);
         self.cluster.wait("the newcomers vote", || self.has_voters(nodes + 2).then_some(()));
+        self.judge_service(&service, &[fault]);
         self.note("they leave");
         let fault = Fault::any_on_the_way(&mut self.random, nodes);
         self.begin(&fault);
@@ -40,7 +41,7 @@ impl Chaos {
             self.leave(node);
         }
         let base: Vec<usize> = (0..nodes).collect();
-        self.make_good(&base);
+        self.make_good(&base, &spare);
         if eventually(VOTES_TIME_MAX, || self.has_voters(nodes).then_some(())).is_some() {
             return;
         }
@@ -53,8 +54,8 @@ impl Chaos {
     }
 
     /// Ends the fault and waits until exactly these nodes serve.
-    fn make_good(&mut self, nodes: &[usize]) {
-        self.end_faults();
+    fn make_good(&mut self, nodes: &[usize], have_stopped: &[usize]) {
+        self.end_faults(have_stopped);
         self.cluster.wait_until_serving(nodes);
         self.cluster.wait_until_caught_up(nodes);
     }
