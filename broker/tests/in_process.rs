@@ -137,6 +137,12 @@ async fn three_nodes(folder: &Path) -> ([Broker; 3], Vec<Settings>) {
     for node in &nodes {
         tokio::time::timeout(PATIENCE, node.ready()).await.expect("in time").expect("is in the view");
     }
+    let all_vote = async {
+        while nodes[0].status().await["voters"].as_array().map(Vec::len) != Some(3) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, all_vote).await.expect("the nodes get their votes");
     (nodes.try_into().expect("three nodes"), cluster)
 }
 

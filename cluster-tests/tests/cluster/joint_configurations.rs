@@ -52,7 +52,9 @@ fn try_to_split() -> bool {
     scenario.cluster.wait("the leader changes the voters", || (steps(&scenario) > before).then_some(()));
     scenario.cluster.network.part(&others);
     let cut = Instant::now();
-    let voters = |node: usize| scenario.cluster.status(node).map_or(0, |status| status.voters.len());
+    let voters = |node: usize| {
+        scenario.cluster.nodes[node].metric("carillon_raft_voters").unwrap_or_default() as usize
+    };
     let mut is_hit = false;
     let mut both: Option<String> = None;
     while cut.elapsed() < CUT {

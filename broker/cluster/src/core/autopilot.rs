@@ -25,7 +25,6 @@ struct Sight<'a> {
     me: u64,
     state: &'a ClusterState,
     role: &'a Role,
-    serving: &'a BTreeSet<u64>,
 }
 
 impl Sight<'_> {
@@ -40,8 +39,7 @@ impl Sight<'_> {
     }
 
     /// Learners that can become voters. A learner without any acknowledgement has not caught up, however
-    /// short the log is, and one without a link to the leader could not take part. One that does not serve
-    /// could vouch for nobody, and may wait for a member that has died.
+    /// short the log is, and one without a link to the leader could not take part.
     fn candidates(&self) -> impl Iterator<Item = u64> {
         let (role, me) = (self.role, self.me);
         let has_caught_up = move |node: u64| {
@@ -53,7 +51,6 @@ impl Sight<'_> {
         self.state.members.keys().copied().filter(move |node| {
             !role.voters.contains(*node)
                 && self.is_alive(*node)
-                && self.serving.contains(node)
                 && !self.is_superseded(*node)
                 && has_caught_up(*node)
         })
@@ -84,13 +81,8 @@ impl Sight<'_> {
 /// A single voter of three or five that restarts keeps its vote, because removing it gains nothing. Nodes
 /// that crashed or are unreachable keep their votes until they are removed as dead, unless another one must
 /// go to make the number odd.
-pub(super) fn relief(
-    me: u64,
-    state: &ClusterState,
-    role: &Role,
-    serving: &BTreeSet<u64>,
-) -> Option<BTreeSet<u64>> {
-    let sight = Sight { me, state, role, serving };
+pub(super) fn relief(me: u64, state: &ClusterState, role: &Role) -> Option<BTreeSet<u64>> {
+    let sight = Sight { me, state, role };
     let has_left = |node: &u64| state.left.contains(node) && !sight.is_alive(*node);
     if !role.voters.all().iter().any(has_left) {
         return None;
@@ -111,7 +103,6 @@ pub(super) fn next_step(
     me: u64,
     state: &ClusterState,
     role: &Role,
-    serving: &BTreeSet<u64>,
     absent: &BTreeSet<u64>,
     departing: &BTreeSet<u64>,
 ) -> Option<LogChange> {
@@ -120,7 +111,7 @@ pub(super) fn next_step(
         // both majorities are needed.
         return Some(LogChange::Voters(wanted.clone()));
     }
-    let (sight, voters) = (Sight { me, state, role, serving }, role.voters.all());
+    let (sight, voters) = (Sight { me, state, role }, role.voters.all());
     let dead = absent | departing;
     let is_alive = |node: &u64| sight.is_alive(*node);
     let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || dead.contains(node);
@@ -129,7 +120,7 @@ pub(super) fn next_step(
     {
         return Some(LogChange::Replicate(*node));
     }
-    if let Some(voters) = relief(me, state, role, serving) {
+    if let Some(voters) = relief(me, state, role) {
         return Some(LogChange::Voters(voters));
     }
     // Current voters keep their votes as long as they may return.
@@ -169,6 +160,13 @@ pub(super) fn next_step(
         .map(|node| LogChange::State(Command::Remove { node }))
 }
 
+/// Whether the step would give a vote to a learner that does not serve yet. That one could vouch for nobody, and may be waiting for a member
+/// that has died. A single voter does not wait: until it shares its vote, its own death ends the service of all.
+pub(super) fn must_wait(step: &LogChange, role: &Role, serving: &BTreeSet<u64>) -> bool {
+    let (LogChange::Voters(wanted), voters) = (step, role.voters.all()) else { return false };
+    voters.len() > 1 && wanted.difference(voters).any(|learner| !serving.contains(learner))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -181,7 +179,6 @@ mod tests {
     struct World {
         state: ClusterState,
         role: Role,
-        serving: BTreeSet<u64>,
         absent: BTreeSet<u64>,
         departing: BTreeSet<u64>,
     }
@@ -206,14 +203,13 @@ mod tests {
         World {
             state: ClusterState { cluster_id: "c".into(), members, view, ..ClusterState::default() },
             role,
-            serving: alive.iter().copied().collect(),
             absent: BTreeSet::new(),
             departing: BTreeSet::new(),
         }
     }
 
     fn step(world: &World) -> Option<LogChange> {
-        next_step(1, &world.state, &world.role, &world.serving, &world.absent, &world.departing)
+        next_step(1, &world.state, &world.role, &world.absent, &world.departing)
     }
 
     fn voters(nodes: &[u64]) -> LogChange {
@@ -238,10 +234,24 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_does_not_serve_yet_is_not_promoted() {
-        let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1]);
-        world.serving.remove(&3);
-        assert_eq!(step(&world), None);
+    fn only_a_single_voter_promotes_learners_that_do_not_serve_yet() {
+        let members = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")];
+        let all = [1, 2, 3, 4, 5];
+        let waits = |before: &[u64], serving: &[u64]| {
+            must_wait(&voters(&all), &world(&members, &all, before).role, &serving.iter().copied().collect())
+        };
+        assert!(waits(&[1, 2, 3], &[1, 2, 3, 4]));
+        assert!(!waits(&[1, 2, 3], &[4, 5]));
+        assert!(!waits(&[1], &[1]));
+    }
+
+    /// A new leader does not know yet who serves. That is no reason to continue with one voter.
+    #[test]
+    fn a_vote_waits_for_an_heir_that_has_not_reported_yet() {
+        let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[1, 2, 3, 4], &[1, 2, 3]);
+        world.departing.insert(3);
+        assert_eq!(step(&world), Some(voters(&[1, 2, 4])));
+        assert!(must_wait(&voters(&[1, 2, 4]), &world.role, &BTreeSet::new()));
     }
 
     /// A new cluster has a short log. Unreachable nodes once counted as caught up, became voters, and the
@@ -365,7 +375,6 @@ mod tests {
         // They have returned.
         world.role.voters = [1, 2, 3].into();
         world.state.view.members.extend([(4, 2), (5, 2)]);
-        world.serving.insert(5);
         world.state.left.clear();
         assert_eq!(step(&world), Some(voters(&[1, 2, 3, 4, 5])));
     }

@@ -297,8 +297,10 @@ impl Leader {
             return None;
         }
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);
-        let serving = self.reports.serving();
-        let step = autopilot::next_step(cx.settings.node, state, role, &serving, &absent, &self.departing)?;
+        let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.departing)?;
+        if autopilot::must_wait(&step, role, &self.reports.serving()) {
+            return None;
+        }
         tracing::info!(?step, "autopilot");
         Some((Duty::Autopilot, step))
     }
@@ -406,8 +408,7 @@ impl Leader {
         }
         let stays = |voter: u64| voter != node && state.view.members.contains_key(&voter);
         if !role.voters.have_majority(stays)
-            && (role.voters.is_joint()
-                || autopilot::relief(cx.settings.node, state, role, &self.reports.serving()).is_some())
+            && (role.voters.is_joint() || autopilot::relief(cx.settings.node, state, role).is_some())
         {
             return Err(Refusal::temporary("nodes that have just left must give up their votes first"));
         }

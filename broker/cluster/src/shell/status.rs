@@ -197,7 +197,8 @@ impl ClusterNode {
                 role: role_label,
                 leader: role.leader,
                 term: role.term,
-                voters: role.voters.all().clone(),
+                // Until a change is complete, the cluster still needs the majority of the earlier voters.
+                voters: role.voters.configurations().first().cloned().unwrap_or_default(),
                 delays: self.delays_for_status(),
                 foreign_clusters: foreign.collect(),
                 messages: MessagesStatus {
