@@ -236,6 +236,13 @@ fn a_message_with_a_reply_outlasts_the_voters_that_stored_it() {
     assert_kept(Mode::Mixed, 7917);
 }
 
+/// A node with a bad uplink accused a receiver and was removed. The accusation arrived when it had entered again with a clean record.
+#[test]
+fn a_late_accusation_does_not_count_for_the_next_incarnation() {
+    assert_kept(Mode::HealthyMajority, 3042);
+    assert_kept(Mode::HealthyMajority, 7262);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

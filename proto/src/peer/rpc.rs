@@ -433,6 +433,9 @@ pub struct AccuseRequest {
     /// Its incarnation.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
+    /// The incarnation of the reporting node in its own view; 0 if it has none. Since version 9.
+    #[prost(uint64, optional, tag = "4")]
+    pub by_incarnation: Option<u64>,
 }
 
 /// Asks for subscriptions.

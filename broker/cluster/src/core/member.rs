@@ -248,7 +248,9 @@ impl Core {
                 questions::vouch(incarnation, cx);
             }
             Action::AskVoters(_) => {}
-            Action::Accuse { node, incarnation } => questions::accuse(node, incarnation, cx),
+            Action::Accuse { node, incarnation } => {
+                questions::accuse(node, incarnation, self.views.current(), cx);
+            }
             Action::Depart(incarnation) => questions::report_fence(incarnation, cx),
             Action::Begin(incarnation) => cx.outputs.push(Output::Begin(incarnation)),
             Action::Prolong(until) => cx.outputs.push(Output::Prolong(until)),

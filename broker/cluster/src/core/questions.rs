@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_mesh::{Nanos, NodeIncarnation, quic::PeerError};
+use carillon_mesh::{Nanos, NodeIncarnation, View, quic::PeerError};
 use carillon_proto::peer::{AccuseRequest, DoneReply, EnterRequest, Nodes, Refusal, reply, request};
 
 use super::{Context, Event, Facts, LeaderTerm, Output, PendingQuestion, vouching};
@@ -90,8 +90,10 @@ pub(super) fn vouch<A>(incarnation: u64, cx: &mut Context<'_, A>) {
 }
 
 /// Reports a member that lacks messages of this node.
-pub(super) fn accuse<A>(node: u64, incarnation: u64, cx: &mut Context<'_, A>) {
-    let request = AccuseRequest { by: cx.settings.node, node, incarnation };
+pub(super) fn accuse<A>(node: u64, incarnation: u64, view: &View, cx: &mut Context<'_, A>) {
+    let by = cx.settings.node;
+    let by_incarnation = Some(view.members.get(&by).copied().unwrap_or_default());
+    let request = AccuseRequest { by, by_incarnation, node, incarnation };
     ask_leader(Question::Report, request::Kind::Accuse(request), cx);
 }
 

@@ -56,6 +56,9 @@ impl Reports {
     /// Returns whether the accusation is new.
     pub(super) fn note_accusation(&mut self, report: &AccuseRequest, view: &View, now: Nanos) -> bool {
         let Some(&incarnation) = view.members.get(&report.by) else { return false };
+        if report.by_incarnation.is_some_and(|made_by| made_by != incarnation) {
+            return false;
+        }
         self.accusations.insert(((report.by, incarnation), (report.node, report.incarnation)), now).is_none()
     }
 
@@ -220,11 +223,14 @@ mod tests {
     fn an_accusation_ends_with_the_incarnation_that_made_it() {
         let view = |sender: u64| View { members: [(2, sender), (3, 30)].into(), ..View::default() };
         let mut reports = Reports::new(1, TIMES, 0);
-        reports.note_accusation(&AccuseRequest { by: 2, node: 3, incarnation: 30 }, &view(20), 0);
+        let accusation = AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30 };
+        reports.note_accusation(&accusation, &view(20), 0);
         reports.advance(&log(5, 5), &view(20), 100);
         assert!(reports.may_lack_messages((3, 30), 100));
         reports.advance(&log(6, 6), &view(21), 200);
         assert!(!reports.may_lack_messages((3, 30), 200));
+        reports.note_accusation(&accusation, &view(21), 300);
+        assert!(!reports.may_lack_messages((3, 30), 300), "also if it arrives late");
     }
 
     /// In its first eviction time, a leader let every node enter, however much of the log it lacked. Later it let a node enter that was just
