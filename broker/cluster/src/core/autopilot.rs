@@ -160,11 +160,12 @@ pub(super) fn next_step(
         .map(|node| LogChange::State(Command::Remove { node }))
 }
 
-/// Whether the step would give a vote to a learner that does not serve yet. That one could vouch for nobody, and may be waiting for a member
-/// that has died. A single voter does not wait: until it shares its vote, its own death ends the service of all.
+/// Whether the step would add a vote for a learner that does not serve yet. That one could vouch for nobody, and may be waiting for a member
+/// that has died. A single voter does not wait, nor does a vote that only moves: until then, one more death can cost the majority.
 pub(super) fn must_wait(step: &LogChange, role: &Role, serving: &BTreeSet<u64>) -> bool {
     let (LogChange::Voters(wanted), voters) = (step, role.voters.all()) else { return false };
-    voters.len() > 1 && wanted.difference(voters).any(|learner| !serving.contains(learner))
+    let is_growth = (2..wanted.len()).contains(&voters.len());
+    is_growth && wanted.difference(voters).any(|learner| !serving.contains(learner))
 }
 
 #[cfg(test)]
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_single_voter_promotes_learners_that_do_not_serve_yet() {
+    fn three_voters_become_five_only_when_the_new_ones_serve() {
         let members = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")];
         let all = [1, 2, 3, 4, 5];
         let waits = |before: &[u64], serving: &[u64]| {
@@ -245,13 +246,13 @@ mod tests {
         assert!(!waits(&[1], &[1]));
     }
 
-    /// A new leader does not know yet who serves. That is no reason to continue with one voter.
+    /// A new leader does not know yet who serves, and a node with a new disk needs its vote before the next one is replaced.
     #[test]
-    fn a_vote_waits_for_an_heir_that_has_not_reported_yet() {
+    fn a_vote_moves_to_an_heir_that_does_not_serve_yet() {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[1, 2, 3, 4], &[1, 2, 3]);
         world.departing.insert(3);
         assert_eq!(step(&world), Some(voters(&[1, 2, 4])));
-        assert!(must_wait(&voters(&[1, 2, 4]), &world.role, &BTreeSet::new()));
+        assert!(!must_wait(&voters(&[1, 2, 4]), &world.role, &BTreeSet::new()));
     }
 
     /// A new cluster has a short log. Unreachable nodes once counted as caught up, became voters, and the
