@@ -189,6 +189,12 @@ fn a_node_with_a_lost_disk_keeps_its_links() {
         let more = lost_links(&cluster) - before;
         // Two nodes can connect to each other at the same time, and then keep one of the links, or try again.
         assert!(more <= 6.0, "{more} links were lost");
+        cluster.wait("it has the vote of its predecessor", || {
+            let node = cluster.status(lost)?.node?;
+            (0..3)
+                .all(|index| cluster.status(index).is_some_and(|status| status.voters.contains(&node)))
+                .then_some(())
+        });
     }
 }
 

@@ -28,7 +28,7 @@ fn a_partition_while_three_voters_become_five_leaves_one_serving_side() {
         if try_to_split() {
             return;
         }
-        eprintln!("attempt {attempt}: the others knew of the new voters already");
+        eprintln!("attempt {attempt}: the others knew of the new voters already, or another node led");
     }
     panic!("in {ATTEMPTS} attempts the network was never cut between append and commit");
 }
@@ -49,7 +49,14 @@ fn try_to_split() -> bool {
     let steps = |scenario: &Scenario| scenario.cluster.nodes[leader].log().matches("step=Voters(").count();
     let before = steps(&scenario);
     scenario.cluster.nodes[4].start();
-    scenario.cluster.wait("the leader changes the voters", || (steps(&scenario) > before).then_some(()));
+    // With its delayed links, the leader may step aside first.
+    let is_replaced = || scenario.cluster.status(leader).is_some_and(|status| status.role != "leader");
+    scenario
+        .cluster
+        .wait("the leader changes the voters", || (steps(&scenario) > before || is_replaced()).then_some(()));
+    if steps(&scenario) == before {
+        return false;
+    }
     scenario.cluster.network.part(&others);
     let cut = Instant::now();
     let voters = |node: usize| {
