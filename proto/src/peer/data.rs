@@ -58,6 +58,12 @@ pub struct DataStart {
     /// 0.
     #[prost(uint64, tag = "3")]
     pub voters: u64,
+    /// The origin's last message so far. Since version 9.
+    #[prost(uint64, tag = "4")]
+    pub last: u64,
+    /// As `voters`, for the messages after `last`. Since version 9.
+    #[prost(uint64, tag = "5")]
+    pub voters_after_last: u64,
 }
 
 /// One message.

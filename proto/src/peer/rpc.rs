@@ -329,6 +329,10 @@ pub struct LeaseRequest {
     /// Whether it does not accept clients yet. Since version 9.
     #[prost(bool, tag = "19")]
     pub is_entering: bool,
+    /// Log index of the oldest voters of which a majority may have messages with a reply that it lacks. `None` if it does not accept
+    /// clients. Since version 9.
+    #[prost(uint64, optional, tag = "20")]
+    pub oldest_voters: Option<u64>,
 }
 
 /// The leader's answer.

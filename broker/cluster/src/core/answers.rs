@@ -44,12 +44,11 @@ pub(super) fn answer<A>(
             }
         }
         request::Kind::Leave(EnterRequest { node, incarnation, is_fenced: true, .. }) => {
-            write(Command::Leave { node, incarnation, by_itself: false }, Purpose::Fenced(asker))
+            write(Command::Leave { node, incarnation, by_itself: false }, Purpose::Leave(asker))
         }
         request::Kind::Leave(request @ EnterRequest { node, incarnation, .. }) => {
-            let (command, term) = (Command::Leave { node, incarnation, by_itself: true }, cx.facts.role.term);
-            match leader.begin_leave(&request, cx) {
-                Ok(()) => write(command, Purpose::Leave { asker, term }),
+            match leader.let_leave(&request, cx) {
+                Ok(()) => write(Command::Leave { node, incarnation, by_itself: true }, Purpose::Leave(asker)),
                 Err(refusal) => refuse(asker, refusal),
             }
         }
@@ -107,13 +106,7 @@ pub(super) fn finish<A>(
             }
         }
         Purpose::Reject { asker, node, reason } => refuse(asker, older_disk(node, reason)),
-        Purpose::Fenced(asker) => view_changed(asker, result, cx.facts),
-        Purpose::Leave { asker, term } => {
-            if let Some(leader) = leader.filter(|_| term == role.term) {
-                leader.end_leave();
-            }
-            view_changed(asker, result, cx.facts)
-        }
+        Purpose::Leave(asker) => view_changed(asker, result, cx.facts),
         Purpose::Keys { asker, now_ms, bytes } => {
             let (index, output) = match result {
                 Ok(Outcome::At(index)) => {

@@ -2,20 +2,20 @@
 //!
 //! There is an odd number of voters, at most five. All other members are learners. Voters change one at a
 //! time, and never so that the majority is lost. A node that returns with the same name and an empty disk is
-//! a new node: it inherits the vote of its predecessor, which is then removed. Voters that left gracefully
+//! a new node: it inherits the vote of its predecessor, which is then removed. Voters that stop gracefully
 //! lose their votes as soon as the cluster then survives more failures.
 
 use std::collections::BTreeSet;
 
 use carillon_raft::{ClusterState, Command, Role};
 
-use super::LogChange;
+use super::{LogChange, leavers::Leavers};
 
 /// More voters make commits slower but not safer: five survive two failures.
 const VOTERS_MAX: usize = 5;
 
 /// The voter set never shrinks below this number: each voter's disk is a copy of the cluster's state.
-const VOTERS_LEFT_MIN: usize = 3;
+pub(super) const VOTERS_LEFT_MIN: usize = 3;
 
 /// A learner can become a voter if it lacks at most this many entries.
 const LAG_MAX: u64 = 100;
@@ -25,6 +25,7 @@ struct Sight<'a> {
     me: u64,
     state: &'a ClusterState,
     role: &'a Role,
+    leavers: &'a Leavers,
 }
 
 impl Sight<'_> {
@@ -34,32 +35,37 @@ impl Sight<'_> {
         newest != Some(node)
     }
 
+    /// It is present, and is not about to stop.
     fn is_alive(&self, node: u64) -> bool {
-        node == self.me || self.state.view.members.contains_key(&node)
+        (node == self.me || self.state.view.members.contains_key(&node)) && !self.stops(node)
     }
 
-    /// Learners that can become voters. A learner without any acknowledgement has not caught up, however
-    /// short the log is, and one without a link to the leader could not take part.
-    fn candidates(&self) -> impl Iterator<Item = u64> {
-        let (role, me) = (self.role, self.me);
-        let has_caught_up = move |node: u64| {
-            let acknowledged = role.matched.get(&node);
-            node == me
-                || role.reachable.contains(&node)
-                    && acknowledged.is_some_and(|index| index + LAG_MAX >= role.last_log_index)
-        };
-        self.state.members.keys().copied().filter(move |node| {
-            !role.voters.contains(*node)
+    /// It stops gracefully, or has done so.
+    fn stops(&self, node: u64) -> bool {
+        self.leavers.is_stopping(node) || self.state.left.contains(&node)
+    }
+
+    /// Learners that could take part as voters: they have a link to the leader.
+    fn learners(&self) -> impl Iterator<Item = u64> {
+        self.state.members.keys().copied().filter(|node| {
+            !self.role.voters.contains(*node)
                 && self.is_alive(*node)
                 && !self.is_superseded(*node)
-                && has_caught_up(*node)
+                && (*node == self.me || self.role.reachable.contains(node))
         })
     }
 
-    /// Sorts by priority: the leader, members in the view, current voters.
+    /// Those that have caught up. A learner without any acknowledgement has not, however short the log is.
+    fn candidates(&self) -> impl Iterator<Item = u64> {
+        let is_recent = |index: &u64| index + LAG_MAX >= self.role.last_log_index;
+        self.learners()
+            .filter(move |node| *node == self.me || self.role.matched.get(node).is_some_and(is_recent))
+    }
+
+    /// Sorts by priority: members that are alive, the leader, current voters.
     fn sort(&self, nodes: &mut Vec<u64>) {
         nodes.sort_by_key(|node| {
-            (*node != self.me, !self.is_alive(*node), !self.role.voters.contains(*node), *node)
+            (!self.is_alive(*node), *node != self.me, !self.role.voters.contains(*node), *node)
         });
         nodes.truncate(VOTERS_MAX);
     }
@@ -76,19 +82,22 @@ impl Sight<'_> {
     }
 }
 
-/// Returns voters with which the cluster survives more failures, if some current voters have left gracefully.
+/// Returns voters with which the cluster survives more failures, if some current voters stop or have stopped gracefully.
 ///
 /// A single voter of three or five that restarts keeps its vote, because removing it gains nothing. Nodes
 /// that crashed or are unreachable keep their votes until they are removed as dead, unless another one must
 /// go to make the number odd.
-pub(super) fn relief(me: u64, state: &ClusterState, role: &Role) -> Option<BTreeSet<u64>> {
-    let sight = Sight { me, state, role };
-    let has_left = |node: &u64| state.left.contains(node) && !sight.is_alive(*node);
-    if !role.voters.all().iter().any(has_left) {
+fn relief(sight: &Sight<'_>, heirs: impl Iterator<Item = u64>) -> Option<BTreeSet<u64>> {
+    let Sight { role, leavers, .. } = sight;
+    if !role.voters.all().iter().any(|node| sight.stops(*node)) {
         return None;
     }
-    let firm = role.voters.all().iter().copied().filter(|node| !has_left(node));
-    let mut wanted: Vec<u64> = firm.chain(sight.candidates()).collect();
+    let firm = role.voters.all().iter().copied().filter(|node| !sight.stops(*node));
+    let mut wanted: Vec<u64> = firm.chain(heirs).collect();
+    if wanted.len() == VOTERS_LEFT_MIN - 1 {
+        // Two that stay are a majority of three.
+        wanted.extend(role.voters.all().iter().copied().find(|node| leavers.is_stopping(*node)));
+    }
     sight.sort(&mut wanted);
     if wanted.len().is_multiple_of(2) {
         wanted.pop();
@@ -97,22 +106,27 @@ pub(super) fn relief(me: u64, state: &ClusterState, role: &Role) -> Option<BTree
     (wanted.len() >= VOTERS_LEFT_MIN && is_gain).then(|| wanted.into_iter().collect())
 }
 
-/// The next change, as seen by the leader `me`. `absent` are members that have been absent for too long, and `departing` those that leave
-/// and will not return.
+/// Whether stopping voters will lose their votes, now or when the learners have caught up.
+pub(super) fn is_relief_due(me: u64, state: &ClusterState, role: &Role, leavers: &Leavers) -> bool {
+    let sight = Sight { me, state, role, leavers };
+    relief(&sight, sight.learners()).is_some()
+}
+
+/// The next change, as seen by the leader `me`. `absent` are members that have been absent for too long.
 pub(super) fn next_step(
     me: u64,
     state: &ClusterState,
     role: &Role,
     absent: &BTreeSet<u64>,
-    departing: &BTreeSet<u64>,
+    leavers: &Leavers,
 ) -> Option<LogChange> {
     if let [_, .., wanted] = role.voters.configurations() {
         // The leader that started this change is gone, and no one else takes the second step. Until then,
         // both majorities are needed.
         return Some(LogChange::Voters(wanted.clone()));
     }
-    let (sight, voters) = (Sight { me, state, role }, role.voters.all());
-    let dead = absent | departing;
+    let (sight, voters) = (Sight { me, state, role, leavers }, role.voters.all());
+    let dead = absent | leavers.retiring();
     let is_alive = |node: &u64| sight.is_alive(*node);
     let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || dead.contains(node);
     // Also for members outside the view: they need the log to learn who the leader is.
@@ -120,7 +134,7 @@ pub(super) fn next_step(
     {
         return Some(LogChange::Replicate(*node));
     }
-    if let Some(voters) = relief(me, state, role) {
+    if let Some(voters) = relief(&sight, sight.candidates()) {
         return Some(LogChange::Voters(voters));
     }
     // Current voters keep their votes as long as they may return.
@@ -133,7 +147,7 @@ pub(super) fn next_step(
     let missing = (voters.len() - given_up).saturating_sub(wanted.len());
     wanted.extend(heirless.take(missing));
     // An absent voter also keeps its vote if the cluster would otherwise have fewer than three: a single voter stores changes only once.
-    let staying = voters.iter().filter(|node| !departing.contains(node)).count();
+    let staying = voters.iter().filter(|node| !leavers.retiring().contains(node)).count();
     let missing = staying.min(VOTERS_LEFT_MIN).saturating_sub(wanted.len());
     wanted.extend(voters.iter().filter(|node| absent.contains(node)).take(missing));
     // If one must go to make the number odd, it is not the leader, and preferably an absent one.
@@ -173,6 +187,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use carillon_mesh::{View, Voters};
+    use carillon_proto::peer::EnterRequest;
     use carillon_raft::Member;
 
     use super::*;
@@ -181,7 +196,7 @@ mod tests {
         state: ClusterState,
         role: Role,
         absent: BTreeSet<u64>,
-        departing: BTreeSet<u64>,
+        leavers: Leavers,
     }
 
     /// Members by id and name, those in the view, and the voters. All others are learners that have caught
@@ -205,12 +220,20 @@ mod tests {
             state: ClusterState { cluster_id: "c".into(), members, view, ..ClusterState::default() },
             role,
             absent: BTreeSet::new(),
-            departing: BTreeSet::new(),
+            leavers: Leavers::default(),
         }
     }
 
     fn step(world: &World) -> Option<LogChange> {
-        next_step(1, &world.state, &world.role, &world.absent, &world.departing)
+        next_step(1, &world.state, &world.role, &world.absent, &world.leavers)
+    }
+
+    fn stop(world: &mut World, node: u64) {
+        world.leavers.note(&EnterRequest { node, incarnation: 1, ..EnterRequest::default() });
+    }
+
+    fn retire(world: &mut World, node: u64) {
+        world.leavers.note(&EnterRequest { node, is_final: true, ..EnterRequest::default() });
     }
 
     fn voters(nodes: &[u64]) -> LogChange {
@@ -250,7 +273,7 @@ mod tests {
     #[test]
     fn a_vote_moves_to_an_heir_that_does_not_serve_yet() {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[1, 2, 3, 4], &[1, 2, 3]);
-        world.departing.insert(3);
+        retire(&mut world, 3);
         assert_eq!(step(&world), Some(voters(&[1, 2, 4])));
         assert!(!must_wait(&voters(&[1, 2, 4]), &world.role, &BTreeSet::new()));
     }
@@ -307,7 +330,7 @@ mod tests {
     #[test]
     fn members_that_will_not_return_keep_no_vote() {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1, 2, 3]);
-        world.departing.insert(3);
+        retire(&mut world, 3);
         assert_eq!(step(&world), Some(voters(&[1])), "two voters survive no more deaths than one");
     }
 
@@ -315,7 +338,7 @@ mod tests {
     #[test]
     fn the_last_voter_passes_its_vote_on() {
         let mut world = world(&[(1, "a"), (2, "b")], &[1, 2], &[1]);
-        world.departing.insert(1);
+        retire(&mut world, 1);
         assert_eq!(step(&world), Some(voters(&[2])));
         world.role.voters = [2].into();
         assert_eq!(step(&world), Some(LogChange::Unlearn(1)), "it does not take the vote back");
@@ -378,6 +401,38 @@ mod tests {
         world.state.view.members.extend([(4, 2), (5, 2)]);
         world.state.left.clear();
         assert_eq!(step(&world), Some(voters(&[1, 2, 3, 4, 5])));
+    }
+
+    #[test]
+    fn stopping_voters_lose_their_votes_while_they_are_in_the_view() {
+        let five = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")];
+        let mut world = world(&five, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
+        stop(&mut world, 5);
+        assert_eq!(step(&world), None, "one that restarts");
+        stop(&mut world, 1);
+        assert_eq!(step(&world), Some(voters(&[2, 3, 4])), "also the leader");
+        stop(&mut world, 2);
+        assert_eq!(step(&world), Some(voters(&[1, 3, 4])), "two stay, and are a majority");
+        world.role.voters = [1, 3, 4].into();
+        assert_eq!(step(&world), None, "the others do not get their votes back");
+    }
+
+    /// It began a change that needed its own vote, and exited.
+    #[test]
+    fn a_leader_that_has_left_does_not_take_its_vote_back() {
+        let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[2, 3, 4], &[2, 3, 4]);
+        world.state.left = [1].into();
+        assert_eq!(step(&world), None);
+    }
+
+    /// A new leader had no acknowledgement of the learner yet, and let a voter go whose vote the others needed.
+    #[test]
+    fn a_stopping_voter_waits_for_a_learner_to_catch_up() {
+        let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[1, 2, 3, 4], &[1, 2, 3]);
+        world.role.matched.remove(&4);
+        stop(&mut world, 3);
+        assert_eq!(step(&world), None);
+        assert!(is_relief_due(1, &world.state, &world.role, &world.leavers));
     }
 
     #[test]

@@ -3,13 +3,20 @@
 use carillon_mesh::{Nanos, quic::PeerError};
 use carillon_proto::peer::{EnterRequest, reply, request};
 
-use super::{Context, Output, Question, questions::ask_leader};
+use super::{
+    Context, Output, Question,
+    autopilot::VOTERS_LEFT_MIN,
+    questions::{ask_leader, reachable_voters},
+};
 
 /// Timeout for a node that may return.
 const TIME_MAX: Nanos = 2_000_000_000;
 
 /// Timeout for a node that will not return. Another node must take over its vote, and perhaps become the leader.
 const FINAL_TIME_MAX: Nanos = 5_000_000_000;
+
+/// Timeout while a cluster that can shrink may [need the node](super::leavers), in eviction times: for a new leader, an eviction and a completion.
+const NEEDED_MAX: u64 = 3;
 
 /// Pause between two attempts.
 const PAUSE: Nanos = 50_000_000;
@@ -22,6 +29,8 @@ pub(super) struct Departure {
     /// The next attempt; `None` while a reply is pending.
     next: Option<Nanos>,
     until: Nanos,
+    /// It continues until this later time while it has links to a majority.
+    needed_until: Nanos,
 }
 
 impl Departure {
@@ -33,7 +42,10 @@ impl Departure {
         let request =
             EnterRequest { node: cx.settings.node, incarnation, is_final, ..EnterRequest::default() };
         let until = cx.facts.now + if is_final { FINAL_TIME_MAX } else { TIME_MAX };
-        *self = Self { request: Some(request), next: Some(cx.facts.now), until };
+        let can_shrink = cx.facts.state.members.len() > VOTERS_LEFT_MIN;
+        let needed_until =
+            if can_shrink { cx.facts.now + NEEDED_MAX * cx.settings.times.eviction } else { until };
+        *self = Self { request: Some(request), next: Some(cx.facts.now), until, needed_until };
     }
 
     pub(super) fn next_wake(&self) -> Option<Nanos> {
@@ -43,6 +55,10 @@ impl Departure {
     /// Does what is due.
     pub(super) fn proceed<A>(&mut self, cx: &mut Context<'_, A>) {
         let (Some(request), now) = (&self.request, cx.facts.now) else { return };
+        let reachable = reachable_voters(cx);
+        if cx.facts.role.voters.have_majority(|voter| reachable.contains(&voter)) {
+            self.until = self.until.max(self.needed_until.min(now + TIME_MAX));
+        }
         if now >= self.until {
             tracing::warn!("stopping without leaving the view; the leader will evict this node");
             self.end(false, cx);

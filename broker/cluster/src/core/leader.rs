@@ -12,6 +12,7 @@ use super::{
     autopilot, heirs, is_removed,
     judge::{Evidence, Judge, Ruling},
     lease::{Asking, Denial, LeaderLeases},
+    leavers::Leavers,
     questions,
     reports::Reports,
     views::to_wire,
@@ -38,11 +39,7 @@ pub(super) enum Purpose<A> {
         node: u64,
         reason: String,
     },
-    Fenced(A),
-    Leave {
-        asker: A,
-        term: u64,
-    },
+    Leave(A),
     /// `now_ms` is the time of the entry, and `bytes` what it was charged, unless it only reads.
     Keys {
         asker: A,
@@ -81,10 +78,7 @@ pub(super) struct Leader {
     announced: BTreeSet<NodeIncarnation>,
     /// Nodes whose entry into the view is being written. A second one would only replace the first.
     entering: BTreeSet<u64>,
-    /// A member is leaving gracefully. The next one must see the result.
-    is_one_leaving: bool,
-    /// Members that leave and will not return.
-    departing: BTreeSet<u64>,
+    leavers: Leavers,
     /// Until this time, answers report that the cluster has resuming clients. Every serving member asks before then.
     resuming_until: Nanos,
 }
@@ -115,8 +109,7 @@ impl Leader {
                 duty: None,
                 announced: BTreeSet::new(),
                 entering: BTreeSet::new(),
-                is_one_leaving: false,
-                departing: BTreeSet::new(),
+                leavers: Leavers::default(),
                 resuming_until: 0,
             });
             slowness.begin(times.eviction, now);
@@ -154,7 +147,7 @@ impl Leader {
         self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied, now);
         self.leases.forget(&state.view, &role.voters, now);
         self.announced.retain(|(node, incarnation)| state.view.has(*node, *incarnation));
-        self.departing.retain(|node| state.members.contains_key(node));
+        self.leavers.forget(state);
         let expired = self.find_expired(versions, cx);
         let mut evidence = self.reports.evidence(cx.facts);
         evidence.condemned = self.leases.condemned(&state.view).map(|(node, _)| node).collect();
@@ -297,8 +290,15 @@ impl Leader {
             return None;
         }
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);
-        let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.departing)?;
-        if autopilot::must_wait(&step, role, &self.reports.serving()) {
+        let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.leavers)?;
+        // Its removal would take a retiring member out of the view.
+        let is_needed = |node: u64| {
+            state.view.members.contains_key(&node)
+                && self.leavers.why_needed(node, &self.reports, cx).is_some()
+        };
+        if autopilot::must_wait(&step, role, &self.reports.serving())
+            || matches!(step, LogChange::Unlearn(node) if is_needed(node))
+        {
             return None;
         }
         tracing::info!(?step, "autopilot");
@@ -386,38 +386,14 @@ impl Leader {
         self.entering.remove(&node);
     }
 
-    /// Decides whether a member may leave gracefully now; otherwise it asks again. If its departure would cost the majority, it must wait
-    /// until the votes of earlier ones are removed. If it will not return, its own vote must move first: without its last voter, the
-    /// cluster is lost.
-    pub(super) fn begin_leave<A>(
+    /// Decides whether a member may leave gracefully now; otherwise it asks again.
+    pub(super) fn let_leave<A>(
         &mut self,
         request: &EnterRequest,
         cx: &Context<'_, A>,
     ) -> Result<(), Refusal> {
-        let (Facts { role, state, .. }, node) = (*cx.facts, request.node);
-        if self.is_one_leaving {
-            return Err(Refusal::temporary("another node is leaving"));
-        }
-        if request.is_final {
-            self.departing.insert(node);
-            let stays = |member: &u64| !self.departing.contains(member);
-            if role.voters.contains(node) && (state.view.members.len() > 1 || state.members.keys().any(stays))
-            {
-                return Err(Refusal::temporary("another node must take over its vote first"));
-            }
-        }
-        let stays = |voter: u64| voter != node && state.view.members.contains_key(&voter);
-        if !role.voters.have_majority(stays)
-            && (role.voters.is_joint() || autopilot::relief(cx.settings.node, state, role).is_some())
-        {
-            return Err(Refusal::temporary("nodes that have just left must give up their votes first"));
-        }
-        self.is_one_leaving = true;
-        Ok(())
-    }
-
-    /// The write after [`begin_leave`](Self::begin_leave) has ended.
-    pub(super) fn end_leave(&mut self) {
-        self.is_one_leaving = false;
+        self.leavers.note(request);
+        self.hurry();
+        self.leavers.why_needed(request.node, &self.reports, cx).map(Refusal::temporary).map_or(Ok(()), Err)
     }
 }

@@ -283,6 +283,7 @@ impl Core {
             can_ask_voters: has_lease && self.versions.allow_vouching(cx),
             epoch: Some(view.epoch),
             is_entering: !is_open,
+            oldest_voters: is_open.then_some(holdings.oldest_voters),
             is_completing: holdings
                 .present
                 .seen

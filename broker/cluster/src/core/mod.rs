@@ -16,6 +16,7 @@ mod leader;
 mod lease;
 #[cfg(test)]
 mod lease_world;
+mod leavers;
 mod lifecycle;
 mod link_watch;
 pub(crate) mod majority;

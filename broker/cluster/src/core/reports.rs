@@ -179,6 +179,17 @@ impl Reports {
             .collect()
     }
 
+    /// Whether a member with a link may still count the holders of some messages among former voters.
+    pub(super) fn need_former_voters(&self, Facts { role, state, links, .. }: &Facts<'_>) -> bool {
+        let mut linked =
+            state.view.members.iter().filter(|(node, _)| **node == self.leader || links.contains_key(node));
+        linked.any(|(node, incarnation)| {
+            self.requests.get(&(*node, *incarnation)).is_none_or(|(_, request)| {
+                request.oldest_voters.is_some_and(|index| index < role.voters_index)
+            })
+        })
+    }
+
     /// Whether most members with changes report them as slow.
     pub(super) fn are_changes_slow(&self, now: Nanos) -> bool {
         are_most_slow(self.fresh(now).filter_map(|request| request.are_changes_slow))

@@ -103,6 +103,31 @@ impl TestLeader {
         }
     }
 
+    /// What it writes after a temporary refusal.
+    fn refuses_and_writes(&mut self, input: Input<()>) -> LogChange {
+        match &self.outputs(input)[..] {
+            [
+                Output::Reply((), reply::Kind::Refusal(Refusal { is_temporary: true, .. })),
+                Output::Write(change, _),
+            ] => change.clone(),
+            other => panic!("{other:?} are no refusal and write"),
+        }
+    }
+
+    /// Each member asks for its lease.
+    fn report_oldest_voters(&mut self, index: u64) {
+        for (node, incarnation) in self.state.view.members.clone() {
+            let request = LeaseRequest {
+                node,
+                incarnation,
+                term: 1,
+                oldest_voters: Some(index),
+                ..LeaseRequest::default()
+            };
+            self.handle(Input::Request((), request::Kind::Lease(request)));
+        }
+    }
+
     fn refuses(&mut self, input: Input<()>) -> Refusal {
         match self.handle(input) {
             Some(Output::Reply((), reply::Kind::Refusal(refusal))) => refusal,
@@ -125,26 +150,38 @@ fn enter(node: u64, log_end: u64) -> Input<()> {
 #[test]
 fn a_final_departure_waits_until_the_vote_has_moved() {
     let mut leader = TestLeader::new();
-    leader.handle(Input::Role);
-    assert!(leader.refuses(leave(3, true)).is_temporary);
-    assert_eq!(leader.writes(Input::Role).0, LogChange::Voters([1].into()));
+    leader.report_oldest_voters(0);
+    assert_eq!(leader.refuses_and_writes(leave(3, true)), LogChange::Voters([1].into()));
     leader.role.voters = [1].into();
     let left = Command::Leave { node: 3, incarnation: 30, by_itself: true };
     assert_eq!(leader.writes(leave(3, true)).0, LogChange::State(left));
 }
 
 #[test]
-fn members_leave_one_at_a_time() {
+fn a_stopping_voter_stays_until_nobody_needs_its_vote_or_its_messages() {
     let mut leader = TestLeader::new();
-    let (_, first) = leader.writes(leave(2, false));
+    leader.state.members.insert(4, Member { name: "4".to_owned(), addr: String::new() });
+    leader.state.view.members.insert(4, 40);
+    leader.role.replicated_to.insert(4);
+    (leader.role.reachable, leader.role.matched) = ([4].into(), [(4, 0)].into());
+    leader.report_oldest_voters(0);
+    assert_eq!(leader.refuses_and_writes(leave(3, false)), LogChange::Voters([1, 2, 4].into()));
+    (leader.role.voters, leader.role.voters_index) = ([1, 2, 4].into(), 7);
+    assert!(leader.refuses(leave(3, false)).text.contains("former voters"));
+    leader.report_oldest_voters(7);
+    let left = Command::Leave { node: 3, incarnation: 30, by_itself: true };
+    assert_eq!(leader.writes(leave(3, false)).0, LogChange::State(left));
+}
+
+/// Its log may contain a departure that it does not know yet.
+#[test]
+fn a_new_leader_lets_nobody_leave_before_it_has_applied_its_log() {
+    let mut leader = TestLeader::new();
+    leader.role.last_log_index = 5;
+    leader.report_oldest_voters(0);
     assert!(leader.refuses(leave(3, false)).is_temporary);
-    // A write of an earlier term neither delays nor ends one of this term.
-    leader.role.term = 3;
-    let (_, second) = leader.writes(leave(3, false));
-    leader.refuses(Input::Written(first, Err(WriteError::NotLeader(None))));
-    leader.refuses(leave(2, false));
-    leader.handle(Input::Written(second, Ok(Outcome::Done)));
-    leader.writes(leave(2, false));
+    leader.role.last_applied = 5;
+    leader.writes(leave(3, false));
 }
 
 #[test]

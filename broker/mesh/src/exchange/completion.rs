@@ -248,12 +248,28 @@ impl<T> Exchange<T> {
         if inbound.is_none() && self.departed.contains_key(&key) {
             return;
         }
-        // It had to get its replies from a majority of the voters that it last reported, or of later ones.
-        let before = self.voters_before.iter().map(|(voters, _)| voters);
-        let before = before.filter(|voters| voters.index() >= voters_index).chain([&self.voters]);
-        let voters = Voters::new(before.flat_map(|voters| voters.configurations().iter().cloned()));
+        let voters = self.voters_since(voters_index);
         let departed = Departed { inbound, since: now, seen_since, end: End::Unknown, companions, voters };
         self.departed.insert(key, departed);
+    }
+
+    /// The voters from which an origin can have got replies: those that it last reported, and later ones. They have the index of the oldest.
+    fn voters_since(&self, reported: u64) -> Voters {
+        let before = self.voters_before.iter().map(|(voters, _)| voters);
+        // A node starts without voters, and a new learner changes only their index.
+        let differ = |voters: &Voters| {
+            !voters.all().is_empty() && voters.configurations() != self.voters.configurations()
+        };
+        let all = before.filter(|voters| voters.index() >= reported && differ(voters)).chain([&self.voters]);
+        let oldest = all.clone().map(Voters::index).min().unwrap_or_default();
+        Voters::new(all.flat_map(|voters| voters.configurations().iter().cloned())).at(oldest)
+    }
+
+    /// Log index of the oldest voters that a completion needs, or would need if a member died now.
+    pub(super) fn oldest_voters(&self) -> u64 {
+        let reported = self.origins.values().map(|origin| origin.voters_index).min().unwrap_or(u64::MAX);
+        let open = self.completions().filter(|(_, questions)| !questions.has_answered);
+        open.map(|(departed, _)| departed.voters.index()).fold(self.voters_since(reported).index(), u64::min)
     }
 
     /// Starts to ask the nodes that were in the view with a departed incarnation and still are: the current

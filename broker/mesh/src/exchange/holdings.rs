@@ -13,6 +13,8 @@ use crate::Nanos;
 pub struct Holdings {
     /// What it has. Of its own messages, only those with a reply count.
     pub present: Position,
+    /// Log index of the oldest voters of which a majority may have messages with a reply that it lacks.
+    pub oldest_voters: u64,
     /// What it had three eviction times ago. The leader has had the time to evict a node, and the others to complete its messages.
     earlier: Position,
     given_up: Vec<NodeIncarnation>,
@@ -45,6 +47,7 @@ impl<T> Exchange<T> {
         let position = |held: Option<&(Nanos, Position)>| held.map(|(_, position)| position.clone());
         Holdings {
             present: position(self.held_before.back()).unwrap_or_default(),
+            oldest_voters: self.oldest_voters(),
             earlier: position(earlier).unwrap_or_default(),
             given_up: self.given_up().collect(),
         }

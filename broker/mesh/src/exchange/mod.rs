@@ -92,11 +92,23 @@ struct Origin {
     companions: BTreeSet<u64>,
     /// Log index of the voters of which a majority must have the following messages; 0 if unknown.
     voters_index: u64,
+    /// The number of a message, and the `voters_index` after it. An origin that has stopped publishing would report that in no other way.
+    later_voters: Option<(u64, u64)>,
     /// A new stream first repeats the acknowledgements after this number, which may be lost.
     repeats_after: Option<u64>,
     /// Its last message whose publisher waits for the reply.
     awaited: u64,
     frames: Frames,
+}
+
+impl Origin {
+    fn tick(&mut self, now: Nanos) {
+        let Some(inbound) = &mut self.inbound else { return };
+        inbound.age(now);
+        if let Some((_, index)) = self.later_voters.take_if(|(after, _)| inbound.last() >= *after) {
+            self.voters_index = index;
+        }
+    }
 }
 
 /// The changes of a new view for the streams between nodes.
@@ -289,6 +301,7 @@ impl<T> Exchange<T> {
                     seen_since: self.view.epoch,
                     companions: BTreeSet::new(),
                     voters_index: if was_in { self.voters_at_entry } else { 0 },
+                    later_voters: None,
                     repeats_after: None,
                     awaited: 0,
                     frames: Frames::default(),
@@ -422,10 +435,7 @@ impl<T> Exchange<T> {
 
     /// Drops old messages. Call it regularly.
     pub fn tick(&mut self, now: Nanos) {
-        self.origins
-            .values_mut()
-            .filter_map(|origin| origin.inbound.as_mut())
-            .for_each(|inbound| inbound.age(now));
+        self.origins.values_mut().for_each(|origin| origin.tick(now));
         self.outbound.tick(now);
         self.note_holdings(now);
         self.has_hurried = false;

@@ -73,7 +73,8 @@ impl<T> Exchange<T> {
     ) -> Result<DataStart, Violation> {
         let position = position.has_started.then_some(position.last);
         let (first, acked) = self.resume(to, position).ok_or(Violation::Position(position))?;
-        Ok(DataStart { first, acked: Some(acked), voters: self.voters_from(first) })
+        let (last, voters_after_last) = (self.outbound.last(), self.voters.index());
+        Ok(DataStart { first, acked: Some(acked), voters: self.voters_from(first), last, voters_after_last })
     }
 
     /// An origin says where it continues.
@@ -87,6 +88,8 @@ impl<T> Exchange<T> {
         self.note_report(from, OriginReport { voters: start.voters, stable: 0 });
         if let Some(origin) = self.origins.get_mut(&from) {
             origin.repeats_after = Some(start.acked.unwrap_or(u64::MAX));
+            origin.later_voters =
+                (start.voters_after_last > 0).then_some((start.last, start.voters_after_last));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use carillon_proto::{
     message::Message,
-    peer::{Ack, PublishRef},
+    peer::{Ack, DataStart, PublishRef},
     position::{Cursor, Origin, Position, Stamp},
 };
 
@@ -212,6 +212,21 @@ fn former_voters_count_until_the_origin_announces_later_ones() {
     let ask = asks(&mut exchange, late)[0];
     exchange.take_held(&ask, Held { last: Some(0) }, late);
     assert_eq!(exchange.advance(late), [CompletionStep::Lost((3, 30), LossReason::HoldersGone)]);
+}
+
+/// A receiver lagged while the voters changed, and the origin published nothing more. The former voters counted for ever.
+#[test]
+fn former_voters_end_when_the_backlog_of_a_quiet_origin_has_arrived() {
+    let mut exchange = one_of_three(Voters::from([3]).at(4), 0);
+    exchange.install(exchange.view().clone(), Voters::from([1, 2, 3]).at(9), 0);
+    exchange.note_report((2, 20), OriginReport { voters: 9, stable: 0 });
+    let start = DataStart { first: 1, last: 2, voters_after_last: 9, ..DataStart::default() };
+    exchange.start_stream((3, 30), &start).expect("there is no gap");
+    for oldest in [4, 9] {
+        exchange.keep((3, 30), Bytes::from_static(b"x"), 0, 0);
+        exchange.tick(1);
+        assert_eq!(exchange.holdings(1).oldest_voters, oldest);
+    }
 }
 
 /// A cluster of one node had just grown to three. When its first node died, the others had all its messages,
