@@ -181,6 +181,11 @@ fn without_a_culprit_all_serve_for_seeds_0_to_49() {
     (0..50).for_each(|seed| _ = assert_kept(Mode::NoCulprit, seed));
 }
 
+#[test]
+fn a_shrinking_cluster_serves_for_seeds_0_to_49() {
+    (0..50).for_each(|seed| _ = assert_kept(Mode::Shrinking, seed));
+}
+
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
 #[test]
 fn the_last_voter_waits_for_members_outside_the_view() {

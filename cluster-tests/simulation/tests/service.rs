@@ -88,6 +88,18 @@ fn a_death_while_two_nodes_join_fences_no_other() {
     assert_service_in(growing, &[dead, 3, 4], death.into_iter().chain(arrivals));
 }
 
+/// The dead node was still in the view, so both were let go. The other two had no majority, and could not know its last messages.
+#[test]
+fn a_death_while_two_of_five_leave_fences_no_other() {
+    for [dead, one, other] in [[2, 3, 4], [LEADER, 3, 4], [2, LEADER, 4]] {
+        for death in [0, 1100, 1205, 1500] {
+            let stops = [one, other].map(|host| fault(1000, 40_000, Leave(host)));
+            let faults = stops.into_iter().chain([fault(death, 40_000, Kill(vec![dead]))]);
+            assert_service_in(WorldSettings::of(5), &[dead, one, other], faults);
+        }
+    }
+}
+
 /// Without members that serve, a leader is unfit. Each one stepped aside just before it could evict the dead nodes.
 #[test]
 fn an_outage_ends_with_the_first_election() {

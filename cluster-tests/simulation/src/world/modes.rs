@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{MILLISECOND, Nanos, SECOND, below};
 
-/// Faults of the last two modes start after this time, when the slowest cluster has its voters.
+/// Except in the mixed mode, faults start after this time, when the slowest cluster has its voters.
 pub(super) const QUIET: Nanos = 6 * SECOND;
 
 /// What a run asks. All check safety, and the recovery after the last fault.
@@ -20,14 +20,17 @@ pub enum Mode {
     HealthyMajority,
     /// All hosts are equally slow or busy. All nodes must serve all the time, except one that is stopped.
     NoCulprit,
+    /// The cluster shrinks to three hosts, and one of those fails at about that time. The other two must serve all the time.
+    Shrinking,
 }
 
 impl Mode {
     /// Every mode.
-    pub const ALL: [Self; 3] = [Self::Mixed, Self::HealthyMajority, Self::NoCulprit];
+    pub const ALL: [Self; 4] = [Self::Mixed, Self::HealthyMajority, Self::NoCulprit, Self::Shrinking];
 
     /// The cluster and the faults of a seed. `hosts` overrides the number of hosts.
     pub fn plan(self, seed: u64, hosts: Option<usize>) -> (WorldSettings, Vec<Fault>) {
+        let hosts = hosts.or((self == Self::Shrinking).then_some([4, 5, 5, 5, 7][seed as usize % 5]));
         let mut settings = WorldSettings::of_seed(seed, hosts);
         if self == Self::Mixed {
             return (settings, script::script(&settings, seed));
@@ -38,6 +41,7 @@ impl Mode {
         let mut faults = match self {
             Self::HealthyMajority if rng.u32(..8) == 0 => without_disks(&mut settings, rng),
             Self::HealthyMajority => of_minority(&mut settings, rng),
+            Self::Shrinking => shrinking(&mut settings, rng),
             _ => of_all(&mut settings, rng),
         };
         faults.sort_by_key(|fault| fault.at);
@@ -139,6 +143,28 @@ fn without_disks(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
 
 fn stop(rng: &mut Rng, host: usize) -> FaultKind {
     if rng.bool() { FaultKind::Leave(host) } else { FaultKind::Kill(vec![host]) }
+}
+
+/// All hosts but three stop, at once or soon after each other. One of the three fails before, meanwhile or just after.
+fn shrinking(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
+    (settings.faults, settings.has_streams) = (40 * SECOND, rng.bool());
+    let mut hosts = Vec::from_iter(0..settings.hosts);
+    rng.shuffle(&mut hosts);
+    let [_, _, failing, ref stopping @ ..] = hosts[..] else { return Vec::new() };
+    settings.spare_all_but(&hosts[2..]);
+    let start = QUIET + 5 * SECOND;
+    let at = if rng.bool() { start - up_to(rng, 5 * SECOND) } else { start + below(rng, 2 * SECOND) };
+    let mut faults = if rng.bool() {
+        vec![fault(at, settings.faults, FaultKind::Kill(vec![failing]))]
+    } else {
+        of_host(settings, rng, failing, at)
+    };
+    let is_final = rng.u32(..4) == 0;
+    for &host in stopping {
+        let kind = if is_final { FaultKind::Retire(vec![host]) } else { FaultKind::Leave(host) };
+        faults.push(fault(start + up_to(rng, 2 * SECOND), settings.faults, kind));
+    }
+    faults
 }
 
 /// The same fault on all hosts, which begins and ends at slightly different times.
