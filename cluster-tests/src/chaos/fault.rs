@@ -161,14 +161,17 @@ impl Fault {
         }
     }
 
-    /// A random network fault during which nodes can still leave.
-    pub fn any_on_the_way(random: &mut fastrand::Rng, nodes: usize) -> Self {
+    /// A random fault during which nodes can still leave.
+    pub fn any_beside_departures(random: &mut fastrand::Rng, nodes: usize) -> Self {
         let one = random.usize(0..nodes);
         let other = (one + random.usize(1..nodes)) % nodes;
-        match random.u32(0..4) {
+        match random.u32(0..7) {
             0 => Self::Bad(Self::bad(random)),
             1 => Self::OneWay(one, other),
             2 => Self::Link(one, other),
+            3 => Self::Kill(vec![one]),
+            4 => Self::CutAndKill(one, other),
+            5 => Self::Stop(one),
             _ => Self::Narrow(one, random.u64(NARROW_MBIT)),
         }
     }

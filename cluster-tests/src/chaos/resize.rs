@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Chaos, Fault, Service};
-use crate::{Cluster, PATIENCE, eventually};
+use crate::{Cluster, eventually};
 
 /// Longest time until nodes that have left are no longer voters.
 const VOTES_TIME_MAX: Duration = Duration::from_secs(5);
@@ -35,20 +35,21 @@ impl Chaos {
         self.cluster.wait("the newcomers vote", || self.has_voters(nodes + 2).then_some(()));
         self.judge_service(&service, &[fault]);
         self.note("they leave");
-        let fault = Fault::any_on_the_way(&mut self.random, nodes);
+        let (fault, service) =
+            (Fault::any_beside_departures(&mut self.random, nodes), Service::before(&self.cluster));
         self.begin(&fault);
-        for node in spare {
-            self.leave(node);
-        }
+        self.leave(spare);
+        self.last();
         let base: Vec<usize> = (0..nodes).collect();
         self.make_good(&base, &spare);
+        self.judge_service(&service, &[fault]);
         if eventually(VOTES_TIME_MAX, || self.has_voters(nodes).then_some(())).is_some() {
             return;
         }
         self.note("a vote is left: they come back and leave again");
         spare.iter().for_each(|node| self.cluster.nodes[*node].start());
         self.cluster.wait_until_serving(&all);
-        spare.iter().for_each(|node| self.leave(*node));
+        self.leave(spare);
         self.cluster.wait_until_serving(&base);
         self.cluster.wait("only those who stay vote", || self.has_voters(nodes).then_some(()));
     }
@@ -60,9 +61,9 @@ impl Chaos {
         self.cluster.wait_until_caught_up(nodes);
     }
 
-    fn leave(&mut self, node: usize) {
-        let code = self.cluster.nodes[node].terminate();
-        assert_eq!(code, Some(0), "SIGTERM ends with success, within {PATIENCE:?} at most");
+    /// Stops both at once, or one after the other.
+    fn leave(&mut self, nodes: [usize; 2]) {
+        nodes.chunks(self.random.usize(1..=2)).for_each(|some| self.cluster.terminate_at_once(some));
     }
 
     /// Whether the number of voters is right for a cluster of `nodes` nodes, according to every node that

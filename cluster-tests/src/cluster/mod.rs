@@ -301,6 +301,14 @@ impl Cluster {
         eventually(PATIENCE, found).unwrap_or_else(|| panic!("after {PATIENCE:?} it is not so that {what}"))
     }
 
+    /// Sends SIGTERM to these nodes, and waits until each has exited with success.
+    pub fn terminate_at_once(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|node| self.nodes[*node].signal(rustix::process::Signal::TERM));
+        for &node in nodes {
+            assert_eq!(self.nodes[node].wait(), Some(0), "SIGTERM ends node {node} with success");
+        }
+    }
+
     /// Pauses a node's process.
     pub fn stop(&mut self, index: usize) {
         self.nodes[index].stop();

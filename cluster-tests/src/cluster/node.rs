@@ -251,7 +251,7 @@ impl Node {
         ended.and_then(|status| status.code())
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(super) fn signal(&self, signal: Signal) {
         let process = self.process.as_ref().expect("runs");
         kill_process(Pid::from_child(process), signal).expect("a child of this process");
     }

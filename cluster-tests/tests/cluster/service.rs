@@ -322,3 +322,28 @@ fn a_founder_that_comes_and_goes_fences_no_survivor() {
     scenario.cluster.wait_until_serving(&[0, 1, 2]);
     assert_served(scenario, &[1, 2]);
 }
+
+/// Two of five stop, and a third node dies before they have left. All count from the leader.
+fn death_while_two_leave(dead: usize, stopping: [usize; 2]) {
+    let (mut scenario, leader) = start(ClusterSettings::with_default_times(5));
+    let gone @ [dead, one, other] = [dead, stopping[0], stopping[1]].map(|node| (leader + node) % 5);
+    let healthy = scenario.others(&gone);
+    scenario.cluster.nodes[dead].vanish();
+    scenario.cluster.terminate_at_once(&[one, other]);
+    scenario.cluster.wait_until_serving(&healthy);
+    scenario.work_for(scenario.cluster.settings.lease);
+    assert_publishes(&scenario, &healthy);
+    gone.into_iter().for_each(|node| scenario.cluster.nodes[node].start());
+    assert_served(scenario, &healthy);
+}
+
+/// The dead node was still in the view, so both were let go, and the other two had no majority.
+#[test]
+fn a_death_while_two_of_five_leave_fences_no_other() {
+    death_while_two_leave(1, [0, 4]);
+}
+
+#[test]
+fn a_dead_leader_while_two_of_five_leave_fences_no_other() {
+    death_while_two_leave(0, [3, 4]);
+}

@@ -57,10 +57,6 @@ fn a_rolling_update_logs_no_fault() {
 #[test]
 fn a_stop_of_all_nodes_logs_no_fault() {
     let mut scenario = Scenario::start(ClusterSettings::with_default_times(3));
-    std::thread::scope(|scope| {
-        for node in &mut scenario.cluster.nodes {
-            scope.spawn(|| assert_eq!(node.terminate(), Some(0)));
-        }
-    });
+    scenario.cluster.terminate_at_once(&[0, 1, 2]);
     scenario.cluster.nodes.iter().for_each(|node| assert_eq!(alarm(&node.log()), None, "{}", node.log()));
 }
