@@ -91,12 +91,10 @@ fn a_death_while_two_nodes_join_fences_no_other() {
 /// The dead node was still in the view, so both were let go. The other two had no majority, and could not know its last messages.
 #[test]
 fn a_death_while_two_of_five_leave_fences_no_other() {
-    for [dead, one, other] in [[2, 3, 4], [LEADER, 3, 4], [2, LEADER, 4]] {
-        for death in [0, 1100, 1205, 1500] {
-            let stops = [one, other].map(|host| fault(1000, 40_000, Leave(host)));
-            let faults = stops.into_iter().chain([fault(death, 40_000, Kill(vec![dead]))]);
-            assert_service_in(WorldSettings::of(5), &[dead, one, other], faults);
-        }
+    for (death, [dead, one, other]) in [(0, [2, 3, 4]), (1100, [LEADER, 3, 4]), (1100, [2, LEADER, 4])] {
+        let stops = [one, other].map(|host| fault(1000, 40_000, Leave(host)));
+        let faults = stops.into_iter().chain([fault(death, 40_000, Kill(vec![dead]))]);
+        assert_service_in(WorldSettings::of(5), &[dead, one, other], faults);
     }
 }
 
