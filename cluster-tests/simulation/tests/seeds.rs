@@ -248,6 +248,12 @@ fn a_late_accusation_does_not_count_for_the_next_incarnation() {
     assert_kept(Mode::HealthyMajority, 7262);
 }
 
+/// The stopping nodes had asked only the earlier leader. They got their votes back, and exited.
+#[test]
+fn a_new_leader_adds_no_votes_for_stopping_nodes() {
+    assert_kept(Mode::Shrinking, 9039);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

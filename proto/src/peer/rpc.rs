@@ -326,11 +326,10 @@ pub struct LeaseRequest {
     /// Whether it may still lack messages of a node that has left that view. Since version 9.
     #[prost(bool, tag = "18")]
     pub is_completing: bool,
-    /// Whether it does not accept clients yet. Since version 9.
+    /// Whether it accepts no clients: it enters or stops. Since version 9.
     #[prost(bool, tag = "19")]
-    pub is_entering: bool,
-    /// Log index of the oldest voters of which a majority may have messages with a reply that it lacks. `None` if it does not accept
-    /// clients. Since version 9.
+    pub is_closed: bool,
+    /// Log index of the oldest voters that it may need for a completion; `None` while it enters. Since version 9.
     #[prost(uint64, optional, tag = "20")]
     pub oldest_voters: Option<u64>,
 }

@@ -174,8 +174,9 @@ pub(super) fn next_step(
         .map(|node| LogChange::State(Command::Remove { node }))
 }
 
-/// Whether the step would add a vote for a learner that does not serve yet. That one could vouch for nobody, and may be waiting for a member
-/// that has died. A single voter does not wait, nor does a vote that only moves: until then, one more death can cost the majority.
+/// Whether the step would add a vote for a learner that does not serve. That one is about to stop, or could vouch for nobody and may be
+/// waiting for a member that has died. A single voter does not wait, nor does a vote that only moves: until then, one more death
+/// can cost the majority.
 pub(super) fn must_wait(step: &LogChange, role: &Role, serving: &BTreeSet<u64>) -> bool {
     let (LogChange::Voters(wanted), voters) = (step, role.voters.all()) else { return false };
     let is_growth = (2..wanted.len()).contains(&voters.len());

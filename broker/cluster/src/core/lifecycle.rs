@@ -523,7 +523,7 @@ impl Lifecycle {
                             leader_term,
                             echo: self.lease.echo(leader_term),
                             has_lease: stay.until.is_some(),
-                            is_open: stay.is_open,
+                            is_open: stay.is_open && !self.is_draining,
                         }));
                     }
                     if stay.needs_voters(self.times.lease, now) {

@@ -282,8 +282,8 @@ impl Core {
             write_ns: cx.facts.write_time,
             can_ask_voters: has_lease && self.versions.allow_vouching(cx),
             epoch: Some(view.epoch),
-            is_entering: !is_open,
-            oldest_voters: is_open.then_some(holdings.oldest_voters),
+            is_closed: !is_open,
+            oldest_voters: self.life.is_open().then_some(holdings.oldest_voters),
             is_completing: holdings
                 .present
                 .seen

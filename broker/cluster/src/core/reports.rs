@@ -174,7 +174,7 @@ impl Reports {
     pub(super) fn serving(&self) -> BTreeSet<u64> {
         self.requests
             .values()
-            .filter(|(_, request)| !request.is_entering)
+            .filter(|(_, request)| !request.is_closed)
             .map(|(_, request)| request.node)
             .collect()
     }

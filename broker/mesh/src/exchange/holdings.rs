@@ -13,7 +13,7 @@ use crate::Nanos;
 pub struct Holdings {
     /// What it has. Of its own messages, only those with a reply count.
     pub present: Position,
-    /// Log index of the oldest voters of which a majority may have messages with a reply that it lacks.
+    /// Log index of the oldest voters that it may need for a completion.
     pub oldest_voters: u64,
     /// What it had three eviction times ago. The leader has had the time to evict a node, and the others to complete its messages.
     earlier: Position,

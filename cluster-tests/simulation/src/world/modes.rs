@@ -148,7 +148,7 @@ fn stop(rng: &mut Rng, host: usize) -> FaultKind {
 /// All hosts but three stop, at once or soon after each other. One of the three fails before, meanwhile or just after.
 fn shrinking(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
     (settings.faults, settings.has_streams) = (40 * SECOND, rng.bool());
-    let mut hosts = Vec::from_iter(0..settings.hosts);
+    let mut hosts: Vec<usize> = (0..settings.hosts).collect();
     rng.shuffle(&mut hosts);
     let [_, _, failing, ref stopping @ ..] = hosts[..] else { return Vec::new() };
     settings.spare_all_but(&hosts[2..]);
