@@ -291,14 +291,11 @@ impl Leader {
         }
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);
         let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.leavers)?;
-        // Its removal would take a retiring member out of the view.
-        let is_needed = |node: u64| {
-            state.view.members.contains_key(&node)
-                && self.leavers.why_needed(node, &self.reports, cx).is_some()
+        let is_early = match step {
+            LogChange::Unlearn(node) => self.leavers.needs_log(node, &self.reports, cx),
+            _ => autopilot::must_wait(&step, role, &self.reports.serving()),
         };
-        if autopilot::must_wait(&step, role, &self.reports.serving())
-            || matches!(step, LogChange::Unlearn(node) if is_needed(node))
-        {
+        if is_early {
             return None;
         }
         tracing::info!(?step, "autopilot");

@@ -42,6 +42,13 @@ impl Leavers {
         &self.retiring
     }
 
+    /// Whether it is too early to stop the replication to a retiring member: it must leave the view first. The leader exits when it has
+    /// left, and therefore begins its own removal as soon as it may leave.
+    pub(super) fn needs_log<A>(&self, node: u64, reports: &Reports, cx: &Context<'_, A>) -> bool {
+        cx.facts.state.view.members.contains_key(&node)
+            && (node != cx.settings.node || self.why_needed(node, reports, cx).is_some())
+    }
+
     /// Why the cluster still needs one of them, if it does.
     pub(super) fn why_needed<A>(
         &self,

@@ -157,6 +157,19 @@ fn a_final_departure_waits_until_the_vote_has_moved() {
     assert_eq!(leader.writes(leave(3, true)).0, LogChange::State(left));
 }
 
+/// Without the log it could not report the next voters, and delayed all other departures until its lease had ended.
+#[test]
+fn a_retiring_member_gets_the_log_until_it_has_left() {
+    let mut leader = TestLeader::new();
+    leader.role.voters = [1].into();
+    leader.report_oldest_voters(0);
+    let writes =
+        leader.outputs(leave(3, true)).into_iter().filter(|output| matches!(output, Output::Write(..)));
+    assert_eq!(writes.count(), 1, "only its departure");
+    leader.state.view.members.remove(&3);
+    assert_eq!(leader.writes(Input::Role).0, LogChange::Unlearn(3));
+}
+
 #[test]
 fn a_stopping_voter_stays_until_nobody_needs_its_vote_or_its_messages() {
     let mut leader = TestLeader::new();
