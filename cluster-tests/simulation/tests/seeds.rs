@@ -254,6 +254,12 @@ fn a_new_leader_adds_no_votes_for_stopping_nodes() {
     assert_kept(Mode::Shrinking, 9039);
 }
 
+/// The stopping nodes gave up just before the eviction of a leader whose packets were late.
+#[test]
+fn stopping_nodes_outlast_a_slow_leader() {
+    assert_kept(Mode::Shrinking, 7754);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

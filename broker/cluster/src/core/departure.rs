@@ -15,8 +15,9 @@ const TIME_MAX: Nanos = 2_000_000_000;
 /// Timeout for a node that will not return. Another node must take over its vote, and perhaps become the leader.
 const FINAL_TIME_MAX: Nanos = 5_000_000_000;
 
-/// Timeout while a cluster that can shrink may [need the node](super::leavers), in eviction times: for a new leader, an eviction and a completion.
-const NEEDED_MAX: u64 = 3;
+/// Timeout while a cluster that can shrink may [need the node](super::leavers), in eviction times: two to replace a slow leader, one to evict
+/// it, and two to complete its messages.
+const NEEDED_MAX: u64 = 5;
 
 /// Pause between two attempts.
 const PAUSE: Nanos = 50_000_000;
@@ -29,8 +30,10 @@ pub(super) struct Departure {
     /// The next attempt; `None` while a reply is pending.
     next: Option<Nanos>,
     until: Nanos,
-    /// It continues until this later time while it has links to a majority.
+    /// It continues until this later time while the cluster [can shrink](can_shrink).
     needed_until: Nanos,
+    /// Why the last attempt has failed.
+    reason: Option<String>,
 }
 
 impl Departure {
@@ -42,10 +45,8 @@ impl Departure {
         let request =
             EnterRequest { node: cx.settings.node, incarnation, is_final, ..EnterRequest::default() };
         let until = cx.facts.now + if is_final { FINAL_TIME_MAX } else { TIME_MAX };
-        let can_shrink = cx.facts.state.members.len() > VOTERS_LEFT_MIN;
-        let needed_until =
-            if can_shrink { cx.facts.now + NEEDED_MAX * cx.settings.times.eviction } else { until };
-        *self = Self { request: Some(request), next: Some(cx.facts.now), until, needed_until };
+        let needed_until = cx.facts.now + NEEDED_MAX * cx.settings.times.eviction;
+        *self = Self { request: Some(request), next: Some(cx.facts.now), until, needed_until, reason: None };
     }
 
     pub(super) fn next_wake(&self) -> Option<Nanos> {
@@ -55,12 +56,14 @@ impl Departure {
     /// Does what is due.
     pub(super) fn proceed<A>(&mut self, cx: &mut Context<'_, A>) {
         let (Some(request), now) = (&self.request, cx.facts.now) else { return };
-        let reachable = reachable_voters(cx);
-        if cx.facts.role.voters.have_majority(|voter| reachable.contains(&voter)) {
+        if can_shrink(cx) {
             self.until = self.until.max(self.needed_until.min(now + TIME_MAX));
         }
         if now >= self.until {
-            tracing::warn!("stopping without leaving the view; the leader will evict this node");
+            tracing::warn!(
+                reason = self.reason,
+                "stopping without leaving the view; the leader will evict this node"
+            );
             self.end(false, cx);
         } else if self.next.is_some_and(|next| now >= next) {
             let is_asked = ask_leader(Question::Leave, request::Kind::Leave(request.clone()), cx);
@@ -73,7 +76,9 @@ impl Departure {
             _ if self.request.is_none() => {}
             Ok(_) => self.end(true, cx),
             Err(error) => {
-                tracing::debug!(%error, "waiting to leave the view");
+                if self.reason.replace(error.to_string()) != self.reason {
+                    tracing::info!(reason = self.reason, "waiting to leave the view");
+                }
                 self.next = Some(cx.facts.now + PAUSE);
             }
         }
@@ -83,4 +88,12 @@ impl Departure {
         self.request = None;
         cx.outputs.push(Output::Left { is_confirmed });
     }
+}
+
+/// Whether the votes can still move to fewer or other nodes, or have moved away from this one.
+fn can_shrink<A>(cx: &Context<'_, A>) -> bool {
+    let (voters, reachable) = (&cx.facts.role.voters, reachable_voters(cx));
+    let learners = cx.facts.state.view.members.keys().filter(|node| !voters.contains(**node));
+    voters.all().len() + learners.count() > VOTERS_LEFT_MIN
+        && voters.have_majority(|voter| reachable.contains(&voter))
 }
