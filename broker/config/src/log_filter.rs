@@ -22,8 +22,9 @@ pub struct LogFilter {
 #[error("'{0}' is neither a level nor target=level")]
 pub struct LogFilterError(String);
 
-/// openraft warns about each missing heartbeat. Carillon logs the important events itself.
-const QUIET: &str = "openraft=error";
+/// openraft warns about each missing heartbeat, and calls it an error when a new leader interrupts a change of the voters.
+/// Carillon logs the important events itself.
+const QUIET: &str = "openraft=error,openraft::raft::api::management=off";
 
 impl LogFilter {
     /// The filter of a node with this setting `log-level`.

@@ -313,7 +313,8 @@ impl Leader {
             (Duty::Evict { node, is_new: true }, Err(error)) => {
                 tracing::warn!(node, %error, "the removal of a node failed; retrying");
             }
-            (Duty::Evict { .. }, Err(_)) | (Duty::Autopilot, Ok(_) | Err(WriteError::InProgress)) => {}
+            (Duty::Evict { .. }, Err(_))
+            | (Duty::Autopilot, Ok(_) | Err(WriteError::InProgress | WriteError::NotLeader(_))) => {}
             (Duty::Autopilot, Err(error)) => tracing::warn!(%error, "the autopilot's step failed; retrying"),
         }
     }
