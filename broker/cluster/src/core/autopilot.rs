@@ -45,11 +45,12 @@ impl Sight<'_> {
         self.leavers.is_stopping(node) || self.state.left.contains(&node)
     }
 
-    /// Learners that could take part as voters: they have a link to the leader.
+    /// Learners that could take part as voters: they stay, and have a link to the leader.
     fn learners(&self) -> impl Iterator<Item = u64> {
         self.state.members.keys().copied().filter(|node| {
             !self.role.voters.contains(*node)
                 && self.is_alive(*node)
+                && !self.leavers.retiring().contains(node)
                 && !self.is_superseded(*node)
                 && (*node == self.me || self.role.reachable.contains(node))
         })
@@ -99,6 +100,8 @@ fn relief(sight: &Sight<'_>, heirs: impl Iterator<Item = u64>) -> Option<BTreeSe
         wanted.extend(role.voters.all().iter().copied().find(|node| leavers.is_stopping(*node)));
     }
     sight.sort(&mut wanted);
+    // More voters are a step of their own, which may have to wait.
+    wanted.truncate(role.voters.all().len().max(VOTERS_LEFT_MIN));
     if wanted.len().is_multiple_of(2) {
         wanted.pop();
     }
@@ -139,7 +142,7 @@ pub(super) fn next_step(
     }
     // Current voters keep their votes as long as they may return.
     let kept: Vec<u64> = voters.iter().filter(|node| !is_gone(node)).copied().collect();
-    let candidates = sight.candidates().filter(|node| !dead.contains(node));
+    let candidates = sight.candidates().filter(|node| !absent.contains(node));
     let mut wanted: Vec<u64> = kept.iter().copied().chain(candidates).collect();
     // A dead node's vote is kept until its successor can inherit it: fewer voters survive fewer failures.
     let heirless = voters.iter().filter(|node| is_gone(node) && !dead.contains(node));
@@ -434,6 +437,24 @@ mod tests {
         stop(&mut world, 3);
         assert_eq!(step(&world), None);
         assert!(is_relief_due(1, &world.state, &world.role, &world.leavers));
+    }
+
+    /// A change with such heirs waited for them to serve, and nobody could leave meanwhile.
+    #[test]
+    fn a_retiring_learner_inherits_no_vote() {
+        let five = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")];
+        let mut world = world(&five, &[1, 2, 3, 4, 5], &[1, 2, 3]);
+        retire(&mut world, 4);
+        stop(&mut world, 3);
+        assert_eq!(step(&world), Some(voters(&[1, 2, 5])));
+    }
+
+    #[test]
+    fn a_vote_moves_before_the_voters_grow() {
+        let six = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e"), (6, "f")];
+        let mut world = world(&six, &[1, 2, 3, 4, 5, 6], &[1, 2, 3]);
+        stop(&mut world, 3);
+        assert_eq!(step(&world), Some(voters(&[1, 2, 4])));
     }
 
     #[test]
