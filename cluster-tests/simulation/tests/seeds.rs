@@ -260,6 +260,12 @@ fn stopping_nodes_outlast_a_slow_leader() {
     assert_kept(Mode::Shrinking, 7754);
 }
 
+/// An ephemeral node returned with its disk. The leader waited for ever for it to leave, and removed no other member.
+#[test]
+fn a_retiring_node_that_returns_holds_up_no_removal() {
+    assert_kept(Mode::Mixed, 2786);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

@@ -50,7 +50,7 @@ impl Sight<'_> {
         self.state.members.keys().copied().filter(|node| {
             !self.role.voters.contains(*node)
                 && self.is_alive(*node)
-                && !self.leavers.retiring().contains(node)
+                && !self.leavers.is_retiring(*node)
                 && !self.is_superseded(*node)
                 && (*node == self.me || self.role.reachable.contains(node))
         })
@@ -129,9 +129,9 @@ pub(super) fn next_step(
         return Some(LogChange::Voters(wanted.clone()));
     }
     let (sight, voters) = (Sight { me, state, role, leavers }, role.voters.all());
-    let dead = absent | leavers.retiring();
+    let is_dead = |node: &u64| absent.contains(node) || leavers.is_retiring(*node);
     let is_alive = |node: &u64| sight.is_alive(*node);
-    let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || dead.contains(node);
+    let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || is_dead(node);
     // Also for members outside the view: they need the log to learn who the leader is.
     if let Some(node) = state.members.keys().find(|node| !role.replicated_to.contains(node) && !is_gone(node))
     {
@@ -145,12 +145,12 @@ pub(super) fn next_step(
     let candidates = sight.candidates().filter(|node| !absent.contains(node));
     let mut wanted: Vec<u64> = kept.iter().copied().chain(candidates).collect();
     // A dead node's vote is kept until its successor can inherit it: fewer voters survive fewer failures.
-    let heirless = voters.iter().filter(|node| is_gone(node) && !dead.contains(node));
-    let given_up = voters.iter().filter(|node| dead.contains(node)).count();
+    let heirless = voters.iter().filter(|node| is_gone(node) && !is_dead(node));
+    let given_up = voters.iter().filter(|node| is_dead(node)).count();
     let missing = (voters.len() - given_up).saturating_sub(wanted.len());
     wanted.extend(heirless.take(missing));
     // An absent voter also keeps its vote if the cluster would otherwise have fewer than three: a single voter stores changes only once.
-    let staying = voters.iter().filter(|node| !leavers.retiring().contains(node)).count();
+    let staying = voters.iter().filter(|node| !leavers.is_retiring(**node)).count();
     let missing = staying.min(VOTERS_LEFT_MIN).saturating_sub(wanted.len());
     wanted.extend(voters.iter().filter(|node| absent.contains(node)).take(missing));
     // If one must go to make the number odd, it is not the leader, and preferably an absent one.
