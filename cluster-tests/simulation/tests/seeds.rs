@@ -266,6 +266,12 @@ fn a_retiring_node_that_returns_holds_up_no_removal() {
     assert_kept(Mode::Mixed, 2786);
 }
 
+/// The messages of a congested sender had reached one voter long ago, and had no reply. Its report ended the lease of the other voter.
+#[test]
+fn a_lacked_message_without_a_reply_costs_no_lease() {
+    assert_kept(Mode::HealthyMajority, 5875);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

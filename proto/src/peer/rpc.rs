@@ -439,6 +439,9 @@ pub struct AccuseRequest {
     /// The incarnation of the reporting node in its own view; 0 if it has none. Since version 9.
     #[prost(uint64, optional, tag = "4")]
     pub by_incarnation: Option<u64>,
+    /// Whether publishers wait for the lagging member, which therefore has every message with a reply. Since version 9.
+    #[prost(bool, tag = "5")]
+    pub is_awaited: bool,
 }
 
 /// Asks for subscriptions.

@@ -125,6 +125,8 @@ pub(super) enum Action {
         node: u64,
         /// Its incarnation.
         incarnation: u64,
+        /// It has every message with a reply.
+        is_awaited: bool,
     },
     /// The lease lasts until this time.
     Prolong(Nanos),
@@ -490,7 +492,9 @@ impl Lifecycle {
             }
             // A node that has just continued after a pause sees a lag of all others.
             PlaneEvent::Lags { .. } if stay.until.is_none_or(|until| now >= until) => {}
-            PlaneEvent::Lags { node, incarnation, .. } => actions.push(Action::Accuse { node, incarnation }),
+            PlaneEvent::Lags { node, incarnation, is_awaited, .. } => {
+                actions.push(Action::Accuse { node, incarnation, is_awaited });
+            }
         }
         None
     }

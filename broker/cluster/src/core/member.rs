@@ -248,8 +248,8 @@ impl Core {
                 questions::vouch(incarnation, cx);
             }
             Action::AskVoters(_) => {}
-            Action::Accuse { node, incarnation } => {
-                questions::accuse(node, incarnation, self.views.current(), cx);
+            Action::Accuse { node, incarnation, is_awaited } => {
+                questions::accuse((node, incarnation), is_awaited, self.views.current(), cx);
             }
             Action::Depart(incarnation) => questions::report_fence(incarnation, cx),
             Action::Begin(incarnation) => cx.outputs.push(Output::Begin(incarnation)),

@@ -90,10 +90,15 @@ pub(super) fn vouch<A>(incarnation: u64, cx: &mut Context<'_, A>) {
 }
 
 /// Reports a member that lacks messages of this node.
-pub(super) fn accuse<A>(node: u64, incarnation: u64, view: &View, cx: &mut Context<'_, A>) {
+pub(super) fn accuse<A>(
+    (node, incarnation): NodeIncarnation,
+    is_awaited: bool,
+    view: &View,
+    cx: &mut Context<'_, A>,
+) {
     let by = cx.settings.node;
     let by_incarnation = Some(view.members.get(&by).copied().unwrap_or_default());
-    let request = AccuseRequest { by, by_incarnation, node, incarnation };
+    let request = AccuseRequest { by, by_incarnation, node, incarnation, is_awaited };
     ask_leader(Question::Report, request::Kind::Accuse(request), cx);
 }
 

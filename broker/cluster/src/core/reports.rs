@@ -12,6 +12,15 @@ use super::{
     slow_leader::are_most_slow,
 };
 
+/// A member lags behind the messages of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Accusation {
+    by: NodeIncarnation,
+    about: NodeIncarnation,
+    /// It has every message with a reply. The voters cannot see that, and would end its lease before the judge has found the cause.
+    is_awaited: bool,
+}
+
 /// The reports to one leader.
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -21,8 +30,8 @@ pub(super) struct Reports {
     requests: BTreeMap<NodeIncarnation, (Nanos, LeaseRequest)>,
     /// The incarnation of each member, and the epoch in which this leader has first seen it.
     entered: BTreeMap<u64, (u64, u64)>,
-    /// By reporting and lagging member.
-    accusations: BTreeMap<(NodeIncarnation, NodeIncarnation), Nanos>,
+    /// Each with the time of its last repetition.
+    accusations: BTreeMap<Accusation, Nanos>,
     /// How far the log was committed at earlier times, since it last stood still.
     committed: VecDeque<(Nanos, u64)>,
     /// The last time at which an entry was committed, or none waited.
@@ -59,7 +68,8 @@ impl Reports {
         if report.by_incarnation.is_some_and(|made_by| made_by != incarnation) {
             return false;
         }
-        self.accusations.insert(((report.by, incarnation), (report.node, report.incarnation)), now).is_none()
+        let (by, about) = ((report.by, incarnation), (report.node, report.incarnation));
+        self.accusations.insert(Accusation { by, about, is_awaited: report.is_awaited }, now).is_none()
     }
 
     /// Records how far the log is committed, and drops what is outdated. Called several times in each eviction time.
@@ -82,7 +92,7 @@ impl Reports {
         for (&node, &incarnation) in &view.members {
             self.entered.entry(node).or_insert((incarnation, view.epoch));
         }
-        self.accusations.retain(|(by, about), said| {
+        self.accusations.retain(|Accusation { by, about, .. }, said| {
             now.saturating_sub(*said) < eviction / 2 && view.has(by.0, by.1) && view.has(about.0, about.1)
         });
     }
@@ -118,12 +128,13 @@ impl Reports {
         self.entered.get(&node).is_some_and(|(_, since)| request.epoch.is_none_or(|epoch| epoch >= *since))
     }
 
-    /// Whether a member may lack messages: it is accused, or is one end of a missing link.
+    /// Whether a member may lack messages with a reply: it is accused of that, or is one end of a missing link.
     pub(super) fn may_lack_messages(&self, member: NodeIncarnation, now: Nanos) -> bool {
         let is_end = |request: &LeaseRequest| {
             request.unlinked.iter().any(|other| request.node == member.0 || *other == member.0)
         };
-        self.accusations.keys().any(|(_, accused)| *accused == member) || self.fresh(now).any(is_end)
+        self.accusations.keys().any(|said| said.about == member && !said.is_awaited)
+            || self.fresh(now).any(is_end)
     }
 
     /// What the judge needs.
@@ -150,11 +161,13 @@ impl Reports {
             }));
         }
         let accusations = self.accusations.keys();
-        evidence.complaints.extend(accusations.map(|&((by, _), (about, _))| Complaint {
-            by,
-            about,
-            trouble: Trouble::Messages,
-        }));
+        evidence.complaints.extend(accusations.map(
+            |&Accusation { by: (by, _), about: (about, _), .. }| Complaint {
+                by,
+                about,
+                trouble: Trouble::Messages,
+            },
+        ));
         // Without keys and users, a member needs no log: it gets the views with its leases. Older versions do not.
         if !keys.is_new() || state.users.is_some() || self.fresh(now).any(|request| request.epoch.is_none()) {
             let lagging = links
@@ -234,7 +247,8 @@ mod tests {
     fn an_accusation_ends_with_the_incarnation_that_made_it() {
         let view = |sender: u64| View { members: [(2, sender), (3, 30)].into(), ..View::default() };
         let mut reports = Reports::new(1, TIMES, 0);
-        let accusation = AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30 };
+        let accusation =
+            AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30, is_awaited: false };
         reports.note_accusation(&accusation, &view(20), 0);
         reports.advance(&log(5, 5), &view(20), 100);
         assert!(reports.may_lack_messages((3, 30), 100));
@@ -242,6 +256,19 @@ mod tests {
         assert!(!reports.may_lack_messages((3, 30), 200));
         reports.note_accusation(&accusation, &view(21), 300);
         assert!(!reports.may_lack_messages((3, 30), 300), "also if it arrives late");
+    }
+
+    #[test]
+    fn a_member_for_which_publishers_wait_is_not_doubted() {
+        let view = View { members: [(2, 20), (3, 30)].into(), ..View::default() };
+        let mut reports = Reports::new(1, TIMES, 0);
+        let doubts = [true, false, true].map(|is_awaited| {
+            let accusation =
+                AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30, is_awaited };
+            reports.note_accusation(&accusation, &view, 0);
+            reports.may_lack_messages((3, 30), 0)
+        });
+        assert_eq!(doubts, [false, true, true], "a report that was overtaken ends no doubt");
     }
 
     /// In its first eviction time, a leader let every node enter, however much of the log it lacked. Later it let a node enter that was just

@@ -14,6 +14,8 @@ pub enum PlaneEvent {
         node: u64,
         /// Its incarnation.
         incarnation: u64,
+        /// Publishers wait for the peer, which therefore has every message with a reply.
+        is_awaited: bool,
     },
     /// The voters have changed. Most of them lack messages with a reply, and would vouch for each other. This node must leave, so that they
     /// complete its messages.
@@ -57,9 +59,18 @@ impl<T> Exchange<T> {
     /// that lasts.
     pub fn events(&self, now: Nanos) -> impl Iterator<Item = PlaneEvent> {
         let by = self.incarnation;
-        let peers = self.outbound.laggards(now).chain(self.late_witnesses(now)).filter(|_| self.is_in());
+        let laggards = self.outbound.laggards(now).map(|peer| (peer, self.outbound.has_all_answered(peer)));
+        let peers =
+            laggards.chain(self.late_witnesses(now).map(|peer| (peer, false))).filter(|_| self.is_in());
         let stranded = self.outbound.is_stranded(now).then_some(PlaneEvent::Stranded { by });
-        peers.map(move |(node, incarnation)| PlaneEvent::Lags { by, node, incarnation }).chain(stranded)
+        peers
+            .map(move |((node, incarnation), is_awaited)| PlaneEvent::Lags {
+                by,
+                node,
+                incarnation,
+                is_awaited,
+            })
+            .chain(stranded)
     }
 
     /// Whether the [`events`](Self::events) cannot wait for the next tick: publishers would wait. True once for each tick.

@@ -353,11 +353,20 @@ impl<T> Outbound<T> {
         })
     }
 
+    /// Whether a peer has every message with a reply, and still gets the others.
+    pub fn has_all_answered(&self, key: NodeIncarnation) -> bool {
+        self.keys(|peer| !peer.is_given_up && !self.lacks_answered(peer)).any(|peer| peer == key)
+    }
+
+    fn lacks_answered(&self, peer: &Peer) -> bool {
+        peer.acked + 1 < self.first_unanswered()
+    }
+
     /// Whether a majority of the voters lacks a message with a reply, which is older than the eviction time or is no longer sent to them.
     /// That needs a change of the voters.
     pub fn is_stranded(&self, now: Nanos) -> bool {
         let has_lacked = |peer: &Peer| {
-            peer.acked + 1 < self.first_unanswered()
+            self.lacks_answered(peer)
                 && (peer.is_given_up || self.lag_of(peer, now) >= self.settings.eviction)
         };
         self.voters
@@ -390,8 +399,7 @@ impl<T> Outbound<T> {
     /// cause, it must be reported, condemned and evicted before the voters stop vouching for the peer.
     fn behind(&self, peer: &Peer, now: Nanos) -> Nanos {
         let lag = self.lag_of(peer, now).min(now.saturating_sub(peer.since));
-        let limit =
-            if peer.acked + 1 < self.first_unanswered() { self.settings.eviction / 2 } else { Nanos::MAX };
+        let limit = if self.lacks_answered(peer) { self.settings.eviction / 2 } else { Nanos::MAX };
         lag.saturating_sub(limit.min(2 * peer.majority_time))
     }
 
