@@ -44,7 +44,7 @@ impl History {
                         }
                         if self.is_healthy(publication.sent, *at) && !is_behind(publication) {
                             verdict.counted += 1;
-                            let possible = self.receivers(publication, *at);
+                            let possible = self.receivers((publisher, sequence), *at);
                             if !(possible.0..=possible.1).contains(receivers) {
                                 let answered = *receivers;
                                 verdict.add(Violation::Miscounted {
@@ -77,10 +77,20 @@ impl History {
     }
 
     /// The fewest and most subscribers that a message may have been sent to.
-    fn receivers(&self, publication: &Publication, answered: Instant) -> (i64, i64) {
-        self.between(publication.sent, answered, |subscription| {
-            subscription.topic.takes(&publication.channel)
-        })
+    fn receivers(&self, message @ (publisher, sequence): (usize, usize), answered: Instant) -> (i64, i64) {
+        let Publication { channel, sent, .. } = &self.publications[publisher][sequence];
+        let takes = |subscription: &Subscription| subscription.topic.takes(channel);
+        // A node can be condemned as its fault ends. The others stop sending to it a moment before it closes its clients.
+        let is_given_up = |subscription: &Subscription| {
+            matches!(subscription.closed, Closed::ByNode(at) if (answered..answered + GONE_UNNOTICED).contains(&at))
+                && subscription
+                    .received
+                    .iter()
+                    .all(|receipt| (receipt.publisher, receipt.sequence) != message)
+        };
+        let (fewest, _) = self.between(*sent, answered, |one| takes(one) && !is_given_up(one));
+        let (_, most) = self.between(*sent, answered, takes);
+        (fewest, most)
     }
 
     /// The fewest and most subscriptions accepted by `is_matching` that a node may have counted between two

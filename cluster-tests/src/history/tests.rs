@@ -184,6 +184,18 @@ fn an_unanswered_message_that_only_some_received_is_found() {
 }
 
 #[test]
+fn a_subscriber_of_a_condemned_node_must_count_only_if_it_received() {
+    let (mut history, _) = clean();
+    let sent = history.publications[0][19].sent;
+    history.publications[0][19].answer = Answer::Receivers(1, sent + ms(3));
+    history.subscriptions[1].closed = Closed::ByNode(sent + ms(6));
+    let wrong = Violation::Miscounted { publisher: 0, sequence: 19, answered: 1, possible: (2, 2) };
+    assert_eq!(violations(&history), [wrong]);
+    take(&mut history, 1, 0, 19);
+    assert_eq!(violations(&history), []);
+}
+
+#[test]
 fn only_certainly_wrong_numbers_are_found() {
     let (mut history, start) = clean();
     let sent = history.publications[0][4].sent;
