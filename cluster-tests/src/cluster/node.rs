@@ -20,8 +20,8 @@ use crate::{
     server::carillon_binary,
 };
 
-/// How long a node may take to exit after SIGTERM.
-const END_TIME_MAX: Duration = Duration::from_secs(15);
+/// How long a node may take to exit after SIGTERM: the grace period of its pod. It drains, and then stays while the others need it.
+const END_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A node, running or not; killed when dropped.
 #[derive(Debug)]
