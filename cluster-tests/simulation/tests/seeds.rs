@@ -272,6 +272,12 @@ fn a_lacked_message_without_a_reply_costs_no_lease() {
     assert_kept(Mode::HealthyMajority, 5875);
 }
 
+/// Three voters became one, which lacked messages of a dead node. The only node that had them exited before that one was evicted.
+#[test]
+fn a_retiring_node_stays_until_the_last_voter_has_its_messages() {
+    assert_kept(Mode::Mixed, 960);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {

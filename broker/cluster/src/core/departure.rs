@@ -94,6 +94,6 @@ impl Departure {
 fn can_shrink<A>(cx: &Context<'_, A>) -> bool {
     let (voters, reachable) = (&cx.facts.role.voters, reachable_voters(cx));
     let learners = cx.facts.state.view.members.keys().filter(|node| !voters.contains(**node));
-    voters.all().len() + learners.count() > VOTERS_LEFT_MIN
+    (voters.all().len() + learners.count() > VOTERS_LEFT_MIN || !voters.contains(cx.settings.node))
         && voters.have_majority(|voter| reachable.contains(&voter))
 }
