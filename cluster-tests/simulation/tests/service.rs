@@ -4,12 +4,13 @@ use carillon_simulation::{
     MILLISECOND, SECOND,
     trace::Keep,
     world::{
-        Fault,
+        Cue, Fault,
         FaultKind::{
-            self, Arrive, Busy, Flood, Impaired, Kill, Leave, Link, Partition, Quiet, SlowDisk, ThinLink,
+            self, Arrive, Busy, CutAndKill, Flood, Impaired, Kill, Leave, Link, Partition, Quiet, SlowDisk,
+            ThinLink,
         },
         Impairment::{Delay, Rate},
-        Way, World, WorldSettings,
+        Moment, Way, World, WorldSettings,
     },
 };
 
@@ -41,6 +42,18 @@ fn assert_service_in(mut settings: WorldSettings, faulty: &[usize], faults: impl
         let mut world = World::new(settings, seed, &faults, Keep::All);
         world.run();
         assert_eq!(world.judge.violation(), None, "seed {seed}:\n{}", world.trace);
+    }
+}
+
+/// With any timing, no node is fenced until the first fault ends. Publishers may wait, or be absent.
+fn assert_no_fence(hosts: usize, faults: &[Fault]) {
+    let settings = WorldSettings { faults: 50 * SECOND, has_streams: false, ..WorldSettings::of(hosts) };
+    for seed in 0..10 {
+        let mut world = World::new(settings, seed, faults, Keep::All);
+        world.run();
+        let mut during_faults = world.trace.lines().take_while(|line| !line.contains("END of"));
+        let fence = during_faults.find(|line| line.contains("fenced:"));
+        assert_eq!((world.judge.violation(), fence), (None, None), "seed {seed}:\n{}", world.trace);
     }
 }
 
@@ -98,6 +111,22 @@ fn a_death_while_two_of_five_leave_fences_no_other() {
     }
 }
 
+/// A node lacks the last messages of a dead one, and cannot ask one of the witnesses. The disks stall, so no eviction ends its completion.
+#[test]
+fn a_silent_witness_keeps_no_message_from_a_node() {
+    let [witness, lacking, dead] = [2, 3, 4];
+    let eviction = Some(Cue { moment: Moment::Leaves, after: 100 * MILLISECOND });
+    let mut faults = vec![
+        fault(0, 40_000, Flood(dead)),
+        // Otherwise they would lack each other's messages, and rightly be fenced.
+        fault(0, 40_000, Quiet(vec![witness, lacking])),
+        fault(1000, 40_000, CutAndKill(dead, lacking)),
+        fault(3000, 20_000, Link(witness, lacking)),
+    ];
+    faults.extend((0..5).map(|host| Fault { cue: eviction, ..fault(0, 30_000, SlowDisk(host, HUNG)) }));
+    assert_no_fence(5, &faults);
+}
+
 /// Without members that serve, a leader is unfit. Each one stepped aside just before it could evict the dead nodes.
 #[test]
 fn an_outage_ends_with_the_first_election() {
@@ -136,14 +165,7 @@ fn a_congested_sender_keeps_its_lease_when_the_leader_dies_during_a_stall() {
     let mut faults = Vec::from(load.map(|kind| fault(0, 30_000, kind)));
     faults.extend(all_disks(30_000, HUNG).chain([fault(0, 30_000, Kill(vec![LEADER]))]));
     // Publishers wait for longer than those of a spared host may.
-    let settings = WorldSettings { faults: 50 * SECOND, has_streams: false, ..WorldSettings::of(3) };
-    for seed in 0..10 {
-        let mut world = World::new(settings, seed, &faults, Keep::All);
-        world.run();
-        let mut during_faults = world.trace.lines().take_while(|line| !line.contains("END of"));
-        let fence = during_faults.find(|line| line.contains("fenced:"));
-        assert_eq!((world.judge.violation(), fence), (None, None), "seed {seed}:\n{}", world.trace);
-    }
+    assert_no_fence(3, &faults);
 }
 
 #[test]
