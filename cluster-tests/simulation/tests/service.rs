@@ -6,8 +6,8 @@ use carillon_simulation::{
     world::{
         Cue, Fault,
         FaultKind::{
-            self, Arrive, Busy, CutAndKill, Flood, Impaired, Kill, Leave, Link, Partition, Quiet, SlowDisk,
-            ThinLink,
+            self, Arrive, Busy, CutAndKill, Flood, Impaired, Kill, Leave, Link, Partition, Quiet, Retire,
+            SlowDisk, ThinLink,
         },
         Impairment::{Delay, Rate},
         Moment, Way, World, WorldSettings,
@@ -108,6 +108,19 @@ fn a_death_while_two_of_five_leave_fences_no_other() {
         let stops = [one, other].map(|host| fault(1000, 40_000, Leave(host)));
         let faults = stops.into_iter().chain([fault(death, 40_000, Kill(vec![dead]))]);
         assert_service_in(WorldSettings::of(5), &[dead, one, other], faults);
+    }
+}
+
+/// The dead node was still in the view, and a retiring leader made it the only voter.
+#[test]
+fn the_last_vote_goes_to_no_dead_node() {
+    for (hosts, dead, healthy) in
+        [(3, 0, 1), (3, 0, 2), (3, 1, 2), (3, 2, 1), (4, 0, 3), (4, 1, 2), (5, 0, 4), (5, 1, 2)]
+    {
+        let faulty: Vec<usize> = (0..hosts).filter(|host| *host != healthy).collect();
+        let retiring = faulty.iter().copied().filter(|host| *host != dead).collect();
+        let faults = [fault(0, 40_000, Kill(vec![dead])), fault(1500, 40_000, Retire(retiring))];
+        assert_service_in(WorldSettings::of(hosts), &faulty, faults);
     }
 }
 

@@ -40,6 +40,11 @@ impl Sight<'_> {
         (node == self.me || self.state.view.members.contains_key(&node)) && !self.stops(node)
     }
 
+    /// The leader can reach it. A dead node loses its links long before it leaves the view.
+    fn is_linked(&self, node: u64) -> bool {
+        node == self.me || self.role.reachable.contains(&node)
+    }
+
     /// It stops gracefully, or has done so.
     fn stops(&self, node: u64) -> bool {
         self.leavers.is_stopping(node) || self.state.left.contains(&node)
@@ -52,7 +57,7 @@ impl Sight<'_> {
                 && self.is_alive(*node)
                 && !self.leavers.is_retiring(*node)
                 && !self.is_superseded(*node)
-                && (*node == self.me || self.role.reachable.contains(node))
+                && self.is_linked(*node)
         })
     }
 
@@ -63,10 +68,16 @@ impl Sight<'_> {
             .filter(move |node| *node == self.me || self.role.matched.get(node).is_some_and(is_recent))
     }
 
-    /// Sorts by priority: members that are alive, the leader, current voters.
+    /// Sorts by priority: members that are alive, the leader, current voters, those with a link.
     fn sort(&self, nodes: &mut Vec<u64>) {
-        nodes.sort_by_key(|node| {
-            (!self.is_alive(*node), *node != self.me, !self.role.voters.contains(*node), *node)
+        nodes.sort_by_key(|&node| {
+            (
+                !self.is_alive(node),
+                node != self.me,
+                !self.role.voters.contains(node),
+                !self.is_linked(node),
+                node,
+            )
         });
         nodes.truncate(VOTERS_MAX);
     }
@@ -162,7 +173,7 @@ pub(super) fn next_step(
         wanted = voters.iter().copied().collect();
     }
     let wanted: BTreeSet<u64> = wanted.into_iter().collect();
-    let alive = wanted.iter().filter(|node| is_alive(node)).count();
+    let alive = wanted.iter().filter(|node| is_alive(node) && sight.is_linked(**node)).count();
     if wanted != *voters && alive * 2 > wanted.len() {
         return Some(LogChange::Voters(wanted));
     }
@@ -447,6 +458,16 @@ mod tests {
         retire(&mut world, 4);
         stop(&mut world, 3);
         assert_eq!(step(&world), Some(voters(&[1, 2, 5])));
+    }
+
+    #[test]
+    fn a_retiring_leader_leaves_the_last_vote_to_a_node_that_it_reaches() {
+        let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1, 2, 3]);
+        retire(&mut world, 1);
+        world.role.reachable.remove(&2);
+        assert_eq!(step(&world), Some(voters(&[3])));
+        retire(&mut world, 3);
+        assert_eq!(step(&world), None);
     }
 
     #[test]
