@@ -28,8 +28,11 @@ const VOTERS_MAX: usize = 5;
 /// Lines of each node's log that are printed after a failure.
 const LOG_LINES: usize = 80;
 
-/// Most unacknowledged messages of a node that keeps up.
+/// A node with at most this many unacknowledged messages keeps up.
 const CAUGHT_UP: u64 = 10;
+
+/// So does one with more, if none of them has grown old for this long: busy publishers always have many in flight.
+const KEPT_UP: Duration = Duration::from_secs(2);
 
 /// Settings of a cluster.
 #[derive(Clone, Debug)]
@@ -264,14 +267,17 @@ impl Cluster {
         });
     }
 
-    /// Waits until no node has many unacknowledged messages: until then, replies may count fewer subscribers
-    /// than there are.
+    /// Waits until no node has a backlog: until then, replies may count fewer subscribers than there are.
     pub fn wait_until_caught_up(&self, nodes: &[usize]) {
+        let mut last_behind = Instant::now();
         self.wait("all nodes have caught up", || {
             let statuses: Option<Vec<Status>> = nodes.iter().map(|index| self.status(*index)).collect();
-            let mut lags =
-                statuses?.into_iter().flat_map(|status| status.members).filter_map(|member| member.lag);
-            lags.all(|lag| lag <= CAUGHT_UP).then_some(())
+            let members = statuses?.into_iter().flat_map(|status| status.members);
+            let busy: Vec<MemberStatus> = members.filter(|member| member.lag > Some(CAUGHT_UP)).collect();
+            if busy.iter().any(|member| member.lag_ms != Some(0)) {
+                last_behind = Instant::now();
+            }
+            (busy.is_empty() || last_behind.elapsed() >= KEPT_UP).then_some(())
         });
         // Messages that were sent while a node was behind are still being answered.
         std::thread::sleep(self.settings.grace * 2);

@@ -60,6 +60,8 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Messages that it has not acknowledged to the node that reports this.
     pub lag: Option<u64>,
+    /// Age of the oldest of them, in steps of a quarter second.
+    pub lag_ms: Option<u64>,
 }
 
 impl Status {

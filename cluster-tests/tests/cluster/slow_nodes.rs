@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, NodeChoice, PublisherPlan, SubscriberPlan, Wire,
+    Cluster, ClusterSettings, NodeChoice, Path, PublisherPlan, SubscriberPlan, Wire,
     history::Pauses,
-    scenario::{FENCE_MARGIN, PAUSE_MAX, Scenario},
+    scenario::{FENCE_MARGIN, PAUSE_MAX, Scenario, clients_of},
 };
 
 use carillon_proto::resp::Value;
@@ -162,4 +162,20 @@ fn large_messages_of_several_clients_evict_no_node() {
     let log = cluster.nodes[0].log();
     assert!(!log.contains("gave up a peer"), "{log}");
     assert_eq!(cluster.nodes[2].metric("carillon_fences_total"), Some(0.0));
+}
+
+/// Chaos took messages in flight for a backlog, and waited in vain for a moment with few of them.
+#[test]
+fn nodes_keep_up_with_many_messages_in_flight() {
+    let all = [0, 1, 2];
+    let (mut publishers, subscribers) = clients_of(&all);
+    for publisher in &mut publishers {
+        (publisher.every, publisher.in_flight) = (ms(1), 40);
+    }
+    let scenario = Scenario::with(Cluster::form(ClusterSettings::of(3)), publishers, subscribers);
+    scenario.cluster.network.set_all(Path { delay: ms(12), ..Path::default() });
+    scenario.wait_for_answers(3000);
+    scenario.cluster.wait_until_caught_up(&all);
+    let (_cluster, history) = scenario.finish();
+    assert_eq!(history.closed_by_nodes(), 0);
 }
