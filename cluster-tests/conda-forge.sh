@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Installs programs that Debian lacks, or has only in older versions, from conda-forge into target/tools/NAME/bin.
+# Exits with 69 if they are missing and micromamba is, too.
+#
+#   cluster-tests/conda-forge.sh NAME
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+case ${1:-} in
+  kubectl-helm) packages=(kubernetes-client=1.34 kubernetes-helm=4) ;;
+  kubernetes) packages=(kubernetes-server=1.34 kubernetes-node=1.34 etcd coredns runc cni-plugins) ;;
+  redis) packages=(redis-server=8.8) ;;
+  valkey) packages=(valkey-server=9.1) ;;
+  cargo-deny) packages=(cargo-deny) ;;
+  oldest-rust) packages=("rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)") ;;
+  *)
+    echo "unknown name '${1:-}': see the list in $0" >&2
+    exit 64
+    ;;
+esac
+
+folder=$PWD/target/tools/$1
+mkdir -p target/tools
+# Several tests can ask at the same time.
+exec 9> "$folder.lock"
+flock 9
+[[ $(cat "$folder/installed" 2> /dev/null) != "${packages[*]}" ]] || exit 0
+command -v micromamba > /dev/null || exit 69
+
+echo "installing ${packages[*]} from conda-forge into target/tools/$1" >&2
+rm -rf "$folder"
+micromamba create --yes --quiet --prefix "$folder" --override-channels --channel conda-forge "${packages[@]}" >&2
+echo "${packages[*]}" > "$folder/installed"
