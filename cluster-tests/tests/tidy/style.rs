@@ -88,7 +88,7 @@ fn collect(folder: &Path, files: &mut Vec<File>) {
 fn files() -> Vec<File> {
     let mut files = Vec::new();
     collect(&root(), &mut files);
-    files.retain(|file| !file.path.ends_with("tests/tidy.rs"));
+    files.retain(|file| !file.path.ends_with("tests/tidy/style.rs"));
     assert!(files.len() > 100, "only {} files: the repository's root has moved", files.len());
     files
 }

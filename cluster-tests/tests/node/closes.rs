@@ -18,8 +18,8 @@ const ELSEWHERE: [(&str, &str, &str); 8] = [
     ("panic", "../broker/server/src/connection/task.rs", "CloseReason::Panic.index()"),
     ("fenced", "tests/cluster/partitions.rs", "\"fenced\""),
     ("reply_lost", "../broker/server/src/shard/publish.rs", "CloseReason::ReplyLost.index()"),
-    ("tls_error", "tests/tls.rs", "\"tls_error\""),
-    ("tls_timeout", "tests/tls.rs", "\"tls_timeout\""),
+    ("tls_error", "tests/node/tls.rs", "\"tls_error\""),
+    ("tls_timeout", "tests/node/tls.rs", "\"tls_timeout\""),
 ];
 
 /// A node with its log, and a client that is never closed.

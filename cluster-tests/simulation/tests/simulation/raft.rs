@@ -1,13 +1,11 @@
 //! Tests of Raft on the simulated network.
 
-mod cluster;
-
+use crate::cluster::Cluster;
 use carillon_simulation::{
     MILLISECOND, SECOND,
     network::Path,
     raft::{DiskTimes, RaftSettings, Refused, TermRule},
 };
-use cluster::Cluster;
 
 fn five() -> Cluster {
     let mut cluster = Cluster::new(5, RaftSettings::default(), 1);

@@ -66,7 +66,7 @@ fn commands_and_errors_are_counted_as_in_redis() {
         }
         let info = info(&mut wire, &["commandstats"]);
         assert!(info.starts_with("# Commandstats\r\n"), "{info}");
-        let errors = crate::info(&mut wire, &["errorstats"]);
+        let errors = self::info(&mut wire, &["errorstats"]);
         (command_stats(&info), errors)
     });
     assert_eq!(actual.0, expected.0, "[calls, rejected, failed]");

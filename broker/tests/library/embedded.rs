@@ -1,6 +1,6 @@
 //! Tests of nodes inside this process.
 
-#[path = "../examples/common/mod.rs"]
+#[path = "../../examples/common/mod.rs"]
 mod common;
 
 use std::{

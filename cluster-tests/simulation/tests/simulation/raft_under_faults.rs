@@ -1,15 +1,12 @@
 //! Raft under random faults: its guarantees always hold, and it continues after the faults.
 
-mod cluster;
-mod faults;
-
+use crate::cluster::Cluster;
+use crate::faults::{HOSTS, disturb, heal, seeds};
 use carillon_simulation::{
     MILLISECOND, SECOND,
     raft::{DiskTimes, RaftSettings, TermRule},
 };
-use cluster::Cluster;
 use fastrand::Rng;
-use faults::{HOSTS, disturb, heal, seeds};
 
 /// Runs a seed. Returns the hash of its trace, and the number of committed entries.
 fn run(seed: u64, settings: RaftSettings, disturbances: usize) -> (u64, u64) {

@@ -1,0 +1,29 @@
+//! The binary as its clients and operators use it, mostly as a single node. Faults of a cluster are in `tests/cluster`.
+
+mod access;
+mod admin_port;
+mod bad_input;
+mod bench;
+mod bridge;
+mod broker;
+mod cli;
+mod client;
+mod closes;
+mod compare;
+mod configuration;
+mod differential;
+mod discovery;
+mod end_users;
+mod first_start;
+mod info;
+mod keys;
+mod monitoring;
+mod operators;
+mod pause;
+mod rotation;
+mod saved_files;
+mod scripts;
+mod settings;
+mod tls;
+mod transcripts;
+mod workload;

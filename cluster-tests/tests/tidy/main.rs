@@ -1,0 +1,5 @@
+//! Checks of the sources, documents and dependencies. They need no broker.
+
+mod dependencies;
+mod pure;
+mod style;
