@@ -25,7 +25,10 @@ mkdir -p target/tools
 exec 9> "$folder.lock"
 flock 9
 [[ $(cat "$folder/installed" 2> /dev/null) != "${packages[*]}" ]] || exit 0
-command -v micromamba > /dev/null || exit 69
+if ! command -v micromamba > /dev/null; then
+  echo "install micromamba to get ${packages[*]} from conda-forge" >&2
+  exit 69 # EX_UNAVAILABLE
+fi
 
 echo "installing ${packages[*]} from conda-forge into target/tools/$1" >&2
 rm -rf "$folder"

@@ -1,11 +1,13 @@
 # shellcheck shell=bash
 # For scripts that run a second time in their own namespaces, as `SCRIPT inside`.
 
-# Exits with a message about what was not checked where such namespaces cannot be created.
+not_checked=$(realpath "$(dirname "${BASH_SOURCE[0]}")/not-checked.sh")
+
+# Records a skip and exits where such namespaces cannot be created.
 need_namespaces() {
   if [[ $(id -u) != 0 ]] || ! unshare --net --mount --pid --fork true 2> /dev/null; then
-    echo "NOT CHECKED: $1 needs root here."
-    exit 0
+    "$not_checked" namespaces "$1 needs root"
+    exit
   fi
 }
 

@@ -11,6 +11,7 @@ need() {
 install_packages() {
   local root=()
   [ "$(id -u)" = 0 ] || root=(sudo)
+  echo "installing $* with apt-get" >&2
   "${root[@]}" apt-get update -q
   # RUNLEVEL=1: installing a server package must not start the server, for instance on Redis's own port.
   "${root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "$@"

@@ -27,13 +27,14 @@ case ${1:-} in
   build)
     install_tools
     [[ " $* " == *' --without-image '* ]] || need buildah buildah
-    cluster-tests/kube-tools.sh
+    [[ " $* " == *' --without-chart '* ]] || cluster-tests/conda-forge.sh kubectl-helm
     "$tools/bin/python" -m packages "${@:2}"
     ;;
   prove)
     install_tools
-    cluster-tests/kube-tools.sh
-    "$tools/bin/pytest" release/proofs "${@:2}"
+    # Packages without a chart need no helm.
+    cluster-tests/conda-forge.sh kubectl-helm || [[ $? == 69 ]]
+    PYTHONPATH+=:$PWD/cluster-tests/not-checked "$tools/bin/pytest" -p not_checked release/proofs "${@:2}"
     ;;
   sync)
     python3 -m packages.manifests

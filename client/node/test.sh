@@ -21,4 +21,4 @@ CARILLON_NATIVE=$(realpath "$native")
 export CARILLON_BIN CARILLON_NATIVE
 
 ./build.sh
-exec node --test --test-concurrency=3 --test-timeout=200000 --test-reporter=spec "$@" test/*.test.mjs
+exec node --test --test-concurrency=3 --test-timeout=200000 --test-reporter=../../cluster-tests/not-checked/reporter.mjs "$@" test/*.test.mjs

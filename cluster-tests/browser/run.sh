@@ -40,4 +40,4 @@ flock 9
 flock -u 9
 
 # One file after the other: each starts a broker, instances and a browser, which is enough for two cores.
-exec node --test --test-concurrency=1 --test-timeout=240000 "$@" ./*.test.mjs
+exec node --test --test-concurrency=1 --test-timeout=240000 --test-reporter=../not-checked/reporter.mjs "$@" ./*.test.mjs

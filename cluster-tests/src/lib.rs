@@ -38,6 +38,7 @@ mod workload;
 pub use authority::Authority;
 pub use burst::burst;
 pub use canary::{Canary, Seen};
+pub use carillon_not_checked::not_checked;
 pub use cli::{Ended, Running, run};
 pub use cluster::{Cluster, ClusterSettings, MemberStatus, Node, PATIENCE, Status, seed};
 pub use entry_load::{EntryLoad, Replies};

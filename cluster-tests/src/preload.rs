@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-/// Compiles a library into `folder` once. `None`, with a message on standard error, without a C compiler.
+/// Compiles a library into `folder` once. `None`, with a recorded skip, without a C compiler.
 pub(crate) fn compile(folder: &Path, name: &str, source: &str) -> Option<PathBuf> {
     let library = folder.join(format!("{name}.so"));
     if !library.exists() {
@@ -20,7 +20,7 @@ pub(crate) fn compile(folder: &Path, name: &str, source: &str) -> Option<PathBuf
                 assert!(output.status.success(), "cc cannot compile {name}.c: {told}");
             }
             Err(error) => {
-                eprintln!("NOT CHECKED: {name}.c needs a C compiler (cc): {error}");
+                crate::not_checked("preloaded-faults", &format!("{name}.c needs a C compiler (cc): {error}"));
                 return None;
             }
         }

@@ -29,7 +29,8 @@ impl SmallDisk {
         match mounted {
             Ok(output) if output.status.success() => Some(Self { folder }),
             refused => {
-                eprintln!("NOT CHECKED: a file system cannot be mounted here: {refused:?}");
+                eprintln!("mount failed: {refused:?}");
+                crate::not_checked("full-disks", "mounting a small file system needs root");
                 None
             }
         }

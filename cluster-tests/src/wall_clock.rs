@@ -24,7 +24,7 @@ impl WallClock {
             places.into_iter().find(|path| path.exists())
         });
         let Some(library) = library else {
-            eprintln!("NOT CHECKED: no clock can be set, for libfaketime is not here (Debian: faketime)");
+            crate::not_checked("wrong-clocks", "install libfaketime (Debian: faketime)");
             return None;
         };
         let clock = Self { library, folder: tempfile::tempdir().expect("a temporary folder") };

@@ -117,7 +117,7 @@ impl Wire {
         match socket2::SockRef::from(&self.socket).attach_filter(&drop_everything) {
             Ok(()) => true,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                eprintln!("NOT CHECKED: this kernel lets only root filter sockets, which a dead peer takes");
+                crate::not_checked("dead-clients", "this kernel lets only root filter sockets");
                 false
             }
             Err(error) => panic!("cannot filter a socket: {error}"),

@@ -22,6 +22,7 @@ def arguments() -> Namespace:
     parser.add_argument("--native", type=Path, help="with --binary: the module for Node.js, libcarillon_node.so")
     parser.add_argument("--maintainer", default="Carillon <carillon@example.invalid>", help="of the Debian package")
     parser.add_argument("--without-image", action="store_true", help="for machines on which buildah cannot run")
+    parser.add_argument("--without-chart", action="store_true", help="for machines without micromamba, which installs helm")
     given = parser.parse_args()
     if (given.binary is None) != (given.native is None):
         parser.error("give both --binary and --native, or neither")
@@ -52,7 +53,8 @@ def build(given: Namespace, work: Path, out: Path) -> None:
         jobs.append(pool.submit(npm.pack_client, targets, work / "client", out))
         if not given.without_image:
             jobs.append(pool.submit(image.pack, own, work / "image", out))
-        run(HELM, "package", "deploy/helm/carillon", "--destination", out / "helm")
+        if not given.without_chart:
+            run(HELM, "package", "deploy/helm/carillon", "--destination", out / "helm")
         for job in jobs:
             job.result()
     files = sorted(path.relative_to(out) for path in out.rglob("*") if path.is_file())

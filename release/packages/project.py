@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "client/node"
-HELM = ROOT / "target/kube-tools/2.2.2/helm"
+HELM = ROOT / "target/tools/kubectl-helm/bin/helm"
 PACKAGES = ROOT / "target/packages"
 
 _WORKSPACE = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]

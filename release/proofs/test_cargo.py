@@ -8,7 +8,7 @@ import pytest
 from brokers import APPS, REPOSITORY, assert_serves
 from packages.project import COMPILER_SECONDS_MAX, ROOT, put, run
 
-pytestmark = pytest.mark.skipif("not config.getoption('from_source')", reason="NOT CHECKED: cargo needs --from-source")
+pytestmark = pytest.mark.skipif("not config.getoption('from_source')", reason="cargo-packages: run release/run.sh prove --from-source")
 
 
 @pytest.fixture

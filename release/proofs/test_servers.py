@@ -34,15 +34,15 @@ def test_the_debian_package_has_a_broker(packages: Path, tmp_path: Path) -> None
 
 def test_the_debian_package_runs_under_systemd(packages: Path) -> None:
     output = run(ROOT / "cluster-tests/systemd/run.sh", env={"CARILLON_DEB": str(packages / DEB)})
-    if output.startswith("NOT CHECKED"):
-        pytest.skip(output)
+    if not output:
+        pytest.skip("namespaces: the Debian package under systemd needs root")
     assert "systemctl enable --now carillon" in output
 
 
 def test_the_image_loads_and_its_binary_runs(packages: Path, tmp_path: Path) -> None:
     archive = packages / f"carillon-{VERSION}-image-{host().debian}.tar"
     if not archive.exists():
-        pytest.skip("NOT CHECKED: built with --without-image")
+        pytest.skip("image-package: built with --without-image; buildah needs root")
     [manifest] = json.loads(run("tar", "--extract", "--to-stdout", "--file", archive, "manifest.json"))
     assert [tag.rpartition("/")[2] for tag in manifest["RepoTags"]] == [f"carillon:{VERSION}"]
     env = own_storage(tmp_path)
@@ -54,6 +54,8 @@ def test_the_image_loads_and_its_binary_runs(packages: Path, tmp_path: Path) -> 
 
 
 def test_the_packed_chart_renders_like_its_source(packages: Path, tmp_path: Path) -> None:
+    if not (packages / "helm").exists():
+        pytest.skip("chart-package: built with --without-chart; helm needs micromamba")
     template = ["template", "carillon", "--set=secret.existing=ours,monitoring.enabled=true"]
     packed = run(HELM, *template, packages / f"helm/carillon-{VERSION}.tgz", cwd=tmp_path)
     assert packed == run(HELM, *template, "deploy/helm/carillon")

@@ -49,6 +49,7 @@ impl Options {
 }
 
 fn main() -> ExitCode {
+    carillon_not_checked::allow_skips_without_list();
     let options = Options::parse();
     let seed = options.seed.unwrap_or_else(seed);
     let time = Duration::from_secs(options.seconds);

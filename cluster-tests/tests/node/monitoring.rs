@@ -101,7 +101,7 @@ fn percent(text: &str) -> String {
 #[test]
 fn every_dashboard_query_returns_data_from_prometheus() {
     if Command::new("prometheus").arg("--version").output().is_err() {
-        eprintln!("NOT CHECKED: there is no prometheus here");
+        carillon_cluster_tests::not_checked("dashboard-queries", "install prometheus");
         return;
     }
     let (cluster, _workload) = at_work();

@@ -215,7 +215,7 @@ mod tests {
     async fn a_rejection_names_its_peer_and_costs_no_other_datagram() {
         for loopback in ["127.0.0.1:0", "[::1]:0", "[::ffff:127.0.0.1]:0"] {
             let Ok(running) = UdpSocket::bind(loopback) else {
-                eprintln!("NOT CHECKED: this machine has no {loopback}");
+                carillon_not_checked::not_checked("ipv6", &format!("this machine has no {loopback}"));
                 continue;
             };
             running.set_read_timeout(Some(Duration::from_secs(10))).unwrap();

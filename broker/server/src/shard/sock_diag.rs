@@ -156,7 +156,7 @@ mod tests {
     fn the_kernel_reports_acknowledged_bytes() {
         for addr in ["127.0.0.1:0", "[::1]:0"] {
             let Ok(listener) = TcpListener::bind(addr) else {
-                eprintln!("NOT CHECKED: {addr} is no address here");
+                carillon_not_checked::not_checked("ipv6", &format!("this machine has no {addr}"));
                 continue;
             };
             let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

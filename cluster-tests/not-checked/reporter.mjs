@@ -1,0 +1,26 @@
+// Node's reporter `spec`, which also passes each skipped test to ../not-checked.sh.
+
+import { spawnSync } from 'node:child_process';
+import { Readable } from 'node:stream';
+import { spec } from 'node:test/reporters';
+import { fileURLToPath } from 'node:url';
+
+const RECORDER = fileURLToPath(new URL('../not-checked.sh', import.meta.url));
+
+/** Node 20 reports the tests that --test-name-pattern leaves out as skipped. */
+const NOT_SELECTED = 'test name does not match pattern';
+
+async function* recordSkips(events) {
+  for await (const event of events) {
+    const reason = ['test:pass', 'test:fail'].includes(event.type) && (event.data.skip || event.data.todo);
+    if (reason && reason !== NOT_SELECTED) {
+      const { status } = spawnSync(RECORDER, [event.data.name, reason === true ? 'no reason given' : reason], { stdio: 'inherit' });
+      if (status !== 0) process.exitCode = 1;
+    }
+    yield event;
+  }
+}
+
+export default async function* report(events) {
+  yield* Readable.from(recordSkips(events)).compose(new spec());
+}
