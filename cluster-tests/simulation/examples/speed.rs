@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
 
-#[path = "../tests/cluster/mod.rs"]
+#[path = "../tests/simulation/cluster.rs"]
 #[allow(dead_code, reason = "shared with tests that use more of it")]
 mod cluster;
 
