@@ -8,7 +8,9 @@ import pytest
 from brokers import APPS, REPOSITORY, assert_serves
 from packages.project import COMPILER_SECONDS_MAX, ROOT, put, run
 
-pytestmark = pytest.mark.skipif("not config.getoption('from_source')", reason="cargo-packages: run release/run.sh prove --from-source")
+pytestmark = pytest.mark.skipif(
+    "not config.getoption('from_source')", reason="cargo-packages: run release/run.sh prove --from-source"
+)
 
 
 @pytest.fixture

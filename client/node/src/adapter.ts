@@ -1,7 +1,16 @@
 // An adapter for Socket.IO. Requests do not wait for dead servers, and a client recovers its state at any server, even after its own
 // server was killed.
 
-import { Adapter, type BroadcastOptions, ClusterAdapter, type ClusterMessage, MessageType, type Room, type Session, type SocketId } from 'socket.io-adapter';
+import {
+  Adapter,
+  type BroadcastOptions,
+  ClusterAdapter,
+  type ClusterMessage,
+  MessageType,
+  type Room,
+  type Session,
+  type SocketId,
+} from 'socket.io-adapter';
 import { CountWatches } from './adapter/count-watches.js';
 import { Counts } from './adapter/counts.js';
 import { Members } from './adapter/dynamic/members.js';
@@ -12,7 +21,13 @@ import { type Broadcast, type Packet, RESTORED, Recovery, isRecoverable } from '
 import { type Clients, type Message, Wire } from './adapter/wire.js';
 import { CarillonError } from './error.js';
 
-const ANSWERS = new Set<number>([MessageType.FETCH_SOCKETS_RESPONSE, MessageType.SERVER_SIDE_EMIT_RESPONSE, MessageType.BROADCAST_CLIENT_COUNT, MessageType.BROADCAST_ACK, RESTORED]);
+const ANSWERS = new Set<number>([
+  MessageType.FETCH_SOCKETS_RESPONSE,
+  MessageType.SERVER_SIDE_EMIT_RESPONSE,
+  MessageType.BROADCAST_CLIENT_COUNT,
+  MessageType.BROADCAST_ACK,
+  RESTORED,
+]);
 
 export interface AdapterOptions {
   /** Prefix of all channel names. It separates applications that share a broker. Default: `carillon`. */
@@ -33,8 +48,10 @@ type Receivers = Map<string, (payload: Buffer) => void>;
  */
 export function createAdapter({ pub, sub }: Clients, options: AdapterOptions = {}): (namespace: Namespace) => Adapter {
   const { prefix = 'carillon', counts = false, subscriptionMode = 'static' } = options;
-  if (!['static', 'dynamic'].includes(subscriptionMode)) throw new CarillonError('INVALID', `subscriptionMode is ${subscriptionMode}; use "static" or "dynamic"`);
-  if (typeof counts !== 'boolean' && typeof counts !== 'function') throw new CarillonError('INVALID', `counts is ${String(counts)}; use true, false or a function of the room`);
+  if (!['static', 'dynamic'].includes(subscriptionMode))
+    throw new CarillonError('INVALID', `subscriptionMode is ${subscriptionMode}; use "static" or "dynamic"`);
+  if (typeof counts !== 'boolean' && typeof counts !== 'function')
+    throw new CarillonError('INVALID', `counts is ${String(counts)}; use true, false or a function of the room`);
   const receivers: Receivers = new Map();
   sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => receivers.get(channel.toString())?.(payload));
   // Socket.IO calls this function with `new`.
@@ -77,7 +94,12 @@ class CarillonAdapter extends ClusterAdapter {
   readonly #resumed = () => this.#peers.greet(this.#recovery?.greeting(false));
   readonly #missed = () => this.#peers.greet(this.#recovery?.greeting(true));
 
-  constructor(namespace: Namespace, clients: Clients, receivers: Receivers, { prefix, counts, subscriptionMode }: Required<AdapterOptions>) {
+  constructor(
+    namespace: Namespace,
+    clients: Clients,
+    receivers: Receivers,
+    { prefix, counts, subscriptionMode }: Required<AdapterOptions>,
+  ) {
     super(namespace);
     this.#wire = new Wire(clients, this.uid, namespace.name, `${prefix}#${namespace.name}#`, subscriptionMode === 'dynamic');
     if (counts) this.counting = this.#startCounting(counts === true ? () => true : counts);
@@ -214,7 +236,12 @@ class CarillonAdapter extends ClusterAdapter {
     );
   }
 
-  override broadcastWithAck(packet: unknown, opts: BroadcastOptions, clientCountCallback: (count: number) => void, ack: (...args: unknown[]) => void): void {
+  override broadcastWithAck(
+    packet: unknown,
+    opts: BroadcastOptions,
+    clientCountCallback: (count: number) => void,
+    ack: (...args: unknown[]) => void,
+  ): void {
     if (!opts.flags?.local) this.#peers.askUsers({ packet, opts: encodeOptions(opts) }, opts.flags?.timeout, clientCountCallback, ack);
     Adapter.prototype.broadcastWithAck.call(this, packet, opts, clientCountCallback, ack);
   }
@@ -284,7 +311,10 @@ class CarillonAdapter extends ClusterAdapter {
 /** Removes `socket.data` from the sockets of a response. It contains something that JSON cannot express. */
 function withoutData(answer: Answer): Answer {
   const sockets = answer.data['sockets'] as { id: string; rooms: Room[] }[] | undefined;
-  return { ...answer, data: { requestId: answer.data['requestId'], sockets: sockets?.map(({ id, rooms }) => ({ id, rooms, handshake: {}, data: {} })) } };
+  return {
+    ...answer,
+    data: { requestId: answer.data['requestId'], sockets: sockets?.map(({ id, rooms }) => ({ id, rooms, handshake: {}, data: {} })) },
+  };
 }
 
 function encodeOptions({ rooms, except, flags }: BroadcastOptions): Broadcast['opts'] {

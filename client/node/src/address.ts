@@ -72,5 +72,8 @@ function parseAddress(text: string, settings: Settings): Address {
 
 function invalid(text: string): CarillonError {
   const shown = text.replace(/\/\/.*@/, '//…@');
-  return new CarillonError('INVALID', `'${shown}' is not a valid address; use host:port, redis://host:port, rediss://host:port or unix:///path`);
+  return new CarillonError(
+    'INVALID',
+    `'${shown}' is not a valid address; use host:port, redis://host:port, rediss://host:port or unix:///path`,
+  );
 }

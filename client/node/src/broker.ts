@@ -206,7 +206,10 @@ class PipeSocket extends EventEmitter {
 
 /** Converts names: `leaseMs` is the setting `lease-ms`. */
 function nativeSettings(settings: BrokerSettings): NativeSetting[] {
-  const given = Object.entries(settings).filter(([, value]) => value !== undefined) as [string, boolean | number | string | readonly string[] | Uint8Array][];
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined) as [
+    string,
+    boolean | number | string | readonly string[] | Uint8Array,
+  ][];
   return given.map(([name, value]) => ({
     name: name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`),
     value: value instanceof Uint8Array ? Buffer.from(value) : typeof value === 'object' ? [...value] : String(value),
@@ -215,7 +218,9 @@ function nativeSettings(settings: BrokerSettings): NativeSetting[] {
 
 /** Converts an error of the node, which mentions settings by their flags. */
 function failed(error: unknown): CarillonError {
-  const text = textOf(error).replace(/--([a-z]+(?:-[a-z]+)*)/g, (_, flag: string) => flag.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase()));
+  const text = textOf(error).replace(/--([a-z]+(?:-[a-z]+)*)/g, (_, flag: string) =>
+    flag.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase()),
+  );
   return new CarillonError('INVALID', text);
 }
 

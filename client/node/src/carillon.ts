@@ -56,6 +56,12 @@ export class Carillon<C extends Client = IoredisClient> extends EventEmitter<Eve
 
 export function open(addresses: readonly Address[], settings: Settings, api: Api): Carillon<IoredisClient> | Carillon<NodeRedisClient> {
   return api === 'node-redis'
-    ? new Carillon(() => new NodeRedisClient(addresses, settings), (client) => client.close())
-    : new Carillon(() => new IoredisClient(addresses, settings), (client) => client.quit());
+    ? new Carillon(
+        () => new NodeRedisClient(addresses, settings),
+        (client) => client.close(),
+      )
+    : new Carillon(
+        () => new IoredisClient(addresses, settings),
+        (client) => client.quit(),
+      );
 }

@@ -191,7 +191,8 @@ export abstract class Client extends EventEmitter {
   async #serve(connection: Connection, dialer: Dialer): Promise<CarillonError> {
     connection.onDrain = () => this.requests.pump();
     connection.onLag = (ms) => {
-      if (this.subscriptions.size > 0) connection.close(new CarillonError('LAG', `the client is ${Math.round(ms)} ms behind with messages (lagMsMax)`));
+      if (this.subscriptions.size > 0)
+        connection.close(new CarillonError('LAG', `the client is ${Math.round(ms)} ms behind with messages (lagMsMax)`));
     };
     this.#connection = connection;
     this.status = 'ready';
@@ -259,7 +260,9 @@ export abstract class Client extends EventEmitter {
     const failed = [...this.#failed];
     this.#failed.clear();
     for (const [code, { count, message }] of failed) {
-      this.report(new CarillonError(code, `${count} ${count === 1 ? 'command' : 'commands'} ${WHAT_HAPPENED[code] ?? `failed: ${message}`}`));
+      this.report(
+        new CarillonError(code, `${count} ${count === 1 ? 'command' : 'commands'} ${WHAT_HAPPENED[code] ?? `failed: ${message}`}`),
+      );
     }
   }
 

@@ -65,7 +65,10 @@ export class Connection {
     const connection = new Connection(address, settings);
     const abort = () => connection.close(new CarillonError('CLOSED', 'another server was faster'));
     signal.addEventListener('abort', abort);
-    const late = () => connection.close(new CarillonError('UNREACHABLE', `no answer within ${settings.connectMsMax} ms; check the address, and firewalls on the way`));
+    const late = () =>
+      connection.close(
+        new CarillonError('UNREACHABLE', `no answer within ${settings.connectMsMax} ms; check the address, and firewalls on the way`),
+      );
     const timer = setTimeout(late, settings.connectMsMax);
     try {
       await connection.#greet(address);
@@ -123,7 +126,10 @@ export class Connection {
     clearInterval(this.#timer);
     this.#parser.stop();
     this.#socket.destroy();
-    const unanswered = new CarillonError('UNANSWERED', `${this.server} did not reply before the connection ended (${reason.message}); it may have executed the command`);
+    const unanswered = new CarillonError(
+      'UNANSWERED',
+      `${this.server} did not reply before the connection ended (${reason.message}); it may have executed the command`,
+    );
     for (const { answered } of this.#waiting.drain()) answered(unanswered);
     this.#resolveEnded(reason);
   }
@@ -182,7 +188,8 @@ export class Connection {
       return;
     }
     const waiting = this.#waiting.peek();
-    if (!waiting || waiting.confirmations === 0) throw new CarillonError('PROTOCOL', `the server ended a subscription (${type} ${String(items[1])})`);
+    if (!waiting || waiting.confirmations === 0)
+      throw new CarillonError('PROTOCOL', `the server ended a subscription (${type} ${String(items[1])})`);
     waiting.confirmations -= 1;
     if (waiting.confirmations > 0) return;
     this.#waiting.shift();

@@ -42,7 +42,9 @@ export function connectorTo(servers?: string | readonly string[], options: Optio
      */
     async connect(emit: (event: string, value: unknown) => void): Promise<unknown> {
       const { username, password, tls, connectionName } = this.#target;
-      const own = Object.entries({ username, password, tls, name: connectionName }).filter(([, value]) => value !== undefined && value !== null);
+      const own = Object.entries({ username, password, tls, name: connectionName }).filter(
+        ([, value]) => value !== undefined && value !== null,
+      );
       const settings = settingsOf({ ...Object.fromEntries(own), ...options });
       const tunnel = new Tunnel(parseAddresses(servers ?? serverOf(this.#target), settings), settings);
       this.#tunnel = tunnel;

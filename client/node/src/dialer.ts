@@ -54,7 +54,8 @@ export class Dialer {
         if (!connection) continue;
         this.#failures.delete(connection.server);
         // Another attempt may succeed at the same time.
-        for (const attempt of attempts) void attempt.then((other) => other !== connection && other?.close(new CarillonError('CLOSED', 'another server was faster')));
+        for (const attempt of attempts)
+          void attempt.then((other) => other !== connection && other?.close(new CarillonError('CLOSED', 'another server was faster')));
         return connection;
       }
       throw new CarillonError('CLOSED', 'the client was closed');
@@ -80,7 +81,10 @@ export class Dialer {
       try {
         const late = pause(this.#settings.connectMsMax, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
         const found = await Promise.race([lookup(address.host, { all: true }), late]);
-        this.#resolved.set(address, found.map(({ address: host }) => ({ ...address, host })));
+        this.#resolved.set(
+          address,
+          found.map(({ address: host }) => ({ ...address, host })),
+        );
       } catch (error) {
         errors.push(`cannot resolve ${address.host}: ${textOf(error)}`);
       }

@@ -40,10 +40,14 @@ const draining = new WeakMap<Drainable, Promise<void>>();
 export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000 }: DrainOptions = {}): Promise<void> {
   for (const [name, value] of Object.entries({ overMs, lingerMs })) {
     const isValid = typeof value === 'number' && value >= 0 && value <= DURATION_MS_MAX;
-    if (!isValid) throw new CarillonError('INVALID', `${name} is ${String(value)}; use a number of milliseconds from 0 to ${DURATION_MS_MAX}`);
+    if (!isValid)
+      throw new CarillonError('INVALID', `${name} is ${String(value)}; use a number of milliseconds from 0 to ${DURATION_MS_MAX}`);
   }
   if (typeof (io.engine as Engine | undefined)?.use !== 'function') {
-    throw new CarillonError('INVALID', 'drain needs a Server of Socket.IO 4.6 or newer that is attached to an HTTP server; pass the Server, not a namespace');
+    throw new CarillonError(
+      'INVALID',
+      'drain needs a Server of Socket.IO 4.6 or newer that is attached to an HTTP server; pass the Server, not a namespace',
+    );
   }
   if (!draining.has(io)) draining.set(io, closeGradually(io, overMs, lingerMs));
   await draining.get(io);
@@ -64,7 +68,11 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number): 
   await resultWithin(CLOSE_MS_MAX, Promise.resolve(io.close()));
 }
 
-function rejectHandshake(request: IncomingMessage & { _query?: { sid?: string } }, response: ServerResponse, next: (error?: Error) => void): void {
+function rejectHandshake(
+  request: IncomingMessage & { _query?: { sid?: string } },
+  response: ServerResponse,
+  next: (error?: Error) => void,
+): void {
   if (request._query?.sid) return next();
   // With keep-alive, the client's next attempt would reach this server again.
   response.setHeader('Connection', 'close');

@@ -166,6 +166,10 @@ defineMethods(IoredisClient.prototype, IOREDIS_METHODS, (client, command, args) 
 
 /** The adapters do not handle rejections, which must not end the process. */
 function settle<T extends Reply>(promise: Promise<T>, callback?: Callback): Promise<T> {
-  if (callback) promise.then((reply) => callback(null, reply), (error: Error) => callback(error));
+  if (callback)
+    promise.then(
+      (reply) => callback(null, reply),
+      (error: Error) => callback(error),
+    );
   return handled(promise);
 }

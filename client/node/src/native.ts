@@ -54,7 +54,10 @@ export function native(): Native {
   const file = process.env.CARILLON_NATIVE ?? moduleFile();
   if (file === undefined) throw new CarillonError('INVALID', missingBroker());
   if (!existsSync(file)) {
-    throw new CarillonError('INVALID', `there is no broker for this platform at ${file}; client/node/native/build.sh in Carillon's repository builds it`);
+    throw new CarillonError(
+      'INVALID',
+      `there is no broker for this platform at ${file}; client/node/native/build.sh in Carillon's repository builds it`,
+    );
   }
   const module = { exports: {} };
   process.dlopen(module, file);

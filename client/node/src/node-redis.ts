@@ -7,7 +7,10 @@ import { Transaction } from './transaction.js';
 import { type Argument, inPairs, named, toText, toWord } from './words.js';
 
 /** Both arguments are Buffers if the last argument of `subscribe` is `true`. */
-type Listener<IsBuffer extends boolean> = (message: IsBuffer extends true ? Buffer : string, channel: IsBuffer extends true ? Buffer : string) => unknown;
+type Listener<IsBuffer extends boolean> = (
+  message: IsBuffer extends true ? Buffer : string,
+  channel: IsBuffer extends true ? Buffer : string,
+) => unknown;
 type AnyListener = (message: never, channel: never) => unknown;
 type Names = string | Buffer | readonly (string | Buffer)[];
 
@@ -81,7 +84,11 @@ export interface NodeRedisClient extends Methods {}
  * Events: `connect`, `ready`, `reconnecting`, `end`, `error`; and `gap` and `resumed`.
  */
 export class NodeRedisClient extends Client {
-  readonly #listeners = { channel: new Map<string, Subscription[]>(), pattern: new Map<string, Subscription[]>(), shard: new Map<string, Subscription[]>() };
+  readonly #listeners = {
+    channel: new Map<string, Subscription[]>(),
+    pattern: new Map<string, Subscription[]>(),
+    shard: new Map<string, Subscription[]>(),
+  };
 
   get isReady(): boolean {
     return this.status === 'ready';
@@ -201,21 +208,33 @@ export class NodeRedisClient extends Client {
     return messagesOf(await this.sendCommand(['XREVRANGE', key, end, start, ...named({ COUNT })]));
   }
 
-  xTrim(key: Argument, strategy: 'MAXLEN' | 'MINID', threshold: Argument, { strategyModifier = '=', LIMIT }: { strategyModifier?: '=' | '~'; LIMIT?: number } = {}): Promise<Reply> {
+  xTrim(
+    key: Argument,
+    strategy: 'MAXLEN' | 'MINID',
+    threshold: Argument,
+    { strategyModifier = '=', LIMIT }: { strategyModifier?: '=' | '~'; LIMIT?: number } = {},
+  ): Promise<Reply> {
     return this.sendCommand(['XTRIM', key, strategy, strategyModifier, threshold, ...named({ LIMIT })]);
   }
 
   /** BLOCK needs a separate client, because later commands wait for it. */
-  async xRead(streams: StreamPosition | readonly StreamPosition[], { COUNT, BLOCK }: { COUNT?: number; BLOCK?: number } = {}): Promise<StreamMessages[] | null> {
+  async xRead(
+    streams: StreamPosition | readonly StreamPosition[],
+    { COUNT, BLOCK }: { COUNT?: number; BLOCK?: number } = {},
+  ): Promise<StreamMessages[] | null> {
     const all = [streams].flat() as StreamPosition[];
     const positions = [...all.map(({ key }) => key), ...all.map(({ id }) => id)];
-    const found = inPairs(await this.sendCommand(['XREAD', ...named({ COUNT, BLOCK }), 'STREAMS', ...positions])) as [string, Reply][] | null;
+    const found = inPairs(await this.sendCommand(['XREAD', ...named({ COUNT, BLOCK }), 'STREAMS', ...positions])) as
+      [string, Reply][] | null;
     return found && found.map(([name, entries]) => ({ name, messages: messagesOf(entries) }));
   }
 
   /** Starts a transaction. */
   multi(): Transaction<Reply> {
-    return new Transaction((commands) => this.requests.sendTogether(commands), (reply) => reply);
+    return new Transaction(
+      (commands) => this.requests.sendTogether(commands),
+      (reply) => reply,
+    );
   }
 
   /** Waits for all replies, then closes. */
@@ -296,7 +315,8 @@ defineMethods(NodeRedisClient.prototype, NODE_REDIS_METHODS, (client, command, a
 /** Throws if a name is invalid, for instance because a setting of the application is missing. It would prevent all later subscriptions. */
 function textsOf(names: Names): string[] {
   return ([names].flat() as unknown[]).map((name) => {
-    if (typeof name !== 'string' && !Buffer.isBuffer(name)) throw new TypeError(`the name of a channel must be a string or a Buffer, not ${String(name)}`);
+    if (typeof name !== 'string' && !Buffer.isBuffer(name))
+      throw new TypeError(`the name of a channel must be a string or a Buffer, not ${String(name)}`);
     return name.toString();
   });
 }
@@ -307,5 +327,8 @@ function expiryWords({ type, value, EX, PX, EXAT, PXAT, KEEPTTL, PERSIST }: Expi
 }
 
 function messagesOf(entries: Reply): StreamMessage[] {
-  return (entries as [string, string[]][]).map(([id, fields]) => ({ id, message: Object.fromEntries(inPairs(fields) as [string, string][]) }));
+  return (entries as [string, string[]][]).map(([id, fields]) => ({
+    id,
+    message: Object.fromEntries(inPairs(fields) as [string, string][]),
+  }));
 }

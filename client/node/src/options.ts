@@ -45,7 +45,8 @@ export interface Options {
   replyBytesMax?: number;
 }
 
-export type Settings = Required<Omit<Options, 'username' | 'password' | 'tls' | 'name'>> & Pick<Options, 'username' | 'password' | 'tls' | 'name'>;
+export type Settings = Required<Omit<Options, 'username' | 'password' | 'tls' | 'name'>> &
+  Pick<Options, 'username' | 'password' | 'tls' | 'name'>;
 
 /** The maximum for timers of Node.js. */
 const NUMBER_MAX = 2 ** 31 - 1;
@@ -77,7 +78,10 @@ export function settingsOf(options: Options): Settings {
   }
   const settings: Settings = { ...DEFAULTS, ...Object.fromEntries(given) };
   if (!['repeat-all', 'repeat', 'fail'].includes(settings.unanswered)) {
-    throw new CarillonError('INVALID', `the option unanswered is '${String(settings.unanswered)}'; it must be 'repeat-all', 'repeat' or 'fail'`);
+    throw new CarillonError(
+      'INVALID',
+      `the option unanswered is '${String(settings.unanswered)}'; it must be 'repeat-all', 'repeat' or 'fail'`,
+    );
   }
   return settings;
 }

@@ -59,7 +59,8 @@ export class Position {
 }
 
 function nameOf(origin: Buffer): string {
-  if (origin.length > ORIGIN_BYTES_MAX) throw new CarillonError('PROTOCOL', `the server sent an origin of more than ${ORIGIN_BYTES_MAX} bytes`);
+  if (origin.length > ORIGIN_BYTES_MAX)
+    throw new CarillonError('PROTOCOL', `the server sent an origin of more than ${ORIGIN_BYTES_MAX} bytes`);
   return origin.toString('latin1');
 }
 

@@ -15,7 +15,21 @@ const PUBLISHES = new Set(['PUBLISH', 'SPUBLISH']);
 /** Commands that carry an event. Socket.IO's adapters ignore their replies, so the client reports a refusal. */
 const EVENTS = new Set([...PUBLISHES, 'XADD']);
 /** Commands that change the state of the connection, or do not have exactly one reply. */
-const UNSUITABLE = new Set(['SUBSCRIBE', 'PSUBSCRIBE', 'SSUBSCRIBE', 'UNSUBSCRIBE', 'PUNSUBSCRIBE', 'SUNSUBSCRIBE', 'CARILLON', 'HELLO', 'MONITOR', 'QUIT', 'RESET', 'SYNC', 'PSYNC']);
+const UNSUITABLE = new Set([
+  'SUBSCRIBE',
+  'PSUBSCRIBE',
+  'SSUBSCRIBE',
+  'UNSUBSCRIBE',
+  'PUNSUBSCRIBE',
+  'SUNSUBSCRIBE',
+  'CARILLON',
+  'HELLO',
+  'MONITOR',
+  'QUIT',
+  'RESET',
+  'SYNC',
+  'PSYNC',
+]);
 /** Memory of a waiting command besides its bytes. */
 const REQUEST_BYTES = 256;
 
@@ -136,7 +150,9 @@ export class Requests {
       if (this.#isClosed || this.#isFinishing) {
         reject(new CarillonError('CLOSED', 'the client was closed'));
       } else if (unsuitable) {
-        reject(new CarillonError('INVALID', `${unsuitable} cannot be sent as a plain command; the client has methods to subscribe and to close`));
+        reject(
+          new CarillonError('INVALID', `${unsuitable} cannot be sent as a plain command; the client has methods to subscribe and to close`),
+        );
       } else if (this.#bytes + costOf(request) > this.#settings.queueBytesMax && this.#bytes > 0) {
         this.#fail(request, 'QUEUE_FULL', `the queue has reached its limit of ${this.#settings.queueBytesMax} bytes (queueBytesMax)`);
       } else {
@@ -291,7 +307,11 @@ export class Requests {
 
   #expire(): void {
     this.#timer = undefined;
-    for (let next = this.#unsent.peek(); next && typeof next !== 'function' && next.deadline <= performance.now(); next = this.#unsent.peek()) {
+    for (
+      let next = this.#unsent.peek();
+      next && typeof next !== 'function' && next.deadline <= performance.now();
+      next = this.#unsent.peek()
+    ) {
       this.#unsent.shift();
       this.#bytes -= costOf(next);
       this.#fail(next, 'EXPIRED', `no server was available within ${this.#settings.queueMsMax} ms (queueMsMax)`);

@@ -231,7 +231,9 @@ function lineValue(type: number, text: string): Reply {
     case DOUBLE:
       return text === 'inf' ? Infinity : text === '-inf' ? -Infinity : Number(text);
     default:
-      throw broken(`a value of the type ${JSON.stringify(String.fromCharCode(type))}; check that the address belongs to a Redis-compatible server, and whether it requires TLS`);
+      throw broken(
+        `a value of the type ${JSON.stringify(String.fromCharCode(type))}; check that the address belongs to a Redis-compatible server, and whether it requires TLS`,
+      );
   }
 }
 

@@ -44,7 +44,11 @@ export class StreamEvents {
   /** Sets the id of each event that is in its stream. If a stream cannot be read, its events count as missing: a copy is better than a loss. */
   async find(events: readonly StreamEvent[], connection: Connection): Promise<void> {
     for (const stream of new Set(events.map((event) => event.stream))) {
-      await this.#search(stream, events.filter((event) => event.stream === stream && !event.id), connection).catch(() => {});
+      await this.#search(
+        stream,
+        events.filter((event) => event.stream === stream && !event.id),
+        connection,
+      ).catch(() => {});
     }
   }
 

@@ -306,7 +306,8 @@ export class Subscriptions {
         if (!isStrict) return;
         this.#strictLeft -= 1;
         // Another server may have more messages.
-        if (this.#strictLeft > 0) this.#connection?.close(new CarillonError('GAP', `another server may have the missed messages: ${error.message}`));
+        if (this.#strictLeft > 0)
+          this.#connection?.close(new CarillonError('GAP', `another server may have the missed messages: ${error.message}`));
         else this.#resumeWanted(names);
       } else if (isRefusal(error)) {
         this.#isSearching = true;
@@ -486,7 +487,10 @@ export class Subscriptions {
     for (const suspect of names) suspect.isSuspect = true;
     if (name && names.length === 1 && this.#hasConfirmed && ++name.rejections === REJECTIONS_MAX) {
       // Without any confirmed name, the server may end every connection, so this name need not be the cause.
-      this.#refuse(name, `the servers close the connection when the client subscribes to the ${name.kind} '${shorten(name.name)}'; see their logs`);
+      this.#refuse(
+        name,
+        `the servers close the connection when the client subscribes to the ${name.kind} '${shorten(name.name)}'; see their logs`,
+      );
     }
   }
 
@@ -505,7 +509,18 @@ export class Subscriptions {
 }
 
 function newName(kind: Kind, name: string): Name {
-  return { kind, name, isWanted: true, isRequested: false, pending: [], isInterrupted: false, batchMax: BATCH_MAX, isSuspect: false, rejections: 0, waiting: [] };
+  return {
+    kind,
+    name,
+    isWanted: true,
+    isRequested: false,
+    pending: [],
+    isInterrupted: false,
+    batchMax: BATCH_MAX,
+    isSuspect: false,
+    rejections: 0,
+    waiting: [],
+  };
 }
 
 /** Removes and returns all callers that wait for a name, in order. */

@@ -1,9 +1,19 @@
-import { type Arguments, IOREDIS_METHODS, type IoredisResults, NODE_REDIS_METHODS, type NodeRedisResults, defineMethods } from './commands.js';
+import {
+  type Arguments,
+  IOREDIS_METHODS,
+  type IoredisResults,
+  NODE_REDIS_METHODS,
+  type NodeRedisResults,
+  defineMethods,
+} from './commands.js';
 import { handled } from './error.js';
 import type { Reply, Word } from './resp.js';
 import { type Argument, toText, toWord } from './words.js';
 
-export interface Transaction<Result> extends Record<keyof IoredisResults | keyof NodeRedisResults, (...args: Arguments[]) => Transaction<Result>> {}
+export interface Transaction<Result> extends Record<
+  keyof IoredisResults | keyof NodeRedisResults,
+  (...args: Arguments[]) => Transaction<Result>
+> {}
 
 /** Collects the commands of a transaction, like `multi()` in ioredis and node-redis. */
 export class Transaction<Result> {
@@ -48,4 +58,6 @@ export class Transaction<Result> {
   }
 }
 
-defineMethods(Transaction.prototype, [...IOREDIS_METHODS, ...NODE_REDIS_METHODS], (transaction, command, args) => transaction.call(command, ...args));
+defineMethods(Transaction.prototype, [...IOREDIS_METHODS, ...NODE_REDIS_METHODS], (transaction, command, args) =>
+  transaction.call(command, ...args),
+);

@@ -162,7 +162,8 @@ export class Tunnel extends Client {
   }
 
   #unsubscribe(kind: Kind, reply: string, given: string[], answer: (...replies: Reply[]) => void): void {
-    const names = given.length > 0 ? given : [...this.#confirmed.keys()].filter((key) => key.startsWith(kind)).map((key) => key.slice(kind.length));
+    const names =
+      given.length > 0 ? given : [...this.#confirmed.keys()].filter((key) => key.startsWith(kind)).map((key) => key.slice(kind.length));
     const earlier = this.#subscribes;
     this.unsubscribeFrom(kind, names, () => {
       const replies = (names.length > 0 ? names : [null]).map((name) => {

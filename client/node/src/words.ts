@@ -10,7 +10,9 @@ export function toWord(argument: Argument): Word {
 
 /** The words of all options that have a value: each name, then its value. An option that is `true` has only its name. */
 export function named(options: Record<string, Argument | boolean | undefined>): Argument[] {
-  return Object.entries(options).flatMap(([name, value]) => (value === undefined || value === false ? [] : value === true ? [name] : [name, value]));
+  return Object.entries(options).flatMap(([name, value]) =>
+    value === undefined || value === false ? [] : value === true ? [name] : [name, value],
+  );
 }
 
 /** The name of a command in upper case. */

@@ -26,7 +26,7 @@ class Broker:
         self.port = free_port()
         self.url = f"redis://127.0.0.1:{self.port}"
         self._folder = tempfile.mkdtemp(prefix="carillon-compat-")
-        self._log = open(pathlib.Path(self._folder) / "compat.log", "w+")
+        self._log = (pathlib.Path(self._folder) / "compat.log").open("w+")
         self._process = subprocess.Popen(self._command(), stdout=self._log, stderr=subprocess.STDOUT)
         self._await_ping()
 
@@ -50,7 +50,18 @@ class Broker:
     def _command(self):
         address = f"127.0.0.1:{self.port}"
         if self.name == "redis":
-            return [self.binary, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--dir", self._folder, *self._flags]
+            return [
+                self.binary,
+                "--port",
+                str(self.port),
+                "--bind",
+                "127.0.0.1",
+                "--save",
+                "",
+                "--dir",
+                self._folder,
+                *self._flags,
+            ]
         data = str(pathlib.Path(self._folder) / "data")
         own = ["--admin-addr", "127.0.0.1:0", "--data-dir", data, "--log-level", "warn"]
         return [self.binary, "serve", "--client-addr", address, *own, *self._flags]
@@ -75,7 +86,7 @@ class Broker:
 
 def _carillon_binary():
     binary = os.environ.get("CARILLON_BIN") or str(REPOSITORY / "target/release/carillon")
-    assert os.path.exists(binary), f"no broker at {binary}: build it, set CARILLON_BIN, or set BROKER=redis"
+    assert pathlib.Path(binary).exists(), f"no broker at {binary}: build it, set CARILLON_BIN, or set BROKER=redis"
     return binary
 
 

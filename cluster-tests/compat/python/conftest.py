@@ -6,6 +6,7 @@ import json
 import pathlib
 
 import pytest
+
 from broker import Broker
 
 RESULTS = pathlib.Path(__file__).resolve().parents[1] / "results"
@@ -18,7 +19,7 @@ def broker():
     broker = Broker()
     yield broker
     RESULTS.mkdir(exist_ok=True)
-    with open(RESULTS / "rows.jsonl", "a") as rows:
+    with (RESULTS / "rows.jsonl").open("a") as rows:
         for key, tests in outcomes.items():
             row = dict(subjects[key], broker=f"{broker.name} {broker.version()}")
             failed = [name for name, passed in tests.items() if not passed]

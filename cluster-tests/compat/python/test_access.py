@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 import redis
+
 from broker import Broker, free_port
 
 PASSWORD = "a long password"
@@ -78,6 +79,9 @@ def test_errors_are_reported(guarded, certificates, protocol):
     with pytest.raises(redis.exceptions.ConnectionError, match="CERTIFICATE_VERIFY_FAILED"):
         connect(guarded, certificates, protocol, authority="stranger").ping()
     with connect(guarded, certificates, protocol) as client:
-        with pytest.raises(redis.exceptions.NoPermissionError, match="(one of the channels used as arguments|No permissions to access a channel)"):
+        with pytest.raises(
+            redis.exceptions.NoPermissionError,
+            match=r"(one of the channels used as arguments|No permissions to access a channel)",
+        ):
             client.publish("other", "x")
         assert client.publish("news.2", "x") == 0

@@ -1,6 +1,7 @@
 """channels_redis' pub/sub layer: two processes, groups and single channels."""
 
 import pytest
+
 from worker import Worker
 
 pytestmark = pytest.mark.row("channels_redis", mode="pub/sub layer")

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 import redis
 import redis.asyncio
+
 from broker import Broker, free_port
 
 pytestmark = pytest.mark.skipif(Broker.is_redis(), reason="a single redis-server is neither a Sentinel nor a cluster")

@@ -6,6 +6,7 @@ import queue
 import pytest
 import redis
 import socketio
+
 from worker import Worker
 
 TIMEOUT_SECONDS = 5

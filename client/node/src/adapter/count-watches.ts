@@ -32,7 +32,8 @@ export class CountWatches {
   /** Returns the function that ends the watch. */
   add(room: Room, listener: Watch['listener']): () => void {
     this.#counts.check(room);
-    if (!this.#rooms.has(room) && this.#rooms.size === ROOMS_MAX) throw new CarillonError('INVALID', `${ROOMS_MAX} rooms are already watched; end a watch, or use countUsers`);
+    if (!this.#rooms.has(room) && this.#rooms.size === ROOMS_MAX)
+      throw new CarillonError('INVALID', `${ROOMS_MAX} rooms are already watched; end a watch, or use countUsers`);
     const [watches, watch] = [this.#rooms.get(room) ?? new Set<Watch>(), { listener }];
     this.#rooms.set(room, watches.add(watch));
     if (!this.#isPolling) void this.#poll();
@@ -54,7 +55,8 @@ export class CountWatches {
       try {
         (await this.#counts.read(rooms)).forEach((users, index) => this.#notify(rooms[index]!, users));
       } catch (error) {
-        if (this.#rooms.size > 0) this.#wire.report('counts', `watched rooms cannot be counted, the adapter keeps trying: ${textOf(error)}`);
+        if (this.#rooms.size > 0)
+          this.#wire.report('counts', `watched rooms cannot be counted, the adapter keeps trying: ${textOf(error)}`);
       }
       await pause(POLL_MS, undefined, { ref: false });
     }

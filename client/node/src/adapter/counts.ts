@@ -51,7 +51,8 @@ export class Counts {
 
   /** Throws for a room that no server reports. Its count would always be 0. */
   check(room: Room): void {
-    if (!this.#isCounted(room)) throw new CarillonError('INVALID', `the room '${room}' is not counted; accept it in the option counts of createAdapter`);
+    if (!this.#isCounted(room))
+      throw new CarillonError('INVALID', `the room '${room}' is not counted; accept it in the option counts of createAdapter`);
   }
 
   /** The count of a room, including the latest changes of this server. */
@@ -59,7 +60,8 @@ export class Counts {
     this.check(room);
     const name = nameOfRoom(room);
     // The report on its way, and the next one. A busy room always has further changes.
-    for (let reports = 0; reports < 2 && this.#report && (this.#changed.has(name) || this.#sending.has(name)); reports += 1) await resultWithin(REPORT_MS_MAX, this.#report);
+    for (let reports = 0; reports < 2 && this.#report && (this.#changed.has(name) || this.#sending.has(name)); reports += 1)
+      await resultWithin(REPORT_MS_MAX, this.#report);
     return (await this.read([room]))[0]!;
   }
 
@@ -67,7 +69,12 @@ export class Counts {
   async read(rooms: readonly Room[]): Promise<number[]> {
     const channels = rooms.map(nameOfRoom).map((name) => WEIGHTS.map((weight) => channelOf(name, weight)));
     const listeners = await this.#wire.listeners(channels.flat());
-    return channels.map((ofRoom) => Math.max(0, ofRoom.reduce((sum, channel, index) => sum + WEIGHTS[index]! * listeners.of(channel), 0)));
+    return channels.map((ofRoom) =>
+      Math.max(
+        0,
+        ofRoom.reduce((sum, channel, index) => sum + WEIGHTS[index]! * listeners.of(channel), 0),
+      ),
+    );
   }
 
   async #sendChanges(): Promise<void> {

@@ -28,7 +28,7 @@ export function encodeFrame(message: object): Buffer {
 export function decodeFrame(bytes: Buffer): unknown {
   if (bytes[0] !== 0) return JSON.parse(bytes.toString());
   const parts: Buffer[] = [];
-  for (let at = 1; at < bytes.length; ) {
+  for (let at = 1; at < bytes.length;) {
     const start = at + LENGTH_BYTES;
     at = start + bytes.readUInt32BE(at);
     if (at > bytes.length) throw new RangeError('the frame is incomplete');

@@ -122,7 +122,8 @@ export function sendNews(wire: Wire, { isAll = false, live = [], ended = [], gon
     for (let index = 0; index < sessions.length; index += SESSIONS_TOGETHER) {
       const part = sessions.slice(index, index + SESSIONS_TOGETHER);
       // If the data of one client cannot be encoded, the other sessions are still sent.
-      if (!wire.send({ type: SESSIONS, data: { [kind]: part } }, to)) for (const session of part) wire.send({ type: SESSIONS, data: { [kind]: [session] } }, to);
+      if (!wire.send({ type: SESSIONS, data: { [kind]: part } }, to))
+        for (const session of part) wire.send({ type: SESSIONS, data: { [kind]: [session] } }, to);
     }
   }
 }

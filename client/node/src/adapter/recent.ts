@@ -136,13 +136,15 @@ export class RecentEvents {
     for (const [server, number] of place) {
       if (!this.#last.has(server) && (this.#reported.get(server)?.number ?? Infinity) > number) return undefined;
     }
-    const isFor = ({ rooms: to, except }: RecentEvent) => (to.length === 0 || to.some((room) => rooms.includes(room))) && !except.some((room) => rooms.includes(room));
+    const isFor = ({ rooms: to, except }: RecentEvent) =>
+      (to.length === 0 || to.some((room) => rooms.includes(room))) && !except.some((room) => rooms.includes(room));
     return this.#events.filter((event) => event.number > (place.get(event.server) ?? 0) && isFor(event)).map(({ data }) => data);
   }
 
   #forgetOld(now: number): void {
     const isKept = ({ at }: RecentEvent, index: number) => this.#events.length - index <= EVENTS_MAX && now - at <= this.#keptMs;
-    for (const { server, number } of this.#events.splice(0, this.#events.findIndex(isKept))) this.#unknown.set(server, Math.max(number, this.#unknown.get(server) ?? 0));
+    for (const { server, number } of this.#events.splice(0, this.#events.findIndex(isKept)))
+      this.#unknown.set(server, Math.max(number, this.#unknown.get(server) ?? 0));
     // No place contains servers that died so long ago.
     for (const known of [this.#last, this.#reported]) {
       for (const [server, { deadSince = now }] of known) {

@@ -221,7 +221,9 @@ export class Recovery {
     const found = ({ data }: Answer) => data['found'] as Found;
     const isEnough = (answer: Answer) => typeof found(answer) === 'object';
     const question = { pid, place: textOfPlace(place) };
-    const answers = await this.#peers.ask(RESTORE, question, RESTORE_MS_MAX, isEnough).catch((error: unknown) => (error instanceof LateError ? error.answers : []));
+    const answers = await this.#peers
+      .ask(RESTORE, question, RESTORE_MS_MAX, isEnough)
+      .catch((error: unknown) => (error instanceof LateError ? error.answers : []));
     const all = [own, ...answers.map(found)];
     return all.find((one) => typeof one === 'object') ?? (all.includes('connected') ? 'connected' : 'unknown');
   }
@@ -230,7 +232,8 @@ export class Recovery {
     const known = this.#sessions.get(pid, Date.now());
     if (!known) return 'unknown';
     // While a client is connected, its server keeps the session, unless the server has died.
-    if (known.endedAt === undefined && (known.owner === this.#wire.uid || (await this.#peers.present()).has(known.owner))) return 'connected';
+    if (known.endedAt === undefined && (known.owner === this.#wire.uid || (await this.#peers.present()).has(known.owner)))
+      return 'connected';
     const isComplete = await this.#reach(place);
     const missedPackets = this.#recent.since(place, known.session.rooms, Date.now());
     return isComplete && missedPackets ? { session: { ...known.session, missedPackets }, until: this.#place } : 'unknown';

@@ -61,7 +61,8 @@ export class Wire {
     try {
       const message = decodeFrame(payload) as Message;
       const { uid, type, data = {} } = message;
-      if (typeof uid !== 'string' || typeof type !== 'number' || typeof data !== 'object' || data === null) throw new TypeError('not a message of a Socket.IO server');
+      if (typeof uid !== 'string' || typeof type !== 'number' || typeof data !== 'object' || data === null)
+        throw new TypeError('not a message of a Socket.IO server');
       // The name of one namespace can begin with that of another one, and match its pattern.
       return message.nsp === this.#namespace ? message : undefined;
     } catch (error) {
@@ -72,7 +73,9 @@ export class Wire {
 
   /** The number of subscribers to the common channel, and to the channel with each suffix, such as the uid of a server. */
   async listeners(uids: readonly string[]): Promise<{ all: number; of: (uid: string) => number }> {
-    const reply = toText(await this.clients.pub.ask(['PUBSUB', 'NUMSUB', ...['', ...uids].map((uid) => this.channel + uid)])) as (string | number)[];
+    const reply = toText(await this.clients.pub.ask(['PUBSUB', 'NUMSUB', ...['', ...uids].map((uid) => this.channel + uid)])) as (
+      string | number
+    )[];
     const counts = new Map(['', ...uids].map((uid, index) => [uid, Number(reply[2 * index + 1])]));
     return { all: counts.get('')!, of: (uid) => counts.get(uid) ?? 0 };
   }

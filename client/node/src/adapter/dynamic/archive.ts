@@ -74,7 +74,8 @@ export class Archive {
 
   /** Called for each position that the broker sends. */
   notePosition({ epoch, last }: Cut): void {
-    for (const origin of [...this.#newOrigins, ...Object.keys(last)]) if (!this.#firstEpochs.has(origin)) this.#firstEpochs.set(origin, epoch);
+    for (const origin of [...this.#newOrigins, ...Object.keys(last)])
+      if (!this.#firstEpochs.has(origin)) this.#firstEpochs.set(origin, epoch);
     this.#newOrigins.clear();
     for (const origin of this.#firstEpochs.keys()) {
       if (this.#firstEpochs.size <= ORIGINS_MAX) break;
@@ -101,7 +102,10 @@ export class Archive {
   for(rooms: readonly Room[]): KeptEvent[] {
     const own = new Set(rooms);
     const found = new Map([EVERYBODY, ...rooms].flatMap((key) => [...(this.#byRoom.get(key) ?? [])]));
-    return [...found].sort(([, a], [, b]) => a - b).map(([event]) => event).filter(({ except }) => !except.some((room) => own.has(room)));
+    return [...found]
+      .sort(([, a], [, b]) => a - b)
+      .map(([event]) => event)
+      .filter(({ except }) => !except.some((room) => own.has(room)));
   }
 
   /** Whether the server had passed the event at this mark. */
@@ -116,7 +120,10 @@ export class Archive {
 
   /** Whether `own` contains every message that `other` contains. */
   hasReached(own: Cut, other: Cut): boolean {
-    return Object.entries(other.last).every((stamp) => this.#covers(own, stamp)) && !Object.keys(own.last).some((origin) => this.#hasEnded(origin, other));
+    return (
+      Object.entries(other.last).every((stamp) => this.#covers(own, stamp)) &&
+      !Object.keys(own.last).some((origin) => this.#hasEnded(origin, other))
+    );
   }
 
   #covers(cut: Cut, [origin, number]: Stamp): boolean {

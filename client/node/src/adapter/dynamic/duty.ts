@@ -88,7 +88,7 @@ export class Duty {
   async #copy(uid: string, since: Cut, donors: () => string[]): Promise<Keeper | undefined> {
     const [items, end] = [[] as Item[], performance.now() + COPY_MS_MAX];
     const isUseful = () => !this.#hasEnded && donors().includes(uid) && performance.now() < end && this.#backlogBytes < BACKLOG_BYTES_MAX;
-    for (let failures = 0; failures < FAILURES_MAX && isUseful(); ) {
+    for (let failures = 0; failures < FAILURES_MAX && isUseful();) {
       const page = await this.#calls.ask(uid, 'page', { since, index: items.length });
       if (typeof page === 'string') {
         failures += 1;

@@ -114,7 +114,11 @@ export class Keeper implements Service {
     if (index === 0) {
       if (!(await this.#reach(since))) return 'later';
       const events = this.#archive.all().map((event) => ({ event }));
-      const items = [...events, ...this.#sessions.all().map((known) => ({ known })), ...[...this.#bases].map(([id, base]) => ({ id, base }))];
+      const items = [
+        ...events,
+        ...this.#sessions.all().map((known) => ({ known })),
+        ...[...this.#bases].map(([id, base]) => ({ id, base })),
+      ];
       this.#copies.set(uid, { extent: this.#archive.extent, items, since: Date.now() });
     }
     const copy = this.#copies.get(uid);
@@ -151,7 +155,8 @@ export class Keeper implements Service {
   #onTheirWay(place: Place): string[] {
     const [arrived, ids] = [this.#recent.place(Date.now()), [] as string[]];
     for (const [server, last] of place) {
-      for (let number = last; number > (arrived.get(server) ?? 0) && ids.length < KNOWN_MAX; number -= 1) ids.push(idOf({ server, number }));
+      for (let number = last; number > (arrived.get(server) ?? 0) && ids.length < KNOWN_MAX; number -= 1)
+        ids.push(idOf({ server, number }));
     }
     return ids;
   }

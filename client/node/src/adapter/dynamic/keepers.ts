@@ -63,7 +63,9 @@ export class Keepers {
 
   /** The keepers that answer, this server first and closing ones last. */
   ready(): string[] {
-    const others = this.#present().filter(({ isReady }) => isReady).sort((a, b) => Number(a.isRetired ?? false) - Number(b.isRetired ?? false));
+    const others = this.#present()
+      .filter(({ isReady }) => isReady)
+      .sort((a, b) => Number(a.isRetired ?? false) - Number(b.isRetired ?? false));
     return [...(this.role.isReady ? [this.#wire.uid] : []), ...others.map(({ uid }) => uid)];
   }
 
@@ -95,7 +97,10 @@ export class Keepers {
     if (!this.role.isReady) return void this.resign();
     this.#announce();
     // Without a broker, there is no successor.
-    return resultWithin(HANDOVER_MS_MAX, this.#awaitSuccessor().catch(() => {})).then(() => this.resign());
+    return resultWithin(
+      HANDOVER_MS_MAX,
+      this.#awaitSuccessor().catch(() => {}),
+    ).then(() => this.resign());
   }
 
   async check(): Promise<void> {
@@ -115,7 +120,10 @@ export class Keepers {
     if (keepers.length >= KEEPERS) this.#shortChecks = 0;
     if (this.role.isRetired) return;
     if (this.duty) {
-      const earlier = keepers.slice(0, keepers.findIndex(({ uid }) => uid === this.#wire.uid));
+      const earlier = keepers.slice(
+        0,
+        keepers.findIndex(({ uid }) => uid === this.#wire.uid),
+      );
       if (earlier.filter(({ isReady }) => isReady).length >= KEEPERS) this.resign();
     } else if (keepers.length < KEEPERS) {
       const servers = await this.#look([...this.#others.keys()]);
@@ -126,7 +134,9 @@ export class Keepers {
   }
 
   #isNext(): boolean {
-    const candidates = this.#staying().filter(({ rank }) => rank === undefined).sort((a, b) => b.startedAt - a.startedAt || compareIds(a, b));
+    const candidates = this.#staying()
+      .filter(({ rank }) => rank === undefined)
+      .sort((a, b) => b.startedAt - a.startedAt || compareIds(a, b));
     const needed = KEEPERS - this.#keepers().length;
     return needed > 0 && candidates.slice(0, needed + Math.max(0, this.#shortChecks - 2)).some(({ uid }) => uid === this.#wire.uid);
   }
@@ -142,7 +152,10 @@ export class Keepers {
       this.#announce();
     } catch (error) {
       if (this.duty !== duty) return;
-      this.#wire.report('keeper', `this server cannot keep events for connectionStateRecovery: ${textOf(error)}; use Carillon with a user that has this right, or subscriptionMode "static"`);
+      this.#wire.report(
+        'keeper',
+        `this server cannot keep events for connectionStateRecovery: ${textOf(error)}; use Carillon with a user that has this right, or subscriptionMode "static"`,
+      );
       this.role.isRetired = true;
       this.resign();
     }

@@ -26,7 +26,10 @@ export class Members extends EventEmitter<{ added: [uid: string]; mixed: [] }> {
     super();
     this.#wire = wire;
     // The client reports errors.
-    wire.clients.sub.subscribe(wire.channel + DYNAMIC).then(() => this.#count(), () => {});
+    wire.clients.sub.subscribe(wire.channel + DYNAMIC).then(
+      () => this.#count(),
+      () => {},
+    );
     this.#counting = setInterval(() => void this.#count(), COUNT_MS).unref();
     this.#cleaning = setInterval(() => void peers.present().catch(() => {}), CLEAN_MS).unref();
   }

@@ -69,7 +69,8 @@ export class Offsets {
   #relative({ epoch, last }: Position, events: number, now: number): string | undefined {
     if (!this.#base) return undefined;
     const { id, mark, origins, since } = this.#base;
-    if (epoch !== mark.epoch || last.size !== origins.length || events - mark.events > DIFFERENCE_MAX || now - since > BASE_MS_MAX) return undefined;
+    if (epoch !== mark.epoch || last.size !== origins.length || events - mark.events > DIFFERENCE_MAX || now - since > BASE_MS_MAX)
+      return undefined;
     let text = `${SIGN}${id}.${(events - mark.events).toString(36)}`;
     for (const [origin, number] of origins) {
       const difference = (last.get(origin) ?? -1) - number;

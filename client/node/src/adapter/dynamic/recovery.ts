@@ -59,7 +59,10 @@ export class DynamicRecovery {
     // Places need the number of this server's last event, which has reached only some servers.
     members.on('mixed', () => wire.send({ type: MessageType.HEARTBEAT, data: this.introduction() }));
     // The server may have been considered dead, with all its sessions.
-    members.on('added', (uid) => this.#keepers.duty && wire.send({ type: MessageType.INITIAL_HEARTBEAT, data: { ...this.introduction(), isNew: true } }, uid));
+    members.on(
+      'added',
+      (uid) => this.#keepers.duty && wire.send({ type: MessageType.INITIAL_HEARTBEAT, data: { ...this.introduction(), isNew: true } }, uid),
+    );
   }
 
   /** Returns a promise if this server must first pass on its state as a keeper. */

@@ -120,7 +120,13 @@ export class Returns {
     let isExpected = false;
     try {
       // A confirmation includes a position, so this server receives every event of these rooms after its mark.
-      if (!(await resultWithin(STEP_MS_MAX, routes.confirmed(rooms).then(() => true)))) return 'later';
+      if (
+        !(await resultWithin(
+          STEP_MS_MAX,
+          routes.confirmed(rooms).then(() => true),
+        ))
+      )
+        return 'later';
       const { until, offsetAfter } = mark();
       this.#held.add(held);
       const missed = await this.#askKeepers('missed', { offset, until, rooms });
