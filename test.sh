@@ -1,86 +1,159 @@
 #!/usr/bin/env bash
-# Runs every check and every test, or only the parts that you name, and installs what they need first.
+# Runs every check and every test, or only the parts that you name. Ends with the list of what it has not checked.
 set -euo pipefail
 cd "$(dirname "$0")"
 . cluster-tests/need.sh
+. cluster-tests/background.sh
 export CARILLON_BIN="$PWD/target/release/carillon"
 # Incremental compilation helps the next build, and slows the first one down. Used if you have used it in this target folder.
 compgen -G 'target/debug/incremental/*' > /dev/null || export CARGO_INCREMENTAL=0
 
-usage='./test.sh           everything: 40 to 60 minutes on two cores from an empty target folder
+usage='./test.sh           every part but release: about 45 minutes on two cores from an empty target folder
 ./test.sh PART...   only these:
 
-  lint      format, clippy, dependencies, documentation
-  unit      unit tests of all crates, and the instructions of the hot path
-  cluster   the release binary as one node and as a cluster, beside redis-server; a minute of chaos
-  clients   the Node client, and real client packages from npm, PyPI, crates.io and Debian
-  browser   the chat demo and the console in Chromium
-  deploy    manifests, chart, systemd unit, compose.yaml, and the tests on an imitation of Kubernetes
-  packages  the packages of a release, each installed in an empty folder'
-
-step() {
-  printf '\n== %s (%s s) ==\n' "$1" "$SECONDS"
-}
-
-release_build() {
-  step 'release build'
-  cargo build --release --package carillon --locked
-}
+  quick       format, linters, type checks, clippy, unit tests, doctests, 20 seeds; needs no root and no apt
+  lint        the static checks of quick, documentation, cargo-deny, the oldest supported Rust
+  unit        the tests of all libraries, the simulation, and the instructions of the hot path
+  cluster     the release binary as one node and as a cluster, beside Redis and Valkey; chaos; a rolling upgrade
+  clients     the Node client, and real client packages from npm, PyPI, crates.io and Debian
+  browser     the chat demo and the console in Chromium
+  deploy      manifests, chart, systemd unit, compose.yaml
+  kubernetes  manifests, chart and runbooks on a real Kubernetes
+  packages    the packages of a release, each installed in an empty folder
+  everything  all of the above
+  release     what takes too long for every change: more seeds, clients, upgrades and scenarios on Kubernetes'
 
 # All packages are built together in every part: another selection would build their dependencies with other features. The only
 # default feature is jemalloc, which takes minutes to compile. The release binary under test has it.
 debug_build=(--workspace --no-default-features --locked)
+
+# ---- Tools
+
+step() {
+  printf '\n== %s (%s s) ==\n' "$1" "$SECONDS"
+}
 
 nextest() {
   cargo nextest --version > /dev/null 2>&1 || cargo install --locked cargo-nextest
   cargo nextest run "${debug_build[@]}" "$@"
 }
 
-need_for_integration_tests() {
+# Installs a tool from conda-forge. Without micromamba it records a skip and returns false.
+has_tool() {
+  local status=0
+  cluster-tests/conda-forge.sh "$1" || status=$?
+  case $status in
+    0) return 0 ;;
+    69) cluster-tests/not-checked.sh "$1" 'install micromamba, which gets it from conda-forge' || exit ;;
+    *) exit "$status" ;;
+  esac
+  return 1
+}
+
+left_to_release() {
+  [[ $parts == *' release '* ]] || cluster-tests/not-checked.sh "$1" "$2: run ./test.sh release"
+}
+
+announce_installations() {
+  echo 'Installed when a part needs it, unless you have it:'
+  echo '  cargo-nextest, with cargo install'
+  echo '  packages from npm and PyPI, inside this checkout'
+  [[ $parts != ' quick ' ]] || return 0
+  echo '  programs from conda-forge, into target/tools, if you have micromamba (cluster-tests/conda-forge.sh lists them)'
+  local missing
+  missing=$(missing_packages test.sh cluster-tests/*/*.sh deploy/check.sh release/run.sh)
+  echo "  Debian packages, with apt-get as root or through sudo: ${missing:-none is missing}"
+}
+
+need_for_cluster() {
   need redis-server redis-server
   need faketime faketime
   need nft nftables
+  need prometheus prometheus
+  # Here, so that no test waits for a download. The tests record their own skips.
+  cluster-tests/conda-forge.sh redis || [[ $? == 69 ]]
+  cluster-tests/conda-forge.sh valkey || [[ $? == 69 ]]
 }
 
-quick_lint() {
+need_for_clients() {
+  need redis-server redis-server
+  # For Laravel's broadcaster.
+  need php php-cli
+  need /usr/share/php/Illuminate/Broadcasting php-redis php-illuminate-broadcasting php-illuminate-redis
+}
+
+# ---- Steps
+
+release_build() {
+  step 'release build'
+  cargo build --release --package carillon --locked
+}
+
+# Also builds chaos, and the examples that tests run.
+test_build() {
+  step 'build of the tests'
+  nextest --no-run
+}
+
+# The broker for Node.js. With an example, the dependencies have the same features as for the tests, and are not built again.
+native_build() {
+  cargo build "${debug_build[@]}" --lib --example instance
+}
+
+static_checks() {
   step 'format'
   cargo fmt --all --check
 
-  step 'scripts of the release, and version numbers'
+  step 'TypeScript and JavaScript'
+  client/node/lint.sh
+
+  step 'shell, Python, and version numbers'
   release/run.sh lint
 
-  step 'known vulnerabilities of dependencies'
-  # A test checks licences, sources and versions. The list of vulnerabilities is on GitHub, which not every machine reaches.
-  if ! cargo deny --version > /dev/null 2>&1; then
-    echo 'NOT CHECKED: install cargo-deny, which takes minutes: cargo install --locked cargo-deny'
-  elif timeout 60 cargo deny --log-level error fetch db > /dev/null 2>&1; then
-    cargo deny --log-level error check --hide-inclusion-graph advisories
-  else
-    echo 'NOT CHECKED: the list of known vulnerabilities cannot be fetched from here.'
+  step 'the library without the command line'
+  local crates
+  crates=$(cargo tree -p carillon-broker --edges normal --prefix none --locked)
+  if grep -E '^(clap|ureq|hdrhistogram|tracing-subscriber|sd-notify) ' <<< "$crates"; then
+    echo 'carillon-broker depends on these crates, which only the binary needs'
+    exit 1
   fi
 
-  step 'the library without the command line'
-  for crate in clap ureq hdrhistogram tracing-subscriber sd-notify; do
-    if cargo tree -p carillon-broker --edges normal --prefix none --locked | grep -q "^$crate "; then
-      echo "carillon-broker depends on $crate, which only the binary needs"
-      exit 1
-    fi
-  done
-  # libFuzzer, which clippy builds, is C++.
-  need c++ g++
+  step 'clippy'
+  if ! command -v c++ > /dev/null; then
+    cluster-tests/not-checked.sh fuzz-targets 'libFuzzer needs a C++ compiler (Debian: g++)'
+    debug_build+=(--exclude carillon-fuzz)
+  fi
+  cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
 }
 
-compiler_lint() {
-  step 'clippy'
-  cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
+doctests() {
+  step 'doctests'
+  cargo test "${debug_build[@]}" --doc --quiet
+}
 
+documentation() {
   step 'documentation'
   RUSTDOCFLAGS='-D warnings' cargo doc "${debug_build[@]}" --no-deps
 }
 
-lint() {
-  quick_lint
-  compiler_lint
+dependencies() {
+  step 'licences, sources and known vulnerabilities of dependencies'
+  has_tool cargo-deny || return 0
+  local deny=(target/tools/cargo-deny/bin/cargo-deny --log-level error --workspace --locked)
+  "${deny[@]}" check --hide-inclusion-graph bans licenses sources
+  if timeout 60 "${deny[@]}" fetch db > /dev/null 2>&1; then
+    "${deny[@]}" check --hide-inclusion-graph advisories
+  else
+    cluster-tests/not-checked.sh advisories 'the list of known vulnerabilities cannot be fetched from GitHub'
+  fi
+}
+
+oldest_rust() {
+  step 'the oldest supported Rust'
+  has_tool oldest-rust || return 0
+  # The binary depends on every library but the driver for socketioxide, which declares a newer Rust.
+  PATH=$PWD/target/tools/oldest-rust/bin:$PATH cargo check --locked --no-default-features --target-dir target/oldest-rust \
+    --package carillon --package carillon-node
 }
 
 instructions() {
@@ -89,10 +162,10 @@ instructions() {
   cargo run --release --locked -p carillon-hub --example instructions
 }
 
-unit() {
-  instructions
-  step 'unit tests'
-  nextest -E 'not (package(carillon-cluster-tests) | package(carillon-kube-imitation))'
+simulation() {
+  step 'simulation'
+  nextest -E 'binary(simulation)' --test-threads num-cpus
+  left_to_release long-tests 'seeds 50 to 199 of the simulation'
 }
 
 chaos() {
@@ -100,42 +173,107 @@ chaos() {
   # Built with the tests: cargo run would build it, and what it needs, once more without their features. Its first line says how
   # to run it again.
   target/debug/chaos --seconds 60
+  left_to_release long-tests 'four minutes of changing leaders'
+}
+
+last_release_build() {
+  step 'build of the last release'
+  cluster-tests/upgrade.sh build
+}
+
+upgrade() {
+  step 'rolling upgrade from the last release'
+  cluster-tests/upgrade.sh test
+  left_to_release older-upgrades 'rolling upgrades from earlier releases'
+}
+
+node_client() {
+  step 'the Node client'
+  native_build
+  client/node/test.sh
+}
+
+# Takes `main` or `all`: see compat/README.md.
+real_clients() {
+  step "real clients: $1"
+  COMPAT_CLIENTS=$1 cluster-tests/compat/run.sh
+  COMPAT_CLIENTS=$1 node cluster-tests/compat/report.mjs --check docs/COMPATIBILITY.md
+  [[ $1 == all ]] || left_to_release client-variants "Socket.IO's adapters with older clients and their other protocol"
+}
+
+manifests() {
+  step 'manifests and chart'
+  deploy/check.sh
+  step 'the unit under a systemd, and compose.yaml'
+  cluster-tests/systemd/run.sh
+  cluster-tests/compose/run.sh
+}
+
+# ---- Parts
+
+quick_tests='kind(lib) | binary(tidy)'
+
+quick() {
+  static_checks
+  step 'unit tests'
+  nextest --lib --test tidy -E "$quick_tests"
+  doctests
+  step '20 seeds of the simulation'
+  # The example is there for the features, as in native_build.
+  cargo build "${debug_build[@]}" --bin simulate --example instructions
+  target/debug/simulate --seeds 0..20
+}
+
+lint() {
+  static_checks
+  dependencies
+  documentation
+  oldest_rust
+}
+
+unit() {
+  step 'tests of the libraries'
+  nextest -E 'not (package(carillon-cluster-tests) | binary(simulation))'
+  doctests
+  simulation
+  instructions
 }
 
 cluster() {
+  need_for_cluster
   release_build
-  need_for_integration_tests
   step 'one node and a cluster'
-  nextest -E 'package(carillon-cluster-tests) & not binary(kube)'
+  nextest -E 'package(carillon-cluster-tests)'
   chaos
-}
-
-# The broker for Node.js. With an example, the dependencies have the same features as for the tests, and are not built again.
-native_build() {
-  cargo build "${debug_build[@]}" --lib --example instance
+  upgrade
 }
 
 clients() {
+  need_for_clients
   release_build
-  step 'the Node client'
-  native_build
-  need redis-server redis-server
-  client/node/test.sh
-
-  step 'real clients'
-  # Laravel's broadcaster is one of them.
-  need php php-cli
-  [[ -d /usr/share/php/Illuminate/Broadcasting ]] || install_packages php-redis php-illuminate-broadcasting php-illuminate-redis
-  cluster-tests/compat/run.sh
-  node cluster-tests/compat/report.mjs --check docs/COMPATIBILITY.md
+  node_client
+  real_clients main
 }
 
 browser() {
-  release_build
-  step 'chat demo and console in a browser'
   need redis-server redis-server
   need chromium chromium
+  release_build
+  step 'chat demo and console in a browser'
   cluster-tests/browser/run.sh
+}
+
+deploy() {
+  release_build
+  manifests
+  nextest -E 'binary(chart)'
+}
+
+kubernetes() {
+  release_build
+  test_build
+  step 'Kubernetes'
+  cluster-tests/kubernetes/run.sh
 }
 
 packages() {
@@ -145,67 +283,77 @@ packages() {
   local options=(--binary "$CARILLON_BIN" --native target/debug/libcarillon_node.so)
   # buildah needs namespaces.
   unshare --mount true 2> /dev/null || options+=(--without-image)
+  has_tool kubectl-helm || options+=(--without-chart)
   rm -rf target/test-packages
   release/run.sh build --out target/test-packages "${options[@]}"
   release/run.sh prove --packages=target/test-packages
 }
 
-manifests() {
-  release_build
-  step 'manifests and chart'
-  deploy/check.sh
-  step 'the unit under a systemd, and compose.yaml'
-  cluster-tests/systemd/run.sh
-  cluster-tests/compose/run.sh
-}
-
-deploy() {
-  manifests
-  need_for_integration_tests
-  step 'an imitation of Kubernetes'
-  nextest -E 'package(carillon-kube-imitation) | (package(carillon-cluster-tests) & (binary(kube) | binary(chart)))'
-}
-
-# Some parts mostly wait, and a compiler does not. Runs a command in the background with the lowest priority, and these parts meanwhile.
-in_background() {
-  local log command=$1 part
-  log=$(mktemp)
-  (renice -n 19 "$BASHPID"; "$command") > "$log" 2>&1 &
-  local background=$!
-  for part in "${@:2}"; do
-    "$part"
-  done
-  step "the rest of $command"
-  wait "$background" || { cat "$log"; exit 1; }
-  rm "$log"
-}
-
-build_tests() {
-  nextest --no-run
-}
-
-# With a folder of its own: other commands of cargo would wait for its lock.
-lint_apart() {
-  export CARGO_TARGET_DIR=target/lint
-  compiler_lint
-}
-
+# The steps of the parts above, in an order that keeps two cores busy: most tests wait, and compilers and the simulation do not.
 everything() {
-  quick_lint
-  release_build
-  in_background build_tests manifests
-  instructions
-  need_for_integration_tests
-  # With the properties that libFuzzer checks at length (fuzz/run.sh), on mutations of its seeds.
-  step 'unit and integration tests'
-  nextest
-  chaos
-  in_background lint_apart clients browser packages
+  need c++ g++
+  in_background 19 release_build
+  quick
+  # Now, because only one apt-get can run at a time.
+  need_for_cluster
+  need_for_clients
+  need valgrind valgrind
+  need chromium chromium
+  need buildah buildah
+  dependencies
+  test_build
+  wait_for_background
+
+  in_background 19 last_release_build documentation instructions simulation oldest_rust
+  step 'integration tests'
+  nextest -E "not ($quick_tests | binary(simulation))"
+  in_background 0 manifests chaos
+  browser
+  upgrade
+  node_client
+  packages
+  wait_for_background
+
+  # Each of these needs both cores.
+  real_clients main
+  kubernetes
 }
 
+release() {
+  need_for_cluster
+  need_for_clients
+  release_build
+  step 'long tests'
+  # Every test with #[ignore], but those that upgrade.sh and compat/run.sh prepare and run.
+  nextest --run-ignored only --test-threads num-cpus \
+    -E 'not (test(rolling_upgrade) | test(keys_follow_the_first_rules) | test(ioredis_clients))'
+  step 'rolling upgrades from all releases'
+  cluster-tests/upgrade.sh test all
+  real_clients all
+  step 'Kubernetes, all scenarios'
+  cluster-tests/kubernetes/run.sh all
+}
+
+# ---- The run
+
+finish() {
+  local status=$?
+  stop_background
+  if [[ $status == 0 ]]; then step "passed:${parts% }"; else step "FAILED with code $status; later steps have not run"; fi
+  if [[ -s $CARILLON_NOT_CHECKED ]]; then
+    echo 'NOT CHECKED:'
+    sort --unique "$CARILLON_NOT_CHECKED" | sed 's/^/  /'
+  elif [[ $status == 0 ]]; then
+    echo 'No check was skipped.'
+  fi
+  rm "$CARILLON_NOT_CHECKED"
+}
+
+[[ $# -gt 0 ]] || set -- everything
+parts=" $* "
 for part in "$@"; do
   case $part in
-    lint | unit | cluster | clients | browser | deploy | packages) ;;
+    quick | lint | unit | cluster | clients | browser | deploy | kubernetes | packages | everything | release) ;;
     -h | --help)
       echo "$usage"
       exit
@@ -217,8 +365,13 @@ for part in "$@"; do
   esac
 done
 
-[[ $# -gt 0 ]] || set -- everything
+mkdir -p target
+export CARILLON_NOT_CHECKED=$PWD/target/not-checked.$$
+: > "$CARILLON_NOT_CHECKED"
+trap finish EXIT
+# Otherwise finish would see the status of the last command that has ended.
+trap 'exit 130' INT TERM HUP
+announce_installations
 for part in "$@"; do
   "$part"
 done
-step 'done'

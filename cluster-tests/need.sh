@@ -1,10 +1,21 @@
 # shellcheck shell=bash
 # Sourced by other scripts.
 
-# Installs a Debian package that provides a command, as root or through sudo.
+is_installed() {
+  command -v "$1" > /dev/null || [[ $1 == /* && -e $1 ]]
+}
+
+# need WHAT PACKAGE...: installs the Debian packages that provide a command or an absolute path, as root or through sudo.
 need() {
-  local command=$1 package=$2
-  command -v "$command" > /dev/null || install_packages "$package"
+  is_installed "$1" || install_packages "${@:2}"
+}
+
+# Prints the packages that the calls of `need` in these scripts would install.
+missing_packages() {
+  local what packages
+  sed -nE 's/^([^#]*\|\|)? *need ([^$#]+)$/\2/p' "$@" | while read -r what packages; do
+    is_installed "$what" || echo "$packages"
+  done | sort --unique | xargs
 }
 
 # Installs Debian packages.

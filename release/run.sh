@@ -5,10 +5,11 @@ cd "$(dirname "$0")/.."
 # shellcheck source=cluster-tests/need.sh
 . cluster-tests/need.sh
 
-usage='release/run.sh build     makes all packages in target/packages; --help lists its options
+usage='release/run.sh all       runs every test, then build with the given options, then prove --from-source
+release/run.sh build     makes all packages in target/packages; --help lists its options
 release/run.sh prove     installs each in an empty folder and uses it; --from-source adds cargo, which compiles everything anew
 release/run.sh sync      copies the version of Cargo.toml to the other manifests
-release/run.sh lint      checks these scripts, and that sync would change nothing
+release/run.sh lint      checks all shell and Python scripts, and that sync would change nothing
 
 Paths are relative to the repository.'
 
@@ -24,6 +25,15 @@ install_tools() {
 }
 
 case ${1:-} in
+  all)
+    if [[ -e target/packages || " $* " == *' --out'* ]]; then
+      echo 'all writes to target/packages: remove that folder, and give no --out' >&2
+      exit 64 # EX_USAGE
+    fi
+    ./test.sh everything release
+    release/run.sh build "${@:2}"
+    release/run.sh prove --from-source
+    ;;
   build)
     install_tools
     [[ " $* " == *' --without-image '* ]] || need buildah buildah
@@ -41,12 +51,12 @@ case ${1:-} in
     ;;
   lint)
     install_tools
-    need shellcheck shellcheck
     python3 -m packages.manifests --check
-    shellcheck --external-sources release/run.sh release/debian/*
-    "$tools/bin/ruff" format --no-cache --check release
-    "$tools/bin/ruff" check --no-cache release
-    "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs
+    find . \( -name target -o -name node_modules -o -name .venv -o -name .git \) -prune -o -name '*.sh' -print0 |
+      xargs -0 "$tools/bin/shellcheck" --external-sources .ci/run release/debian/*
+    "$tools/bin/ruff" format --no-cache --check release cluster-tests
+    "$tools/bin/ruff" check --no-cache release cluster-tests
+    "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs cluster-tests/not-checked
     client/node/build.sh
     client/node/node_modules/.bin/tsc --project release
     ;;

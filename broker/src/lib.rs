@@ -3,12 +3,16 @@
 //! A program that contains a broker starts a [`Broker`] with [`Settings`]. It uses [`Broker::client`], a
 //! [`Client`](client::Client) without a socket. Other programs connect to the node's address, as to a Redis:
 //!
-//! ```no_run
+//! ```
 //! use carillon_broker::{Broker, Settings, client::Event};
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // Clients of other programs connect to 127.0.0.1:6379, operators to 127.0.0.1:9379.
-//! let broker = Broker::start(Settings::default().data_dir("/var/lib/chat")).await?;
+//! let settings = Settings::default().data_dir("/var/lib/chat");
+//! # let (data, any_port) = (tempfile::tempdir()?, ([127, 0, 0, 1], 0));
+//! # let settings = settings.data_dir(data.path()).client_addr(any_port).admin_addr(any_port);
+//! let broker = Broker::start(settings).await?;
 //!
 //! let mut news = broker.client().subscribe(["news"]).await?;
 //! broker.client().publish("news", "hello").await?;

@@ -87,8 +87,10 @@ if (!action) {
   if (action === '--write') {
     writeFileSync(file, `${text.slice(0, begin + BEGIN.length)}\n${report}\n${text.slice(end)}`);
   } else if (action === '--check') {
-    if (current !== report) {
-      console.error(`the tables in ${file} differ from the test results: run 'node report.mjs --write ${file}'`);
+    // A run with the main clients has only some of the rows.
+    const hasEachLine = report.split('\n').every((row) => current.split('\n').includes(row));
+    if (process.env.COMPAT_CLIENTS === 'main' ? !hasEachLine : current !== report) {
+      console.error(`the tables in ${file} differ from the test results: run run.sh with all clients, then 'node report.mjs --write ${file}'`);
       process.exitCode = 1;
     }
   } else {

@@ -10,7 +10,7 @@ import { delivery } from './features/delivery.mjs';
 import { membership } from './features/membership.mjs';
 import { adapters } from './lib/adapters.mjs';
 import { Broker } from './lib/broker.mjs';
-import { clients } from './lib/clients.mjs';
+import { selectedClients } from './lib/clients.mjs';
 import { Row } from './lib/results.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
@@ -19,7 +19,7 @@ const wanted = (process.env.COMPAT_ONLY ?? '').split(' ').filter(Boolean);
 /** ioredis 5 reconnects within 2 s, node-redis within 2.2 s, ioredis 6 within 5.2 s of the last failed attempt. */
 const RECONNECT_TIMEOUT_MS = 12_000;
 
-const combinations = clients
+const combinations = selectedClients
   .flatMap((client) => Object.keys(adapters).map((mode) => ({ client, mode, name: `${client.id}, ${mode}` })))
   .filter(({ name }) => wanted.every((word) => name.replace(',', ' ').split(' ').includes(word)));
 

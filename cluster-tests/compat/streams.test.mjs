@@ -6,7 +6,7 @@ import { after, before, describe, test } from 'node:test';
 import { features } from './features/all.mjs';
 import { streamsAdapters } from './lib/adapters.mjs';
 import { Broker } from './lib/broker.mjs';
-import { clients, installedVersion } from './lib/clients.mjs';
+import { selectedClients, installedVersion } from './lib/clients.mjs';
 import { Row } from './lib/results.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
@@ -20,7 +20,7 @@ const works = ({ id, package: name }, mode) =>
   id !== 'redis5-resp3' && (mode !== 'streams 0.2' || name === 'ioredis') && (mode !== 'streams 0.3.0' || ['ioredis6', 'redis6'].includes(id));
 
 /** The Connector carries pub/sub only. */
-const combinations = clients
+const combinations = selectedClients
   .filter(({ library }) => library === undefined)
   .flatMap((client) => Object.keys(streamsAdapters).map((mode) => ({ client, mode, name: `${client.id}, ${mode}` })))
   .filter(({ client, mode }) => works(client, mode))

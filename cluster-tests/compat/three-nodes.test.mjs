@@ -11,7 +11,7 @@ import { after, before, describe, test } from 'node:test';
 import { features } from './features/all.mjs';
 import { adapters } from './lib/adapters.mjs';
 import { brokerName } from './lib/broker.mjs';
-import { clients } from './lib/clients.mjs';
+import { selectedClients } from './lib/clients.mjs';
 import { Cluster } from './lib/cluster.mjs';
 import { Requests } from './lib/requests.mjs';
 import { Row } from './lib/results.mjs';
@@ -33,7 +33,7 @@ const PATIENCE = { timeoutMs: 15_000 };
 /** Each of the three servers sends fetchSockets and serverSideEmit at least twice after the view has changed. */
 const REQUESTS_SINCE_VIEW = 12;
 
-const combinations = clients
+const combinations = selectedClients
   .filter(({ id }) => wanted.length > 0 || CHOSEN.includes(id))
   .flatMap((client) => Object.keys(adapters).map((mode) => ({ client, mode, name: `${client.id}, ${mode}` })))
   .filter(({ name }) => wanted.every((word) => name.replace(',', ' ').split(' ').includes(word)));

@@ -99,7 +99,8 @@ impl Broker {
     /// use carillon_broker::{Broker, Log, Settings};
     /// use tracing_subscriber::{filter::Targets, prelude::*, reload};
     ///
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let (filter, handle) = reload::Layer::new("info".parse::<Targets>()?);
     /// tracing_subscriber::registry().with(filter).with(tracing_subscriber::fmt::layer()).init();
     /// let log = Log::new(move |levels| {
@@ -107,7 +108,10 @@ impl Broker {
     ///         let _ = handle.reload(targets);
     ///     }
     /// });
-    /// let broker = Broker::start_with(Settings::default(), log).await?;
+    /// # let (data, any_port) = (tempfile::tempdir()?, ([127, 0, 0, 1], 0));
+    /// # let settings = Settings::default().data_dir(data.path()).client_addr(any_port).admin_addr(any_port);
+    /// let broker = Broker::start_with(settings, log).await?;
+    /// # broker.shutdown().await?;
     /// # Ok(())
     /// # }
     /// ```

@@ -41,6 +41,12 @@ export const clients = [
   { id: 'carillon-ioredis6', package: 'carillon/ioredis (ioredis 6)', protocol: 3, options: {}, module: CARILLON, library: 'ioredis6', ...ioredis },
 ];
 
+/** Older versions, and the protocol that is not a client's default. ioredis 5 stays, for RESP2. */
+const VARIANTS = ['ioredis6-resp2', 'redis4', 'redis5', 'redis5-resp3', 'redis6-resp2', 'carillon-ioredis5'];
+
+/** The clients for the suites that take minutes. COMPAT_CLIENTS=main leaves out the variants. */
+export const selectedClients = clients.filter(({ id }) => process.env.COMPAT_CLIENTS !== 'main' || !VARIANTS.includes(id));
+
 /** Carillon's client of a node in its own process: see embedded.test.mjs. Its port is that of the node for other nodes. */
 export const embedded = { id: 'carillon-embedded', package: 'carillon (broker inside)', protocol: 3, options: {}, module: CARILLON, open: openEmbedded, close: (client) => ownBrokers.get(client).close() };
 

@@ -419,7 +419,7 @@ fn sessions_that_fill_the_memory_delay_no_messages() {
 }
 
 #[test]
-#[ignore = "needs a build of 1f8025e in CARILLON_PREVIOUS_BIN: `cluster-tests/upgrade.sh 1f8025e` makes one"]
+#[ignore = "needs a build of 1f8025e in CARILLON_PREVIOUS_BIN: `cluster-tests/upgrade.sh test all` runs this"]
 fn keys_follow_the_first_rules_until_all_nodes_are_upgraded() {
     let previous = std::env::var_os("CARILLON_PREVIOUS_BIN").expect("CARILLON_PREVIOUS_BIN names a binary");
     let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));

@@ -104,7 +104,7 @@ fn no_node_stops_when_leaders_change_again_and_again() {
 }
 
 #[test]
-#[ignore = "takes four minutes"]
+#[ignore = "takes four minutes: ./test.sh release runs this"]
 fn no_node_stops_when_leaders_change_for_minutes() {
     replace_leaders_for(Duration::from_secs(240));
 }

@@ -1,5 +1,5 @@
-//! The licences, sources and versions of all dependencies, and the Rust that they need. The list of known vulnerabilities is the
-//! part of `cargo deny` that this does not replace: `test.sh lint` runs it where it is installed.
+//! The licences, sources and versions of all dependencies, and the Rust that they need. These tests need only cargo.
+//! With micromamba, `./test.sh lint` also runs cargo-deny and the oldest Rust.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -157,16 +157,19 @@ fn guarantees_hold_for_seeds_0_to_49() {
 }
 
 #[test]
+#[ignore = "takes a minute of processor time: ./test.sh release runs this"]
 fn guarantees_hold_for_seeds_50_to_99() {
     assert_guarantees(50..100);
 }
 
 #[test]
+#[ignore = "takes a minute of processor time: ./test.sh release runs this"]
 fn guarantees_hold_for_seeds_100_to_149() {
     assert_guarantees(100..150);
 }
 
 #[test]
+#[ignore = "takes a minute of processor time: ./test.sh release runs this"]
 fn guarantees_hold_for_seeds_150_to_199() {
     assert_guarantees(150..200);
 }
