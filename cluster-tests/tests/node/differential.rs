@@ -1,13 +1,15 @@
-//! The same bytes sent to redis-server and to Carillon must result in the same bytes.
+//! The same bytes sent to Redis, to Valkey and to Carillon must result in the same bytes.
 //!
 //! Each sequence runs on its own connection and ends by closing the sending side, so that the complete reply
 //! is compared, whether the server or the client closes the connection. Intended differences are not tested
-//! here; they are listed in `cluster-tests/README.md`.
+//! here; they are listed in `cluster-tests/README.md`, and those of newer servers in `newer-servers.txt`.
 
 use std::net::Shutdown;
 
 use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually};
 use carillon_proto::resp::Value;
+
+use crate::reference::{Comparison, Reference};
 
 /// Sends encoded requests, and returns all replies until the connection ends.
 fn conversation(server: &Server, requests: &[Vec<u8>]) -> String {
@@ -15,7 +17,9 @@ fn conversation(server: &Server, requests: &[Vec<u8>]) -> String {
     for request in requests {
         wire.send(request);
     }
-    let _ = wire.socket.shutdown(Shutdown::Write);
+    if requests.last() != Some(&command(&["quit"])) {
+        let _ = wire.socket.shutdown(Shutdown::Write);
+    }
     wire.bytes_until_end().escape_ascii().to_string()
 }
 
@@ -23,9 +27,22 @@ fn words(text: &str) -> Vec<Vec<u8>> {
     text.split(';').map(|line| command(&line.split_whitespace().collect::<Vec<_>>())).collect()
 }
 
+/// The requests of `text` that are no known differences.
+fn requests_for(reference: &Reference, text: &str) -> Vec<Vec<u8>> {
+    let mut requests: Vec<&str> = text.split(';').filter(|request| !reference.omits(request)).collect();
+    // Redis 8 flushes in the background, and meanwhile drops a client that has closed its sending side.
+    if reference.is_newer && text.contains("flush") {
+        requests.push("quit");
+    }
+    requests.into_iter().flat_map(words).collect()
+}
+
 #[test]
 fn commands_get_the_replies_of_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_commands);
+}
+
+fn compare_commands(both: &mut Comparison) {
     for text in [
         "ping;PING hello;ping a b;echo;echo x;nosuch a b;nosuch",
         "publish a;subscribe;pubsub;pubsub nosuch;pubsub numpat x;client;client nosuch;client id x",
@@ -82,10 +99,12 @@ fn commands_get_the_replies_of_redis() {
         "pubsub numsub;pubsub numsub a b;pubsub channels a b;pubsub shardnumsub;pubsub shardnumsub z;pubsub numpat",
         "info nosuch",
     ] {
-        let requests = words(text);
-        let expected = conversation(&redis, &requests);
-        assert!(expected.contains("\\r\\n"), "redis-server did not answer {text}");
-        assert_eq!(conversation(&carillon, &requests), expected, "{text}");
+        let requests = requests_for(&both.reference, text);
+        both.ask(text, |server| {
+            let replies = conversation(server, &requests);
+            assert!(replies.contains("\\r\\n"), "no reply to {text}");
+            replies
+        });
     }
 }
 
@@ -121,8 +140,11 @@ fn words_of(field: &Value) -> String {
 
 #[test]
 fn every_row_of_command_info_is_that_of_redis() {
-    let servers = [Server::redis(), Server::carillon(&[])];
-    let mut wires = servers.each_ref().map(|server| Wire::connect(server.addr));
+    Comparison::with_each(compare_command_info);
+}
+
+fn compare_command_info(both: &mut Comparison) {
+    let mut wires = [&both.theirs, &both.ours].map(|server| Wire::connect(server.addr));
     for spec in carillon_proto::command::all() {
         let [mut expected, found] = wires.each_mut().map(|wire| {
             let Value::Array(rows) = wire.ask(&["command", "info", spec.name]) else { panic!("rows") };
@@ -131,6 +153,15 @@ fn every_row_of_command_info_is_that_of_redis() {
             fields[..9].iter().map(words_of).collect()
         });
         if expected.is_empty() && spec.since == "7.2.0" {
+            continue;
+        }
+        if both.reference.is_newer {
+            // Flags, categories and tips change with each version. Clients route by the name, the arity and the positions of keys.
+            let routing = |row: &[String]| format!("{:?}", [0, 1, 3, 4, 5].map(|at| row.get(at)));
+            let request = format!("row of {}", spec.name);
+            if !both.reference.omits(&request) {
+                both.expect_same(&request, &routing(&expected), &routing(&found));
+            }
             continue;
         }
         for (names, at, words) in CHANGED_IN_7_2 {
@@ -168,17 +199,18 @@ const ABOUT_KEYS: [&str; 20] = [
 
 #[test]
 fn requests_about_keys_get_the_replies_of_redis_on_a_connection() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_keys);
+}
+
+fn compare_keys(both: &mut Comparison) {
     for protocol in ["hello 2 setname a;client reply skip;ping;", "hello 3;"] {
         for text in ABOUT_KEYS {
-            let requests = words(&format!("{protocol}{text}"));
-            let [expected, found] = [&redis, &carillon].map(|server| {
+            let requests = requests_for(&both.reference, &format!("{protocol}{text}"));
+            both.ask(&format!("{protocol}{text}"), |server| {
                 let replies = conversation(server, &requests);
-                // The greeting has a version and an id.
-                let end = replies.find("modules").expect("it greets");
-                replies[end..].to_owned()
+                // The greeting has a version, an id and modules. It ends with the first empty array.
+                replies.split_once("*0\\r\\n").expect("it greets").1.to_owned()
             });
-            assert_eq!(found, expected, "{protocol}{text}");
         }
     }
 }
@@ -186,7 +218,9 @@ fn requests_about_keys_get_the_replies_of_redis_on_a_connection() {
 #[test]
 fn client_unblock_ends_a_waiting_xread() {
     let error = Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into());
-    for server in [Server::redis(), Server::carillon(&["--shards", "2"])] {
+    for server in
+        Reference::all().map(|reference| reference.start()).chain([Server::carillon(&["--shards", "2"])])
+    {
         let (mut reader, mut operator) = (Wire::connect(server.addr), Wire::connect(server.addr));
         let id = words_of(&reader.ask(&["client", "id"]));
         for (how, expected) in [("timeout", &Value::Null), ("error", &error)] {
@@ -204,7 +238,10 @@ fn client_unblock_ends_a_waiting_xread() {
 /// The rights of users with key patterns.
 #[test]
 fn key_patterns_allow_the_same_as_in_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_key_patterns);
+}
+
+fn compare_key_patterns(both: &mut Comparison) {
     let users = "set a1 v;set b1 v;set c1 v;xadd sa 1 f v;xadd sb 1 f v;\
         acl setuser both on nopass ~a* %R~b* %W~c* ~sa* +@all;acl setuser none on nopass +@all;\
         acl setuser some on nopass ~* -@all +@read +@stream +auth;acl setuser two on nopass +@all %R~a* %W~a*;auth";
@@ -215,21 +252,24 @@ fn key_patterns_allow_the_same_as_in_redis() {
             multi;get a1;get d1;exec;watch d1;expire b1 5;\
             mset a1 x c1 x;mset a1 x b1 x;incr c1;append c1 x;strlen c1;copy b1 c1;copy c1 a1;rename a1 b1;rename c1 a1;rename a1 c1;acl whoami"
         );
-        let requests = words(&text);
+        let requests = requests_for(&both.reference, &text);
         // Redis 7.2 has another text.
-        let expected = conversation(&redis, &requests)
+        let expected = conversation(&both.theirs, &requests)
             .replace(
                 "this user has no permissions to access one of the keys used as arguments",
                 "No permissions to access a key",
             )
             .replace("this user", &format!("User {name}"));
-        assert_eq!(conversation(&carillon, &requests), expected, "{name}");
+        both.expect_same(name, &expected, &conversation(&both.ours, &requests));
     }
 }
 
 #[test]
 fn resp3_replies_are_those_of_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_resp3);
+}
+
+fn compare_resp3(both: &mut Comparison) {
     for text in [
         "subscribe a;publish b hi;ping;ping x;psubscribe a*;publish b hi;unsubscribe;unsubscribe;punsubscribe",
         "ssubscribe s1;spublish s2 m;sunsubscribe;sunsubscribe;pubsub numsub a b;pubsub channels;client getname",
@@ -238,15 +278,16 @@ fn resp3_replies_are_those_of_redis() {
         "keys *;scan 0;slowlog get;latency latest;latency histogram nosuch;latency doctor;memory usage k;memory doctor",
         "info nosuch;client list id 9999;command docs nosuch;client trackinginfo;client getredir",
     ] {
+        let requests = requests_for(&both.reference, text);
         // The greeting contains version and id, which differ: it is read beforehand.
         let answer = |server: &Server| {
             let mut wire = Wire::connect(server.addr);
             wire.ask(&["hello", "3"]);
-            words(text).iter().for_each(|request| wire.send(request));
+            requests.iter().for_each(|request| wire.send(request));
             let _ = wire.socket.shutdown(Shutdown::Write);
             wire.bytes_until_end().escape_ascii().to_string()
         };
-        assert_eq!(answer(&carillon), answer(&redis), "{text}");
+        both.ask(text, answer);
     }
 }
 
@@ -254,7 +295,11 @@ fn resp3_replies_are_those_of_redis() {
 /// publish.
 #[test]
 fn scripts_get_the_replies_of_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_scripts);
+}
+
+fn compare_scripts(both: &mut Comparison) {
+    let omits_digest = both.reference.omits("the digest in the error of a script");
     for (script, args) in [
         ("for i = 2, #ARGV do redis.call('publish', ARGV[i], ARGV[1]) end", &["0", "m", "a", "b"][..]),
         ("return redis.call('publish', KEYS[1], ARGV[1]) + 2.9", &["1", "a", "b"]),
@@ -357,11 +402,14 @@ fn scripts_get_the_replies_of_redis() {
     ] {
         let ask = |server: &Server, name: &str| {
             let request = command(&[&[name, script], args].concat());
-            conversation(server, &[request])
+            let reply = conversation(server, &[request]);
+            match (reply.rsplit_once(" script: "), reply.rsplit_once("on @user_script")) {
+                (Some((error, _)), Some((_, line))) if omits_digest => format!("{error}{line}"),
+                _ => reply,
+            }
         };
         for name in ["eval", "eval_ro"] {
-            let expected = ask(&redis, name);
-            assert_eq!(ask(&carillon, name), expected, "{name} {script} {args:?}");
+            both.ask(&format!("{name} {script:?} {args:?}"), |server| ask(server, name));
         }
     }
     let digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
@@ -374,12 +422,15 @@ fn scripts_get_the_replies_of_redis() {
         digest.to_uppercase()
     );
     let requests = [words(&text), vec![load], words(&known)].concat();
-    assert_eq!(conversation(&carillon, &requests), conversation(&redis, &requests));
+    both.ask(&text, |server| conversation(server, &requests));
 }
 
 #[test]
 fn invalid_input_gets_the_errors_of_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_invalid_input);
+}
+
+fn compare_invalid_input(both: &mut Comparison) {
     let long = vec![b'1'; 70_000];
     for input in [
         &b"*-1\r\n*0\r\n*1\r\n$4\r\nping\r\n"[..],
@@ -406,7 +457,7 @@ fn invalid_input_gets_the_errors_of_redis() {
     ] {
         let input = [input.to_vec()];
         let shown = input[0][..input[0].len().min(60)].escape_ascii().to_string();
-        assert_eq!(conversation(&carillon, &input), conversation(&redis, &input), "{shown}");
+        both.ask(&shown, |server| conversation(server, &input));
     }
 }
 
@@ -416,7 +467,10 @@ const SEED: u64 = 0x2545_f491_4f6c_dd17;
 /// alphabet.
 #[test]
 fn patterns_match_like_in_redis() {
-    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    Comparison::with_each(compare_patterns);
+}
+
+fn compare_patterns(both: &mut Comparison) {
     let names = ["a", "ab", "b", "a*", "[", "]", "a]", "-", "^", "\\", "ba", "aab", "abab"];
     let mut seed = SEED;
     let mut random = move |bound: usize| {
@@ -425,8 +479,8 @@ fn patterns_match_like_in_redis() {
         seed ^= seed << 17;
         (seed % bound as u64) as usize
     };
-    let mut wires = [Wire::connect(redis.addr), Wire::connect(carillon.addr)];
-    let mut subscribers = [Wire::connect(redis.addr), Wire::connect(carillon.addr)];
+    let mut wires = [Wire::connect(both.theirs.addr), Wire::connect(both.ours.addr)];
+    let mut subscribers = [Wire::connect(both.theirs.addr), Wire::connect(both.ours.addr)];
     for subscriber in &mut subscribers {
         for name in names {
             subscriber.ask(&["subscribe", name]);
@@ -443,6 +497,6 @@ fn patterns_match_like_in_redis() {
             found.sort();
             found
         });
-        assert_eq!(actual, expected, "pattern {pattern}, of seed {SEED:#x}");
+        assert_eq!(actual, expected, "{}: pattern {pattern}, of seed {SEED:#x}", both.reference.name);
     }
 }

@@ -20,6 +20,7 @@ mod keys;
 mod monitoring;
 mod operators;
 mod pause;
+mod reference;
 mod rotation;
 mod saved_files;
 mod scripts;

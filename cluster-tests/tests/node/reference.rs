@@ -1,0 +1,124 @@
+//! The servers whose replies are compared with Carillon's, and the known differences of the newer ones.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use carillon_cluster_tests::{Server, not_checked};
+
+/// The exit code of `conda-forge.sh` without micromamba.
+const EX_UNAVAILABLE: i32 = 69;
+
+/// As `escape_ascii` writes them.
+pub(crate) fn escape_quotes(text: &str) -> String {
+    text.replace("\\'", "'").replace('\'', "\\'")
+}
+
+#[derive(Default)]
+pub(crate) struct Reference {
+    pub(crate) name: &'static str,
+    /// Whether it is newer than the Redis 7.2 that Carillon follows.
+    pub(crate) is_newer: bool,
+    binary: PathBuf,
+    omitted: Vec<String>,
+    /// Our text and theirs.
+    rewordings: Vec<(String, String)>,
+    rejections: Vec<String>,
+}
+
+impl Reference {
+    /// Debian's Redis 7.0, and Redis 8.8 and Valkey 9.1 from conda-forge.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let debian = Self { name: "Debian's redis", binary: "redis-server".into(), ..Self::default() };
+        [Some(debian), Self::newer("redis"), Self::newer("valkey")].into_iter().flatten()
+    }
+
+    fn newer(name: &'static str) -> Option<Self> {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let status = Command::new(folder.join("conda-forge.sh")).arg(name).status().expect("the script runs");
+        if status.code() == Some(EX_UNAVAILABLE) {
+            not_checked("newer-servers", &format!("install micromamba, which gets {name} from conda-forge"));
+            return None;
+        }
+        assert!(status.success(), "{name} cannot be installed");
+        let binary = folder.join(format!("../target/tools/{name}/bin/{name}-server"));
+        let mut reference = Self { name, is_newer: true, binary, ..Self::default() };
+        let list = fs::read_to_string(folder.join("newer-servers.txt")).expect("the list of differences");
+        for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            match line.replace('⏎', "\n").split(" | ").collect::<Vec<_>>()[..] {
+                [server, ..] if server != name && server != "both" => {}
+                [_, "omit", request] => reference.omitted.push(request.into()),
+                [_, "reword", ours, theirs] => {
+                    reference.rewordings.push((escape_quotes(ours), escape_quotes(theirs)))
+                }
+                [_, "rejects", error] => reference.rejections.push(error.into()),
+                _ => panic!("newer-servers.txt has an unknown rule: {line}"),
+            }
+        }
+        Some(reference)
+    }
+
+    pub(crate) fn start(&self) -> Server {
+        Server::like_redis(&self.binary, &[])
+    }
+
+    /// Whether it answers this request, or this sequence of requests, in another way.
+    pub(crate) fn omits(&self, request: &str) -> bool {
+        self.omitted.iter().any(|pattern| match pattern.split_once('…') {
+            Some((start, end)) => request.starts_with(start) && request.ends_with(end),
+            None => request == pattern,
+        })
+    }
+
+    /// Our escaped replies in its words.
+    pub(crate) fn reword(&self, replies: &str) -> String {
+        self.rewordings.iter().fold(replies.to_owned(), |text, (ours, theirs)| text.replace(ours, theirs))
+    }
+
+    /// Whether this reply is from a check that Carillon lacks.
+    pub(crate) fn is_stricter(&self, reply: &str) -> bool {
+        self.rejections.iter().any(|error| reply.contains(error))
+    }
+}
+
+/// A reference beside a node. It collects all differences: a new version of a server has many at once.
+pub(crate) struct Comparison {
+    pub(crate) reference: Reference,
+    pub(crate) theirs: Server,
+    pub(crate) ours: Server,
+    differences: Vec<String>,
+}
+
+impl Comparison {
+    /// Runs `compare` with each reference, and fails if it has found a difference.
+    pub(crate) fn with_each(compare: impl Fn(&mut Self)) {
+        let mut differences = Vec::new();
+        for reference in Reference::all() {
+            let (theirs, ours) = (reference.start(), Server::carillon(&[]));
+            let mut comparison = Self { reference, theirs, ours, differences };
+            compare(&mut comparison);
+            differences = comparison.differences;
+        }
+        assert!(
+            differences.is_empty(),
+            "repair these, or list them in newer-servers.txt:\n{}",
+            differences.join("\n")
+        );
+    }
+
+    /// Asks both servers, unless `request` is a known difference.
+    pub(crate) fn ask(&mut self, request: &str, ask: impl Fn(&Server) -> String) {
+        if !self.reference.omits(request) {
+            self.expect_same(request, &ask(&self.theirs), &ask(&self.ours));
+        }
+    }
+
+    pub(crate) fn expect_same(&mut self, request: &str, theirs: &str, ours: &str) {
+        let (name, ours) = (self.reference.name, self.reference.reword(ours));
+        if theirs != ours {
+            self.differences.push(format!("{name}: {request}\n  theirs: {theirs}\n  ours:   {ours}"));
+        }
+    }
+}
