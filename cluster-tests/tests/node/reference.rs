@@ -51,7 +51,7 @@ impl Reference {
                 [server, ..] if server != name && server != "both" => {}
                 [_, "omit", request] => reference.omitted.push(request.into()),
                 [_, "reword", ours, theirs] => {
-                    reference.rewordings.push((escape_quotes(ours), escape_quotes(theirs)))
+                    reference.rewordings.push((escape_quotes(ours), escape_quotes(theirs)));
                 }
                 [_, "rejects", error] => reference.rejections.push(error.into()),
                 _ => panic!("newer-servers.txt has an unknown rule: {line}"),
@@ -61,7 +61,8 @@ impl Reference {
     }
 
     pub(crate) fn start(&self) -> Server {
-        Server::like_redis(&self.binary, &[])
+        // On a busy machine, any command can get into the SLOWLOG.
+        Server::like_redis(&self.binary, &["--slowlog-log-slower-than", "-1"])
     }
 
     /// Whether it answers this request, or this sequence of requests, in another way.
