@@ -32,6 +32,7 @@ const OF_THE_CHART: &[&str] = &[
     "peer-cert-name",
     "peer-key-file",
     "peers",
+    "previous-cluster-secret-file",
     "previous-password-file",
     "sentinel-addr",
     "tls-addr",

@@ -25,8 +25,8 @@ sizes contain the unit (`ms`, `s`, `bytes`). [A sample file](../deploy/carillon.
 commands with exit code 64.
 
 A node reloads its file when it changes and at SIGHUP. Settings that can change at run time take the file's value, even if CONFIG SET has changed them. The log
-names settings that need a restart. An invalid file is rejected as a whole. The contents of certificates, passwords, ACL files and tokens are reloaded, too; a new path needs
-a restart, and so does a new cluster secret. An ACL file that has become empty changes nothing, and the log reports it.
+names settings that need a restart. An invalid file is rejected as a whole. The contents of certificates, passwords, cluster secrets, ACL files and tokens are reloaded, too; a new path needs
+a restart. An ACL file that has become empty changes nothing, and the log reports it.
 
 Generated from the table in `broker/config/src/table.rs`.
 ";

@@ -316,8 +316,14 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: 64 },
     }
-    /// File with the secret that all nodes share, at least 22 bytes (`openssl rand -hex 32`).
+    /// File with the secret that all nodes share, at least 22 bytes (`openssl rand -hex 32`). A node reloads it when it
+    /// changes, for new links.
     cluster_secret_file: Option<Contents> = None, {
+        group: Group::Cluster,
+        kind: Kind::Path,
+    }
+    /// File with a second valid cluster secret, for the time of a change of the secret. The file may be missing or empty.
+    previous_cluster_secret_file: Option<Contents> = None, {
         group: Group::Cluster,
         kind: Kind::Path,
     }

@@ -112,30 +112,55 @@ impl MemberNode {
             users.set(Some(Arc::clone(&cluster)));
         }
         self.cluster.send_replace(Some(Arc::clone(&cluster)));
+        // A reload since the bind has found no endpoint to renew.
+        cluster.renew(&lock(&self.credentials)).map_err(EndpointError::from)?;
         let ended = cluster.run(disk, raft_times(settings, disk), &mut inlet.events).await;
         cluster.stop().await;
         Ok(ended?)
     }
 
-    /// Reloads the peer certificates for new links. With a cluster secret there are no files.
+    /// Reloads the peer certificates for new links.
     #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads certificates again"))]
     pub(super) fn reload_certificates(&self, settings: &Settings) {
         if settings.peer_cert_file.is_none() {
             return;
         }
-        let renewed = credentials(settings).and_then(|credentials| {
-            if let Some(cluster) = &*self.cluster.borrow() {
-                cluster.renew(&credentials).map_err(EndpointError::from)?;
-            }
-            *lock(&self.credentials) = Arc::new(credentials);
-            Ok(())
-        });
-        match renewed {
+        match self.renew(settings) {
             Ok(()) => tracing::info!("reloaded the peer certificates; new links use them"),
             Err(error) => {
                 tracing::error!(%error, "cannot use the new peer certificates; keeping the old ones");
             }
         }
+    }
+
+    /// Reloads the cluster secret and the previous one for new links.
+    #[cfg(feature = "service")]
+    pub(super) async fn reload_secret(self: &Arc<Self>, settings: &Settings) {
+        if settings.cluster_secret_file.is_none() {
+            return;
+        }
+        let (member, settings) = (Arc::clone(self), settings.clone());
+        // Deriving a key takes a tenth of a second, in which this thread would accept no clients.
+        let renewed = tokio::task::spawn_blocking(move || member.renew(&settings)).await;
+        match renewed.unwrap_or_else(|error| Err(RunError::Panicked(error.to_string()))) {
+            Ok(()) => tracing::info!("reloaded the cluster secret"),
+            Err(error) => tracing::error!(
+                %error,
+                advice = "the node keeps the old secret; correct the file, or the node cannot restart",
+                "the cluster secret was not reloaded"
+            ),
+        }
+    }
+
+    fn renew(&self, settings: &Settings) -> Result<(), RunError> {
+        let renewed = credentials(settings)?;
+        // Locked first, so that a starting membership cannot miss the change.
+        let mut current = lock(&self.credentials);
+        if let Some(cluster) = &*self.cluster.borrow() {
+            cluster.renew(&renewed).map_err(EndpointError::from)?;
+        }
+        *current = Arc::new(renewed);
+        Ok(())
     }
 
     /// Drops a membership that has ended, and with it the peer socket.
@@ -237,8 +262,9 @@ impl MemberNode {
 /// The credentials for other nodes.
 pub(super) fn credentials(settings: &Settings) -> Result<Credentials, RunError> {
     if let Some(secret) = &settings.cluster_secret_file {
+        let previous = settings.previous_cluster_secret_file.as_ref();
         let takes_old = !settings.refuse_old_peers;
-        return Ok(Credentials::from_secret_file(secret, takes_old).map_err(EndpointError::from)?);
+        return Ok(Credentials::from_secret_files(secret, previous, takes_old).map_err(EndpointError::from)?);
     }
     match (&settings.peer_ca_file, &settings.peer_cert_file, &settings.peer_key_file) {
         (Some(ca), Some(cert), Some(key)) => {

@@ -29,6 +29,7 @@ mod positions;
 mod real_clients;
 mod released;
 mod scripts;
+mod secrets;
 mod service;
 mod slow_disks;
 mod slow_members;

@@ -3,7 +3,7 @@
 //! With a cluster secret, the authority's Ed25519 key is derived from it (`secret.rs`), and each node creates
 //! its own certificate at startup. A random string replaces the whole PKI, and clocks need not be correct.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use carillon_system::Contents;
 use rustls::{RootCertStore, crypto::CryptoProvider, server::WebPkiClientVerifier, sign::CertifiedKey};
@@ -35,9 +35,11 @@ pub enum CredentialsError {
     },
     /// The secret is too short.
     #[error(
-        "--cluster-secret-file {file} has {len} bytes; it needs at least {SECRET_BYTES_MIN} (openssl rand -hex 32 makes one)"
+        "{setting} {file} has {len} bytes; it needs at least {SECRET_BYTES_MIN} (openssl rand -hex 32 makes one)"
     )]
     ShortSecret {
+        /// Its setting.
+        setting: &'static str,
         /// The file.
         file: Contents,
         /// Its length without surrounding white space.
@@ -45,10 +47,12 @@ pub enum CredentialsError {
     },
     /// The secret has too little variety.
     #[error(
-        "--cluster-secret-file {file} has a weak secret: it repeats itself or has \
+        "{setting} {file} has a weak secret: it repeats itself or has \
          few different characters; create a random one (openssl rand -hex 32)"
     )]
     WeakSecret {
+        /// Its setting.
+        setting: &'static str,
         /// The file.
         file: Contents,
     },
@@ -70,32 +74,38 @@ impl Credentials {
     /// Derives the cluster's authority from the secret in a file, and creates a certificate. `takes_old` is
     /// that of [`from_secret`](Self::from_secret).
     pub fn from_secret_file(file: &Contents, takes_old: bool) -> Result<Self, CredentialsError> {
+        Self::from_secret_files(file, None, takes_old)
+    }
+
+    /// Like [`from_secret_file`](Self::from_secret_file), but also links with nodes that have the secret in
+    /// `previous`. That file may be missing or empty: it is needed only during a change of the secret.
+    pub fn from_secret_files(
+        file: &Contents,
+        previous: Option<&Contents>,
+        takes_old: bool,
+    ) -> Result<Self, CredentialsError> {
         let setting = "--cluster-secret-file";
-        let secret = file.read().map_err(|error| wrong(setting, file, error.to_string()))?;
-        // Released versions derive the key from these bytes. With other ones, an upgraded node would lose its cluster.
-        if carillon_proto::text::decode(&secret) != secret {
-            tracing::warn!(
-                "{setting} {file} is UTF-16 or has a byte-order mark, which is part of the secret; \
-                 give every node a copy of this very file"
-            );
-        }
-        let secret = secret.trim_ascii();
-        if secret.len() < SECRET_BYTES_MIN {
-            return Err(CredentialsError::ShortSecret { file: file.clone(), len: secret.len() });
-        }
-        if is_weak(secret) {
-            return Err(CredentialsError::WeakSecret { file: file.clone() });
-        }
-        Self::from_secret(secret, takes_old)
+        let saved = file.read().map_err(|error| wrong(setting, file, error.to_string()))?;
+        let secret = checked_secret(setting, file, &saved)?;
+        let previous = previous.map(previous_secret).transpose()?.flatten();
+        Self::from_secrets(&secret, previous.as_deref(), takes_old)
     }
 
     /// Derives the cluster's authority from a secret, and creates a certificate. With `takes_old` it does the
     /// same for older versions, whose derivation allows fast guessing of the secret.
     pub fn from_secret(secret: &[u8], takes_old: bool) -> Result<Self, CredentialsError> {
-        let Minted { authority, own } = Minted::new(secret)?;
-        let old = takes_old.then(|| Minted::old(secret)).transpose()?;
+        Self::from_secrets(secret, None, takes_old)
+    }
+
+    pub(super) fn from_secrets(
+        secret: &[u8],
+        previous: Option<&[u8]>,
+        takes_old: bool,
+    ) -> Result<Self, CredentialsError> {
+        let Minted { authorities, own } = Minted::new(secret, previous)?;
+        let old = takes_old.then(|| Minted::old(secret, previous)).transpose()?;
         let mut roots = RootCertStore::empty();
-        for authority in std::iter::once(&authority).chain(old.as_ref().map(|old| &old.authority)) {
+        for authority in authorities.iter().chain(old.iter().flat_map(|old| &old.authorities)) {
             roots.add(authority.clone()).map_err(|error| CredentialsError::Tls(error.to_string()))?;
         }
         let name = roots.subjects().first().map(|name| name.as_ref().to_vec()).unwrap_or_default();
@@ -106,9 +116,9 @@ impl Credentials {
     /// The credentials of a node with an older version.
     #[cfg(test)]
     pub(super) fn of_older_version(secret: &[u8]) -> Self {
-        let Minted { authority, own } = Minted::old(secret).expect("any secret gives a key");
+        let Minted { authorities, own } = Minted::old(secret, None).expect("any secret gives a key");
         let mut roots = RootCertStore::empty();
-        roots.add(authority).expect("its own certificate");
+        roots.add_parsable_certificates(authorities);
         Self { roots: Arc::new(roots), identity: Identity::of_older_version(own), name: NAME.to_owned() }
     }
 
@@ -156,6 +166,39 @@ impl Credentials {
         config.alpn_protocols.clone_from(&self.identity.protocols);
         Ok(config)
     }
+}
+
+fn previous_secret(file: &Contents) -> Result<Option<Vec<u8>>, CredentialsError> {
+    let setting = "--previous-cluster-secret-file";
+    match file.read() {
+        Ok(saved) if carillon_proto::text::decode(&saved).trim_ascii().is_empty() => Ok(None),
+        Ok(saved) => checked_secret(setting, file, &saved).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(wrong(setting, file, error.to_string())),
+    }
+}
+
+/// The secret without surrounding white space, unless it is easy to guess.
+fn checked_secret(
+    setting: &'static str,
+    file: &Contents,
+    secret: &[u8],
+) -> Result<Vec<u8>, CredentialsError> {
+    // Released versions derive the key from these bytes. With other ones, an upgraded node would lose its cluster.
+    if carillon_proto::text::decode(secret) != secret {
+        tracing::warn!(
+            "{setting} {file} is UTF-16 or has a byte-order mark, which is part of the secret; \
+             give every node a copy of this very file"
+        );
+    }
+    let secret = secret.trim_ascii();
+    if secret.len() < SECRET_BYTES_MIN {
+        return Err(CredentialsError::ShortSecret { setting, file: file.clone(), len: secret.len() });
+    }
+    if is_weak(secret) {
+        return Err(CredentialsError::WeakSecret { setting, file: file.clone() });
+    }
+    Ok(secret.to_vec())
 }
 
 /// Whether a secret looks like a placeholder. Randomness cannot be measured, but this finds few different
@@ -208,6 +251,23 @@ mod tests {
                 Credentials::from_secret_file(&Contents::new(secret.clone()), true).expect_err(&secret);
             assert!(error.to_string().contains("openssl rand -hex 32"), "{error}");
             assert!(!error.to_string().contains(&secret), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_previous_secret_may_be_missing_or_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        for file in [folder.path().join("missing").into(), Contents::new(""), Contents::new("\u{feff}\r\n")] {
+            assert_eq!(previous_secret(&file).unwrap(), None);
+        }
+    }
+
+    #[test]
+    fn a_weak_or_unreadable_previous_secret_is_rejected() {
+        let folder = tempfile::tempdir().unwrap();
+        for file in [folder.path().into(), Contents::new("hunter2"), Contents::new("a".repeat(64))] {
+            let error = previous_secret(&file).unwrap_err().to_string();
+            assert!(error.starts_with("--previous-cluster-secret-file"), "{error}");
         }
     }
 

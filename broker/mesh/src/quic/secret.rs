@@ -32,41 +32,53 @@ const OLD_SALT: &[u8] = b"carillon cluster authority 1";
 const PKCS8_ED25519: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
-/// An authority and a node's certificate.
+/// The authorities that a node trusts, and its certificate.
 #[derive(Debug)]
 pub(super) struct Minted {
-    pub(super) authority: CertificateDer<'static>,
+    pub(super) authorities: Vec<CertificateDer<'static>>,
     pub(super) own: CertifiedKey,
 }
 
 impl Minted {
-    /// From the authority of a secret.
-    pub(super) fn new(secret: &[u8]) -> Result<Self, CredentialsError> {
-        Self::under(derive(secret)?, "carillon cluster 2")
+    /// From the authority of a secret, and that of the previous one.
+    pub(super) fn new(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
+        Self::under(derive(secret)?, previous.map(derive).transpose()?, "carillon cluster 2")
     }
 
-    /// From the authority that older versions derive.
-    pub(super) fn old(secret: &[u8]) -> Result<Self, CredentialsError> {
-        Self::under(derive_old(secret)?, "carillon cluster")
+    /// From the authorities that older versions derive.
+    pub(super) fn old(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
+        Self::under(derive_old(secret)?, previous.map(derive_old).transpose()?, "carillon cluster")
     }
 
-    fn under(authority_key: KeyPair, authority_name: &str) -> Result<Self, CredentialsError> {
+    fn under(
+        authority_key: KeyPair,
+        previous_key: Option<KeyPair>,
+        authority_name: &str,
+    ) -> Result<Self, CredentialsError> {
         let tls = |error: rcgen::Error| CredentialsError::Tls(error.to_string());
         let mut params = CertificateParams::new(Vec::new()).map_err(tls)?;
         params.distinguished_name.push(rcgen::DnType::CommonName, authority_name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let authority = params.self_signed(&authority_key).map_err(tls)?;
+        let mut authorities = vec![params.self_signed(&authority_key).map_err(tls)?.into()];
+        let mut chain = Vec::new();
+        if let Some(previous_key) = previous_key {
+            authorities.push(params.self_signed(&previous_key).map_err(tls)?.into());
+            // A handshake does not show which secret the peer has. The previous authority signs the current one,
+            // so that the same chain is valid under either.
+            let previous = Issuer::new(params.clone(), previous_key);
+            chain.push(params.signed_by(&authority_key, &previous).map_err(tls)?.into());
+        }
         let issuer = Issuer::new(params, authority_key);
         let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).map_err(tls)?;
         let mut params = CertificateParams::new(vec![NAME.to_owned()]).map_err(tls)?;
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = params.signed_by(&key, &issuer).map_err(tls)?;
+        chain.insert(0, params.signed_by(&key, &issuer).map_err(tls)?.into());
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let own = CertifiedKey::from_der(vec![certificate.der().clone()], key, &provider())
+        let own = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| CredentialsError::Tls(error.to_string()))?;
-        Ok(Self { authority: authority.der().clone(), own })
+        Ok(Self { authorities, own })
     }
 }
 

@@ -112,6 +112,31 @@ async fn older_versions_are_accepted_until_they_are_disabled() {
 }
 
 #[tokio::test]
+async fn nodes_link_if_they_have_a_secret_in_common() {
+    let with = |secret: &str, previous: Option<&str>| {
+        Credentials::from_secrets(secret.as_bytes(), previous.map(str::as_bytes), true).expect("a secret")
+    };
+    let (before, during, after) = (with("old", None), with("new", Some("old")), with("new", None));
+    let older_version = Credentials::of_older_version(b"old");
+    for (case, one, other, is_let_in) in [
+        ("the change begins", &before, &during, true),
+        ("both have both", &during, &during, true),
+        ("the change ends", &during, &after, true),
+        ("the change is reverted", &during, &with("old", Some("new")), true),
+        ("the next change begins", &during, &with("next", Some("new")), true),
+        ("the same secret twice", &before, &with("old", Some("old")), true),
+        ("an older version", &older_version, &during, true),
+        ("an older version afterwards", &older_version, &after, false),
+        ("the old secret afterwards", &before, &after, false),
+        ("the old secret signs another", &with("other", Some("old")), &after, false),
+        ("another secret", &with("other", None), &during, false),
+    ] {
+        assert_eq!(lets_in(one, other).await, is_let_in, "{case}");
+        assert_eq!(lets_in(other, one).await, is_let_in, "{case}, the other way");
+    }
+}
+
+#[tokio::test]
 async fn the_number_of_concurrent_handshakes_is_limited() {
     let credentials = Credentials::from_secret(b"a secret of these tests", true).expect("a secret");
     let node = Arc::new(endpoint(&credentials));

@@ -2,6 +2,7 @@
 
 use std::{
     fs, io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -25,19 +26,23 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Limit for the compared part of a file, far more than a certificate with its chain.
 const LOOKED_AT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Settings with files, and whether a node applies new content at run time.
-const FILES: [(&str, FileOf, bool); 10] = [
-    ("tls-cert-file", |settings| &settings.tls_cert_file, true),
-    ("tls-key-file", |settings| &settings.tls_key_file, true),
-    ("tls-ca-file", |settings| &settings.tls_ca_file, true),
-    ("password-file", |settings| &settings.password_file, true),
-    ("previous-password-file", |settings| &settings.previous_password_file, true),
-    ("cluster-secret-file", |settings| &settings.cluster_secret_file, false),
-    ("peer-ca-file", |settings| &settings.peer_ca_file, true),
-    ("peer-cert-file", |settings| &settings.peer_cert_file, true),
-    ("peer-key-file", |settings| &settings.peer_key_file, true),
-    ("admin-token-file", |settings| &settings.admin_token_file, true),
+/// Settings with files whose new content a node applies at run time.
+const FILES: [FileOf; 11] = [
+    |settings| &settings.cluster_secret_file,
+    |settings| &settings.previous_cluster_secret_file,
+    |settings| &settings.tls_cert_file,
+    |settings| &settings.tls_key_file,
+    |settings| &settings.tls_ca_file,
+    |settings| &settings.password_file,
+    |settings| &settings.previous_password_file,
+    |settings| &settings.peer_ca_file,
+    |settings| &settings.peer_cert_file,
+    |settings| &settings.peer_key_file,
+    |settings| &settings.admin_token_file,
 ];
+
+/// The two cluster secrets in [`FileContents`]. Their keys are too expensive to derive when another file changes.
+const SECRETS: Range<usize> = 2..4;
 
 type FileOf = fn(&Settings) -> &Option<Contents>;
 
@@ -96,7 +101,7 @@ impl Watched {
                 if !is_asked && (!is_settled || seen == taken) {
                     continue;
                 }
-                tell_what_waits(&taken, &seen);
+                let is_new_secret = taken.get(SECRETS) != seen.get(SECRETS);
                 let is_new_configuration = taken.first() != seen.first();
                 taken = seen;
                 // New paths need a restart, but new content does not.
@@ -116,6 +121,9 @@ impl Watched {
                     }
                 }
                 reload_passwords(&settings, &node, &keeper, &mut default).await;
+                if is_new_secret && let Some(member) = &member {
+                    member.reload_secret(&settings).await;
+                }
             }
         })
     }
@@ -128,7 +136,7 @@ async fn look(sources: &Sources, settings: &Settings) -> FileContents {
 }
 
 fn paths(sources: &Sources, settings: &Settings) -> Vec<Option<PathBuf>> {
-    let named = FILES.iter().map(|(_, file, _)| file(settings).as_ref().and_then(Contents::path));
+    let named = FILES.iter().map(|file| file(settings).as_ref().and_then(Contents::path));
     [sources.file(), settings.acl_file.as_deref()]
         .into_iter()
         .chain(named)
@@ -146,16 +154,6 @@ fn fingerprint(path: &Path) -> Option<Vec<u8>> {
     let file = fs::File::open(path).ok()?;
     io::Read::read_to_end(&mut io::Read::take(file, LOOKED_AT_BYTES_MAX as u64), &mut bytes).ok()?;
     Some(digest(&SHA256, &bytes).as_ref().to_vec())
-}
-
-fn tell_what_waits(before: &FileContents, now: &FileContents) {
-    // The first two entries are the configuration file and the ACL file.
-    let pairs = before.iter().zip(now).skip(2);
-    for ((setting, _, is_taken), (before, now)) in FILES.iter().zip(pairs) {
-        if before != now && !is_taken {
-            tracing::warn!(setting, "the file has changed; restart the node to apply it");
-        }
-    }
 }
 
 /// Applies all settings that can change at run time. Overrides earlier changes by CONFIG SET. An invalid
