@@ -44,6 +44,8 @@ pub(crate) struct ClusterStatus {
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) delays: Option<DelaysStatus>,
     pub(crate) foreign_clusters: Vec<ForeignStatus>,
+    pub(crate) machine: Option<String>,
+    pub(crate) critical_host: Option<String>,
     pub(crate) messages: MessagesStatus,
 }
 

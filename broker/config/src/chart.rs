@@ -24,6 +24,7 @@ const OF_THE_CHART: &[&str] = &[
     "data-dir",
     "drain-ms",
     "expect",
+    "machine",
     "name",
     "password-file",
     "peer-addr",

@@ -316,6 +316,12 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: 64 },
     }
+    /// Name of the host that this node runs on. If voters share a host whose loss would leave no majority, `carillon status`
+    /// and the metric `carillon_critical_host` report it.
+    machine: Option<String> = None, {
+        group: Group::Cluster,
+        kind: Kind::Text(NAME),
+    }
     /// File with the secret that all nodes share, at least 22 bytes (`openssl rand -hex 32`). A node reloads it when it
     /// changes, for new links.
     cluster_secret_file: Option<Contents> = None, {

@@ -224,6 +224,7 @@ impl Broker {
     /// | `epoch`, `term` | epoch of the view, term of Raft |
     /// | `lease_ms_left` | milliseconds until the lease expires |
     /// | `delays` | `disk_sync_ms` (the slowest sync of the last 30 to 60 seconds), `disk_sync_ms_max` (the slowest sync that still lets a new leader be elected before leases expire; `null` for none), `round_trip_us`, `election_ms_min`, `election_ms_max`, `commit_wait_ms` |
+    /// | `machine`, `critical_host` | its host, and a shared host whose loss would leave no majority of the voters; `null` for none |
     /// | `members` | a list with `id`, `name`, `addr`, `in_view`, `voter`, `link_up`, `rtt_us` (round trip in microseconds, `null` without a link), `lag` (unacknowledged messages) |
     pub async fn status(&self) -> Value {
         self.admin_api.status().await

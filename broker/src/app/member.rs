@@ -278,6 +278,7 @@ pub(super) fn credentials(settings: &Settings) -> Result<Credentials, RunError> 
 fn cluster_settings(settings: &Settings) -> Result<ClusterSettings, RunError> {
     Ok(ClusterSettings {
         name: settings.name.clone(),
+        machine: settings.machine.clone().unwrap_or_default(),
         advertise: settings.advertise()?,
         peers: settings.peers.clone(),
         expect: settings.expected()?,

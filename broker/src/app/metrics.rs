@@ -280,6 +280,11 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
             "Other clusters found at the addresses of this cluster",
             cluster.foreign_clusters() as f64,
         ),
+        Metric::gauge(
+            "critical_host",
+            "1 if voters share a host whose loss would leave no majority",
+            f64::from(u8::from(cluster.critical_host().is_some())),
+        ),
         Metric::counter("links_lost", "Lost links to other nodes", count(&counters.links_lost)),
         Metric::family(
             "link_up",

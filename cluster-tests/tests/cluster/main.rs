@@ -15,6 +15,7 @@ mod formation;
 mod full_disks;
 mod full_store;
 mod gathering;
+mod hosts;
 mod joint_configurations;
 mod keys;
 mod kills;

@@ -28,6 +28,9 @@ pub struct Hello {
     /// Whether the connection is to become the link between the two nodes, rather than a temporary one.
     #[prost(bool, tag = "7")]
     pub is_link: bool,
+    /// The host that it runs on; empty if unknown.
+    #[prost(string, tag = "8")]
+    pub machine: String,
 }
 
 impl Hello {
@@ -56,6 +59,9 @@ pub struct Welcome {
     /// Its name.
     #[prost(string, tag = "5")]
     pub name: String,
+    /// The host that it runs on; empty if unknown.
+    #[prost(string, tag = "6")]
+    pub machine: String,
 }
 
 /// The answer to a [`Hello`].

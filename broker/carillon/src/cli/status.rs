@@ -161,6 +161,10 @@ fn summary(status: &Value) -> String {
         let [name, addr, id] = ["name", "addr", "cluster_id"].map(|field| text(&foreign[field]));
         line("WARNING", format!("{name} at {addr} belongs to another cluster: {id}"));
     }
+    if let Some(host) = status["critical_host"].as_str().map(line::printable) {
+        let advice = "the cluster stops if it fails; move voters to other hosts, one at a time";
+        line("WARNING", format!("a majority depends on the host {host}: {advice}"));
+    }
     line("clients", text(&status["clients"]));
     let keys = &status["keys"];
     line(
@@ -237,7 +241,7 @@ mod tests {
     #[test]
     fn names_from_the_network_are_escaped() {
         let name = "a\u{1b}]0;owned\u{7}\u{9b}2J\nb";
-        let status = json!({"name": name, "members": [{"id": 1, "name": name}]});
+        let status = json!({"name": name, "critical_host": name, "members": [{"id": 1, "name": name}]});
         let shown = format!("{}{}", summary(&status), nodes_table(&status));
         assert!(!shown.chars().any(|symbol| symbol.is_control() && symbol != '\n'), "{shown:?}");
         assert!(shown.contains("a\\u{1b}]0;owned"), "{shown}");

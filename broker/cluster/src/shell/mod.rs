@@ -9,6 +9,7 @@ mod connections;
 mod consent;
 mod delays;
 mod foreign_clusters;
+mod hosts;
 mod local_node;
 mod majority;
 mod member;
@@ -55,6 +56,8 @@ use crate::{Condition, Core, Identity, Input, LeaseTimes, discovery};
 pub struct ClusterSettings {
     /// The node's name.
     pub name: String,
+    /// The host that it runs on; empty if unknown.
+    pub machine: String,
     /// The address for other nodes: host and port.
     pub advertise: String,
     /// The addresses of peers: `host:port` each.
@@ -272,12 +275,13 @@ impl ClusterNode {
             run: self.run,
             name: self.settings.name.clone(),
             is_link,
+            machine: self.settings.machine.clone(),
         }
     }
 
     fn welcome(&self, version: u32) -> Welcome {
-        let hello = self.hello(false);
-        Welcome { version, cluster_id: hello.cluster_id, node: hello.node, run: hello.run, name: hello.name }
+        let Hello { cluster_id, node, run, name, machine, .. } = self.hello(false);
+        Welcome { version, cluster_id, node, run, name, machine }
     }
 
     /// Sends a request to the leader, which may be this node.

@@ -201,6 +201,8 @@ impl ClusterNode {
                 voters: role.voters.configurations().first().cloned().unwrap_or_default(),
                 delays: self.delays_for_status(),
                 foreign_clusters: foreign.collect(),
+                machine: Some(self.settings.machine.clone()).filter(|machine| !machine.is_empty()),
+                critical_host: self.critical_host(),
                 messages: MessagesStatus {
                     published: report.published,
                     unanswered: report.unanswered,

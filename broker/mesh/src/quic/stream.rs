@@ -48,6 +48,8 @@ pub struct PeerIdentity {
     pub node: u64,
     /// Its name.
     pub name: String,
+    /// The host that it runs on; empty if unknown.
+    pub machine: String,
     /// The run of its process.
     pub run: u64,
     /// The protocol version of the connection.
@@ -90,6 +92,7 @@ impl PeerEndpoint {
                         cluster_id: welcome.cluster_id,
                         node: welcome.node,
                         name: welcome.name,
+                        machine: welcome.machine,
                         run: welcome.run,
                         version: welcome.version,
                     };
@@ -149,6 +152,7 @@ impl Incoming {
             cluster_id: self.hello.cluster_id,
             node: self.hello.node,
             name: self.hello.name,
+            machine: self.hello.machine,
             run: self.hello.run,
             version: welcome.version,
         };
