@@ -92,8 +92,12 @@ export interface BrokerSettings {
   peers?: string | readonly string[];
   /** Number of nodes that form a new cluster. The default is the number of entries in `peers`, plus this node. It requires that all entries are IP addresses, or that the list contains this node's `advertiseAddr`. */
   expect?: number;
-  /** File with the secret that all nodes share, at least 22 bytes (`openssl rand -hex 32`). */
+  /** Name of the host that this node runs on. If voters share a host whose loss would leave no majority, `carillon status` and the metric `carillon_critical_host` report it. */
+  machine?: string;
+  /** File with the secret that all nodes share, at least 22 bytes (`openssl rand -hex 32`). A node reloads it when it changes, for new links. */
   clusterSecretFile?: string | Uint8Array;
+  /** File with a second valid cluster secret, for the time of a change of the secret. The file may be missing or empty. */
+  previousClusterSecretFile?: string | Uint8Array;
   /** Reject nodes of older versions. As long as a node accepts them, its certificate allows fast guesses of a weak cluster secret. Enable it when all nodes are upgraded; the next version always rejects them. Default: `false`. */
   refuseOldPeers?: boolean;
   /** PEM file with the authorities that sign the certificates of the nodes, instead of a cluster secret. */
