@@ -1,11 +1,21 @@
 //! Creates streams to servers: TCP, TLS, Unix sockets, or custom ones.
 
-use std::{fmt, future::Future, io, pin::Pin, sync::Arc};
+use std::{fmt, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
-use tokio::net::{TcpStream, UnixStream};
+use tokio::{
+    net::{TcpStream, UnixStream},
+    task::JoinSet,
+    time::sleep,
+};
 use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Socket, Tls};
+
+/// After this time without an answer from the host, another socket tries the same address.
+const REDIAL: Duration = Duration::from_millis(250);
+
+/// Limit for the sockets that try one address at the same time.
+const SOCKETS_MAX: usize = 12;
 
 /// A stream that is being opened. Dropping it cancels that.
 pub type Opening<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -97,8 +107,23 @@ impl Transport for Network {
     }
 }
 
+/// The result of the first socket that gets an answer. A load balancer, such as a Service of Kubernetes, can lead
+/// a socket to a dead host, and then does so with all of its retransmissions.
+async fn first_answer(host: &str, port: u16) -> io::Result<TcpStream> {
+    let mut sockets = JoinSet::new();
+    loop {
+        sockets.spawn(TcpStream::connect((host.to_owned(), port)));
+        let has_room = sockets.len() < SOCKETS_MAX;
+        tokio::select! {
+            biased;
+            Some(answer) = sockets.join_next() => return answer?,
+            () = sleep(REDIAL), if has_room => {}
+        }
+    }
+}
+
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((host, port)).await?;
+    let stream = first_answer(host, port).await?;
     // A connection to a free port of the ephemeral range can connect to itself. With many retries this
     // happens sooner or later, and the server could not use its port.
     if stream.local_addr()? == stream.peer_addr()? {

@@ -1,12 +1,11 @@
 // A connection to one server. Replies arrive in the order of the commands, with pushes between them.
 
-import net from 'node:net';
-import tls from 'node:tls';
 import { type Address, type Socket, nameOf } from './address.js';
 import { CarillonError, textOf } from './error.js';
 import type { Settings } from './options.js';
 import { Queue } from './queue.js';
 import { type Reply, type Word, Parser, encode } from './resp.js';
+import { socketTo } from './socket.js';
 
 /** Called with the reply, or with an error. The code of an error reply is REPLY. */
 export type Answered = (reply: Reply) => void;
@@ -62,32 +61,33 @@ export class Connection {
 
   /** Connects and logs in. The signal aborts the attempt. */
   static async open(address: Address, settings: Settings, signal: AbortSignal): Promise<Connection> {
-    const connection = new Connection(address, settings);
-    const abort = () => connection.close(new CarillonError('CLOSED', 'another server was faster'));
+    let connection: Connection | undefined;
+    const dialing = new AbortController();
+    const end = (reason: CarillonError) => (connection ? connection.close(reason) : dialing.abort(reason));
+    const abort = () => end(new CarillonError('CLOSED', 'another server was faster'));
     signal.addEventListener('abort', abort);
-    const late = () =>
-      connection.close(
-        new CarillonError('UNREACHABLE', `no answer within ${settings.connectMsMax} ms; check the address, and firewalls on the way`),
-      );
-    const timer = setTimeout(late, settings.connectMsMax);
+    const late = `no answer within ${settings.connectMsMax} ms; check the address, and firewalls on the way`;
+    const timer = setTimeout(() => end(new CarillonError('UNREACHABLE', late)), settings.connectMsMax);
     try {
+      const socket = address.inside?.open() ?? (await socketTo(address, dialing.signal)).setNoDelay(true).setKeepAlive(true, PING_MS);
+      connection = new Connection(socket, address, settings);
       await connection.#greet(address);
       return connection;
     } catch (error) {
-      connection.close(new CarillonError('UNREACHABLE', textOf(error)));
-      throw new CarillonError('UNREACHABLE', `cannot connect to ${connection.server}: ${textOf(connection.#end)}`);
+      connection?.close(new CarillonError('UNREACHABLE', textOf(error)));
+      throw new CarillonError('UNREACHABLE', `cannot connect to ${nameOf(address)}: ${textOf(connection ? connection.#end : error)}`);
     } finally {
       clearTimeout(timer);
       signal.removeEventListener('abort', abort);
     }
   }
 
-  private constructor(address: Address, settings: Settings) {
+  private constructor(socket: Socket, address: Address, settings: Settings) {
     this.server = nameOf(address);
     this.#settings = settings;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#parser = new Parser(settings.replyBytesMax, (value, isPush) => this.#receive(value, isPush));
-    this.#socket = address.inside?.open() ?? socketTo(address);
+    this.#socket = socket;
     this.#socket.on('data', (packet: Buffer) => this.#read(packet));
     this.#socket.on('drain', () => this.onDrain());
     this.#socket.on('error', (error) => this.close(new CarillonError('LOST', textOf(error))));
@@ -233,10 +233,4 @@ export class Connection {
       this.onDrain();
     });
   }
-}
-
-function socketTo({ host, port, path, tls: options }: Address): net.Socket {
-  const where = path === undefined ? { host, port } : { path };
-  const socket = options ? tls.connect({ ...where, ...options }) : net.connect(where);
-  return socket.setNoDelay(true).setKeepAlive(true, PING_MS);
 }

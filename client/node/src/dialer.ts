@@ -79,12 +79,11 @@ export class Dialer {
     const resolve = async (address: Address) => {
       if (address.path !== undefined || address.inside) return [address];
       try {
-        const late = pause(this.#settings.connectMsMax, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
-        const found = await Promise.race([lookup(address.host, { all: true }), late]);
-        this.#resolved.set(
-          address,
-          found.map(({ address: host }) => ({ ...address, host })),
-        );
+        // A DNS server can die with the host of a node. A late answer serves the next round.
+        const waitMs = this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
+        const late = pause(waitMs, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
+        const found = lookup(address.host, { all: true }).then((all) => all.map(({ address: host }) => ({ ...address, host })));
+        await Promise.race([found.then((addresses) => this.#resolved.set(address, addresses)), late]);
       } catch (error) {
         errors.push(`cannot resolve ${address.host}: ${textOf(error)}`);
       }

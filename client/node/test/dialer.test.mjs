@@ -1,0 +1,40 @@
+// Connecting after a host has died, while a load balancer or DNS still leads to it.
+
+import assert from 'node:assert/strict';
+import dns from 'node:dns/promises';
+import net from 'node:net';
+import { after, before, test } from 'node:test';
+import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { parseAddresses } from '../dist/address.js';
+import { Dialer } from '../dist/dialer.js';
+import { settingsOf } from '../dist/options.js';
+
+/** A test fails before the client gives up an attempt. */
+const timeout = 20_000;
+const settings = settingsOf({ connectMsMax: 2 * timeout });
+
+let broker;
+before(async () => (broker = await Broker.start()));
+after(() => broker?.stop());
+
+async function reaches(dialer, t) {
+  const connection = await dialer.connect(t.signal);
+  connection.close(new Error('the test has ended'));
+  assert.equal(connection.server, `127.0.0.1:${broker.port}`);
+}
+
+test('a socket without an answer does not hold up its address', { timeout }, async (t) => {
+  const silent = [];
+  t.mock.method(net, 'connect', () => silent[silent.push(new net.Socket()) - 1], { times: 2 });
+  await reaches(new Dialer(parseAddresses(`127.0.0.1:${broker.port}`, settings), settings), t);
+  assert.equal(silent.filter((socket) => socket.destroyed).length, 2);
+});
+
+test('a silent DNS server does not hold up a reconnect', { timeout }, async (t) => {
+  const lookup = t.mock.method(dns, 'lookup', async () => [{ address: '127.0.0.1' }]);
+  const dialer = new Dialer(parseAddresses(`localhost:${broker.port}`, settings), settings);
+  await reaches(dialer, t);
+  lookup.mock.mockImplementation(() => new Promise(() => {}));
+  await reaches(dialer, t);
+  assert.equal(lookup.mock.callCount(), 2);
+});
