@@ -20,6 +20,13 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # A DNS server can die with the host of a broker. By default, a lookup then delays a reconnect by 10 s.
+      dnsConfig:
+        options:
+          - name: timeout
+            value: "1"
+          - name: attempts
+            value: "1"
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532

@@ -16,6 +16,13 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # A DNS server can die with the host of a broker. By default, a lookup then delays a reconnect by 10 s.
+      dnsConfig:
+        options:
+          - name: timeout
+            value: "1"
+          - name: attempts
+            value: "1"
       # 5 s of preStop, 10 s of DRAIN_MS, and a reserve.
       terminationGracePeriodSeconds: 25
       securityContext:
@@ -33,9 +40,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # The only change when Carillon replaces Redis.
+            # The only change when Carillon replaces Redis. With this name, ioredis skips the node of a dead host.
             - name: REDIS_HOST
-              value: carillon
+              value: carillon-ready
             - name: REDIS_PASSWORD
               valueFrom:
                 secretKeyRef:

@@ -4,6 +4,10 @@ import { EventEmitter } from "node:events";
 import { readFileSync } from "node:fs";
 import { Redis } from "ioredis";
 
+/** A connection without an answer for this long is replaced. When a broker's host dies, the kernel would keep it for 15 minutes. */
+export const SILENCE_MS_MAX = 4_000;
+const PING_MS = 1_000;
+
 /**
  * Both connections for the adapter. With BROKER=embedded they lead to a broker inside this instance, which `node` closes. PEERS then holds
  * the addresses of all instances, PEER_ADDR that of this one, and SECRET what they share.
@@ -12,7 +16,10 @@ export async function connectBroker(env, instance) {
   if (env.BROKER !== "embedded") {
     const pubClient = new Redis(redisOptions(env));
     const { host, port } = pubClient.options;
-    return { pubClient, subClient: pubClient.duplicate(), address: `${host}:${port}` };
+    const subClient = pubClient.duplicate();
+    // ioredis measures silence only while a command waits for its reply.
+    for (const client of [pubClient, subClient]) setInterval(() => client.status === "ready" && client.ping().catch(() => {}), PING_MS).unref();
+    return { pubClient, subClient, address: `${host}:${port}` };
   }
   const { Broker } = await import("carillon");
   const settings = { name: instance, peerAddr: env.PEER_ADDR, peers: env.PEERS, clusterSecretFile: Buffer.from(env.SECRET) };
@@ -37,6 +44,7 @@ function redisOptions(env) {
     // SUBSCRIBE commands, so such a rejection is unhandled, and Node.js exits. With `null`, commands wait until the connection is
     // restored (ioredis README, "Auto-reconnect").
     maxRetriesPerRequest: null,
+    socketTimeout: SILENCE_MS_MAX,
     // Reconnects within about a second, with a random delay so that many instances do not reconnect at the same moment.
     retryStrategy: (attempt) => Math.min(attempt * 100, 1_000) + Math.random() * 200,
   };

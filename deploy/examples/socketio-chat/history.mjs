@@ -1,12 +1,13 @@
 // Stores the messages in a stream of the broker, which every instance reads. A page misses nothing, whichever instance or broker node dies.
 
 import { setTimeout as pause } from "node:timers/promises";
+import { SILENCE_MS_MAX } from "./broker.mjs";
 import { channelOf } from "./rooms.mjs";
 
 const STREAM = "carillon-chat";
 /** In all rooms together, approximately. */
 const MESSAGES_KEPT = 1_000;
-const BLOCK_MS = 5_000;
+const BLOCK_MS = SILENCE_MS_MAX / 2;
 const RETRY_MS = 500;
 
 export class History {

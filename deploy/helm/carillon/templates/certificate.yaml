@@ -8,10 +8,12 @@ metadata:
 spec:
   secretName: {{ .Values.tls.secret }}
   dnsNames:
-    - {{ include "carillon.name" . }}
-    - {{ include "carillon.name" . }}.{{ .Release.Namespace }}
-    - {{ include "carillon.name" . }}.{{ .Release.Namespace }}.svc
-    - {{ include "carillon.name" . }}.{{ .Release.Namespace }}.svc.cluster.local
+    {{- range list (include "carillon.name" .) (printf "%s-ready" (include "carillon.name" .)) }}
+    - {{ . }}
+    - {{ . }}.{{ $.Release.Namespace }}
+    - {{ . }}.{{ $.Release.Namespace }}.svc
+    - {{ . }}.{{ $.Release.Namespace }}.svc.cluster.local
+    {{- end }}
   privateKey:
     algorithm: ECDSA
     rotationPolicy: Always

@@ -14,6 +14,10 @@ spec:
     - carillon.default
     - carillon.default.svc
     - carillon.default.svc.cluster.local
+    - carillon-ready
+    - carillon-ready.default
+    - carillon-ready.default.svc
+    - carillon-ready.default.svc.cluster.local
   privateKey:
     algorithm: ECDSA
     rotationPolicy: Always
