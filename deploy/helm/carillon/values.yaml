@@ -19,13 +19,14 @@ image:
 
 secret:
   # The name of your own Secret, with the keys password, cluster-secret and admin-token. If empty, the chart creates a
-  # Secret with random values, and "helm upgrade" keeps them. "helm template" and Argo CD cannot read the existing values
-  # and create new ones each time: use your own Secret there.
+  # Secret with random values, which outlasts upgrades and "helm uninstall". "helm template" and Argo CD cannot read the
+  # existing values and create new ones each time: use your own Secret there.
   existing: ""
   # Values for the Secret that the chart creates; random if empty.
   password: ""
   previousPassword: ""  # also accepted, while you change the password
   clusterSecret: ""
+  previousClusterSecret: ""  # also accepted, while you change the cluster's secret
   adminToken: ""
 
 # More settings of carillon.toml: see docs/SETTINGS.md. The chart rejects those that it sets itself.
@@ -82,6 +83,7 @@ spread:
   zones: ScheduleAnyway
   hosts: ScheduleAnyway
   zonesMin: 0  # with DoNotSchedule: the number of zones that are required
+  hostsMin: 0  # the same for hosts. Set 3 if you have three or more: then no host gets a majority of the nodes
 
 priorityClassName: ""
 affinity: {}
@@ -107,9 +109,12 @@ extraVolumeMounts: []
 networkPolicy:
   enabled: true
   # The clients to admit, as peers of a NetworkPolicy. By default all pods of the namespace. Your list replaces this one.
+  # The pod of "helm test" is always admitted.
   clients:
     - podSelector: {}
   # Admitted to the admin port, for instance Prometheus.
   operators: []
+  # Other traffic to the nodes, as rules of a NetworkPolicy, for instance that of a service mesh.
+  ingress: []
   # Other destinations of the nodes, as rules of a NetworkPolicy. They always reach each other and DNS.
   egress: []

@@ -40,8 +40,8 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # Spreads nodes over hosts and zones if possible; the component three-zones enforces it. Hosts that accept no
-      # pods are ignored.
+      # Spreads nodes over hosts and zones if possible; the components three-hosts and three-zones enforce it. Hosts
+      # that accept no pods are ignored.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -77,6 +77,13 @@ spec:
             # For "kubectl exec POD -- carillon status".
             - name: CARILLON_ADMIN_TOKEN_FILE
               value: /etc/carillon/secrets/admin-token
+            - name: CARILLON_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            # Not in carillon.toml: during an upgrade, nodes of version 0.1.0 would reject that file.
+            - name: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
+              value: /etc/carillon/secrets/previous-cluster-secret
           ports:
             - name: redis
               containerPort: 6379

@@ -29,6 +29,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{ .Values.secret.existing | default (include "carillon.name" .) }}
 {{- end }}
 
+{{- define "carillon.image" -}}
+{{ .Values.image.repository }}{{ with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
+{{- end }}
+
 {{- /* Rejects values that would fail later. */ -}}
 {{- define "carillon.check" -}}
 {{- if gt (add (mul .Values.preStopSeconds 1000) .Values.drainMs) (sub (mul .Values.terminationGracePeriodSeconds 1000) 5000) }}
@@ -49,12 +53,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- fail (printf "the release's name '%s' must start with a letter, because a Service gets this name" .Release.Name) }}
 {{- end }}
 {{- with .Values.secret }}
-{{- if and .existing (or .password .previousPassword .clusterSecret .adminToken) }}
+{{- if and .existing (or .password .previousPassword .clusterSecret .previousClusterSecret .adminToken) }}
 {{- fail "the chart does not change the Secret of secret.existing: set the values there" }}
 {{- end }}
 {{- end }}
 {{- if and .Values.spread.zonesMin (ne .Values.spread.zones "DoNotSchedule") }}
 {{- fail "spread.zonesMin works only with spread.zones: DoNotSchedule" }}
+{{- end }}
+{{- if and .Values.spread.hostsMin (ne .Values.spread.hosts "DoNotSchedule") }}
+{{- fail "spread.hostsMin works only with spread.hosts: DoNotSchedule" }}
 {{- end }}
 {{- if regexMatch ":[^/]*$" .Values.image.repository }}
 {{- fail "image.repository has a tag or a digest; set image.tag or image.digest instead" }}

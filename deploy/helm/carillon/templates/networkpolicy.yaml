@@ -15,6 +15,12 @@ spec:
   ingress:
     - from:
         {{- toYaml .Values.networkPolicy.clients | nindent 8 }}
+        {{- if not (has (dict "podSelector" dict) .Values.networkPolicy.clients) }}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: carillon-test
+              app.kubernetes.io/instance: {{ include "carillon.instance" . }}
+        {{- end }}
       ports:
         - port: redis
         {{- if .Values.discovery.enabled }}
@@ -40,6 +46,9 @@ spec:
         {{- toYaml . | nindent 8 }}
       ports:
         - port: admin
+    {{- end }}
+    {{- with .Values.networkPolicy.ingress }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
   egress:
     - to:

@@ -73,12 +73,15 @@ spec:
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: {{ .Values.spread.hosts }}
           nodeTaintsPolicy: Honor
+          {{- with .Values.spread.hostsMin }}
+          minDomains: {{ . }}
+          {{- end }}
           labelSelector:
             matchLabels:
               {{- include "carillon.selector" . | nindent 14 }}
       containers:
         - name: carillon
-          image: {{ .Values.image.repository }}{{ with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
+          image: {{ include "carillon.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - serve
@@ -92,6 +95,12 @@ spec:
               value: $(CARILLON_NAME).{{ include "carillon.name" . }}-peers:7379
             - name: CARILLON_ADMIN_TOKEN_FILE
               value: /etc/carillon/secrets/admin-token
+            - name: CARILLON_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
+              value: /etc/carillon/secrets/previous-cluster-secret
             {{- if .Values.tls.secret }}
             - name: CARILLON_TLS_ADDR
               value: {{ printf "%s:6379" .Values.listen | quote }}

@@ -67,6 +67,15 @@ spec:
           annotations:
             summary: "One more lost node stops the cluster in {{ $labels.namespace }}"
             runbook: deploy/README.md#no-spare-node
+        - alert: CarillonCriticalHost
+          expr: >-
+            max by (namespace, app_kubernetes_io_instance) (carillon_critical_host) > 0
+          for: 15m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The loss of one host stops the cluster in {{ $labels.namespace }}"
+            runbook: deploy/README.md#a-majority-depends-on-one-host
         - alert: CarillonFenced
           expr: >-
             increase(carillon_fences_total[15m]) > 0

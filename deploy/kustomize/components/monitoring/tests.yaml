@@ -427,3 +427,22 @@ tests:
             exp_annotations:
               summary: "No node in app is in the view: the cluster serves no clients"
               runbook: deploy/README.md#lost-majority
+  - name: two of three nodes stay on one host after a drain
+    interval: 1m
+    input_series:
+      - series: 'carillon_critical_host{namespace="app",pod="carillon-0"}'
+        values: '0 1x20'
+      - series: 'carillon_critical_host{namespace="app",pod="carillon-1"}'
+        values: '0 1x20'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CarillonCriticalHost
+      - eval_time: 17m
+        alertname: CarillonCriticalHost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+            exp_annotations:
+              summary: "The loss of one host stops the cluster in app"
+              runbook: deploy/README.md#a-majority-depends-on-one-host

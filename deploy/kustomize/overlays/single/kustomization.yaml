@@ -17,6 +17,11 @@ patches:
         path: /spec/replicas
         value: 1
       - op: test
+        path: /spec/template/spec/containers/0/env/4/name
+        value: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
+      - op: remove
+        path: /spec/template/spec/containers/0/env/4
+      - op: test
         path: /spec/template/spec/containers/0/env/1/name
         value: CARILLON_ADVERTISE_ADDR
       - op: remove
