@@ -11,6 +11,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 repository=$(realpath ../..)
 # shellcheck source=cluster-tests/namespaces.sh
 . ../namespaces.sh
+# shellcheck source=cluster-tests/images.sh
+. ../images.sh
 
 if [[ ${1:-} != inside ]]; then
   # shellcheck source=cluster-tests/need.sh
@@ -29,10 +31,7 @@ if [[ ${1:-} != inside ]]; then
   # Volumes and layers are mounted in the namespace, which is gone by then.
   trap 'rm -rf "$work"' EXIT
   # The chat's Dockerfile installs packages from a registry, which is not reachable from the namespace.
-  mkdir "$work/app"
-  tar --directory ../../deploy/examples/socketio-chat --exclude node_modules --create . | tar --directory "$work/app" --extract
-  install=$(sed -n 's/^RUN \(npm ci.*\) && npm cache.*/\1/p' "$work/app/Dockerfile")
-  (cd "$work/app" && $install --no-audit --no-fund > "$work/npm.log" 2>&1) || { cat "$work/npm.log"; exit 1; }
+  add_chat "$work/chat" ../../deploy/examples/socketio-chat
   [[ -d ../compat/node_modules/socket.io-client ]] || npm ci --no-audit --no-fund --prefix ../compat
   in_namespaces --net env PATH="$tools/bin:$PATH" WORK="$work" bash "$PWD/run.sh" inside
   exit
@@ -85,18 +84,7 @@ CONF
 
 deploy=$repository/deploy
 STORAGE_DRIVER=overlay "$deploy/image/build-without-docker.sh" "$CARILLON_BIN" localhost/carillon > "$WORK/build.log" 2>&1 || { cat "$WORK/build.log"; exit 1; }
-chat=$deploy/examples/socketio-chat
-mkdir -p "$WORK/chat/tree/usr/local/bin" "$WORK/chat/tree/app"
-node=$(readlink -f "$(command -v node)")
-cp "$node" "$WORK/chat/tree/usr/local/bin/node"
-ldd "$node" | grep -o '/[^ ]*' | while read -r library; do
-  mkdir -p "$WORK/chat/tree$(dirname "$library")"
-  cp -L "$library" "$WORK/chat/tree$library"
-done
-cp -r "$WORK/app/." "$WORK/chat/tree/app"
-{ printf 'FROM scratch\nCOPY tree/ /\n'; grep -E '^(WORKDIR|ENV|USER|EXPOSE|CMD) ' "$chat/Dockerfile"; } > "$WORK/chat/Dockerfile"
-buildah bud --format docker --isolation chroot --tag localhost/carillon-chat "$WORK/chat" > "$WORK/build.log" 2>&1 ||
-  { cat "$WORK/build.log"; exit 1; }
+build_chat_image "$WORK/chat" localhost/carillon-chat
 
 # --- the project, unchanged, with its own secret ---
 mkdir "$WORK/deploy"
