@@ -274,6 +274,7 @@ kubernetes() {
   test_build
   step 'Kubernetes'
   cluster-tests/kubernetes/run.sh
+  left_to_release more-kubernetes 'the scenarios on Kubernetes that are marked #[ignore]'
 }
 
 packages() {

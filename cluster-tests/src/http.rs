@@ -11,9 +11,21 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Sends a GET request: the status code and the body; `None` when there is no answer.
 pub fn get(addr: SocketAddr, path: &str) -> Option<(u16, String)> {
-    let mut socket = TcpStream::connect_timeout(&addr, ANSWER_TIME_MAX).ok()?;
-    socket.set_read_timeout(Some(ANSWER_TIME_MAX)).ok()?;
-    write!(socket, "GET {path} HTTP/1.0\r\nHost: {addr}\r\nConnection: close\r\n\r\n").ok()?;
+    get_with(addr, path, None, ANSWER_TIME_MAX)
+}
+
+/// Like [`get`], with an operator's token and another time limit.
+pub fn get_with(
+    addr: SocketAddr,
+    path: &str,
+    token: Option<&str>,
+    within: Duration,
+) -> Option<(u16, String)> {
+    let mut socket = TcpStream::connect_timeout(&addr, within).ok()?;
+    socket.set_read_timeout(Some(within)).ok()?;
+    let token = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let request = format!("GET {path} HTTP/1.0\r\nHost: {addr}\r\n{token}Connection: close\r\n\r\n");
+    socket.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer).ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;

@@ -23,6 +23,7 @@ mod numsub;
 mod ports;
 mod preload;
 mod processor_wait;
+pub mod render;
 pub mod scenario;
 mod server;
 mod slow_disk;

@@ -1,119 +1,95 @@
 //! The chat demo with the broker, as `deploy/examples/kubernetes-chat` deploys it.
 
-use std::{
-    io::{BufRead as _, BufReader, Write as _},
-    path::Path,
-    process::{Child, ChildStdin, ChildStdout, Stdio},
-    sync::Arc,
-    time::Duration,
-};
+use std::process::Command;
 
-use carillon_kube_imitation::{App, Pod, render};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
+    namespace::{text, wait_until},
     overlays::tls_stage,
-    stage::{NAME, Stage},
+    pod::Pod,
+    program::{Program, ours},
+    stage::{Stage, find},
 };
 
 /// The chat's Deployment and Service, and its port.
 const CHAT: &str = "chat";
-const CHAT_PORT: u16 = 3000;
+pub(crate) const CHAT_PORT: u16 = 3000;
 
-/// People in the chat: `talk.mjs`.
-struct People {
-    process: Child,
-    input: ChildStdin,
-    output: BufReader<ChildStdout>,
+/// The chat's manifests, from a user's overlay.
+const MANIFESTS: &str = "../carillon/deploy/examples/kubernetes-chat";
+
+/// Applies a Deployment and its other objects to the host for applications, and waits for its pods.
+pub(crate) fn deploy_application(stage: &Stage, mut objects: Vec<Value>) -> Vec<Pod> {
+    let deployment = find(&mut objects, "Deployment");
+    let name = format!("deployments/{}", text(&deployment["metadata"]["name"]));
+    let pod = &mut deployment["spec"]["template"]["spec"];
+    pod["nodeSelector"] = json!({"kubernetes.io/hostname": "host4"});
+    pod["tolerations"] = json!([{"key": "applications"}]);
+    stage.kube.apply(&objects);
+    stage.kube.wait_for_rollout(&name)
 }
 
+/// Deploys the chat, and waits until each instance has reached the broker.
+pub(crate) fn deploy_chat(stage: &Stage, components: &[String]) -> Vec<Pod> {
+    let overlay = json!({"resources": [MANIFESTS], "components": components});
+    let pods = deploy_application(stage, stage.kustomize.own(&overlay.to_string()));
+    for pod in &pods {
+        wait_until("the chat connects", || pod.log().contains("broker carillon-ready:6379 is connected"));
+    }
+    pods
+}
+
+/// People in the chat: `talk.mjs`.
+struct People(Program);
+
 impl People {
-    /// One user connects to each of these addresses.
-    fn enter(app: &App, urls: &[String]) -> Self {
-        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let clients = here.join("compat/node_modules");
-        assert!(clients.join("socket.io-client").exists(), "run npm ci in compat first");
-        let mut command = app.command();
-        command.arg("node").arg(here.join("tests/kube/talk.mjs")).arg(clients).args(urls);
-        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut process = process.expect("nsenter runs");
-        let (input, output) = (process.stdin.take(), process.stdout.take());
-        Self { process, input: input.expect("a pipe"), output: BufReader::new(output.expect("a pipe")) }
+    /// One user connects to each pod, and one to the Service.
+    fn enter(stage: &Stage, pods: &[Pod]) -> Self {
+        assert_eq!(pods.len(), 3);
+        let addrs = pods.iter().map(|pod| pod.addr(CHAT_PORT)).chain([stage.kube.service(CHAT, CHAT_PORT)]);
+        let mut node = Command::new("node");
+        node.args(["cluster-tests/tests/kube/talk.mjs", "cluster-tests/compat/node_modules"].map(ours));
+        Self(Program::start(node.args(addrs.map(|addr| format!("http://{addr}")))))
     }
 
     /// Every user says something that every user receives exactly once; returns the number of attempts.
     fn talk(&mut self) -> u64 {
-        writeln!(self.input).expect("they listen");
-        let mut line = String::new();
-        self.output.read_line(&mut line).expect("they answer");
-        let told: Value = serde_json::from_str(&line).expect("JSON: see what node printed above");
-        eprintln!("{told}");
+        let told = self.0.ask();
         assert_eq!(told["twice"], false, "a message was heard twice");
         assert_eq!(told["connects"], 1, "a page lost its instance of the chat");
         told["attempts"].as_u64().expect("a number")
     }
 }
 
-impl Drop for People {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn pods_of_the_chat(stage: &Stage) -> Vec<Arc<Pod>> {
-    stage.kube.pods().into_iter().filter(|pod| pod.name.starts_with("chat-")).collect()
-}
-
-/// Users at each pod and at the Service, and the pods.
-fn enter(stage: &Stage) -> (People, Vec<Arc<Pod>>) {
-    let pods = pods_of_the_chat(stage);
-    let service = stage.kube.service(CHAT, CHAT_PORT);
-    let addrs = pods.iter().map(|pod| format!("{}:{CHAT_PORT}", pod.ip)).chain([service.to_string()]);
-    let urls: Vec<String> = addrs.map(|addr| format!("http://{addr}")).collect();
-    assert_eq!(urls.len(), 4, "three replicas and their Service");
-    (People::enter(&stage.app, &urls), pods)
-}
-
 #[test]
 fn the_chat_uses_tls_with_a_tls_only_broker() {
-    let Some((stage, _certifier, _first)) = tls_stage() else { return };
-    let chat = "../carillon/deploy/examples/kubernetes-chat";
-    let own = format!("resources: [{chat}]\ncomponents: [{chat}/tls]\n");
-    stage.kube.apply(&[stage.objects.clone(), stage.kustomize.own(&own)].concat());
-    stage.kube.wait_for_rollout(NAME);
-    stage.kube.wait_for_rollout(CHAT);
-    let (mut people, pods) = enter(&stage);
+    let (stage, _certifier, _first) = tls_stage();
+    let mut people = People::enter(&stage, &deploy_chat(&stage, &[format!("{MANIFESTS}/tls")]));
     people.talk();
     assert_eq!(people.talk(), 4, "everybody is heard at once");
-    for pod in pods {
-        assert!(pod.log().contains("broker carillon:6379 is connected"), "{}", pod.log());
-    }
 }
 
 #[test]
+#[ignore = "./test.sh release runs it"]
 fn the_chat_continues_after_a_broker_crash_and_another_stop() {
-    let Some(stage) = Stage::install("three") else { return };
-    stage.kube.apply(&[stage.objects.clone(), render::chat()].concat());
-    stage.kube.wait_for_rollout(CHAT);
-    let (mut people, pods) = enter(&stage);
+    let stage = Stage::install("three");
+    let mut people = People::enter(&stage, &deploy_chat(&stage, &[]));
     assert_eq!(people.talk(), 4, "nothing is wrong: everybody is heard at once");
 
-    stage.kube.delete("carillon-1", Duration::ZERO);
+    stage.kube.kill(&[stage.pod(1)]);
     people.talk();
-    stage.kube.wait_for_rollout(NAME);
+    stage.wait_for_rollout();
     people.talk();
-    stage.kube.delete("carillon-2", Duration::from_secs(30));
+    stage.kube.kubectl("delete pod carillon-2 --wait=false");
     people.talk();
-    stage.kube.wait_for_rollout(NAME);
+    stage.wait_for_rollout();
     // Users who were on one of the two nodes have reconnected by now; otherwise more attempts would have been
     // needed.
     people.talk();
     assert_eq!(people.talk(), 4, "all is well again");
 
-    for pod in pods {
-        assert!(pod.log().contains("broker carillon:6379 is connected"), "{}", pod.log());
-        assert_eq!(pod.status().restarts, 0, "{}", pod.log());
-        assert!(!pod.status().is_terminating());
+    for pod in stage.kube.pods(CHAT) {
+        assert!(pod.restarts() == 0 && !pod.is_terminating(), "{}", pod.log());
     }
 }

@@ -1,12 +1,18 @@
-//! Executes the manifests in `deploy/`: each scenario runs in its own small Kubernetes. The tests need root;
-//! without it they print `NOT CHECKED`.
+//! Executes `deploy/` on a real Kubernetes, each scenario in its own namespace. `cluster-tests/kubernetes/run.sh`
+//! starts the cluster and runs them in it.
 
 mod applications;
 mod disasters;
+mod helm;
+mod hosts;
 mod in_memory;
 mod install;
-mod leaders;
+mod limits;
+mod load;
+mod namespace;
 mod overlays;
+mod pod;
+mod program;
 mod rollouts;
 mod runbooks;
 mod scaling;

@@ -1,194 +1,195 @@
-//! Shared by all scenarios: an installed overlay, an application's pod, and the check at the end.
+//! Shared by all scenarios: Carillon in a namespace, and the check at the end.
 
-use std::{
-    net::SocketAddr,
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use carillon_cluster_tests::{
-    NodeChoice, PublisherPlan, Status, SubscriberPlan, Wire, Workload, carillon_binary,
-    history::{Bounds, History},
-    scenario::assert_all_answered,
-};
-use carillon_kube_imitation::{App, Kube, Pod, render::Kustomize};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use carillon_cluster_tests::{Status, Wire, http, render::Kustomize};
 use carillon_proto::resp;
 use serde_json::Value;
+
+use crate::{
+    namespace::{Namespace, text, wait, wait_until},
+    pod::Pod,
+};
 
 /// The name of the `StatefulSet`, and of the Service for applications.
 pub(crate) const NAME: &str = "carillon";
 
-/// The labels of a node's pod.
-pub(crate) const NODE_LABELS: [(&str, &str); 2] =
-    [("app.kubernetes.io/name", "carillon"), ("app.kubernetes.io/instance", "carillon")];
-
 /// Redis's port.
 pub(crate) const PORT: u16 = 6379;
+const ADMIN_PORT: u16 = 9379;
 
-/// When nothing has arrived for this long, missing messages count as lost.
-const QUIET: Duration = Duration::from_millis(800);
+/// Less than in the manifests, so that the pods of all scenarios fit on hosts with two cores.
+pub(crate) const CPU_REQUEST: &str = "100m";
 
 pub(crate) fn ok() -> resp::Value {
     resp::Value::Simple("OK".to_owned())
 }
 
-/// A cluster and an application.
-pub(crate) struct Stage {
-    pub(crate) app: App,
-    pub(crate) kube: Kube,
-    pub(crate) kustomize: Kustomize,
-    pub(crate) objects: Vec<Value>,
+/// The claim of the pod with this ordinal.
+pub(crate) fn claim(ordinal: usize) -> String {
+    format!("data-{NAME}-{ordinal}")
 }
 
-/// Running clients.
-pub(crate) struct Load {
-    start: Instant,
-    pub(crate) workload: Workload,
+/// The first object of a kind.
+pub(crate) fn find<'a>(objects: &'a mut [Value], kind: &str) -> &'a mut Value {
+    objects.iter_mut().find(|object| object["kind"] == kind).unwrap_or_else(|| panic!("there is no {kind}"))
+}
+
+/// The container of the nodes.
+pub(crate) fn container(objects: &mut [Value]) -> &mut Value {
+    &mut find(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+}
+
+pub(crate) struct Stage {
+    pub(crate) kube: Namespace,
+    pub(crate) kustomize: Kustomize,
 }
 
 impl Stage {
-    /// Installs an overlay and waits until it is rolled out. `None` where that is not permitted.
-    pub(crate) fn install(overlay: &str) -> Option<Self> {
-        let stage = Self::apply(overlay)?;
-        stage.kube.wait_for_rollout(NAME);
-        Some(stage)
+    /// A namespace with volumes for this many nodes.
+    pub(crate) fn with_volumes(count: usize) -> Self {
+        let stage = Self { kube: Namespace::create(), kustomize: Kustomize::default() };
+        stage.provide(0..count);
+        stage
     }
 
-    /// Applies an overlay.
-    pub(crate) fn apply(overlay: &str) -> Option<Self> {
-        Self::apply_changed(overlay, |_| ())
+    /// Creates empty volumes for these nodes.
+    pub(crate) fn provide(&self, ordinals: impl Iterator<Item = usize>) {
+        self.kube.provide(ordinals.map(|ordinal| (claim(ordinal), None)));
+    }
+
+    /// Installs an overlay and waits until it is rolled out.
+    pub(crate) fn install(overlay: &str) -> Self {
+        let stage = Self::with_volumes(3);
+        stage.apply(overlay, |_| ());
+        stage.wait_for_rollout();
+        stage
     }
 
     /// Applies an overlay after changing some of its objects.
-    pub(crate) fn apply_changed(overlay: &str, change: impl FnOnce(&mut Vec<Value>)) -> Option<Self> {
-        Some(Self::apply_on(Kube::start(&carillon_binary())?, overlay, change))
+    pub(crate) fn apply<T>(&self, overlay: &str, change: impl FnOnce(&mut Vec<Value>) -> T) -> T {
+        let mut objects = self.kustomize.overlay(overlay);
+        container(&mut objects)["resources"]["requests"]["cpu"] = CPU_REQUEST.into();
+        let changed = change(&mut objects);
+        self.kube.apply(&objects);
+        changed
     }
 
-    /// Applies an overlay to a prepared cluster.
-    pub(crate) fn apply_on(kube: Kube, overlay: &str, change: impl FnOnce(&mut Vec<Value>)) -> Self {
-        let kustomize = Kustomize::default();
-        let mut objects = kustomize.overlay(overlay);
-        change(&mut objects);
-        kube.apply(&objects);
-        let app = kube.app("app", &[("app", "chat")]);
-        Self { app, kube, kustomize, objects }
+    /// Waits until all pods are current and ready, and their nodes vote.
+    #[track_caller]
+    pub(crate) fn wait_for_rollout(&self) -> Vec<Pod> {
+        let pods = self.kube.wait_for_rollout("statefulsets/carillon");
+        if pods.len() > 1 {
+            self.wait_for_voters(pods.len());
+        }
+        pods
     }
 
-    pub(crate) fn password(&self) -> String {
-        std::fs::read_to_string(self.kustomize.folder().join("base/secrets/password")).expect("a password")
+    pub(crate) fn scale(&self, replicas: usize) {
+        self.kube.kubectl(&format!("scale statefulset/carillon --replicas {replicas}"));
     }
 
-    /// Deletes a pod, and changes its volume before the next pod starts.
-    pub(crate) fn replace(&self, name: &str, change: impl FnOnce(&Path)) {
-        self.kube.cordon_all(true);
-        self.kube.delete(name, Duration::from_secs(30));
-        self.kube.wait("it is gone", || self.kube.pods().iter().all(|pod| pod.name != name).then_some(()));
-        change(&self.kube.claim("data", name));
-        self.kube.cordon_all(false);
+    /// A value of the Secret.
+    pub(crate) fn secret(&self, key: &str) -> String {
+        let value = STANDARD.decode(text(&self.kube.get("secrets/carillon")["data"][key])).expect("base64");
+        assert!(!value.is_empty(), "the Secret has no {key}");
+        String::from_utf8(value).expect("text")
     }
 
-    /// Connects to one pod or to the Service.
-    pub(crate) fn connect(&self, addr: impl Into<SocketAddr>) -> Wire {
-        let addr = addr.into();
-        self.app.run(|| Wire::connect(addr))
+    /// The commands of "Lost disk". The new volume has this folder, or is empty.
+    pub(crate) fn replace_volume(&self, ordinal: usize, folder: Option<PathBuf>) {
+        let pod = self.pod(ordinal);
+        self.kube.provide([(claim(ordinal), folder)]);
+        self.kube.kubectl(&format!("delete pvc {} --wait=false", claim(ordinal)));
+        self.kube.kubectl(&format!("delete pod {} --wait=false", pod.name()));
+        self.kube.end_of(&pod);
     }
 
-    /// Whether a pod accepts this password.
-    pub(crate) fn takes(&self, pod: &Pod, password: &str) -> bool {
-        self.connect((pod.ip, PORT)).ask(&["auth", password]) == ok()
+    /// The address for applications.
+    pub(crate) fn service(&self) -> SocketAddr {
+        self.kube.service(NAME, PORT)
     }
 
-    /// The pod with this ordinal.
-    pub(crate) fn pod(&self, ordinal: usize) -> Arc<Pod> {
-        let name = format!("{NAME}-{ordinal}");
-        self.kube.pod(&name).unwrap_or_else(|| panic!("there is no {name}\n{}", self.kube.report()))
+    /// Connects with the password.
+    pub(crate) fn connect(&self, addr: SocketAddr) -> Wire {
+        let password = self.secret("password");
+        let mut wire = Wire::connect(addr);
+        assert_eq!(wire.ask(&["auth", &password]), ok());
+        wire
     }
 
-    /// The status that `carillon status` in the pod prints.
-    pub(crate) fn status(&self, ordinal: usize) -> Option<Status> {
-        let pod = self.kube.pod(&format!("{NAME}-{ordinal}"))?;
-        let told = self.kube.exec(&pod, &["/usr/local/bin/carillon", "status", "--json"]).ok()?;
-        serde_json::from_str(&told).ok()
+    /// Sends a request to the Service.
+    pub(crate) fn ask(&self, request: &[&str]) -> resp::Value {
+        self.connect(self.service()).ask(request)
     }
 
-    /// Waits until exactly the first `count` pods are in the view and are voters, and all of them report
-    /// that.
-    pub(crate) fn wait_for_voters(&self, count: usize) {
-        let names: Vec<String> = (0..count).map(|ordinal| format!("{NAME}-{ordinal}")).collect();
-        self.kube.wait(&format!("{names:?} are in the view and vote"), || {
-            let statuses: Option<Vec<Status>> = (0..count).map(|ordinal| self.status(ordinal)).collect();
-            let is_so = |status: &Status| {
-                let votes = status.members.iter().filter(|member| member.voter && member.in_view).count();
-                status.view() == names && status.voters.len() == count && votes == count
-            };
-            statuses?.iter().all(is_so).then_some(())
+    pub(crate) fn pods(&self) -> Vec<Pod> {
+        self.kube.pods(NAME)
+    }
+
+    /// The pod with this ordinal, as soon as it exists.
+    #[track_caller]
+    pub(crate) fn pod(&self, ordinal: usize) -> Pod {
+        wait("the pod exists", || self.kube.pod(&format!("{NAME}-{ordinal}")))
+    }
+
+    /// Waits until one line of a pod's log has all of these words.
+    #[track_caller]
+    pub(crate) fn wait_for_log(&self, ordinal: usize, words: &[&str]) {
+        let pod = self.pod(ordinal);
+        wait_until(&format!("{} logs {words:?}", pod.name()), || {
+            pod.log().lines().any(|line| words.iter().all(|word| line.contains(word)))
         });
     }
 
-    /// Starts clients at the Service.
-    pub(crate) fn load(&self) -> Load {
-        let (start, place) = (Instant::now(), NodeChoice::Only(0));
-        let publishers = vec![PublisherPlan::steady(place); 3];
-        let subscribers = [SubscriberPlan::news(place), SubscriberPlan::pattern(place)];
-        let subscribers = subscribers.into_iter().cycle().take(12).collect();
-        let nodes = vec![self.kube.service(NAME, PORT)];
-        let password = Some(self.password());
-        let workload =
-            self.app.run(|| Workload::start_with_password(nodes, password, publishers, subscribers));
-        workload.wait_for_answers(200);
-        Load { start, workload }
+    /// A page of a node's admin port.
+    pub(crate) fn admin(&self, ordinal: usize, path: &str) -> Option<String> {
+        let pod = self.kube.pod(&format!("{NAME}-{ordinal}")).filter(Pod::is_running)?;
+        let token = self.secret("admin-token");
+        let (code, body) = http::get_with(pod.addr(ADMIN_PORT), path, Some(&token), Duration::from_secs(5))?;
+        (code == 200).then_some(body)
     }
 
-    /// Checks at the end: no probe failed a pod, no pod had to be killed at the end of its grace period, and
-    /// containers only exited when they were told to.
-    pub(crate) fn finish(self, restarts: u32) {
-        let pods = [self.kube.gone(), self.kube.pods()].concat();
+    #[track_caller]
+    pub(crate) fn status(&self, ordinal: usize) -> Status {
+        serde_json::from_str(&wait("the node answers", || self.admin(ordinal, "/status"))).expect("a status")
+    }
+
+    /// The ordinal of the leader of three nodes.
+    pub(crate) fn leader(&self) -> usize {
+        wait("a node leads", || (0..3).find(|ordinal| self.status(*ordinal).role == "leader"))
+    }
+
+    /// Waits until exactly the first `count` pods are in the view and are voters, and all of them report that.
+    #[track_caller]
+    fn wait_for_voters(&self, count: usize) {
+        let names: Vec<String> = (0..count).map(|ordinal| format!("{NAME}-{ordinal}")).collect();
+        wait_until(&format!("{names:?} are in the view and vote"), || {
+            (0..count).map(|ordinal| self.status(ordinal)).all(|status| {
+                let votes = status.members.iter().filter(|member| member.voter && member.in_view).count();
+                status.view() == names && status.voters.len() == count && votes == count
+            })
+        });
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_probes_killed_nothing(&self) {
+        let kills = self.kube.get("events?fieldSelector=reason=Killing")["items"].take();
+        assert!(kills.is_array() && !kills.to_string().contains("probe"), "{kills}");
+    }
+
+    /// Checks at the end: no probe failed a pod, and no container was restarted. Pods stopped in an orderly way
+    /// within their grace period, except as many as the scenario has killed.
+    #[track_caller]
+    pub(crate) fn finish(self, killed: usize) {
+        self.assert_probes_killed_nothing();
+        let pods = [self.kube.gone(), self.pods()].concat();
         for pod in &pods {
-            let status = pod.status();
-            assert_eq!(status.killed_by_probes, Vec::<String>::new(), "{}: probes killed it", pod.name);
-            assert!(!status.is_overdue, "{}: its grace period was not enough", pod.name);
+            assert_eq!(pod.restarts(), 0, "{} ended with {:?}", pod.name(), pod.exit_code());
         }
-        let all: u32 = pods.iter().map(|pod| pod.status().restarts).sum();
-        assert_eq!(all, restarts, "containers were started again\n{}", self.kube.report());
-    }
-}
-
-impl Load {
-    /// Waits until all subscribers are connected again and some more messages have been answered.
-    pub(crate) fn settle(&self) {
-        self.workload.wait_until_subscribed(Duration::from_secs(20));
-        self.workload.wait_for_answers(300);
-    }
-
-    /// Stops the clients and checks: on connections that stayed open nothing was lost, duplicated or
-    /// reordered.
-    pub(crate) fn judge(self) -> (History, Instant) {
-        let history = self.workload.finish(QUIET);
-        let bounds = Bounds {
-            settle: Duration::from_secs(6),
-            answer_max: Duration::from_secs(5),
-            grace: Duration::from_millis(50),
-        };
-        let verdict = history.judge(&bounds);
-        eprintln!(
-            "{} published, {} answered, {} received on {} connections, {} closed by nodes: {} violations",
-            verdict.published,
-            verdict.answered,
-            verdict.received,
-            verdict.subscriptions,
-            history.closed_by_nodes(),
-            verdict.violations_count
-        );
-        assert!(verdict.is_clean(), "{verdict}");
-        assert!(verdict.received > 1000, "hardly anything was received: {}", verdict.received);
-        (history, self.start)
-    }
-
-    /// Like [`judge`](Self::judge), when nodes have only stopped gracefully: every PUBLISH has been answered.
-    pub(crate) fn judge_graceful(self, why: &str) -> History {
-        let (history, start) = self.judge();
-        assert_all_answered(&history, start, why);
-        history
+        let ends = pods.iter().filter_map(|pod| Some((pod.name(), pod.exit_code()?)));
+        let failures: Vec<_> = ends.filter(|(_, code)| *code != 0).collect();
+        assert_eq!(failures.len(), killed, "{failures:?}");
     }
 }

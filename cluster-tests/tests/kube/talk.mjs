@@ -12,6 +12,7 @@ import { createInterface } from 'node:readline';
 const [folder, ...urls] = process.argv.slice(2);
 const { io } = createRequire(`${folder}/`)('socket.io-client');
 const AGAIN_MS = 1_000;
+const ROUND_MS_MAX = 120_000;
 
 const people = urls.map((url, index) => {
   const person = { name: `person-${index + 1}`, socket: io(url), heard: new Map(), connects: 0 };
@@ -32,11 +33,15 @@ const people = urls.map((url, index) => {
 let round = 0;
 for await (const _ of createInterface({ input: process.stdin })) {
   round += 1;
+  const late = setTimeout(() => {
+    throw new Error(`round ${round} has not ended within ${ROUND_MS_MAX} ms`);
+  }, ROUND_MS_MAX);
   await until(() => people.every(({ hasEntered }) => hasEntered));
   let attempts = 0;
   for (const person of people) attempts += await say(person, `${round} ${person.name}`);
   const twice = people.some(({ heard }) => [...heard.values()].some((times) => times > 1));
   const connects = Math.max(...people.map((person) => person.connects));
+  clearTimeout(late);
   console.log(JSON.stringify({ round, attempts, twice, connects }));
 }
 process.exit(0);

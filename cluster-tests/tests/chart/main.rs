@@ -1,12 +1,11 @@
 //! The Helm chart renders the same objects as the kustomize base.
 
+mod policies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use carillon_kube_imitation::{
-    manifest::Manifests,
-    render::{Kustomize, helm, helm_parent, helm_refused, helm_refuses},
-};
+use carillon_cluster_tests::render::{Kustomize, has_tools, helm, helm_parent, helm_refused, helm_refuses};
 use serde_json::{Value, json};
 
 /// The values that correspond to the overlay three-zones.
@@ -49,6 +48,13 @@ fn deployed(name: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
+/// The examples of the install page that begin with this text.
+fn yaml_in_the_readme(start: &str) -> Vec<String> {
+    let readme = deployed("README.md");
+    let blocks = readme.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.filter(|block| block.starts_with(start)).map(str::to_owned).collect()
+}
+
 /// The arguments that give the chart the secrets of the kustomize base.
 fn secrets(kustomize: &Kustomize) -> String {
     let read = |name: &str| {
@@ -65,6 +71,9 @@ fn secrets(kustomize: &Kustomize) -> String {
 
 /// Compares the output of kustomize and the chart, with the same secrets.
 fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
+    if !has_tools() {
+        return;
+    }
     let kustomize = Kustomize::default();
     let given = secrets(&kustomize);
     let args = [&["--set", &given], args].concat();
@@ -74,6 +83,9 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
         let labels = &mut object["metadata"]["labels"];
         labels["app.kubernetes.io/managed-by"] = "Helm".into();
         labels["helm.sh/chart"] = concat!("carillon-", env!("CARGO_PKG_VERSION")).into();
+        if name.0 == "Secret" {
+            object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
+        }
         let show = |object: &Value| serde_json::to_string_pretty(object).expect("JSON");
         assert_eq!(show(object), show(&charts[name]), "{name:?} of kustomize, and of the chart");
     }
@@ -97,8 +109,15 @@ fn the_chart_renders_what_the_overlay_without_volumes_renders() {
 #[test]
 fn the_chart_renders_what_all_components_together_render() {
     let tls = "tls.secret=carillon-tls,tls.issuer.name=carillon";
-    let args = ["--set", ZONES, "--set", tls, "--set", "monitoring.enabled=true,discovery.enabled=true"];
-    let components = ["tls", "monitoring", "three-zones", "discovery"]
+    let args = [
+        "--set",
+        ZONES,
+        "--set",
+        tls,
+        "--set",
+        "monitoring.enabled=true,discovery.enabled=true,spread.hostsMin=3",
+    ];
+    let components = ["tls", "monitoring", "three-hosts", "three-zones", "discovery"]
         .map(|name| format!("../carillon/deploy/kustomize/components/{name}"));
     let own = json!({"resources": ["../carillon/deploy/kustomize/overlays/three"], "components": components})
         .to_string();
@@ -107,9 +126,10 @@ fn the_chart_renders_what_all_components_together_render() {
 
 #[test]
 fn the_overlays_in_the_readme_render() {
-    let readme = deployed("README.md");
-    let blocks = readme.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let overlays: Vec<&str> = blocks.filter(|block| block.starts_with("resources:")).collect();
+    if !has_tools() {
+        return;
+    }
+    let overlays = yaml_in_the_readme("resources:");
     let kustomize = Kustomize::default();
     // With the lines for TLS.
     let complete = |text: &str| text.replace("# components:", "components:").replace("#   - ", "  - ");
@@ -145,6 +165,9 @@ fn the_charts_monitoring_files_equal_the_components() {
 
 #[test]
 fn alerts_of_the_chart_link_to_the_runbooks() {
+    if !has_tools() {
+        return;
+    }
     let address = "https://git.example/carillon/blob/main";
     let objects = helm(
         "bells",
@@ -168,6 +191,9 @@ fn alerts_of_the_chart_link_to_the_runbooks() {
 
 #[test]
 fn the_chart_accepts_all_settings_except_its_own() {
+    if !has_tools() {
+        return;
+    }
     let schema: Value = serde_json::from_str(&deployed("helm/carillon/values.schema.json")).expect("JSON");
     let taken = schema["properties"]["settings"]["properties"].as_object().expect("settings");
     let sample = deployed("carillon.toml");
@@ -198,6 +224,9 @@ fn the_chart_accepts_all_settings_except_its_own() {
 
 #[test]
 fn the_charts_settings_reach_the_file() {
+    if !has_tools() {
+        return;
+    }
     let objects = helm("bells", &["--set", "settings.shards=2,settings.log-format=text"]);
     let map = by_name(objects).remove(&("ConfigMap".into(), "bells".into())).expect("named as the release");
     let text = map["data"]["carillon.toml"].as_str().expect("a text").to_owned();
@@ -208,8 +237,13 @@ fn the_charts_settings_reach_the_file() {
 
 #[test]
 fn the_chart_creates_a_secret_or_uses_an_existing_one() {
-    let made = Manifests::read(&helm("carillon", &[]));
-    assert!(made.files.values().flat_map(BTreeMap::keys).any(|key| key == "cluster-secret"));
+    if !has_tools() {
+        return;
+    }
+    let made = by_name(helm("carillon", &["--set", "secret.previousClusterSecret=old"]));
+    let keys = &made[&("Secret".into(), "carillon".into())]["data"];
+    assert!(keys["cluster-secret"].is_string());
+    assert_eq!(keys["previous-cluster-secret"], "old");
     let given = helm("carillon", &["--set", "secret.existing=ours"]);
     assert!(given.iter().all(|object| object["kind"] != "Secret"));
     let text = serde_json::to_string(&given).expect("JSON");
@@ -219,6 +253,9 @@ fn the_chart_creates_a_secret_or_uses_an_existing_one() {
 /// A release that was installed with five nodes and scaled down no longer waits for five.
 #[test]
 fn the_chart_allows_scaling_below_the_initial_size() {
+    if !has_tools() {
+        return;
+    }
     let scaled = ["--set", "replicas=3,expect=5"];
     assert!(helm_refuses(&scaled).is_some());
     let upgraded = by_name(helm("carillon", &[&scaled[..], &["--is-upgrade"]].concat()));
@@ -227,6 +264,9 @@ fn the_chart_allows_scaling_below_the_initial_size() {
 
 #[test]
 fn the_charts_names_are_valid_service_names() {
+    if !has_tools() {
+        return;
+    }
     assert!(by_name(helm("my.bells", &[])).contains_key(&("Service".into(), "my-bells".into())));
     let refused = helm_refused("1bell", &[]).expect("a Service's name begins with a letter");
     assert!(refused.contains("must start with a letter"), "{refused}");
@@ -234,6 +274,9 @@ fn the_charts_names_are_valid_service_names() {
 
 #[test]
 fn the_chart_is_a_conditional_dependency_with_its_own_names() {
+    if !has_tools() {
+        return;
+    }
     let dependencies = ["a", "b"].map(|alias| {
         json!({"name": "carillon", "version": "*", "alias": alias, "condition": format!("{alias}.enabled")})
     });
@@ -257,6 +300,9 @@ fn the_chart_is_a_conditional_dependency_with_its_own_names() {
 
 #[test]
 fn the_chart_sets_dashboard_ids_and_listen_addresses() {
+    if !has_tools() {
+        return;
+    }
     let set = "monitoring.enabled=true,listen=[::],podSecurityContext.runAsUser=null";
     let objects = by_name(helm("bells", &["--set", set]));
     let text = serde_json::to_string(&objects[&("ConfigMap".to_owned(), "bells-dashboard".to_owned())]);
@@ -269,6 +315,9 @@ fn the_chart_sets_dashboard_ids_and_listen_addresses() {
 
 #[test]
 fn the_chart_rejects_invalid_values() {
+    if !has_tools() {
+        return;
+    }
     for (args, says) in [
         ("replicas=0", "minimum"),
         ("replica=3", "additional properties 'replica' not allowed"),
@@ -286,6 +335,7 @@ fn the_chart_rejects_invalid_values() {
         ("tls.issuer.name=ours", "tls.issuer needs tls.secret"),
         ("tls.secret=Foo_Bar", "does not match pattern"),
         ("secret.existing=ours,secret.password=new", "does not change the Secret of secret.existing"),
+        ("spread.hostsMin=3", "only with spread.hosts"),
         ("spread.zonesMin=3", "only with spread.zones"),
         ("image.repository=registry.example/carillon:0.1.0", "image.repository has a tag"),
         ("networkPolicy.clients=null", "missing property 'clients'"),

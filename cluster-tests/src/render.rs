@@ -9,25 +9,35 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::manifest::parse;
+use crate::not_checked;
 
-/// The folder of the tools; the versions are pinned in `kube-tools.sh`.
-const TOOLS: &str = "target/kube-tools/2.2.2";
+/// The exit code of `conda-forge.sh` without `micromamba`.
+const UNAVAILABLE: i32 = 69;
 
 fn root() -> &'static Path {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+}
+
+/// Installs `kubectl` and `helm`, which the rest of this module needs. Records a skip where that is impossible.
+pub fn has_tools() -> bool {
+    let installed = Command::new(root().join("cluster-tests/conda-forge.sh")).arg("kubectl-helm").status();
+    let installed = installed.expect("a shell");
+    if installed.code() == Some(UNAVAILABLE) {
+        not_checked("manifests", "install micromamba, which gets kubectl and helm from conda-forge");
+        return false;
+    }
+    assert!(installed.success(), "conda-forge.sh has failed; its messages are above");
+    true
 }
 
 fn tool(name: &str) -> PathBuf {
-    let path = root().join(TOOLS).join(name);
-    if !path.exists() {
-        let made = Command::new(root().join("cluster-tests/kube-tools.sh")).status().expect("a shell");
-        assert!(
-            made.success() && path.exists(),
-            "kube-tools.sh could not get {name}; its messages are above"
-        );
-    }
-    path
+    root().join("target/tools/kubectl-helm/bin").join(name)
+}
+
+/// The objects in a YAML file.
+pub fn parse(yaml: &str) -> Vec<Value> {
+    let objects: Vec<Value> = serde_saphyr::from_multiple(yaml).expect("YAML as kubectl and helm write it");
+    objects.into_iter().filter(|object| !object.is_null()).collect()
 }
 
 fn output(command: &mut Command) -> String {
@@ -93,11 +103,6 @@ impl Kustomize {
     }
 }
 
-/// The objects of the chat demo.
-pub fn chat() -> Vec<Value> {
-    kustomize(&root().join("deploy/examples/kubernetes-chat"))
-}
-
 fn kustomize(folder: &Path) -> Vec<Value> {
     parse(&output(Command::new(tool("kubectl")).arg("kustomize").arg(folder)))
 }
@@ -105,7 +110,9 @@ fn kustomize(folder: &Path) -> Vec<Value> {
 /// The objects that the chart renders, with additional arguments for `helm template`.
 pub fn helm(release: &str, args: &[&str]) -> Vec<Value> {
     let chart = root().join("deploy/helm/carillon");
-    parse(&output(Command::new(tool("helm")).args(["template", release]).arg(chart).args(args)))
+    parse(&output(
+        Command::new(tool("helm")).args(["template", "--skip-tests", release]).arg(chart).args(args),
+    ))
 }
 
 /// The objects of a parent chart with this `Chart.yaml`, which has the chart as a dependency.
@@ -113,7 +120,9 @@ pub fn helm_parent(release: &str, chart_yaml: &str, args: &[&str]) -> Vec<Value>
     let parent = tempfile::tempdir().expect("a temporary folder");
     copy(&root().join("deploy/helm/carillon"), &parent.path().join("charts/carillon"));
     fs::write(parent.path().join("Chart.yaml"), chart_yaml).expect("writes");
-    parse(&output(Command::new(tool("helm")).args(["template", release]).arg(parent.path()).args(args)))
+    parse(&output(
+        Command::new(tool("helm")).args(["template", "--skip-tests", release]).arg(parent.path()).args(args),
+    ))
 }
 
 /// The chart's error message if it rejects these arguments.
@@ -124,7 +133,8 @@ pub fn helm_refuses(args: &[&str]) -> Option<String> {
 /// Like [`helm_refuses`], for a release with any name.
 pub fn helm_refused(release: &str, args: &[&str]) -> Option<String> {
     let chart = root().join("deploy/helm/carillon");
-    let output = Command::new(tool("helm")).args(["template", release]).arg(chart).args(args).output();
+    let output =
+        Command::new(tool("helm")).args(["template", "--skip-tests", release]).arg(chart).args(args).output();
     let output = output.expect("helm runs");
     (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }

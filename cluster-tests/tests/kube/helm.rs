@@ -1,0 +1,105 @@
+//! The chart, through the real `helm`.
+
+use carillon_proto::resp::Value;
+
+use crate::{
+    load::Load,
+    namespace::wait_until,
+    overlays::Certifier,
+    pod::Pod,
+    program::{ours, run},
+    stage::{CPU_REQUEST, Stage, find, ok},
+};
+
+fn helm(stage: &Stage, args: &str) {
+    run(&mut stage.kube.command("helm", args), "").expect("helm succeeds");
+}
+
+/// `helm install` or `helm upgrade`.
+fn try_deploy(stage: &Stage, args: &str) -> Result<String, String> {
+    let args = format!("{args} --set resources.requests.cpu={CPU_REQUEST} carillon");
+    run(stage.kube.command("helm", &args).arg(ours("deploy/helm/carillon")), "")
+}
+
+#[track_caller]
+pub(crate) fn deploy(stage: &Stage, args: &str) -> Vec<Pod> {
+    try_deploy(stage, args).expect("helm succeeds");
+    stage.wait_for_rollout()
+}
+
+fn secrets(stage: &Stage) -> [String; 3] {
+    ["password", "cluster-secret", "admin-token"].map(|key| stage.secret(key))
+}
+
+#[test]
+fn an_upgrade_and_a_rollback_under_load_lose_nothing() {
+    let stage = Stage::with_volumes(3);
+    deploy(&stage, "install");
+    let (before, load) = (secrets(&stage), Load::start(&stage));
+    deploy(&stage, "upgrade --set podLabels.version=next");
+    helm(&stage, "rollback carillon");
+    stage.wait_for_rollout();
+    assert_eq!(stage.kube.gone().len(), 6, "each pod was replaced twice");
+    assert_eq!(secrets(&stage), before);
+    load.settle();
+    load.judge_graceful("a stopping node answers all received commands");
+    helm(&stage, "test carillon --logs");
+    stage.finish(0);
+}
+
+#[test]
+#[ignore = "./test.sh release runs it"]
+fn the_charts_test_uses_tls_and_fails_without_nodes() {
+    let stage = Stage::with_volumes(1);
+    let certifier = Certifier::new(find(&mut stage.kustomize.overlay("tls"), "Certificate").take());
+    stage.kube.apply(&[certifier.issue().0]);
+    deploy(&stage, "install --set replicas=1,expect=1,tls.secret=carillon-tls");
+    stage.service();
+    helm(&stage, "test carillon --logs");
+    stage.scale(0);
+    wait_until("the node is gone", || stage.pods().is_empty());
+    let failed = run(&mut stage.kube.command("helm", "test carillon"), "").expect_err("nothing answers");
+    assert!(failed.contains("Failed"), "{failed}");
+}
+
+/// "Scale up and down", and the end of "Full disk".
+#[test]
+fn helm_scales_and_takes_over_after_kubectl() {
+    let stage = Stage::with_volumes(5);
+    let first = deploy(&stage, "install");
+    assert_eq!(deploy(&stage, "upgrade --set replicas=5").len(), 5);
+    helm(&stage, "rollback carillon");
+    assert_eq!(stage.wait_for_rollout().len(), 3);
+
+    stage.scale(5);
+    stage.wait_for_rollout();
+    let conflict = try_deploy(&stage, "upgrade --set replicas=3").expect_err("kubectl owns the field");
+    assert!(conflict.contains(".spec.replicas"), "{conflict}");
+    assert_eq!(deploy(&stage, "upgrade --set replicas=3 --force-conflicts").len(), 3);
+
+    stage.kube.kubectl("delete statefulset carillon --cascade=orphan");
+    let adopted = deploy(&stage, "upgrade --set storage.size=2Gi");
+    assert!(adopted.iter().map(Pod::uid).eq(first.iter().map(Pod::uid)), "no pod was replaced");
+    stage.finish(0);
+}
+
+#[test]
+fn the_secret_outlasts_an_uninstall_and_secret_existing() {
+    let stage = Stage::with_volumes(3);
+    deploy(&stage, "install");
+    let before = secrets(&stage);
+    assert_eq!(stage.ask(&["set", "session", "x"]), ok());
+    helm(&stage, "uninstall carillon");
+    wait_until("all pods are gone", || stage.pods().is_empty());
+    deploy(&stage, "install");
+    assert_eq!(secrets(&stage), before);
+    assert_eq!(stage.ask(&["get", "session"]), Value::Bulk(b"x".to_vec()));
+
+    // As the chart 0.1.0 has created it.
+    stage.kube.kubectl("annotate secret carillon helm.sh/resource-policy-");
+    for _ in 0..2 {
+        deploy(&stage, "upgrade --set secret.existing=carillon");
+        assert_eq!(secrets(&stage), before);
+    }
+    stage.finish(0);
+}

@@ -1,0 +1,70 @@
+// In each application, a user at one server says numbers, and a user at another server counts them. For each line of input, waits
+// until a new number has crossed each application, and prints the counts as a line of JSON.
+//
+//   node users.mjs '[{"NAME": ["HOST:PORT", "HOST:PORT"]}, ...]'
+
+import { randomUUID } from 'node:crypto';
+import { statSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { createInterface } from 'node:readline';
+import { setTimeout as pause } from 'node:timers/promises';
+
+statSync('/run/carillon-kubernetes'); // Outside of the test's cluster, the addresses could lead anywhere.
+const { io } = createRequire(new URL('../../../compat/', import.meta.url))('socket.io-client');
+/** The chat accepts four requests a second. */
+const INTERVAL_MS = 300;
+const PATIENCE_MS = 90_000;
+
+async function enter(name, address, room) {
+  const socket = io(`http://${address}`, { transports: ['websocket'], forceNew: true });
+  socket.on('disconnect', (reason) => {
+    throw new Error(`a user of ${name} has lost its server: ${reason}`);
+  });
+  await socket.timeout(PATIENCE_MS).emitWithAck('enter', { name: 'user', rooms: [room] });
+  return socket;
+}
+
+/** Returns the function that counts. */
+async function converse([name, addresses], index) {
+  const room = `room-${index}`;
+  const [speaker, listener] = await Promise.all(addresses.map((address) => enter(name, address, room)));
+  const refused = new Set();
+  const heard = new Set();
+  const count = { sent: 0, twice: 0, reordered: 0, pauseMs: 0 };
+  let highest = 0;
+  let heardAt;
+
+  setInterval(() => {
+    const number = ++count.sent;
+    speaker.emit('say', { id: randomUUID(), room, text: String(number) }, ({ ok }) => ok || refused.add(number));
+  }, INTERVAL_MS);
+  listener.on('message', ({ text }) => {
+    const [number, now] = [Number(text), Math.round(performance.now())];
+    if (heard.has(number)) count.twice += 1;
+    else if (number < highest) count.reordered += 1;
+    heard.add(number);
+    highest = Math.max(highest, number);
+    count.pauseMs = Math.max(count.pauseMs, now - (heardAt ?? now));
+    heardAt = now;
+  });
+
+  return async () => {
+    const [{ sent }, start] = [count, performance.now()];
+    while (!(Math.max(...heard) > sent)) {
+      if (performance.now() - start > PATIENCE_MS) throw new Error(`no event has crossed ${name} for ${PATIENCE_MS} ms`);
+      await pause(100);
+    }
+    // From the first number that arrived: before it, the server may not have subscribed yet.
+    let lost = 0;
+    for (let number = Math.min(...heard); number < highest; number += 1) lost += Number(!heard.has(number) && !refused.has(number));
+    const result = { ...count, lost };
+    count.pauseMs = 0;
+    return [name, result];
+  };
+}
+
+const counters = await Promise.all(JSON.parse(process.argv[2]).flatMap(Object.entries).map(converse));
+for await (const _ of createInterface({ input: process.stdin })) {
+  console.log(JSON.stringify(Object.fromEntries(await Promise.all(counters.map((count) => count())))));
+}
+process.exit(0);
