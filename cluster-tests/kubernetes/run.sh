@@ -91,4 +91,4 @@ failed=0
 for cluster in "${clusters[@]}"; do
   wait "$cluster" || failed=1
 done
-exit "$failed"
+((failed == 0))
