@@ -29,6 +29,15 @@
 //! minority. The nodes can run in one process (`examples/embedded_cluster.rs`), or each in an instance of the
 //! application (`examples/embedded_chat.rs`). A secret can also be in memory: see [`Contents`].
 //!
+//! ```
+//! use carillon_broker::{Contents, Settings};
+//!
+//! let settings = Settings::default()
+//!     .cluster_secret_file("/run/secrets/cluster")
+//!     .password_file(Contents::new("correct horse battery staple"));
+//! assert!(!format!("{settings:?}").contains("horse"));
+//! ```
+//!
 //! # Stability
 //!
 //! The API on this page follows [semantic versioning](https://semver.org). For [`RunError`] and

@@ -153,7 +153,8 @@ macro_rules! settings {
         /// All settings of a node: fields to read them, and methods with the same names to change them.
         ///
         /// ```
-        /// use carillon_broker::config::Settings;
+        /// # use carillon_config as carillon_broker;
+        /// use carillon_broker::Settings;
         ///
         /// let settings = Settings::default()
         ///     .name("a")

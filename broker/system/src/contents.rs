@@ -19,15 +19,6 @@ use rustls::{
 ///
 /// Contents in memory are never shown: not by [`Debug`](fmt::Debug), not in descriptions of settings, not in
 /// errors.
-///
-/// ```
-/// use carillon_broker::{Contents, config::Settings};
-///
-/// let settings = Settings::default()
-///     .cluster_secret_file("/run/secrets/cluster")
-///     .password_file(Contents::new("correct horse battery staple"));
-/// assert!(!format!("{settings:?}").contains("horse"));
-/// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Contents(Source);
 
