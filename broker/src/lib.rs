@@ -6,12 +6,9 @@
 //! ```
 //! use carillon_broker::{Broker, Settings, client::Event};
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // Clients of other programs connect to 127.0.0.1:6379, operators to 127.0.0.1:9379.
 //! let settings = Settings::default().data_dir("/var/lib/chat");
-//! # let (data, any_port) = (tempfile::tempdir()?, ([127, 0, 0, 1], 0));
-//! # let settings = settings.data_dir(data.path()).client_addr(any_port).admin_addr(any_port);
+//! # carillon_doctests::with_settings(async |settings| {
 //! let broker = Broker::start(settings).await?;
 //!
 //! let mut news = broker.client().subscribe(["news"]).await?;
@@ -20,8 +17,7 @@
 //!     println!("{:?}", message.payload);
 //! }
 //! broker.shutdown().await?;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
 //! Several nodes form a cluster if each has a `name`, a `peer_addr`, the same `peers` and the same
@@ -59,7 +55,7 @@
 #[cfg(not(unix))]
 compile_error!("a Carillon node needs a Unix system: it uses Unix sockets and signals");
 
-/// Compiles the example of the page.
+/// Runs the example of the page.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/GETTING_STARTED.md")]
 struct GettingStarted;

@@ -23,14 +23,14 @@ use crate::{
 /// next server. Subscriptions continue and report what they may have missed. Publishes without a reply are repeated, other
 /// requests are not.
 ///
-/// ```no_run
-/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let client = carillon_client::Client::new("10.0.0.1:6379,10.0.0.2:6379")?;
+/// ```
+/// let nodes = "10.0.0.1:6379,10.0.0.2:6379";
+/// # carillon_doctests::with_node(async |nodes| {
+/// let client = carillon_client::Client::new(nodes)?;
 /// let receivers = client.publish("news", "hello").await?;
 /// let servers = client.request(["PUBSUB", "NUMSUB", "news"]).await?;
 /// # let _ = (receivers, servers);
-/// # Ok(())
-/// # }
+/// # Ok(()) });
 /// ```
 ///
 /// # Panics
@@ -188,8 +188,9 @@ impl Client {
 
     /// Builds a subscription. All subscriptions of a client share one connection.
     ///
-    /// ```no_run
-    /// # async fn example(client: carillon_client::Client) -> Result<(), carillon_client::ClientError> {
+    /// ```
+    /// # carillon_doctests::with_node(async |nodes| {
+    /// # let client = carillon_client::Client::new(nodes)?;
     /// use carillon_client::SlowReader;
     ///
     /// let subscription = client
@@ -201,8 +202,7 @@ impl Client {
     ///     .open()
     ///     .await?;
     /// # drop(subscription);
-    /// # Ok(())
-    /// # }
+    /// # Ok(()) });
     /// ```
     pub fn subscription(&self) -> SubscriptionBuilder {
         SubscriptionBuilder::new(self.clone(), &self.inner.settings)

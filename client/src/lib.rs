@@ -5,11 +5,12 @@
 //! and in order; with other servers after a [`Gap`] that reports what may be missing. If a
 //! publish has no reply, the client repeats it; it sends other requests once.
 //!
-//! ```no_run
+//! ```
 //! use carillon_client::{Client, Event};
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::new("10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379")?;
+//! let nodes = "10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379";
+//! # carillon_doctests::with_node(async |nodes| {
+//! let client = Client::new(nodes)?;
 //! let mut news = client.subscribe(["news"]).await?;
 //! let receivers = client.publish("news", "hello").await?;
 //! println!("{receivers} received it, in the whole cluster");
@@ -21,9 +22,9 @@
 //!         // The connection was lost, or is back, with nothing missed.
 //!         _ => {}
 //!     }
+//! # break;
 //! }
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 //!
 //! # Lost connections
@@ -92,7 +93,7 @@ mod subscription;
 mod tls;
 mod transport;
 
-/// The example of the README is compiled.
+/// Runs the example of the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -7,26 +7,26 @@
 //! messages may be missing, it reports that: see [`on_gap`](CarillonDriver::on_gap) and
 //! [`on_end`](CarillonDriver::on_end).
 //!
-//! ```no_run
+//! ```
 //! use carillon_client::Client;
 //! use carillon_socketioxide::{CarillonAdapter, CarillonDriver};
 //! use socketioxide::{SocketIo, adapter::Adapter, extract::SocketRef};
 //! use socketioxide_redis::{RedisAdapterConfig, RedisAdapterCtr};
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! async fn on_connect<A: Adapter>(socket: SocketRef<A>) {
 //!     socket.join("lobby");
 //! }
 //!
+//! let nodes = "10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379";
+//! # carillon_doctests::with_node(async |nodes| {
 //! // Or `broker.client()`, of a node in this process.
-//! let client = Client::new("10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379")?;
+//! let client = Client::new(nodes)?;
 //! let driver = CarillonDriver::new(client);
 //! let adapter = RedisAdapterCtr::new_with_driver(driver, RedisAdapterConfig::default());
 //! let (layer, io) = SocketIo::builder().with_adapter::<CarillonAdapter<_>>(adapter).build_layer();
 //! io.ns("/", on_connect).await?;
 //! # let _ = layer;
-//! # Ok(())
-//! # }
+//! # Ok(()) });
 //! ```
 
 use std::{
