@@ -38,18 +38,6 @@ nextest() {
   cargo nextest run "${debug_build[@]}" "$@"
 }
 
-# Installs a tool from conda-forge. Without micromamba it records a skip and returns false.
-has_tool() {
-  local status=0
-  cluster-tests/conda-forge.sh "$1" || status=$?
-  case $status in
-    0) return 0 ;;
-    69) cluster-tests/not-checked.sh "$1" 'install micromamba, which gets it from conda-forge' || exit ;;
-    *) exit "$status" ;;
-  esac
-  return 1
-}
-
 left_to_release() {
   [[ $parts == *' release '* ]] || cluster-tests/not-checked.sh "$1" "$2: run ./test.sh release"
 }
@@ -70,9 +58,9 @@ need_for_cluster() {
   need faketime faketime
   need nft nftables
   need prometheus prometheus
-  # Here, so that no test waits for a download. The tests record their own skips.
-  cluster-tests/conda-forge.sh redis || [[ $? == 69 ]]
-  cluster-tests/conda-forge.sh valkey || [[ $? == 69 ]]
+  # Here, so that no test waits for a download.
+  has_tool redis || true
+  has_tool valkey || true
 }
 
 need_for_clients() {

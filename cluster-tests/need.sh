@@ -27,3 +27,15 @@ install_packages() {
   # RUNLEVEL=1: installing a server package must not start the server, for instance on Redis's own port.
   "${root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "$@"
 }
+
+# Installs a tool from conda-forge. Without micromamba it records a skip and returns false. Call it in the root of the checkout.
+has_tool() {
+  local status=0
+  cluster-tests/conda-forge.sh "$1" || status=$?
+  case $status in
+    0) return 0 ;;
+    69) cluster-tests/not-checked.sh "$1" 'install micromamba, which gets it from conda-forge' || exit ;;
+    *) exit "$status" ;;
+  esac
+  return 1
+}

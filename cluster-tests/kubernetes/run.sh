@@ -18,13 +18,10 @@ skip() {
 }
 
 install_programs() {
-  local name
   [[ $(id -u) == 0 ]] || skip 'needs root'
   unshare --net --mount --pid --cgroup --fork true || skip 'needs permission to create namespaces'
   [[ -d /proc/sys/net/bridge ]] || skip 'needs a module of the kernel: modprobe br_netfilter'
-  for name in kubectl-helm kubernetes; do
-    cluster-tests/conda-forge.sh "$name" || { (($? == 69)) && skip 'install micromamba, which gets it from conda-forge'; exit 1; }
-  done
+  has_tool kubernetes && has_tool kubectl-helm || exit 0
   need buildah buildah
   need iptables iptables
   need openssl openssl

@@ -9,10 +9,7 @@ use std::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::not_checked;
-
-/// The exit code of `conda-forge.sh` without `micromamba`.
-const UNAVAILABLE: i32 = 69;
+use crate::conda_forge;
 
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -20,14 +17,7 @@ fn root() -> &'static Path {
 
 /// Installs `kubectl` and `helm`, which the rest of this module needs. Records a skip where that is impossible.
 pub fn has_tools() -> bool {
-    let installed = Command::new(root().join("cluster-tests/conda-forge.sh")).arg("kubectl-helm").status();
-    let installed = installed.expect("a shell");
-    if installed.code() == Some(UNAVAILABLE) {
-        not_checked("manifests", "install micromamba, which gets kubectl and helm from conda-forge");
-        return false;
-    }
-    assert!(installed.success(), "conda-forge.sh has failed; its messages are above");
-    true
+    conda_forge("kubectl-helm").is_some()
 }
 
 fn tool(name: &str) -> PathBuf {

@@ -3,13 +3,9 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use carillon_cluster_tests::{Server, not_checked};
-
-/// The exit code of `conda-forge.sh` without micromamba.
-const EX_UNAVAILABLE: i32 = 69;
+use carillon_cluster_tests::{Server, conda_forge};
 
 /// As `escape_ascii` writes them.
 pub(crate) fn escape_quotes(text: &str) -> String {
@@ -37,13 +33,7 @@ impl Reference {
 
     fn newer(name: &'static str) -> Option<Self> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let status = Command::new(folder.join("conda-forge.sh")).arg(name).status().expect("the script runs");
-        if status.code() == Some(EX_UNAVAILABLE) {
-            not_checked("newer-servers", &format!("install micromamba, which gets {name} from conda-forge"));
-            return None;
-        }
-        assert!(status.success(), "{name} cannot be installed");
-        let binary = folder.join(format!("../target/tools/{name}/bin/{name}-server"));
+        let binary = conda_forge(name)?.join(format!("{name}-server"));
         let mut reference = Self { name, is_newer: true, binary, ..Self::default() };
         let list = fs::read_to_string(folder.join("newer-servers.txt")).expect("the list of differences");
         for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -7,13 +7,13 @@ use super::{DeadHost, audience::Audience};
 use crate::{namespace::wait_until, stage::Stage};
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
-    KillProcess,
-    KillPod,
-    KillHost,
+enum Victim {
+    Process,
+    Pod,
+    Host,
 }
 
-/// Each round has each fault once, at a random node.
+/// Each round kills one victim of each kind, at a random node.
 #[test]
 fn users_miss_no_event_while_pods_and_hosts_die() {
     let rounds =
@@ -23,20 +23,20 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
         "CARILLON_TEST_SEED={seed} CARILLON_CHAOS_ROUNDS={rounds} cluster-tests/kubernetes/run.sh chaos"
     );
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut faults = [Fault::KillProcess, Fault::KillPod, Fault::KillHost].repeat(rounds);
-    random.shuffle(&mut faults);
+    let mut victims = [Victim::Process, Victim::Pod, Victim::Host].repeat(rounds);
+    random.shuffle(&mut victims);
 
     let stage = Stage::install("three-zones");
     let mut audience = Audience::start(&stage);
-    for fault in faults {
+    for victim in victims {
         let ordinal = random.usize(..3);
         let pod = stage.pod(ordinal);
-        eprintln!("{fault:?}: {} on {}", pod.name(), pod.host());
+        eprintln!("killing the {victim:?} of {} on {}", pod.name(), pod.host());
         let mut host = None;
-        match fault {
-            Fault::KillProcess => pod.signal(Signal::KILL),
-            Fault::KillPod => stage.kube.kill(std::slice::from_ref(&pod)),
-            Fault::KillHost => host = Some(DeadHost::kill(&stage, pod.host())),
+        match victim {
+            Victim::Process => pod.signal(Signal::KILL),
+            Victim::Pod => stage.kube.kill(std::slice::from_ref(&pod)),
+            Victim::Host => host = Some(DeadHost::kill(&stage, pod.host())),
         }
         let pauses: Vec<_> =
             audience.count().into_iter().map(|(name, count)| (name, count.pause_ms)).collect();
