@@ -42,6 +42,8 @@ async function serve(key, library) {
   const clients = await library();
   const http = createServer();
   const io = new Server(http, { adapter: createAdapter(...clients, { key }) });
+  // A namespace subscribes. node-redis rejects that when the connection is lost, which ended the process.
+  if (key.startsWith('node-redis')) setInterval(() => io.of(`/${Date.now()}`), 2_000);
   io.on('connection', (socket) => {
     socket.on('enter', ({ rooms }, acknowledge) => {
       socket.join(rooms);
