@@ -49,6 +49,6 @@ join_cgroup() {
 remove_cgroup() {
   local folder
   for folder in $(cgroup_folders "$1"); do
-    [[ ! -d $folder ]] || find "$folder" -depth -type d -exec rmdir {} + || return
+    [[ ! -d $folder ]] || find "$folder" -depth -type d -exec rmdir {} + || return 1
   done
 }

@@ -44,7 +44,8 @@ start_cluster() {
   local name=carillon-$$-$1
   mkdir "$work/$1"
   # A clean environment: the proxies and the cluster of the user must stay outside.
-  setpriv --pdeathsig KILL env --ignore-environment PATH="$PATH" TERM="${TERM:-}" STATE="$work/$1" IMAGES="$work/images" \
+  setpriv --pdeathsig KILL env --ignore-environment --default-signal=INT,QUIT \
+    PATH="$PATH" TERM="${TERM:-}" STATE="$work/$1" IMAGES="$work/images" \
     CARILLON_TEST_SEED="${CARILLON_TEST_SEED:-}" CARILLON_CHAOS_ROUNDS="${CARILLON_CHAOS_ROUNDS:-}" \
     "$here/isolate.sh" "$name" "$here/cluster.sh" "${@:2}" <&0 &
   clusters[$name]=$!
@@ -66,6 +67,8 @@ build_scenarios() {
 [[ -x $CARILLON_BIN ]] || { echo "there is no $CARILLON_BIN: run cargo build --release" >&2; exit 64; }
 install_programs
 if [[ ${1:-} != exec ]]; then
+  # Otherwise one cluster would take the terminal, and with it Ctrl-C.
+  exec < /dev/null
   cluster-tests/compat/install.sh
   scenarios=$(build_scenarios)
 fi
