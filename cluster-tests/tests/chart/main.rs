@@ -240,10 +240,10 @@ fn the_chart_creates_a_secret_or_uses_an_existing_one() {
     if !has_tools() {
         return;
     }
-    let made = by_name(helm("carillon", &["--set", "secret.previousClusterSecret=old"]));
+    let made = by_name(helm("carillon", &["--set", "secret.previousClusterSecret=the-secret-of-last-year"]));
     let keys = &made[&("Secret".into(), "carillon".into())]["data"];
     assert!(keys["cluster-secret"].is_string());
-    assert_eq!(keys["previous-cluster-secret"], "old");
+    assert_eq!(keys["previous-cluster-secret"], "the-secret-of-last-year");
     let given = helm("carillon", &["--set", "secret.existing=ours"]);
     assert!(given.iter().all(|object| object["kind"] != "Secret"));
     let text = serde_json::to_string(&given).expect("JSON");
@@ -326,6 +326,7 @@ fn the_chart_rejects_invalid_values() {
         ("nameOverride=a-name-that-is-too-long-after-that-of-the-release", "more than 50 characters"),
         ("replicas=2", "replicas is below expect"),
         ("secret.clusterSecret=short", "does not match pattern"),
+        ("secret.previousClusterSecret=short", "does not match pattern"),
         ("settings.shard=2", "additional properties 'shard' not allowed"),
         ("settings.drain-ms=2", "additional properties 'drain-ms' not allowed"),
         ("settings.shards=100", "64"),
