@@ -1,5 +1,5 @@
-# Spreads the nodes evenly over at least three hosts, so that no host has a majority. A pod waits if it would otherwise have to share
-# one of two hosts.
+# Spreads the nodes evenly over at least three hosts, so that no host has a majority. A pod waits if it would otherwise
+# share one of two hosts.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
