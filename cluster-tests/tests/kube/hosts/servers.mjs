@@ -40,6 +40,7 @@ for (const number of [1, 2, 3]) {
 
 async function serve(key, library) {
   const clients = await library();
+  for (const client of clients) client.setMaxListeners(0);
   const http = createServer();
   const io = new Server(http, { adapter: createAdapter(...clients, { key }) });
   // A namespace subscribes. node-redis rejects that when the connection is lost, which ended the process.
