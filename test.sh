@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs every check and every test, or only the parts that you name. Ends with the list of what it has not checked.
+# Runs the checks for a change, or only the parts that you name. Ends with the list of what it has not checked.
 set -euo pipefail
 cd "$(dirname "$0")"
 . cluster-tests/need.sh
@@ -8,7 +8,7 @@ export CARILLON_BIN="$PWD/target/release/carillon"
 # Incremental compilation helps the next build, and slows the first one down. Used if you have used it in this target folder.
 compgen -G 'target/debug/incremental/*' > /dev/null || export CARGO_INCREMENTAL=0
 
-usage='./test.sh           every part but release: about 45 minutes on two cores from an empty target folder
+usage='./test.sh           the part usual: under 45 minutes on two cores from an empty target folder
 ./test.sh PART...   only these:
 
   quick       format, linters, type checks, clippy, unit tests, doctests, 20 seeds; needs no root and no apt
@@ -20,12 +20,17 @@ usage='./test.sh           every part but release: about 45 minutes on two cores
   deploy      manifests, chart, systemd unit, compose.yaml
   kubernetes  manifests, chart and runbooks on a real Kubernetes
   packages    the packages of a release, each installed in an empty folder
-  everything  all of the above
-  release     what takes too long for every change: more seeds, clients, upgrades and scenarios on Kubernetes'
+  usual       quick, then most of the above
+  release     all that usual leaves out: browser, packages, long tests, more seeds, clients, upgrades and Kubernetes'
 
 # All packages are built together in every part: another selection would build their dependencies with other features. The only
 # default feature is jemalloc, which takes minutes to compile. The release binary under test has it.
 debug_build=(--workspace --no-default-features --locked)
+
+# Filters of nextest.
+quick_tests='kind(lib) | binary(tidy)'
+long_tests="test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/)"
+left_out='none()'
 
 # ---- Tools
 
@@ -152,7 +157,7 @@ instructions() {
 
 simulation() {
   step 'simulation'
-  nextest -E 'binary(simulation)' --test-threads num-cpus
+  nextest -E "binary(simulation) - ($left_out)" --test-threads num-cpus
   left_to_release long-tests 'seeds 50 to 199 of the simulation'
 }
 
@@ -186,20 +191,21 @@ real_clients() {
   step "real clients: $1"
   COMPAT_CLIENTS=$1 cluster-tests/compat/run.sh
   COMPAT_CLIENTS=$1 node cluster-tests/compat/report.mjs --check docs/COMPATIBILITY.md
-  [[ $1 == all ]] || left_to_release client-variants "Socket.IO's adapters with older clients and their other protocol"
+  [[ $1 == all ]] || left_to_release client-variants 'older clients for Node.js, their other protocol, Sentinel and Cluster, the bridge'
 }
 
 manifests() {
   step 'manifests and chart'
   deploy/check.sh
+}
+
+without_kubernetes() {
   step 'the unit under a systemd, and compose.yaml'
   cluster-tests/systemd/run.sh
   cluster-tests/compose/run.sh
 }
 
 # ---- Parts
-
-quick_tests='kind(lib) | binary(tidy)'
 
 quick() {
   static_checks
@@ -254,6 +260,7 @@ browser() {
 deploy() {
   release_build
   manifests
+  without_kubernetes
   nextest -E 'binary(chart)'
 }
 
@@ -279,7 +286,8 @@ packages() {
 }
 
 # The steps of the parts above, in an order that keeps two cores busy: most tests wait, and compilers and the simulation do not.
-everything() {
+usual() {
+  local left_out=$long_tests
   need c++ g++
   in_background 19 release_build
   quick
@@ -287,32 +295,34 @@ everything() {
   need_for_cluster
   need_for_clients
   need valgrind valgrind
-  need chromium chromium
-  need buildah buildah
   dependencies
   test_build
   wait_for_background
 
-  in_background 19 last_release_build documentation instructions simulation oldest_rust
+  in_background 19 last_release_build instructions simulation oldest_rust
   step 'integration tests'
-  nextest -E "not ($quick_tests | binary(simulation))"
-  in_background 0 manifests chaos
-  browser
+  nextest -E "not ($quick_tests | binary(simulation) | $left_out)"
+  in_background 0 chaos manifests
   upgrade
   node_client
-  packages
-  wait_for_background
-
-  # Each of these needs both cores.
   real_clients main
   kubernetes
+  wait_for_background
+
+  left_to_release long-tests 'those of cluster-tests/long-tests.txt'
+  left_to_release other-parts 'the parts browser and packages, cargo doc, the unit under systemd, compose.yaml'
 }
 
 release() {
   need_for_cluster
   need_for_clients
   release_build
+  documentation
+  without_kubernetes
+  browser
+  packages
   step 'long tests'
+  nextest -E "$long_tests"
   # Every test with #[ignore], but those that upgrade.sh and compat/run.sh prepare and run.
   nextest --run-ignored only --test-threads num-cpus \
     -E 'not (test(rolling_upgrade) | test(keys_follow_the_first_rules) | test(ioredis_clients))'
@@ -338,11 +348,11 @@ finish() {
   rm "$CARILLON_NOT_CHECKED"
 }
 
-[[ $# -gt 0 ]] || set -- everything
+[[ $# -gt 0 ]] || set -- usual
 parts=" $* "
 for part in "$@"; do
   case $part in
-    quick | lint | unit | cluster | clients | browser | deploy | kubernetes | packages | everything | release) ;;
+    quick | lint | unit | cluster | clients | browser | deploy | kubernetes | packages | usual | release) ;;
     -h | --help)
       echo "$usage"
       exit
