@@ -87,7 +87,9 @@ impl Bridge {
         let addresses = Each::new(|side| std::mem::take(&mut given[side as usize]));
         let network = Arc::new(settings.network.clone());
         let clients = Each::new(|side| {
-            Client::with(addresses[side].clone(), Arc::clone(&network) as _, ClientSettings::default())
+            let mut settings = ClientSettings::default();
+            settings.connection.silence_time_max = writer::SILENCE_TIME_MAX;
+            Client::with(addresses[side].clone(), Arc::clone(&network) as _, settings)
         });
         Self { shared: Arc::new(Shared::new(addresses, clients, settings)) }
     }

@@ -18,8 +18,9 @@ use crate::{
 /// Pause between attempts to connect.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// A server that is silent for this long counts as lost. Messages wait meanwhile.
-const SILENCE_TIME_MAX: Duration = Duration::from_secs(5);
+/// A server that is silent for this long counts as lost. Messages wait meanwhile, so it must be well below
+/// `BridgeSettings::waiting_time_max`.
+pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Replies that wait to be read. The connection has a lower limit for requests in flight.
 const REPLIES_MAX: usize = 4096;

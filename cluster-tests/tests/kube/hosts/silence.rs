@@ -83,6 +83,7 @@ fn clients_leave_a_dead_host_and_the_runbook_moves_its_pod() {
     for (name, count) in &counts {
         eprintln!("{name}: paused for {} ms, lost {} of {} events", count.pause_ms, count.lost, count.sent);
     }
+    assert_eq!(counts["bridge"].lost, 0, "the bridge noticed the dead host after its messages had expired");
     for (name, count) in &counts {
         let pause = Duration::from_millis(count.pause_ms);
         assert!(pause > Duration::from_secs(1), "{name} was not connected to that host");
