@@ -68,13 +68,16 @@ impl Presence {
 
     /// An own beat came back: the broker delivers what this bridge publishes.
     pub(crate) fn hear_back(&mut self, side: Side, now: Instant) {
+        // Other bridges have not heard this one either, so it must wait for them like a new one.
+        if now.saturating_duration_since(self.heard_back[side]) >= OWN_SILENCE {
+            self.connected[side].1 = now;
+        }
         self.heard_back[side] = now;
     }
 
     pub(crate) fn set_connected(&mut self, side: Side, is_connected: bool, now: Instant) {
         if self.connected[side].0 != is_connected {
             self.connected[side] = (is_connected, now);
-            self.heard_back[side] = now;
         }
     }
 
@@ -279,5 +282,19 @@ mod tests {
         {
             assert_eq!(Beat::parse(wrong.as_bytes()), None, "{wrong}");
         }
+    }
+
+    /// Two bridges had subscribed again while their beats still went to a dead host. Both published.
+    #[test]
+    fn a_new_subscription_does_not_prove_that_beats_arrive() {
+        let start = Instant::now();
+        let mut presence = Presence::new(1, start);
+        let subscribed = start + OWN_SILENCE;
+        Side::BOTH.into_iter().for_each(|side| presence.set_connected(side, true, subscribed));
+        let heard = subscribed + SILENCE;
+        assert_eq!(presence.role(heard), Role::Candidate);
+        Side::BOTH.into_iter().for_each(|side| presence.hear_back(side, heard));
+        assert_eq!(presence.role(heard), Role::Candidate);
+        assert_eq!(presence.role(heard + SILENCE), Role::Active);
     }
 }
