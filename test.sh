@@ -61,7 +61,6 @@ announce_installations() {
 need_for_cluster() {
   need redis-server redis-server
   need faketime faketime
-  need nft nftables
   need prometheus prometheus
   # Here, so that no test waits for a download.
   has_tool redis || true
