@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 case ${1:-} in
   kubectl-helm) packages=(kubernetes-client=1.34 kubernetes-helm=4) ;;
-  kubernetes) packages=(kubernetes-server=1.34 kubernetes-node=1.34 etcd coredns runc cni-plugins) ;;
+  kubernetes) packages=(kubernetes-server=1.34 kubernetes-node=1.34 etcd coredns runc cni-plugins jq) ;;
   redis) packages=(redis-server=8.8) ;;
   valkey) packages=(valkey-server=9.1) ;;
   cargo-deny) packages=(cargo-deny) ;;
