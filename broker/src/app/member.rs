@@ -247,6 +247,8 @@ impl MemberNode {
         if let Some(cluster) = &cluster {
             cluster.drain().await;
         }
+        // Another thread closes the port. Until then, a disconnected client could come straight back.
+        let _ = self.port.subscribe().wait_for(|is_open| !*is_open).await;
         self.node.close_clients(over).await;
         if cluster.is_some() && self.node.clients() > 0 {
             // They do not read their last replies. Their later publishes must get no reply: subscribers that

@@ -153,12 +153,7 @@ async fn three_nodes_in_one_process_form_a_cluster_and_any_may_stop() {
     }
 }
 
-/// Leases were extended on the program's runtime.
-#[tokio::test]
-async fn a_program_that_blocks_its_runtime_keeps_its_lease() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let settings = common::cluster(1, folder.path()).expect("free ports").remove(0);
-    let lease = Duration::from_millis(settings.lease_ms);
+async fn member_with_client(settings: Settings) -> (Broker, TcpStream) {
     let node = Broker::start(settings).await.expect("starts");
     tokio::time::timeout(PATIENCE, node.ready()).await.expect("in time").expect("is in the view");
     let addr = node.client_addr().expect("a port without TLS");
@@ -167,12 +162,37 @@ async fn a_program_that_blocks_its_runtime_keeps_its_lease() {
         expect(&mut client, "PING\r\n", "+PONG\r\n");
         client
     });
-    let mut client = connecting.await.expect("no panic");
+    (node, connecting.await.expect("no panic"))
+}
+
+/// Leases were extended on the program's runtime.
+#[tokio::test]
+async fn a_program_that_blocks_its_runtime_keeps_its_lease() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let settings = common::cluster(1, folder.path()).expect("free ports").remove(0);
+    let lease = Duration::from_millis(settings.lease_ms);
+    let (node, mut client) = member_with_client(settings).await;
     let start = Instant::now();
     while start.elapsed() < 2 * lease {
         expect(&mut client, "PUBLISH c hello\r\n", ":0\r\n");
         expect(&mut client, "SET k v\r\n", "+OK\r\n");
     }
+    drop(client);
+    node.shutdown().await.expect("ends in order");
+}
+
+/// A client that reconnected at once came back to the stopping node, and was disconnected again.
+#[tokio::test]
+async fn a_stopping_member_closes_its_port_before_its_first_client() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let settings = common::cluster(1, folder.path()).expect("free ports").remove(0);
+    let (node, mut client) = member_with_client(settings).await;
+    let addr = node.client_addr().expect("a port without TLS");
+    node.stop();
+    // This blocks the runtime that has the port, and the other threads go on.
+    client.set_read_timeout(Some(Duration::from_secs(1))).expect("a timeout");
+    let is_closed = client.read(&mut [0; 1]).is_ok();
+    assert!(!(is_closed && TcpStream::connect(addr).is_ok()), "the disconnected client can come back");
     drop(client);
     node.shutdown().await.expect("ends in order");
 }

@@ -1,6 +1,6 @@
 //! Nodes of two builds in one cluster. `upgrade.sh` builds the other one.
 
-use std::path::PathBuf;
+use std::{ops::Range, path::PathBuf, time::Instant};
 
 use carillon_cluster_tests::{
     Cluster, ClusterSettings, carillon_binary,
@@ -9,9 +9,14 @@ use carillon_cluster_tests::{
 
 /// Replaces the binary of every node, one after the other, under load. While both builds are running, one
 /// node of each is killed and restarted; the leader, if it still runs the old build.
-fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) {
+///
+/// Returns, for each node, the time from its SIGTERM to its exit.
+fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) -> Vec<Range<Instant>> {
+    let mut stopping = Vec::new();
     for index in scenario.all() {
+        let signalled = Instant::now();
         assert_eq!(scenario.cluster.nodes[index].terminate(), Some(0), "SIGTERM ends with success");
+        stopping.push(signalled..Instant::now());
         scenario.cluster.wait_until_serving(&scenario.others(&[index]));
         scenario.healthy_but(index);
         scenario.cluster.nodes[index].binary = binary.cloned();
@@ -30,6 +35,7 @@ fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) {
             }
         }
     }
+    stopping
 }
 
 /// Upgrades to the build under test, and downgrades again.
@@ -51,12 +57,14 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
     // Up to version 0.1.0, nodes can fence themselves if the founder restarts within three eviction times of the cluster's formation.
     scenario.work_for(4 * scenario.cluster.settings.eviction);
-    roll(&mut scenario, None);
+    let previous_stopping = roll(&mut scenario, None);
     roll(&mut scenario, Some(&previous));
     let after = scenario.cluster.status(0).expect("answers");
     assert_eq!((after.node, after.cluster_id), (before.node, before.cluster_id), "it is who it was");
     let start = scenario.start;
-    let (_cluster, history) = scenario.finish();
+    let (_cluster, mut history) = scenario.finish();
+    // Up to version 0.1.0, a stopping node can accept a client that it has just disconnected.
+    history.subscriptions.retain(|one| !previous_stopping[one.node].contains(&one.asked));
     // In each direction, the two subscribers of each node once, and those of two nodes that were killed.
     assert_closed(&history, 2 * (3 + 2) * 2, start, "only clients of nodes that went were disconnected");
 }
