@@ -196,6 +196,11 @@ export class Connection {
     waiting.answered('OK');
   }
 
+  /** Whether the last PING has no reply. Also valid after the end. */
+  get hasOpenPing(): boolean {
+    return this.#pingedAt !== undefined;
+  }
+
   /** Sends a PING to detect a dead server and to measure the lag. */
   #check(): void {
     const { silenceMsMax, lagMsMax } = this.#settings;

@@ -19,6 +19,9 @@ export class Dialer {
   readonly #failures = new Set<string>();
   /** The last addresses of each name, for use while DNS fails. */
   readonly #resolved = new Map<Address, Address[]>();
+  /** Lookups without a result. They cannot be cancelled, and the application's own wait behind them: so each name has only one. */
+  readonly #lookups = new Map<Address, Promise<void>>();
+  #previous: Connection | undefined;
   /** Number of servers in the last round. */
   servers = 1;
 
@@ -53,6 +56,7 @@ export class Dialer {
         const connection = await Promise.race([...attempts, ...stagger]);
         if (!connection) continue;
         this.#failures.delete(connection.server);
+        this.#previous = connection;
         // Another attempt may succeed at the same time.
         for (const attempt of attempts)
           void attempt.then((other) => other !== connection && other?.close(new CarillonError('CLOSED', 'another server was faster')));
@@ -73,17 +77,26 @@ export class Dialer {
     this.#failures.add(server);
   }
 
+  /** A late answer serves the next round. */
+  #lookUp(address: Address): Promise<void> {
+    const done = lookup(address.host, { all: true })
+      .then((all) => all.map(({ address: host }) => ({ ...address, host })))
+      .then((addresses) => void this.#resolved.set(address, addresses))
+      .finally(() => this.#lookups.delete(address));
+    this.#lookups.set(address, done);
+    return done;
+  }
+
   /** Servers in the order in which to try them. */
   async #candidates(): Promise<{ candidates: Address[]; errors: string[] }> {
     const errors: string[] = [];
     const resolve = async (address: Address) => {
       if (address.path !== undefined || address.inside) return [address];
       try {
-        // A DNS server can die with the host of a node. A late answer serves the next round.
-        const waitMs = this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
+        // A DNS server can have died with a silent host. Otherwise the name may have moved, and its answer is worth the wait.
+        const waitMs = this.#previous?.hasOpenPing && this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
         const late = pause(waitMs, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
-        const found = lookup(address.host, { all: true }).then((all) => all.map(({ address: host }) => ({ ...address, host })));
-        await Promise.race([found.then((addresses) => this.#resolved.set(address, addresses)), late]);
+        await Promise.race([this.#lookups.get(address) ?? this.#lookUp(address), late]);
       } catch (error) {
         errors.push(`cannot resolve ${address.host}: ${textOf(error)}`);
       }

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import dns from 'node:dns/promises';
 import net from 'node:net';
 import { after, before, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { parseAddresses } from '../dist/address.js';
 import { Dialer } from '../dist/dialer.js';
@@ -30,11 +31,25 @@ test('a socket without an answer does not hold up its address', { timeout }, asy
   assert.equal(silent.filter((socket) => socket.destroyed).length, 2);
 });
 
-test('a silent DNS server does not hold up a reconnect', { timeout }, async (t) => {
+test('a silent DNS server holds up no reconnect after a silent host, and gets only one question', { timeout }, async (t) => {
+  const lookup = t.mock.method(dns, 'lookup', async () => [{ address: '127.0.0.1' }]);
+  const dialer = new Dialer(parseAddresses(`localhost:${broker.port}`, settings), { ...settings, silenceMsMax: 2000 });
+  let connection = await dialer.connect(t.signal);
+  lookup.mock.mockImplementation(() => new Promise(() => {}));
+  for (let round = 0; round < 2; round++) {
+    process.kill(broker.pid, 'SIGSTOP');
+    await connection.ended;
+    process.kill(broker.pid, 'SIGCONT');
+    connection = await dialer.connect(t.signal);
+  }
+  connection.close(new Error('the test has ended'));
+  assert.equal(lookup.mock.callCount(), 2);
+});
+
+test('a reconnect follows a name that has moved, also if DNS is slow', { timeout }, async (t) => {
   const lookup = t.mock.method(dns, 'lookup', async () => [{ address: '127.0.0.1' }]);
   const dialer = new Dialer(parseAddresses(`localhost:${broker.port}`, settings), settings);
   await reaches(dialer, t);
-  lookup.mock.mockImplementation(() => new Promise(() => {}));
-  await reaches(dialer, t);
-  assert.equal(lookup.mock.callCount(), 2);
+  lookup.mock.mockImplementation(() => pause(600, [{ address: '127.0.0.2' }]));
+  await assert.rejects(reaches(dialer, t), /cannot connect to 127\.0\.0\.2/);
 });
