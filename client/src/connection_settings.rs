@@ -21,9 +21,10 @@ pub struct ConnectionSettings {
     /// lost SYN (1 s, then 2 s) and a slow DNS server.
     pub connect_time_max: Duration,
     /// How long a server may be silent before the connection counts as lost. The client sends a PING after
-    /// half of this time. It also limits how long a request waits for a server that no longer answers. At
-    /// least 100 ms. Default: 10 seconds, which is shorter than the timeout of most load balancers and longer
-    /// than a server's slowest command.
+    /// half of this time, or each second while messages arrive, and gives up after another half of silence.
+    /// It also limits how long a request waits for a server that no longer answers. At least 100 ms. Default:
+    /// 10 seconds, which is shorter than the timeout of most load balancers and longer than a server's
+    /// slowest command.
     pub silence_time_max: Duration,
     /// Longest reply or message, in bytes, plus about 32 bytes for each element of an array. Default: 512
     /// MiB, Redis's limit for a string.

@@ -88,7 +88,10 @@ impl Bridge {
         let network = Arc::new(settings.network.clone());
         let clients = Each::new(|side| {
             let mut settings = ClientSettings::default();
-            settings.connection.silence_time_max = writer::SILENCE_TIME_MAX;
+            // Carillon resumes a subscription. Giving up a Redis that only stalls would lose messages.
+            if side == Side::To {
+                settings.connection.silence_time_max = writer::SILENCE_TIME_MAX;
+            }
             Client::with(addresses[side].clone(), Arc::clone(&network) as _, settings)
         });
         Self { shared: Arc::new(Shared::new(addresses, clients, settings)) }

@@ -147,6 +147,16 @@ async fn messages_wait_for_a_broker_that_restarts() {
     bridge.process.errors_until(&["may not have crossed", "from"]);
 }
 
+#[tokio::test]
+async fn a_redis_that_stalls_for_four_seconds_keeps_the_subscription() {
+    let (redis, carillon) = (Server::redis_with(&["--enable-debug-command", "yes"]), Server::carillon(&[]));
+    let bridge = Bridge::active(&redis, &carillon);
+    let at_carillon = client(&carillon).psubscribe(["news.*"]).await.expect("may");
+    assert_eq!(Wire::connect(redis.addr).ask(&["DEBUG", "SLEEP", "4"]), Value::Simple("OK".into()));
+    tokio::join!(publish(&redis, "a", 0..20, Duration::ZERO), hear_all(at_carillon, 1, 20));
+    assert_eq!(bridge.lost(), "");
+}
+
 /// The value of PUBSUB NUMSUB or SHARDNUMSUB.
 fn subscribers(server: &Server, what: &str, channel: &str) -> i64 {
     match Wire::connect(server.addr).ask(&["pubsub", what, channel]) {
