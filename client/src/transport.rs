@@ -1,9 +1,9 @@
 //! Creates streams to servers: TCP, TLS, Unix sockets, or custom ones.
 
-use std::{fmt, future::Future, io, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use tokio::{
-    net::{TcpStream, UnixStream},
+    net::{TcpStream, UnixStream, lookup_host},
     task::JoinSet,
     time::sleep,
 };
@@ -11,10 +11,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Endpoint, Socket, Tls};
 
-/// After this time without an answer from the host, another socket tries the same address.
+/// After this time without an answer from the host, another socket tries.
 const REDIAL: Duration = Duration::from_millis(250);
 
-/// Limit for the sockets that try one address at the same time.
+/// Limit for the sockets that try one server at the same time.
 const SOCKETS_MAX: usize = 12;
 
 /// A stream that is being opened. Dropping it cancels that.
@@ -95,7 +95,7 @@ impl Transport for Network {
             let (Endpoint::Tcp { host, port } | Endpoint::Tls { host, port, .. }) = endpoint else {
                 return Ok(vec![endpoint.clone()]);
             };
-            let addrs = tokio::net::lookup_host((host.as_str(), *port)).await?;
+            let addrs = lookup_host((host.as_str(), *port)).await?;
             let hosts = addrs.map(|addr| addr.ip().to_string());
             Ok(match endpoint {
                 Endpoint::Tls { name, .. } => {
@@ -109,10 +109,13 @@ impl Transport for Network {
 
 /// The result of the first socket that gets an answer. A load balancer, such as a Service of Kubernetes, can lead
 /// a socket to a dead host, and then does so with all of its retransmissions.
-async fn first_answer(host: &str, port: u16) -> io::Result<TcpStream> {
+///
+/// Each socket starts with another address, and goes on to the next one if it is refused.
+async fn first_answer(addrs: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut sockets = JoinSet::new();
     loop {
-        sockets.spawn(TcpStream::connect((host.to_owned(), port)));
+        let rotated: Vec<_> = addrs.iter().copied().cycle().skip(sockets.len()).take(addrs.len()).collect();
+        sockets.spawn(async move { TcpStream::connect(rotated.as_slice()).await });
         let has_room = sockets.len() < SOCKETS_MAX;
         tokio::select! {
             biased;
@@ -123,7 +126,7 @@ async fn first_answer(host: &str, port: u16) -> io::Result<TcpStream> {
 }
 
 async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = first_answer(host, port).await?;
+    let stream = first_answer(lookup_host((host, port)).await?.collect()).await?;
     // A connection to a free port of the ephemeral range can connect to itself. With many retries this
     // happens sooner or later, and the server could not use its port.
     if stream.local_addr()? == stream.peer_addr()? {
@@ -171,4 +174,25 @@ pub(crate) fn has_ended(error: &io::Error) -> bool {
 /// Whether TLS failed, not the stream below it.
 pub(crate) fn is_tls(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<TlsFailed>() || inner.is::<tokio_rustls::rustls::Error>())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{net::TcpSocket, time::timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_first_address_does_not_hide_the_others() {
+        let listeners = [0, 8].map(|backlog| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket.listen(backlog).unwrap()
+        });
+        let [silent, alive] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        // With a full backlog, Linux ignores further connections.
+        let _waiting = TcpStream::connect(silent).await.unwrap();
+        let stream = timeout(Duration::from_secs(20), first_answer(vec![silent, alive])).await.unwrap();
+        assert_eq!(stream.unwrap().peer_addr().unwrap(), alive);
+    }
 }
