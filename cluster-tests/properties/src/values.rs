@@ -1,8 +1,8 @@
 //! Any bytes for the reply decoder: a value is returned once it is complete and not before, independently of
 //! the bytes after it and of how it was split, and memory depends on the bytes received, not on the declared
-//! lengths.
+//! lengths. The scanner finds the same ends, and `Fields` reads the same strings and numbers.
 
-use carillon_proto::resp::ValueDecoder;
+use carillon_proto::resp::{Fields, FrameScanner, Value, ValueDecoder};
 
 use crate::allocated_by;
 
@@ -24,17 +24,24 @@ pub fn check(input: &[u8]) {
             "{taken} bytes allocated for {} of input",
             rest.len()
         );
+        let scanned = FrameScanner::default().scan(rest);
+        let (bulk, integer) = (Fields(rest).bulk(), Fields(rest).integer());
         let Ok(Some((value, used))) = decoded else { return };
+        assert_eq!(scanned, Ok(Some(used)));
+        assert!(bulk.is_none_or(|bytes| value == Value::Bulk(bytes.to_vec())));
+        assert!(integer.is_none_or(|number| value == Value::Integer(number)));
         assert!(used > 0 && used <= rest.len(), "{used} of {} bytes used", rest.len());
         // Compared as text, because NaN is not equal to itself.
         let alone = decode(&rest[..used]);
         assert_eq!(format!("{alone:?}"), format!("{:?}", Ok::<_, ()>(Some((value, used)))));
         // In pieces, as data arrives from a network.
-        let mut resumed = ValueDecoder::new(4096);
+        let (mut resumed, mut scanner) = (ValueDecoder::new(4096), FrameScanner::default());
         for end in (0..used).step_by(used.div_ceil(PREFIXES_MAX)) {
             assert_eq!(decode(&rest[..end]), Ok(None), "{end} of {used} bytes");
             assert_eq!(resumed.decode(&rest[..end]), Ok(None), "{end} of {used} bytes, resumed");
+            assert_eq!(scanner.scan(&rest[..end]), Ok(None), "{end} of {used} bytes, scanned");
         }
+        assert_eq!(scanner.scan(rest), Ok(Some(used)));
         assert_eq!(format!("{alone:?}"), format!("{:?}", resumed.decode(rest)));
         rest = &rest[used..];
     }

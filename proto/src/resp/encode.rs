@@ -113,6 +113,11 @@ impl<'a> Encoder<'a> {
         self.buffer.extend_from_slice(value);
     }
 
+    /// An encoder for the same buffer in RESP3. A relay gets pushes as such, also if its client speaks RESP2.
+    pub fn in_resp3(&mut self) -> Encoder<'_> {
+        Encoder::new(self.buffer, Protocol::Resp3)
+    }
+
     /// The version of the protocol.
     pub fn protocol(&self) -> Protocol {
         self.protocol

@@ -3,12 +3,14 @@
 //! case open, the code behaves like redis-server.
 
 mod encode;
+mod frame;
 mod header;
 mod inline;
 mod request;
 mod value;
 
 pub use encode::{Encoder, Protocol};
+pub use frame::{Fields, FrameScanner};
 pub use request::{OwnedRequest, ProtocolError, Request, RequestDecoder};
 pub use value::{Value, ValueDecoder, ValueError};
 
