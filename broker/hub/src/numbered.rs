@@ -4,7 +4,7 @@
 use carillon_proto::{
     pipe::Delivery,
     position::{Gap, Label, Position},
-    resp::Protocol,
+    resp::{Encoder, Protocol},
 };
 
 use super::{
@@ -63,7 +63,7 @@ impl<'a> NumberedMessage<'a> {
         if !std::mem::replace(is_encoded, true) {
             frame.encode_numbered(head(*kind), label, by, *message);
         }
-        frame.append_to(&mut client.outbox, client.protocol, pool);
+        frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
     }
 }
 
@@ -148,7 +148,8 @@ impl Hub {
 
     /// Reports missing messages to `seat`.
     pub fn tell_gap(&mut self, seat: Seat, gap: &Gap) {
-        self.reply(seat, |push| {
+        self.reply(seat, |reply| {
+            let mut push = reply.in_resp3();
             push.push(4);
             push.bulk("carillon-gap");
             push.bulk(gap.origin.to_string());
@@ -162,7 +163,8 @@ impl Hub {
 
     /// Sends the node's position to `seat`.
     pub fn tell_position(&mut self, seat: Seat, position: &Position) {
-        self.reply(seat, |push| {
+        self.reply(seat, |reply| {
+            let mut push = reply.in_resp3();
             push.push(3);
             push.bulk("carillon-position");
             push.integer(position.epoch);
@@ -186,6 +188,18 @@ impl Hub {
             }
         }
         !seats.is_empty()
+    }
+
+    /// Appends a push for a relay. Like a message, it never interrupts a reply.
+    pub fn notify(&mut self, seat: Seat, write: impl FnOnce(&mut Encoder<'_>)) {
+        let client = &mut self.clients[seat];
+        client.outbox.append(&mut self.pool, |buffer| write(&mut Encoder::new(buffer, Protocol::Resp3)));
+        mark_dirty(client, seat, &mut self.dirty);
+    }
+
+    /// Whether all output of `seat` is written, and no reply has begun.
+    pub fn is_between_replies(&self, seat: Seat) -> bool {
+        self.clients[seat].replies.is_none() && self.clients[seat].outbox.is_empty()
     }
 
     /// Whether the protocol of `seat` supports numbers, which need pushes.

@@ -22,18 +22,21 @@ pub use access::{StoreError, UserStore};
 pub use close::CloseReason;
 pub use command::{handlers::cpu_seconds as process_cpu_seconds, unknown::UnknownCommands};
 pub use discovery::{Announced, Discovery};
-pub use listen::{ClientAddrs, ListenError, Listeners, ReservedPorts};
+pub use listen::{ClientAddrs, Host, ListenError, Listeners, ReservedPorts};
 pub use node::{Node, NodeSettings};
 pub use observe::{
     histogram::Histogram,
     inspect::{ClientReport, SubscriberReport},
     stats::{CommandStats, CommandTable, Counter, ShardStats},
 };
-pub use settings::{LiveSettings, Log, OutboxLimit, Setting, limits::Limits};
+pub use settings::{LiveSettings, Log, OutboxLimit, Setting, limits::Limits, machine::clients_bytes_max};
 pub use shard::{Shard, gate::Gate, inbox::Ticket};
 pub use subscriptions::{
     census::{Census, FutureAnswer},
     directory::{Directory, ShardSet},
     lists::too_long,
 };
-pub use transport::tls::{Tls, TlsError, TlsFiles};
+pub use transport::{
+    Ends, SocketKind,
+    tls::{Tls, TlsError, TlsFiles},
+};

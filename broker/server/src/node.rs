@@ -116,6 +116,8 @@ pub struct Node {
     pub tls: OnceLock<Tls>,
     /// Publishers must wait until other nodes have caught up.
     pub plane_is_full: AtomicBool,
+    /// A peer lacks a message that has its reply.
+    pub(crate) has_lagging_peer: AtomicBool,
     /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
     pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
@@ -156,6 +158,7 @@ impl Node {
             without_effect: SettingsWithoutEffect::default(),
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
+            has_lagging_peer: AtomicBool::new(false),
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),

@@ -66,6 +66,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Numbers the messages that this connection publishes, so that subscribers recognise copies.",
     ),
+    row(CommandId::CarillonRelay, "carillon|relay", -2, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
+        "pubsub",
+        "7.2.0",
+        "Declares that a relay, such as the sidecar, can move this connection to another node.",
+    ),
     row(CommandId::CarillonSubscribe, "carillon|subscribe", -5, SUBSCRIBING.and(F::NO_MULTI))
         .doc("pubsub", "7.2.0", "Subscribes with numbered messages, and resumes at the client's position.")
         .cost("O(N), N names given and recent messages looked at"),

@@ -36,6 +36,15 @@ impl Reading {
         self.streams.iter().map(|(name, _)| &name[..])
     }
 
+    /// The id for each stream, as an argument of XREAD.
+    pub fn ids(&self) -> impl ExactSizeIterator<Item = String> {
+        self.streams.iter().map(|(_, start)| match start {
+            Start::After(id) => id.to_string(),
+            Start::Last => "+".to_owned(),
+            Start::End | Start::Invalid(_) => "$".to_owned(),
+        })
+    }
+
     /// Reads the arguments.
     pub fn parse(request: Request<'_>) -> Result<Self, KeyError> {
         let (mut block_ms, mut count, mut at) = (None, usize::MAX, 1);

@@ -358,6 +358,11 @@ impl<T> Outbound<T> {
         self.keys(|peer| !peer.is_given_up && !self.lacks_answered(peer)).any(|peer| peer == key)
     }
 
+    /// Whether any peer lacks a message with a reply.
+    pub fn has_lagging_peer(&self) -> bool {
+        self.peers.iter().any(|peer| self.lacks_answered(peer))
+    }
+
     fn lacks_answered(&self, peer: &Peer) -> bool {
         peer.acked + 1 < self.first_unanswered()
     }

@@ -65,6 +65,8 @@ impl FirstShard for Clients {
         true
     }
 
+    fn set_lagging(&self, _has_lagging_peer: bool) {}
+
     fn set_full(&self, _is_full: bool) {}
 
     fn tasks(&self) -> &Tasks {

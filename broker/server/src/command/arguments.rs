@@ -59,8 +59,11 @@ pub(crate) fn take_apart(call: &Call<'_>) -> bool {
     if call.len() - 1 <= PIECE_LEN || !is_list_of_subscriptions(call.spec.id) {
         return false;
     }
-    let pieces: Vec<_> =
-        call.request.pieces(PIECE_LEN).map(|request| Queued { spec: call.spec, request }).collect();
+    let pieces: Vec<_> = call
+        .request
+        .pieces(PIECE_LEN)
+        .map(|request| Queued { spec: call.spec, request, publication: None })
+        .collect();
     let mut session = call.connection.session.borrow_mut();
     let new = || Executing { left: VecDeque::new(), held: call.shard.memory_account.part() };
     let executing = session.executing.get_or_insert_with(new);

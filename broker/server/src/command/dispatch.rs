@@ -77,8 +77,9 @@ impl<'a> Received<'a> {
 impl<'a> Call<'a> {
     /// A request that has waited for EXEC.
     pub(crate) fn queued(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, queued: &'a Queued) -> Self {
-        let Queued { spec, request } = queued;
-        Self { shard, connection, spec, request: request.as_request(), is_queued: true, publication: None }
+        let Queued { spec, request, publication } = queued;
+        let publication = publication.as_deref().copied();
+        Self { shard, connection, spec, request: request.as_request(), is_queued: true, publication }
     }
 }
 
@@ -299,7 +300,8 @@ fn queue(call: &Call<'_>) -> Flow {
     let mut session = call.connection.session.borrow_mut();
     // Only called during a transaction.
     let Some(transaction) = &mut session.transaction else { return Flow::Continue };
-    let queued = Queued { spec: call.spec, request: call.request.into() };
+    let queued =
+        Queued { spec: call.spec, request: call.request.into(), publication: call.publication.map(Box::new) };
     let bytes = transaction.held.get() + queued.bytes();
     if bytes as u64 > bytes_max {
         transaction.has_failed = true;

@@ -10,6 +10,7 @@ use tokio::{sync::oneshot, time::Instant};
 use crate::{
     CloseReason,
     connection::{Connection, reader::Reader},
+    resume::relay,
 };
 
 /// The metric does not distinguish longer delays.
@@ -42,11 +43,15 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     // Subscribed before the first look, so that no entry is missed.
     let mut grown = keys.grown();
     let mut reply = Vec::new();
+    let has_end = connection.relay.get().is_some() && reading.ids().any(|id| id == "$");
     if let Err(error) = keys.read(|keys| keys.at(database, unix_ms()).resolve(&mut reading, before.as_ref()))
     {
         Encoder::new(&mut reply, protocol).error(error.to_string());
         reader.answer(reply.into());
         return None;
+    }
+    if has_end {
+        relay::tell_reading(shard, connection, &reading);
     }
     let mut has_waited = false;
     let has_reply = loop {

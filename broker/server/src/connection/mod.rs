@@ -33,6 +33,7 @@ use crate::{
     },
     listen::per_address::AddressSlot,
     observe::stats::CALLS_PER_TIMED,
+    resume::relay::{self, Relay},
     shard::{
         inbox::{Envelope, Ticket},
         memory_account::{AccountedBytes, MemoryAccount},
@@ -83,6 +84,8 @@ pub(crate) struct Connection {
     pub(crate) is_sentinel: bool,
     _address_slot: Option<AddressSlot>,
     pub(crate) session: RefCell<Session>,
+    /// Set by CARILLON RELAY. RESET comes from the relay's client, and does not end it.
+    pub(crate) relay: Cell<Option<Relay>>,
     /// Its user has all rights, so that commands need no checks. False before authentication.
     pub(crate) is_unchecked: Cell<bool>,
     /// The socket accepts no more data: the connection's task waits for it.
@@ -148,6 +151,7 @@ impl Connection {
             _address_slot: address_slot,
             session: RefCell::new(Session::new(now, default)),
             is_unchecked: Cell::new(default.is_open() && default.is_unrestricted()),
+            relay: Cell::new(None),
             is_write_blocked: Cell::new(false),
             is_leaving: Cell::new(false),
             waits_for_room: Cell::new(false),
@@ -351,6 +355,7 @@ impl Connection {
 
     /// A part of a publish is complete.
     pub(crate) fn delivered(&self, shard: &Shard, number: u64, more: u64) {
+        relay::note_published(shard, self);
         self.complete(shard, number, |request| {
             if let PendingResult::Receivers(receivers) = &mut request.result {
                 *receivers += more;

@@ -71,12 +71,15 @@ pub(crate) enum Replies {
 pub(crate) struct Queued {
     pub(crate) spec: &'static CommandSpec,
     pub(crate) request: OwnedRequest,
+    /// Boxed: few requests have one.
+    pub(crate) publication: Option<Box<Publication>>,
 }
 
 impl Queued {
     /// Its size in memory.
     pub(crate) fn bytes(&self) -> usize {
-        size_of::<&CommandSpec>() + self.request.bytes()
+        let publication = self.publication.as_deref().map_or(0, size_of_val);
+        size_of::<Self>() - size_of::<OwnedRequest>() + self.request.bytes() + publication
     }
 }
 

@@ -6,6 +6,7 @@ use crate::{
     CloseReason, Shard,
     connection::{Connection, reader::Reader},
     observe::monitor,
+    resume::relay,
     subscriptions::change,
 };
 
@@ -23,6 +24,9 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     let mut reader = Reader::new(&shard, &connection);
     let reason = reader.run().await;
     connection.stream.set_end(reason);
+    if !reason.answers_first() {
+        relay::tell_refused(&shard, &connection, reason);
+    }
     // Otherwise the kernel would keep unread data for minutes after the end of the connection.
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
@@ -30,7 +34,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
     if reason.answers_first() {
-        finish(&reader).await;
+        finish(&reader, reason).await;
     }
     report(&shard, &connection, reason);
 }
@@ -74,12 +78,15 @@ fn report(shard: &Shard, connection: &Connection, reason: CloseReason) {
 }
 
 /// Sends the last replies and waits for the client to close the connection.
-async fn finish(reader: &Reader<'_>) {
+async fn finish(reader: &Reader<'_>, reason: CloseReason) {
     let (shard, connection) = (reader.shard, reader.connection);
     let sent = async {
         while connection.requests_in_flight() > 0 {
             reader.wait_for_room().await;
         }
+        let _ =
+            tokio::time::timeout(LAST_REPLIES_TIME_MAX / 2, relay::wait_for_peers(shard, connection)).await;
+        relay::tell_closed(shard, connection, reason);
         loop {
             shard.write(connection);
             let is_sent =

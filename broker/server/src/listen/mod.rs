@@ -141,6 +141,17 @@ impl Listeners {
 
     /// Accepts connections until the node stops or `closed` completes, then closes the sockets.
     pub async fn serve(self, node: Arc<Node>, closed: impl Future<Output = ()>) -> io::Result<()> {
+        let closed = async {
+            tokio::select! {
+                () = node.stopped() => {}
+                () = closed => {}
+            }
+        };
+        self.pass_to(&*node, closed).await
+    }
+
+    /// Passes connections to `host` until `closed` completes, then closes the sockets.
+    pub async fn pass_to(self, host: &dyn Host, closed: impl Future<Output = ()>) -> io::Result<()> {
         let mut acceptors = Vec::new();
         for (socket, port) in self.tcp {
             acceptors.push(Acceptor::Tcp(tokio::net::TcpListener::from_std(socket)?, port));
@@ -151,13 +162,48 @@ impl Listeners {
             let ends = Ends::named(&format!("{}:0", path.display()));
             acceptors.push(Acceptor::Unix(tokio::net::UnixListener::from_std(socket)?, ends));
         }
-        let accepting = future::join_all(acceptors.iter().map(|acceptor| accept_all(&node, acceptor)));
+        let accepting = future::join_all(acceptors.iter().map(|acceptor| accept_all(host, acceptor)));
         tokio::select! {
             _ = accepting, if !acceptors.is_empty() => {}
-            () = node.stopped() => {}
             () = closed => {}
         }
         path.map_or(Ok(()), std::fs::remove_file)
+    }
+}
+
+/// Serves the connections of listeners: a node or a sidecar.
+pub trait Host: Sync {
+    /// Limit for new connections in a second; 0 for none.
+    fn accepts_per_s(&self) -> u64;
+
+    /// Serves a connection from this address, or returns it with the reason why not.
+    fn admit(
+        &self,
+        kind: SocketKind,
+        ends: Ends,
+        ip: Option<IpAddr>,
+    ) -> Result<(), (SocketKind, CloseReason)>;
+
+    /// A client is rejected, because the process cannot open another file.
+    fn note_no_descriptors(&self);
+}
+
+impl Host for Node {
+    fn accepts_per_s(&self) -> u64 {
+        self.settings.live.limits.accepts_per_s.get()
+    }
+
+    fn admit(
+        &self,
+        kind: SocketKind,
+        ends: Ends,
+        ip: Option<IpAddr>,
+    ) -> Result<(), (SocketKind, CloseReason)> {
+        self.adopt(kind, ends, ip)
+    }
+
+    fn note_no_descriptors(&self) {
+        self.count_refused(CloseReason::NoDescriptors);
     }
 }
 
@@ -197,23 +243,23 @@ impl Acceptor {
     }
 }
 
-/// Passes connections to the node. Errors of a connection do not stop the listener.
-async fn accept_all(node: &Node, acceptor: &Acceptor) {
+/// Passes connections to their host. Errors of a connection do not stop the listener.
+async fn accept_all(host: &dyn Host, acceptor: &Acceptor) {
     let (mut rate, mut spare) = (AcceptRate::new(Instant::now()), SpareDescriptor::new().ok());
     let mut warned = None;
     loop {
-        let wait = rate.take_turn(node.settings.live.limits.accepts_per_s.get(), Instant::now());
+        let wait = rate.take_turn(host.accepts_per_s(), Instant::now());
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
         }
         match acceptor.accept().await {
             Ok((kind, ends, ip)) => {
-                if let Err((kind, reason)) = node.adopt(kind, ends, ip) {
+                if let Err((kind, reason)) = host.admit(kind, ends, ip) {
                     refuse(kind, reason);
                 }
             }
             Err(error) if is_out_of_descriptors(&error) => {
-                node.count_refused(CloseReason::NoDescriptors);
+                host.note_no_descriptors();
                 warn_now_and_then(&mut warned, &error);
                 let can_refuse = spare.as_mut().is_some_and(SpareDescriptor::give_up);
                 if can_refuse {

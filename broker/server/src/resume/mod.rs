@@ -2,4 +2,5 @@
 
 pub(crate) mod demand;
 pub(crate) mod numbered;
+pub(crate) mod relay;
 pub(crate) mod replay;

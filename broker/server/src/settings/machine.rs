@@ -42,7 +42,7 @@ pub(crate) fn clients_max(wanted: u64, shards: u64) -> u64 {
 }
 
 /// The memory limit for all clients: the setting, or a fraction of the available memory.
-pub(crate) fn clients_bytes_max(set: u64) -> u64 {
+pub fn clients_bytes_max(set: u64) -> u64 {
     if set > 0 {
         return set;
     }

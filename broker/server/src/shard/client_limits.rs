@@ -8,7 +8,7 @@ use std::{
 
 use carillon_system::chores;
 
-use crate::{CloseReason, Shard, access, connection::Connection, shard::drain};
+use crate::{CloseReason, Shard, access, connection::Connection, resume::relay, shard::drain};
 
 /// A client that sends nothing for this time in the middle of a request has stopped.
 const STOPPED_TIME: Duration = Duration::from_secs(2);
@@ -31,6 +31,7 @@ impl Shard {
 
     /// Closes a connection at once, without further output: the client may have half of a message.
     pub(crate) fn cut_off(&self, connection: &Connection, reason: CloseReason) {
+        relay::tell_refused(self, connection, reason);
         connection.is_cut_off.set(true);
         self.hub.borrow_mut().discard_outbox(connection.seat);
         connection.close(reason);
@@ -187,6 +188,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             shard.close_if_handshake_is_late(&connection, now);
             shard.limit_unauthenticated(&connection, now);
             connection.report_answered(&shard);
+            relay::tell_alive(&shard, &connection);
             let hub = shard.hub.borrow();
             blocked += u64::from(connection.is_write_blocked.get());
             largest = largest.max(hub.outbox(connection.seat).pending_bytes() as u64);

@@ -47,6 +47,11 @@ impl DrainPlan {
         Self { over: over + PAUSE, others_from: over.mul_f64(share) + PAUSE }
     }
 
+    /// When the last connections are asked to leave.
+    pub(crate) fn end(&self) -> Duration {
+        self.over
+    }
+
     /// When the subscribing connection with this index of `count` is asked to leave.
     pub(crate) fn subscriber(&self, place: usize, count: usize) -> Duration {
         self.others_from.saturating_sub(PAUSE).mul_f64(place as f64 / count.max(1) as f64)

@@ -37,6 +37,7 @@ use crate::{
     CloseReason, Node, ShardStats, access,
     connection::{self, Connection},
     observe::monitor::{self, Monitors},
+    resume::relay,
     shard::{
         backpressure::Backpressure,
         connections::Connections,
@@ -167,7 +168,7 @@ impl Shard {
         }
     }
 
-    /// The numbers of connections with and without subscriptions.
+    /// The numbers of connections with and without subscriptions, except those of relays.
     pub(crate) fn count_subscribers(&self) -> (usize, usize) {
         let (subscribers, others) = self.by_subscribing();
         (subscribers.len(), others.len())
@@ -175,10 +176,11 @@ impl Shard {
 
     fn by_subscribing(&self) -> (Vec<Rc<Connection>>, Vec<Rc<Connection>>) {
         let hub = self.hub.borrow();
-        self.connections.all().into_iter().partition(|connection| hub.counts(connection.seat).any())
+        let direct = self.connections.all().into_iter().filter(|connection| connection.relay.get().is_none());
+        direct.partition(|connection| hub.counts(connection.seat).any())
     }
 
-    /// Lets all connections finish their commands and end, at the times of the plan.
+    /// Lets all connections finish their commands and end, at the times of the plan. Relays leave by themselves before its end.
     pub(crate) fn drain(&self, plan: DrainPlan) {
         self.is_draining.set(true);
         let (subscribers, others) = self.by_subscribing();
@@ -189,13 +191,18 @@ impl Shard {
             .map(move |(place, one)| (plan.subscriber(place, counts.0), one));
         let later =
             others.into_iter().enumerate().map(move |(place, one)| (plan.other(place, counts.1), one));
-        let leaving: Vec<_> = planned.chain(later).collect();
+        let mut leaving: Vec<_> = planned.chain(later).map(|(at, one)| (at, Rc::downgrade(&one))).collect();
+        for connection in self.connections.all().iter().filter(|one| one.relay.get().is_some()) {
+            relay::tell_leaving(self, connection);
+            leaving.push((plan.end(), Rc::downgrade(connection)));
+        }
         self.node.tasks.spawn_local("drain", async move {
             let start = tokio::time::Instant::now();
             for (at, connection) in leaving {
                 if start.elapsed() < at {
                     tokio::time::sleep_until(start + at).await;
                 }
+                let Some(connection) = connection.upgrade() else { continue };
                 connection.is_leaving.set(true);
                 connection.wake();
             }

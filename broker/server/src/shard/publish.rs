@@ -255,6 +255,13 @@ impl FirstShard for Shard {
         self.node.gate.is_open()
     }
 
+    fn set_lagging(&self, has_lagging_peer: bool) {
+        // Other shards read its neighbours in memory for each request.
+        if self.node.has_lagging_peer.load(Ordering::Relaxed) != has_lagging_peer {
+            self.node.has_lagging_peer.store(has_lagging_peer, Ordering::Relaxed);
+        }
+    }
+
     fn set_full(&self, is_full: bool) {
         if self.node.plane_is_full.swap(is_full, Ordering::SeqCst) && !is_full {
             self.node.on_each_shard(|shard| {

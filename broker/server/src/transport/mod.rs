@@ -70,9 +70,9 @@ pub(crate) struct Caller {
 
 /// Both ends of a connection, for CLIENT LIST.
 #[derive(Clone, Debug)]
-pub(crate) struct Ends {
+pub struct Ends {
     /// The client's address.
-    pub(crate) peer: String,
+    pub peer: String,
     /// The address it connected to.
     pub(crate) local: Arc<str>,
     /// It is an address for Sentinel clients.
@@ -86,11 +86,14 @@ impl Ends {
     }
 }
 
+/// A new connection.
 #[derive(Debug)]
-pub(crate) enum SocketKind {
+pub enum SocketKind {
+    /// Without TLS.
     Tcp(std::net::TcpStream),
     /// A TCP connection that uses TLS.
     Tls(std::net::TcpStream),
+    /// From a Unix socket.
     Unix(std::os::unix::net::UnixStream),
     /// From inside this process.
     Pipe(NodeEnd),

@@ -1,10 +1,12 @@
 //! An extension, described in `docs/RESUME.md`. CARILLON SUBSCRIBE: subscriptions whose messages have numbers, resumed
-//! from the client's position. CARILLON PUBLISHER: messages whose copies subscribers recognise.
+//! from the client's position. CARILLON PUBLISHER: messages whose copies subscribers recognise. CARILLON RELAY: both, for
+//! a client that knows nothing of them.
 
 use std::sync::Arc;
 
 use carillon_acl::Denied;
 use carillon_hub::{SubscriptionKind, digest};
+use carillon_keys::Watched;
 use carillon_proto::{
     command,
     position::{Cursor, Origin, Position, Publication, Stamp},
@@ -14,8 +16,9 @@ use carillon_proto::{
 use crate::{
     access,
     command::dispatch::{Call, Flow},
-    resume::replay::Replay,
+    resume::{relay::Relay, replay::Replay},
     subscriptions::change,
+    transport::Stream,
 };
 
 /// Limit for the origins in a position: a node's peers and those that have recently left.
@@ -51,6 +54,28 @@ pub(super) fn publisher(call: &Call<'_>) -> Flow {
     call.ok()
 }
 
+/// Marks the connection as a relay's. Without arguments, the reply says whether its client must log in.
+pub(super) fn relay(call: &Call<'_>) -> Flow {
+    let (shard, connection) = (call.shard, call.connection);
+    if shard.hub.borrow().counts(connection.seat).any() || matches!(connection.stream, Stream::Pipe(_)) {
+        return call.error("ERR CARILLON RELAY needs a socket without subscriptions");
+    }
+    let has_watched = call.len() == 5 && call.is(4, "WATCHED");
+    if !matches!(call.len(), 2 | 4) && !has_watched {
+        return call.error("ERR syntax error; use CARILLON RELAY [publisher number [WATCHED]]");
+    }
+    connection.relay.set(Some(Relay::default()));
+    if has_watched {
+        // Nobody has watched the keys during the move. No key has this revision, so the next EXEC fails.
+        connection.session.borrow_mut().watched = vec![Watched { revision: u64::MAX, ..Watched::default() }];
+    }
+    if call.len() > 2 {
+        return publisher(call);
+    }
+    let needs_login = access::needs_auth(shard, connection);
+    call.reply(|reply| reply.integer(u8::from(needs_login)))
+}
+
 /// Subscribes to all names, sends the missed messages, and then replies.
 pub(super) fn subscribe(call: &Call<'_>) -> Flow {
     try_subscribe(call).unwrap_or_else(|error| {
@@ -81,8 +106,7 @@ fn try_subscribe(call: &Call<'_>) -> Result<Flow, String> {
     Ok(Flow::Replay(Replay { cursor: wanted.position.map(Cursor::from), is_strict: wanted.is_strict }))
 }
 
-/// Checks the right to this command and, for each kind of names, the right to Redis's command for it with
-/// these names.
+/// Checks, for each kind of names, the right to Redis's command for it with these names.
 fn check_rights(call: &Call<'_>, wanted: &ResumeRequest) -> Result<(), String> {
     let user = Arc::clone(&call.connection.session.borrow().user);
     let check = |name: &str, len: usize, at: &dyn Fn(usize) -> usize| {
@@ -96,7 +120,6 @@ fn check_rights(call: &Call<'_>, wanted: &ResumeRequest) -> Result<(), String> {
             denied.text(&user.name, spec)
         })
     };
-    check("carillon|subscribe", call.len(), &|arg| arg)?;
     wanted.names.iter().try_for_each(|(kind, names)| {
         let name = match kind {
             SubscriptionKind::Channel => "subscribe",
@@ -113,7 +136,7 @@ fn objection(call: &Call<'_>, wanted: &ResumeRequest) -> Option<&'static str> {
     let (hub, seat) = (call.shard.hub.borrow(), call.connection.seat);
     // What it is subscribed to with MORE is still to begin.
     let is_subscribed = hub.counts(seat).any() && !hub.is_replaying(seat);
-    if !hub.can_be_numbered(seat) {
+    if !hub.can_be_numbered(seat) && call.connection.relay.get().is_none() {
         Some("ERR CARILLON SUBSCRIBE needs RESP3; send HELLO 3 first")
     } else if is_subscribed && !hub.is_numbered(seat) {
         Some("ERR the connection has other subscriptions; CARILLON SUBSCRIBE must come before them")

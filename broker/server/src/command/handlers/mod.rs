@@ -59,6 +59,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::AclUsers => acl::users(call),
         Id::AclWhoami => acl::whoami(call),
         Id::CarillonPublisher => carillon::publisher(call),
+        Id::CarillonRelay => carillon::relay(call),
         Id::CarillonSubscribe => carillon::subscribe(call),
         Id::Select => session::select(call),
         Id::Quit => session::quit(call),

@@ -87,7 +87,10 @@ pub(super) fn hello(call: &Call<'_>) -> Flow {
     if access::needs_auth(call.shard, call.connection) {
         return call.error(HELLO_NEEDS_AUTH);
     }
-    if protocol == Some(Protocol::Resp2) && call.shard.hub.borrow().is_numbered(call.connection.seat) {
+    if protocol == Some(Protocol::Resp2)
+        && call.connection.relay.get().is_none()
+        && call.shard.hub.borrow().is_numbered(call.connection.seat)
+    {
         return call.error("ERR after CARILLON SUBSCRIBE a connection speaks RESP3; RESET ends it");
     }
     if let Some(protocol) = protocol {
@@ -168,7 +171,8 @@ pub(super) fn reset(call: &Call<'_>) -> Flow {
         }
         let users = Arc::clone(&shard.users.borrow());
         let new = Session::new(session.last_active, users.default_user());
-        *session = Session { connected: session.connected, ..new };
+        let next_publication = connection.relay.get().and(session.next_publication);
+        *session = Session { connected: session.connected, next_publication, ..new };
         session.last_command = "reset";
         session.replies = Replies::On;
         drop(session);

@@ -10,11 +10,19 @@ use crate::{
     Shard,
     command::dispatch::{Call, Flow},
     connection::Connection,
+    resume::relay,
     subscriptions::change,
 };
 
 /// Subscribes to all given names.
 pub(super) fn subscribe(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
+    match call.connection.relay.get() {
+        None => subscribe_now(call, kind),
+        Some(_) => relay::subscribe(call, move |call| subscribe_now(call, kind)),
+    }
+}
+
+fn subscribe_now(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     let verb = match kind {
         SubscriptionKind::Channel => "subscribe",
         SubscriptionKind::Pattern => "psubscribe",
@@ -63,7 +71,10 @@ pub(super) fn unsubscribe(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
 fn confirm(shard: &Shard, connection: &Connection, kind: SubscriptionKind, verb: &str, name: Option<&[u8]>) {
     let count = shard.hub.borrow().counts(connection.seat).confirmed(kind);
     connection.push(shard, |push: &mut Encoder<'_>| {
-        push.push(3);
+        match connection.relay.get() {
+            None => push.push(3),
+            Some(_) => push.in_resp3().push(3),
+        }
         push.bulk(verb);
         match name {
             Some(name) => push.bulk(name),
