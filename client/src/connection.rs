@@ -15,7 +15,7 @@ use crate::{
     handshake,
     message::Publication,
     order::Order,
-    transport::{Network, Transport, has_ended, is_tls},
+    transport::{Network, Transport},
 };
 
 /// Limit for requests that wait for the connection's task; further ones wait in `send`.
@@ -123,16 +123,8 @@ impl Connection {
     ) -> Result<(Self, Driver), ConnectError> {
         let (endpoint, settings) = (address.endpoint.clone(), settings.bounded());
         let opening = async {
-            let mut socket = match transport.open(&endpoint).await {
-                Ok(socket) => socket,
-                Err(error) if has_ended(&error) => {
-                    return Err(ConnectError::ServerEnded { endpoint: endpoint.clone() });
-                }
-                Err(error) if is_tls(&error) => {
-                    return Err(ConnectError::Tls { endpoint: endpoint.clone(), error });
-                }
-                Err(error) => return Err(ConnectError::Unreachable { endpoint: endpoint.clone(), error }),
-            };
+            let opened = transport.open(&endpoint).await;
+            let mut socket = opened.map_err(|error| ConnectError::of_opening(endpoint.clone(), error))?;
             let mut input = BytesMut::new();
             let protocol = handshake::greet(&mut socket, &mut input, address).await?;
             Ok((socket, input, protocol))
@@ -266,7 +258,7 @@ impl Reply {
 }
 
 /// Encodes a command as an array of bulk strings.
-pub(crate) fn encode<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
+pub fn encode<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     let len: usize = args.iter().map(|arg| HEADER_BYTES_MAX + arg.as_ref().len()).sum();
     let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + len);
     let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);

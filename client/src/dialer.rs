@@ -19,9 +19,11 @@ const CANDIDATES_MAX: usize = 64;
 
 /// Pauses between attempts to connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Backoff {
-    pub(crate) min: Duration,
-    pub(crate) max: Duration,
+pub struct Backoff {
+    /// The first pause.
+    pub min: Duration,
+    /// The longest pause.
+    pub max: Duration,
 }
 
 impl Backoff {
@@ -32,7 +34,7 @@ impl Backoff {
     }
 
     /// The pause before the next attempt after this many failures; none without a failure.
-    pub(crate) fn after(&self, failures: u32) -> Duration {
+    pub fn after(&self, failures: u32) -> Duration {
         failures.checked_sub(1).map_or(Duration::ZERO, |before| self.pause(before))
     }
 
@@ -44,9 +46,9 @@ impl Backoff {
 
 /// Why no server was reachable.
 #[derive(Debug)]
-pub(crate) struct Failed {
+pub struct Failed {
     /// The most informative error of the servers.
-    pub(crate) error: ConnectError,
+    pub error: ConnectError,
     /// The error is permanent for every server.
     pub(crate) is_final: bool,
 }
@@ -82,7 +84,7 @@ impl From<ConnectError> for Failed {
 
 /// Connects to one of several servers.
 #[derive(Debug)]
-pub(crate) struct Dialer {
+pub struct Dialer {
     addresses: Vec<Address>,
     transport: Arc<dyn Transport>,
     settings: ConnectionSettings,
@@ -92,7 +94,8 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    pub(crate) fn new(
+    /// A dialer for servers that are equivalent.
+    pub fn new(
         addresses: Vec<Address>,
         transport: Arc<dyn Transport>,
         settings: ConnectionSettings,
@@ -104,6 +107,19 @@ impl Dialer {
     /// Connects to a server. Ends when each was tried once without success. The caller must run the driver of
     /// the connection.
     pub(crate) async fn connect(&self) -> Result<(Connection, Driver), Failed> {
+        self.connect_with(|address| {
+            let (transport, settings) = (Arc::clone(&self.transport), self.settings);
+            async move { Connection::establish(&*transport, &address, settings).await }
+        })
+        .await
+    }
+
+    /// The same for any kind of connection. `open` must limit its time.
+    pub async fn connect_with<T, F>(&self, open: impl Fn(Address) -> F) -> Result<T, Failed>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, ConnectError>> + Send + 'static,
+    {
         let (candidates, unresolved) = self.candidates().await;
         let mut candidates = candidates.into_iter();
         let mut attempts = JoinSet::new();
@@ -111,11 +127,8 @@ impl Dialer {
         loop {
             let has_more = candidates.len() > 0;
             if let Some(address) = candidates.next() {
-                let (transport, settings) = (Arc::clone(&self.transport), self.settings);
-                attempts.spawn(async move {
-                    let opened = Connection::establish(&*transport, &address, settings).await;
-                    (address, opened)
-                });
+                let opening = open(address.clone());
+                attempts.spawn(async move { (address, opening.await) });
             }
             let ended = tokio::select! {
                 ended = attempts.join_next() => ended,
@@ -142,14 +155,14 @@ impl Dialer {
 
     /// Records that a server was lost, so that all others are tried first. Otherwise a client that looks for missed messages could
     /// ask the same server again and again.
-    pub(crate) fn failed(&self, endpoint: &str) {
+    pub fn failed(&self, endpoint: &str) {
         let mut failures = self.failures();
         let latest = failures.values().max().copied().unwrap_or_default();
         failures.insert(endpoint.to_owned(), latest + 1);
     }
 
     /// The configured addresses, as text.
-    pub(crate) fn servers(&self) -> String {
+    pub fn servers(&self) -> String {
         let servers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         servers.join(", ")
     }

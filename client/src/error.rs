@@ -115,6 +115,16 @@ fn advice(endpoint: &Endpoint) -> &'static str {
 }
 
 impl ConnectError {
+    /// Explains an error of [`Transport::open`](crate::Transport::open).
+    #[doc(hidden)]
+    pub fn of_opening(endpoint: Endpoint, error: io::Error) -> Self {
+        match error {
+            _ if crate::transport::has_ended(&error) => Self::ServerEnded { endpoint },
+            _ if crate::transport::is_tls(&error) => Self::Tls { endpoint, error },
+            _ => Self::Unreachable { endpoint, error },
+        }
+    }
+
     /// Whether the same server will always reject the same credentials.
     pub fn is_permanent(&self) -> bool {
         matches!(

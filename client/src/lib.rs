@@ -86,6 +86,8 @@ mod pending_replies;
 mod publisher;
 mod pushes;
 mod queue;
+#[doc(hidden)]
+pub mod relay;
 mod session;
 mod socket;
 mod subscriber;

@@ -37,9 +37,11 @@ pub enum SubscriptionKind {
 }
 
 impl SubscriptionKind {
-    pub(crate) const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 
-    pub(crate) fn subscribe(self) -> &'static str {
+    /// The command that subscribes.
+    pub fn subscribe(self) -> &'static str {
         match self {
             Self::Channel => "subscribe",
             Self::Pattern => "psubscribe",
@@ -47,7 +49,8 @@ impl SubscriptionKind {
         }
     }
 
-    pub(crate) fn unsubscribe(self) -> &'static str {
+    /// The command that unsubscribes.
+    pub fn unsubscribe(self) -> &'static str {
         match self {
             Self::Channel => "unsubscribe",
             Self::Pattern => "punsubscribe",
@@ -78,9 +81,11 @@ pub(crate) struct Stamp {
 
 /// The publisher's number for a message, which its copy has, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Publication {
-    pub(crate) publisher: i64,
-    pub(crate) number: i64,
+pub struct Publication {
+    /// The publisher.
+    pub publisher: i64,
+    /// The number of the message.
+    pub number: i64,
 }
 
 /// The position of a server or a subscriber.

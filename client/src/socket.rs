@@ -51,6 +51,17 @@ impl Socket {
         Self { reader: Reader::Pipe(Arc::clone(&end)), writer: Writer::Pipe(end) }
     }
 
+    /// The two directions; `None` for a node in the same process.
+    #[doc(hidden)]
+    pub fn into_halves(
+        self,
+    ) -> Option<(Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>)> {
+        match (self.reader, self.writer) {
+            (Reader::Stream(reader), Writer::Stream { stream, .. }) => Some((reader, stream)),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_pipe(&self) -> bool {
         matches!(self.reader, Reader::Pipe(_))
     }

@@ -52,12 +52,26 @@ pub trait Transport: fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     tls: Option<Tls>,
+    set_options: Option<fn(&TcpStream) -> io::Result<()>>,
 }
 
 impl Network {
     /// Uses this TLS configuration. The default trusts the system's authorities.
     pub fn with_tls(tls: Tls) -> Self {
-        Self { tls: Some(tls) }
+        Self { tls: Some(tls), set_options: None }
+    }
+
+    /// Calls this function for each new TCP socket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_options(self, set_options: fn(&TcpStream) -> io::Result<()>) -> Self {
+        Self { set_options: Some(set_options), ..self }
+    }
+
+    async fn tcp(&self, host: &str, port: u16) -> io::Result<TcpStream> {
+        let stream = tcp(host, port).await?;
+        self.set_options.map_or(Ok(()), |set_options| set_options(&stream))?;
+        Ok(stream)
     }
 }
 
@@ -66,7 +80,7 @@ impl Transport for Network {
         Box::pin(async move {
             match endpoint {
                 Endpoint::Tcp { host, port } => {
-                    let (reader, writer) = tcp(host, *port).await?.into_split();
+                    let (reader, writer) = self.tcp(host, *port).await?.into_split();
                     Ok(Socket::of_halves(reader, writer))
                 }
                 Endpoint::Tls { host, port, name } => {
@@ -75,7 +89,7 @@ impl Transport for Network {
                         None => Tls::system()?,
                     };
                     let name = name.clone().try_into().map_err(io::Error::other)?;
-                    let stream = tcp(host, *port).await?;
+                    let stream = self.tcp(host, *port).await?;
                     Ok(Socket::new(TlsConnector::from(Arc::clone(&tls.config)).connect(name, stream).await?))
                 }
                 Endpoint::Unix(path) => {

@@ -7,7 +7,7 @@ use carillon_client::{ClientError, Event, Via};
 use crate::{BridgeError, presence::Beat, shared::Shared, side::Side};
 
 /// The channel on which bridges tell each other that they exist. Its messages do not cross.
-pub(crate) const BEATS: &[u8] = b"carillon:bridge";
+pub(crate) const BEATS: &[u8] = carillon_client::relay::BRIDGE_CHANNEL;
 
 /// Listens until the broker rejects the bridge for good.
 pub(crate) async fn listen(shared: &Shared, side: Side) -> BridgeError {

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Name, position::Seen};
+use super::{Name, arrivals::Arrivals};
 use crate::{Connection, RequestError, SubscriptionKind, queue::QueueSender, subscriber::Confirmation};
 
 /// A command.
@@ -59,15 +59,12 @@ impl Commands {
         connection: &Connection,
         what: What,
         names: Vec<Name>,
-        seen: &Seen,
+        arrivals: &Arrivals,
         queue: Option<QueueSender>,
     ) {
         let connection = connection.clone();
-        let mut position = Vec::new();
-        if let What::Resume { is_strict } = what {
-            position.extend(is_strict.then_some(Bytes::from_static(b"COMPLETE")));
-            seen.words(&mut position);
-        }
+        let position =
+            if let What::Resume { is_strict } = what { arrivals.position(is_strict) } else { Vec::new() };
         self.unsent.push_back(Box::pin(async move {
             let sent = match what {
                 What::Unsubscribe | What::Subscribe { is_numbered: false } => {
@@ -111,16 +108,10 @@ async fn confirmed(sent: Sent) -> Result<(), RequestError> {
 /// Names in one command. A node takes 4,096 arguments, a position among them.
 const NAMES_MAX: usize = 1_000;
 
-/// Subscribes with numbers. A position goes with the last command, before which nothing is delivered.
-async fn numbered(
-    connection: &Connection,
-    names: &[Name],
-    position: &[Bytes],
-    mut queue: Option<QueueSender>,
-) -> Sent {
-    let mut confirmations = Vec::new();
+/// The commands that subscribe with numbers, each after its names. A position goes with the last one, before which nothing is delivered.
+pub fn numbered_commands<'a>(names: &'a [Name], position: &'a [Bytes]) -> Vec<(&'a [Name], Vec<Bytes>)> {
     let last = names.len().div_ceil(NAMES_MAX).saturating_sub(1);
-    for (index, names) in names.chunks(NAMES_MAX).enumerate() {
+    let command = |(index, names): (usize, &'a [Name])| {
         let mut words = vec![Bytes::from_static(b"CARILLON"), Bytes::from_static(b"SUBSCRIBE")];
         if index == last {
             words.extend_from_slice(position);
@@ -135,6 +126,20 @@ async fn numbered(
                 words.extend(of_kind.into_iter().cloned());
             }
         }
+        (names, words)
+    };
+    names.chunks(NAMES_MAX).enumerate().map(command).collect()
+}
+
+/// Subscribes with numbers.
+async fn numbered(
+    connection: &Connection,
+    names: &[Name],
+    position: &[Bytes],
+    mut queue: Option<QueueSender>,
+) -> Sent {
+    let mut confirmations = Vec::new();
+    for (names, words) in numbered_commands(names, position) {
         let confirmation = connection.add_numbered(&words, names.to_vec(), queue.take()).await?;
         if position.is_empty() {
             confirmations.push(confirmation);

@@ -10,7 +10,8 @@
 //! The same task drives the connection, so that a message passes through only one task from the socket to its
 //! subscription.
 
-mod commands;
+pub(crate) mod arrivals;
+pub(crate) mod commands;
 mod names;
 mod position;
 mod publications;
@@ -36,12 +37,11 @@ use crate::{
     driver::Driver,
     outlet::Outlet,
 };
+use arrivals::Arrivals;
 use names::Names;
-use position::Seen;
-use publications::Publications;
 
 /// A name and its kind.
-pub(crate) type Name = (SubscriptionKind, Bytes);
+pub type Name = (SubscriptionKind, Bytes);
 
 /// If servers close the connection this many times in a row while only one subscription is requested, that
 /// subscription is given up. With a lower number, a server that dies at the wrong moment would look like one
@@ -93,8 +93,7 @@ struct Session {
     orders: mpsc::UnboundedReceiver<SubscriptionOrder>,
     subs: HashMap<u64, Sub>,
     names: Names,
-    seen: Seen,
-    publications: Publications,
+    arrivals: Arrivals,
     /// Number of servers that may still have all missed messages. At 0, the task accepts a gap.
     strict_left: usize,
     /// Consecutive failed attempts and short connections.
@@ -116,8 +115,7 @@ pub(crate) fn start(dialer: Arc<Dialer>, orders: mpsc::UnboundedReceiver<Subscri
         orders,
         subs: HashMap::new(),
         names: Names::default(),
-        seen: Seen::default(),
-        publications: Publications::default(),
+        arrivals: Arrivals::default(),
         strict_left: 0,
         failures: 0,
         suspects: BTreeSet::new(),
@@ -132,8 +130,7 @@ impl Session {
     async fn run(mut self) {
         loop {
             while self.subs.is_empty() {
-                self.seen = Seen::default();
-                self.publications = Publications::default();
+                self.arrivals = Arrivals::default();
                 self.names = Names::default();
                 // New subscriptions start without the failures of earlier ones.
                 (self.failures, self.last_error) = (0, None);

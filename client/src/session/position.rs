@@ -1,10 +1,9 @@
 //! The client's position.
 
-use std::collections::HashMap;
-
+use ahash::HashMap;
 use bytes::Bytes;
 
-use crate::message::{Position, Stamp};
+use crate::message::Position;
 
 /// The last seen message of each origin.
 #[derive(Debug, Default)]
@@ -15,12 +14,12 @@ pub(super) struct Seen {
 
 impl Seen {
     /// Records a message. Returns false for a duplicate: servers can have different positions.
-    pub(super) fn note(&mut self, stamp: &Stamp) -> bool {
-        match self.last.get_mut(&stamp.origin) {
-            Some(last) if stamp.number <= *last => return false,
-            Some(last) => *last = stamp.number,
+    pub(super) fn note(&mut self, origin: &[u8], number: i64) -> bool {
+        match self.last.get_mut(origin) {
+            Some(last) if number <= *last => return false,
+            Some(last) => *last = number,
             None => {
-                self.last.insert(stamp.origin.clone(), stamp.number);
+                self.last.insert(Bytes::copy_from_slice(origin), number);
             }
         }
         true
@@ -58,6 +57,7 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::Stamp;
 
     fn stamp(origin: &'static str, number: i64) -> Stamp {
         Stamp { origin: origin.into(), number }
@@ -67,11 +67,11 @@ mod tests {
     fn duplicates_are_dropped_and_departed_origins_forgotten() {
         let mut seen = Seen::default();
         assert!(!seen.is_known());
-        assert!(seen.note(&stamp("1-a", 5)) && !seen.note(&stamp("1-a", 5)) && !seen.note(&stamp("1-a", 4)));
-        assert!(seen.note(&stamp("2-b", 1)));
+        assert!(seen.note(b"1-a", 5) && !seen.note(b"1-a", 5) && !seen.note(b"1-a", 4));
+        assert!(seen.note(b"2-b", 1));
         // Another server has fewer messages of one origin.
         seen.take(Position { epoch: 7, seen: vec![stamp("1-a", 3), stamp("3-c", 0)] });
-        assert!(!seen.note(&stamp("1-a", 5)) && seen.note(&stamp("1-a", 6)) && seen.note(&stamp("3-c", 1)));
+        assert!(!seen.note(b"1-a", 5) && seen.note(b"1-a", 6) && seen.note(b"3-c", 1));
         assert_eq!((seen.epoch, seen.last.len()), (7, 2));
         seen.take(Position { epoch: 8, seen: vec![stamp("3-c", 1)] });
         let mut words = Vec::new();

@@ -1,10 +1,8 @@
 //! Copies of messages: a publisher without a reply sends its message again at another node, with the same number.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
+use ahash::HashMap;
 use tokio::time::Instant;
 
 use crate::message::Publication;
@@ -28,7 +26,8 @@ pub(super) struct Publications {
     previous: HashMap<i64, Arrived>,
     /// The memory of this period.
     bytes: usize,
-    since: Option<Instant>,
+    /// The end of this period.
+    until: Option<Instant>,
 }
 
 /// The messages of one publisher.
@@ -77,9 +76,9 @@ impl Publications {
         let before = arrived.ranges.len();
         let is_new = arrived.add(number);
         self.bytes += (arrived.ranges.len() - before) * size_of::<(i64, i64)>();
-        if self.bytes >= PERIOD_BYTES_MAX || now - *self.since.get_or_insert(now) >= PERIOD {
+        if self.bytes >= PERIOD_BYTES_MAX || now >= *self.until.get_or_insert_with(|| now + PERIOD) {
             self.previous = std::mem::take(&mut self.current);
-            (self.bytes, self.since) = (0, Some(now));
+            (self.bytes, self.until) = (0, Some(now + PERIOD));
         }
         is_new
     }

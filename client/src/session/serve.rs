@@ -112,7 +112,7 @@ enum End {
 
 impl Serving<'_> {
     fn begin(&mut self) {
-        if self.is_numbered && self.session.seen.is_known() {
+        if self.is_numbered && self.session.arrivals.seen.is_known() {
             let names = self.session.names.request(Choice::Again);
             if !names.is_empty() {
                 self.is_resuming = true;
@@ -181,7 +181,7 @@ impl Serving<'_> {
     }
 
     fn send(&mut self, what: What, names: Vec<Name>) {
-        self.commands.push(self.connection, what, names, &self.session.seen, self.queue.take());
+        self.commands.push(self.connection, what, names, &self.session.arrivals, self.queue.take());
     }
 
     /// Sends all changes that need not wait for a reply.
@@ -263,7 +263,7 @@ impl Serving<'_> {
                 // subscriptions start again, still with numbers, so that only this change causes a gap.
                 (self.is_numbered, self.is_resuming) = (is_about_names(&error), false);
                 // The position would become too old.
-                self.session.seen = Seen::default();
+                self.session.arrivals.seen = Seen::default();
                 self.session.names.put_back(&names);
             }
             (What::Subscribe { .. }, Err(error)) => self.refused(&names, &error),
@@ -300,16 +300,13 @@ impl Serving<'_> {
             Pushed::Message(message) => self.route(message),
             Pushed::Numbered { stamp, publication, messages } => {
                 self.follows_message = true;
-                let is_new = self.session.seen.note(&stamp);
-                if is_new
-                    && publication.is_none_or(|known| self.session.publications.note(known, Instant::now()))
-                {
+                if self.session.arrivals.note(&stamp.origin, stamp.number, publication, Instant::now()) {
                     messages.into_iter().for_each(|message| self.route(message));
                 }
             }
             Pushed::Gap => self.tell_forgotten(),
             Pushed::Position(position) => {
-                self.session.seen.take(position);
+                self.session.arrivals.seen.take(position);
                 if std::mem::take(&mut self.is_resuming) {
                     self.resumed();
                 }
