@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use carillon_bench::bench;
 use carillon_broker::{
     Log, RunError,
-    config::{ConfigError, Settings, Sources},
+    config::{ConfigError, Configuration, Settings, Sources},
 };
 use carillon_cli::{
     Greeting,
@@ -29,6 +29,7 @@ fn main() -> ExitCode {
     match command_line.command {
         Some(Command::Serve(flags)) => serve(flags.sources),
         Some(Command::Check(flags)) => check(&flags.sources),
+        Some(Command::Sidecar(flags)) => sidecar(&flags.sources),
         Some(Command::Dev(settings)) => run(&command_line.serve.sources, |defaults, log, greeting| {
             dev(&settings, defaults, &log, greeting)
         }),
@@ -98,8 +99,25 @@ fn refuse(error: &ConfigError) -> ExitCode {
     ExitCode::from(EXIT_USAGE)
 }
 
-/// Starts the log, and runs `node` with the settings.
+fn sidecar(sources: &Sources) -> ExitCode {
+    run_with_log(sources, |configuration, _, _| {
+        configuration.sidecar_warnings().for_each(|warning| tracing::warn!("{warning}"));
+        carillon_broker::sidecar_here(&configuration.settings, configuration.is_given("admin-addr"))
+    })
+}
+
 fn run(sources: &Sources, node: impl FnOnce(&Settings, Log, Greeting) -> Result<(), RunError>) -> ExitCode {
+    run_with_log(sources, |configuration, log, greeting| {
+        configuration.warnings().for_each(|warning| tracing::warn!("{warning}"));
+        node(&configuration.settings, log, greeting)
+    })
+}
+
+/// Starts the log, and runs `program` with the settings.
+fn run_with_log(
+    sources: &Sources,
+    program: impl FnOnce(&Configuration, Log, Greeting) -> Result<(), RunError>,
+) -> ExitCode {
     let configuration = match sources.load() {
         Ok(configuration) => configuration,
         Err(error) => return refuse(&error),
@@ -109,8 +127,7 @@ fn run(sources: &Sources, node: impl FnOnce(&Settings, Log, Greeting) -> Result<
         Ok(started) => started,
         Err(error) => return refuse_log(&error),
     };
-    configuration.warnings().for_each(|warning| tracing::warn!("{warning}"));
-    let code = match node(settings, log, Greeting::new(settings, last_lines.clone())) {
+    let code = match program(&configuration, log, Greeting::new(settings, last_lines.clone())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "carillon stops");

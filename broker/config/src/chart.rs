@@ -59,7 +59,7 @@ fn schema_of(kind: Kind) -> String {
 
 fn properties() -> String {
     let mut text = "      \"properties\": {".to_owned();
-    let rows = TABLE.iter().filter(|row| !OF_THE_CHART.contains(&row.name));
+    let rows = TABLE.iter().filter(|row| row.is_of_node() && !OF_THE_CHART.contains(&row.name));
     let known = rows.map(|row| (row.name, schema_of(row.kind)));
     // Values of earlier versions are still accepted. The node reports that they have no effect.
     let retired =

@@ -28,6 +28,12 @@ pub(super) const PEERS: Form = Form {
     value_name: "HOST:PORT",
     is_right: |text| text.contains(':') || text.starts_with('_'),
 };
+/// The sidecar parses it. Unlike those of this crate, its errors do not repeat a password.
+pub(super) const SERVER: Form = Form {
+    allowed: "host:port, redis://host:port, rediss://host:port for TLS, or unix:///path",
+    value_name: "ADDR",
+    is_right: |_| true,
+};
 pub(super) const LOG_FILTER: Form = Form {
     allowed: "error, warn, info, debug, trace, off, or levels of modules such as info,carillon_cluster=debug",
     value_name: "FILTER",

@@ -35,7 +35,7 @@ fn name(row: &Row) -> String {
 
 fn types() -> String {
     let mut text = HEAD.to_owned();
-    for row in TABLE {
+    for row in TABLE.iter().filter(|row| row.is_of_node()) {
         let help = row.help().split_whitespace().collect::<Vec<_>>().join(" ");
         let help = TABLE.iter().fold(help, |help, other| {
             help.replace(&format!("`--{}`", other.name), &format!("`{}`", name(other)))

@@ -38,7 +38,9 @@ impl Configuration {
         let mut lines = Vec::new();
         for group in Group::ALL {
             lines.push((format!("# {}", group.heading()), None));
-            for (row, value, origin) in self.rows().filter(|(row, _, _)| row.group == group) {
+            for (row, value, origin) in
+                self.rows().filter(|(row, _, _)| row.group == group && row.is_of_node())
+            {
                 let origin = origin.of(row).to_string();
                 lines.push(match row.kind.toml(&value) {
                     Some(text) => (format!("{} = {text}", row.name), Some(origin)),
@@ -69,7 +71,7 @@ pub fn sample() -> String {
     let mut text = SAMPLE_HEAD.to_owned();
     for group in Group::ALL {
         let _ = write!(text, "\n#\n# {}\n#\n", group.heading());
-        for row in TABLE.iter().filter(|row| row.group == group) {
+        for row in group.rows() {
             let mut about = row.help().to_owned();
             if let Some(why) = row.why {
                 let _ = write!(about, " Reason for the default: {why}.");
@@ -120,12 +122,15 @@ fn wrapped(text: &str) -> Vec<String> {
 pub fn reference() -> String {
     let defaults = Settings::default();
     let mut text = REFERENCE_HEAD.to_owned();
-    for group in Group::ALL {
-        let _ = write!(text, "\n## {}\n\n", group.heading());
+    let (shared, own): (Vec<_>, _) =
+        TABLE.iter().filter(|row| row.is_of_sidecar()).partition(|row| row.is_of_node());
+    let of_node = Group::ALL.map(|group| (group.heading(), group.rows().collect()));
+    for (heading, rows) in of_node.into_iter().chain([("Sidecar", own)]) {
+        let _ = write!(text, "\n## {heading}\n\n");
         text.push_str(
             "| setting | default | allowed | meaning | a new value takes effect |\n|---|---|---|---|---|\n",
         );
-        for row in TABLE.iter().filter(|row| row.group == group) {
+        for row in rows {
             let default = row.show(&defaults);
             let default = if default.is_empty() { "none".to_owned() } else { format!("`{default}`") };
             let why = row.why.map(|why| format!(" *Default: {why}.*")).unwrap_or_default();
@@ -140,6 +145,11 @@ pub fn reference() -> String {
             let _ = writeln!(text, "| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
         }
     }
+    let shared = shared.iter().map(|row| format!("`--{}`", row.name)).collect::<Vec<_>>().join(", ");
+    let _ = writeln!(
+        text,
+        "\n[A sidecar](SIDECAR.md) also takes {shared}. It reads its settings only at its start."
+    );
     text
 }
 
@@ -168,7 +178,7 @@ mod tests {
         let read = Configuration::from_toml(&text).expect("is right");
         assert_eq!(read.settings, Settings::default());
         assert!(with_defaults.len() > TABLE.len() / 2, "{with_defaults:?}");
-        for row in TABLE {
+        for row in TABLE.iter().filter(|row| row.is_of_node()) {
             assert!(sample().contains(&format!("\n#{} = ", row.name)), "{}", row.name);
         }
     }

@@ -21,6 +21,11 @@ impl Group {
     /// All groups, in the order of the documentation.
     pub const ALL: [Self; 5] = [Self::Clients, Self::Limits, Self::Node, Self::Cluster, Self::Operators];
 
+    /// The settings of a node under this heading.
+    pub fn rows(self) -> impl Iterator<Item = &'static Row> {
+        super::TABLE.iter().filter(move |row| row.group == self && row.is_of_node())
+    }
+
     /// The heading.
     pub fn heading(self) -> &'static str {
         match self {
@@ -31,6 +36,14 @@ impl Group {
             Self::Operators => "Operators",
         }
     }
+}
+
+/// The programs that use a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UsedBy {
+    Node,
+    Sidecar,
+    Both,
 }
 
 /// The description of a setting.
@@ -50,6 +63,7 @@ pub struct Row {
     pub is_live: bool,
     /// Its name in Redis, for CONFIG GET and CONFIG SET.
     pub redis: Option<&'static str>,
+    pub(super) used_by: UsedBy,
     pub(super) doc: &'static str,
     pub(super) get: fn(&Settings) -> Value,
     pub(super) set: fn(&mut Settings, Value) -> bool,
@@ -65,10 +79,21 @@ impl Row {
         why: None,
         is_live: false,
         redis: None,
+        used_by: UsedBy::Node,
         doc: "",
         get: |_| Value::Unset,
         set: |_, _| false,
     };
+
+    /// Whether a node uses it.
+    pub fn is_of_node(&self) -> bool {
+        self.used_by != UsedBy::Sidecar
+    }
+
+    /// Whether a sidecar uses it.
+    pub fn is_of_sidecar(&self) -> bool {
+        self.used_by != UsedBy::Node
+    }
 
     /// Its description.
     pub fn help(&self) -> &'static str {
@@ -85,9 +110,13 @@ impl Row {
         (self.set)(settings, value)
     }
 
-    /// Its value in these settings, as text. Contents that a program has provided are hidden.
+    /// Its value in these settings, as text. Contents that a program has provided are hidden, and so are passwords in addresses.
     pub fn show(&self, settings: &Settings) -> String {
-        self.kind.show(&self.get(settings))
+        let text = self.kind.show(&self.get(settings));
+        match text.rsplit_once('@') {
+            Some((_, host)) if !self.is_of_node() => format!("…@{host}"),
+            _ => text,
+        }
     }
 
     /// When a new value takes effect, as text.

@@ -167,24 +167,41 @@ impl Configuration {
         TABLE.iter().zip(&self.origins).map(|(row, origin)| (row, row.get(&self.settings), origin))
     }
 
-    /// A line for each setting without effect.
+    /// Whether a source contains this setting.
+    pub fn is_given(&self, name: &str) -> bool {
+        self.rows().any(|(row, _, origin)| row.name == name && !matches!(origin, Origin::Default))
+    }
+
+    /// A line for each setting without effect on a node.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let unknown = self.unknown_variables.iter().map(|name| {
+        self.warnings_for("node", Row::is_of_node)
+    }
+
+    /// The same for a sidecar.
+    pub fn sidecar_warnings(&self) -> impl Iterator<Item = String> {
+        // The image sets the data folder for every command.
+        self.warnings_for("sidecar", |row| row.is_of_sidecar() || row.name == "data-dir")
+    }
+
+    fn warnings_for(&self, program: &'static str, is_used: fn(&Row) -> bool) -> impl Iterator<Item = String> {
+        let unused =
+            self.rows().filter(move |(row, _, origin)| !is_used(row) && !matches!(origin, Origin::Default));
+        let unused = unused.map(move |(row, _, origin)| {
+            format!("{} is no setting of a {program} and has no effect", place(row, origin))
+        });
+        let unknown = self.unknown_variables.iter().map(move |name| {
             let advice = file::nearest(name).map(|row| format!("; did you mean {}?", row.variable));
             format!(
-                "{} is no setting of a node and has no effect{}",
+                "{} is no setting of a {program} and has no effect{}",
                 told_again(name),
                 advice.unwrap_or_default()
             )
         });
         let retired = self.retired.iter().map(|(row, origin)| {
-            let place = match origin {
-                Origin::File { .. } => format!("{}: {}", origin.of(row), row.name),
-                _ => origin.of(row).to_string(),
-            };
+            let place = place(row, origin);
             format!("{place} no longer has an effect: {}; remove it", row.why.unwrap_or_default())
         });
-        retired.chain(unknown)
+        retired.chain(unused).chain(unknown)
     }
 
     /// The source of a setting, for an error that names flags.
@@ -195,11 +212,18 @@ impl Configuration {
     }
 }
 
+/// Where a setting is, with its name.
+fn place(row: &Row, origin: &Origin) -> String {
+    match origin {
+        Origin::File { .. } => format!("{}: {}", origin.of(row), row.name),
+        _ => origin.of(row).to_string(),
+    }
+}
+
 /// The error for an invalid value.
 pub(super) fn wrong_value(row: &Row, origin: &Origin, given: &Given) -> ConfigError {
-    let place = origin.of(row).to_string();
     ConfigError::Value {
-        place: if matches!(origin, Origin::File { .. }) { format!("{place}: {}", row.name) } else { place },
+        place: place(row, origin),
         value: told_again(&given.text()),
         allowed: row.kind.allowed(),
     }

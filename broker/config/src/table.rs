@@ -12,8 +12,8 @@ use carillon_system::Contents;
 use super::{
     Group, Kind, LogFormat, TlsClientAuth,
     bytes::{MIB, TIB},
-    forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PEERS, UNIX_MODE},
-    row::{self, Row, settings},
+    forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PEERS, SERVER, UNIX_MODE},
+    row::{self, Row, UsedBy, settings},
     typed::{IntoSetting, Typed, loopback, loopbacks},
 };
 
@@ -30,18 +30,21 @@ settings! {
     /// has no IPv6.
     client_addr: Vec<SocketAddr> = loopbacks(6379), {
         group: Group::Clients,
+        used_by: UsedBy::Both,
         kind: Kind::List(ADDR),
         why: Some("Redis's port; loopback only, so a fresh node is not exposed"),
     }
     /// Unix socket for clients, in addition to the addresses.
     client_unix: Option<PathBuf> = None, {
         group: Group::Clients,
+        used_by: UsedBy::Both,
         kind: Kind::Path,
         redis: Some("unixsocket"),
     }
     /// Permissions of the Unix socket. The default follows the umask of the process.
     client_unix_mode: Option<String> = None, {
         group: Group::Clients,
+        used_by: UsedBy::Both,
         kind: Kind::Text(UNIX_MODE),
         redis: Some("unixsocketperm"),
     }
@@ -137,6 +140,7 @@ settings! {
     /// Maximum number of clients. Choose twice the expected number: when all reconnect at once, their old connections can still count.
     clients_max: usize = 10_000, {
         group: Group::Limits,
+        used_by: UsedBy::Both,
         kind: Kind::Number { min: 1, max: u32::MAX as u64 },
         why: Some("Redis's"),
         is_live: true,
@@ -170,6 +174,7 @@ settings! {
     /// Seconds for which `--outbox-soft-bytes` may be exceeded.
     outbox_soft_s: u64 = 60, {
         group: Group::Limits,
+        used_by: UsedBy::Both,
         kind: Kind::Number { min: 0, max: S_MAX },
         why: Some("Redis's for subscribers"),
         is_live: true,
@@ -178,6 +183,7 @@ settings! {
     /// Maximum length of a payload in bytes. A longer message reaches nobody: its PUBLISH returns 0, and the log reports it.
     payload_bytes_max: u64 = ARGUMENT_BYTES_MAX_DEFAULT as u64, {
         group: Group::Limits,
+        used_by: UsedBy::Both,
         kind: Kind::Bytes { min: 1024, max: ARGUMENT_BYTES_MAX_CEILING as u64 },
         why: Some("as much as Redis delivers to a subscriber; on a 200 Mbit/s network, two other nodes receive such a message before the eviction time"),
         redis: Some("proto-max-bulk-len"),
@@ -238,6 +244,7 @@ settings! {
     /// count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container.
     clients_bytes_max: u64 = 0, {
         group: Group::Limits,
+        used_by: UsedBy::Both,
         kind: Kind::Bytes { min: 0, max: TIB },
         why: Some("the other half is for the node and the messages of other nodes"),
         is_live: true,
@@ -418,6 +425,7 @@ settings! {
     /// Address of the admin port for operators: console, metrics, health, status. Port 0 selects a free port.
     admin_addr: SocketAddr = loopback(9379), {
         group: Group::Operators,
+        used_by: UsedBy::Both,
         kind: Kind::Addr,
         why: Some("loopback only, since operators can stop the node"),
     }
@@ -425,25 +433,61 @@ settings! {
     /// the file when it changes.
     admin_token_file: Option<Contents> = None, {
         group: Group::Operators,
+        used_by: UsedBy::Both,
         kind: Kind::Path,
     }
     /// Accept operators from other machines without a token.
     admin_allow_anonymous: bool = false, {
         group: Group::Operators,
+        used_by: UsedBy::Both,
         kind: Kind::Bool,
         why: Some("everyone who reaches the admin port can then stop the node"),
     }
     /// Format of the log on standard error: `text`, or `json` with one object a line.
     log_format: LogFormat = LogFormat::Text, {
         group: Group::Operators,
+        used_by: UsedBy::Both,
         kind: Kind::Choice(&["text", "json"]),
     }
     /// Log level, or a filter with levels of modules.
     log_level: String = "info".to_owned(), {
         group: Group::Operators,
+        used_by: UsedBy::Both,
         kind: Kind::Text(LOG_FILTER),
         is_live: true,
         redis: Some("loglevel"),
+    }
+    /// The nodes that a sidecar connects to, separated by commas: each node, a name for all of them, or a load balancer.
+    to: Vec<String> = Vec::new(), {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::List(SERVER),
+    }
+    /// The Redis to which a sidecar sends all commands but those of pub/sub. The URL may contain its password.
+    keys_at: Option<String> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Text(SERVER),
+    }
+    /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
+    patience_s: u64 = 30, {
+        used_by: UsedBy::Sidecar,
+        // Subscribers recognise the copy of a message for a minute.
+        kind: Kind::Number { min: 1, max: 50 },
+        why: Some("longer than the restart of a cluster"),
+    }
+    /// PEM file with the authorities that a sidecar trusts for `rediss://`, instead of the system's.
+    ca_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// PEM file with the certificate that a sidecar shows to servers that ask for one.
+    cert_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// PEM file with the private key of that certificate.
+    key_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
     }
 }
 

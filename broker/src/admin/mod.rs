@@ -30,19 +30,22 @@ use connections::{Connections, one_request};
 pub(crate) use access::Token;
 pub(crate) use metrics::{Kind, Metric};
 
-/// Provides the answers.
-pub(crate) trait Source: Send + Sync + 'static {
-    /// Whether the node accepts clients, or the reason why not.
+/// Provides the answers that a node and a sidecar both have.
+pub(crate) trait Observed: Send + Sync + 'static {
+    /// Whether it can serve clients, or the reason why not.
     fn readiness(&self) -> Result<(), String>;
-
-    /// Makes the node leave its cluster and stop.
-    fn stop(&self);
 
     /// The metrics for Prometheus.
     fn metrics(&self) -> Vec<Metric>;
 
-    /// The status of the node, as JSON.
+    /// Its status, as JSON.
     fn status(&self) -> impl Future<Output = Value> + Send;
+}
+
+/// Provides the other answers of a node.
+pub(crate) trait Source: Observed {
+    /// Makes the node leave its cluster and stop.
+    fn stop(&self);
 
     /// The status of every node of the cluster, as far as known here.
     fn nodes(&self) -> impl Future<Output = Value> + Send;
@@ -93,34 +96,55 @@ impl Admin {
     /// With a token, requests must contain it, except for `/livez` and `/readyz`, which contain no data.
     /// Requests from pages of other sites are always rejected.
     pub(crate) async fn serve<S: Source>(self, source: Arc<S>, token: Option<Token>) -> io::Result<()> {
-        let has_token = token.is_some();
         let closed = Router::new()
-            .route("/status", get(status::<S>))
             .route("/nodes", get(nodes::<S>))
-            .route("/metrics", get(scrape::<S>))
             .route("/clients", get(clients::<S>))
             .route("/subscribers", get(subscribers::<S>))
             .route("/log-level", post(log_level::<S>))
             .route("/drain", post(drain::<S>))
-            .merge(console::stream())
+            .merge(console::stream());
+        self.serve_routes(closed, console::page(), source, token).await
+    }
+
+    /// The same with only probes, status and metrics.
+    #[cfg(feature = "service")]
+    pub(crate) async fn serve_read_only<S: Observed>(
+        self,
+        source: Arc<S>,
+        token: Option<Token>,
+    ) -> io::Result<()> {
+        // `carillon status` asks there.
+        self.serve_routes(Router::new().route("/nodes", get(status::<S>)), Router::new(), source, token).await
+    }
+
+    async fn serve_routes<S: Observed>(
+        self,
+        closed: Router<Arc<S>>,
+        open: Router<Arc<S>>,
+        source: Arc<S>,
+        token: Option<Token>,
+    ) -> io::Result<()> {
+        let has_token = token.is_some();
+        let closed = closed
+            .route("/status", get(status::<S>))
+            .route("/metrics", get(scrape::<S>))
             .layer(middleware::from_fn_with_state(token.map(Arc::new), access::check))
             .layer(middleware::from_fn_with_state(has_token, browsers::check));
-        let open =
-            console::page().route("/livez", get(|| async { "alive\n" })).route("/readyz", get(readyz::<S>));
+        let open = open.route("/livez", get(|| async { "alive\n" })).route("/readyz", get(readyz::<S>));
         let connections = Connections::new(self.listener, open_files::operators_max());
         let all = closed.merge(open).layer(middleware::map_response(one_request));
         axum::serve(connections, all.with_state(source)).await
     }
 }
 
-async fn readyz<S: Source>(State(source): State<Arc<S>>) -> impl IntoResponse {
+async fn readyz<S: Observed>(State(source): State<Arc<S>>) -> impl IntoResponse {
     match source.readiness() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }
 }
 
-async fn scrape<S: Source>(State(source): State<Arc<S>>, headers: HeaderMap) -> impl IntoResponse {
+async fn scrape<S: Observed>(State(source): State<Arc<S>>, headers: HeaderMap) -> impl IntoResponse {
     let format =
         metrics::Format::accepted(headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()));
     // Some metrics read files.
@@ -140,7 +164,7 @@ async fn drain<S: Source>(State(source): State<Arc<S>>) -> &'static str {
     "draining\n"
 }
 
-async fn status<S: Source>(State(source): State<Arc<S>>) -> Json<Value> {
+async fn status<S: Observed>(State(source): State<Arc<S>>) -> Json<Value> {
     Json(source.status().await)
 }
 

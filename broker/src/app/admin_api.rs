@@ -9,7 +9,7 @@ use carillon_server::Node;
 use serde_json::{Value, json};
 
 use super::{member::MemberNode, recorder::Recorder};
-use crate::admin::{Metric, Source};
+use crate::admin::{Metric, Observed, Source};
 
 /// Provides the answers of the admin port.
 pub(super) struct AdminApi {
@@ -32,7 +32,7 @@ impl AdminApi {
     }
 }
 
-impl Source for AdminApi {
+impl Observed for AdminApi {
     fn readiness(&self) -> Result<(), String> {
         if self.node.is_stopping() {
             return Err("the node is stopping".to_owned());
@@ -54,16 +54,18 @@ impl Source for AdminApi {
         self.numbers()
     }
 
-    fn stop(&self) {
-        tracing::info!("drain requested");
-        self.node.stop();
-    }
-
     async fn status(&self) -> Value {
         json!(match self.cluster() {
             Some(cluster) => cluster.status().await,
             None => self.own_status(),
         })
+    }
+}
+
+impl Source for AdminApi {
+    fn stop(&self) {
+        tracing::info!("drain requested");
+        self.node.stop();
     }
 
     async fn nodes(&self) -> Value {

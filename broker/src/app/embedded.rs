@@ -8,7 +8,7 @@ use carillon_server::{ClientAddrs, Log};
 use serde_json::Value;
 use tokio::{runtime::Handle, sync::Mutex, task::JoinHandle};
 
-use crate::admin::Source as _;
+use crate::admin::Observed as _;
 use crate::app::{InProcess, RunError, admin_api::AdminApi, node_builder::Prepared};
 
 /// A node of Carillon inside this process.

@@ -198,7 +198,7 @@ fn time(node: &Node, of: fn(&ShardStats) -> &Histogram, name: &'static str, help
 }
 
 /// Metrics of the process from the kernel, with the names of Prometheus's own libraries.
-fn of_process() -> Vec<Metric> {
+pub(super) fn of_process() -> Vec<Metric> {
     let cpu_s = carillon_server::process_cpu_seconds().map(|seconds| {
         Metric::family("process_cpu_seconds", "Processor time used", Kind::Counter, [(Vec::new(), seconds)])
     });

@@ -32,7 +32,7 @@ use crate::admin::AdminError;
 pub use embedded::Broker;
 pub use in_process::InProcess;
 #[cfg(feature = "service")]
-pub use service::{check, serve_here, serve_here_with};
+pub use service::{check, serve_here, serve_here_with, sidecar_here};
 pub(crate) use users::AccessError;
 
 /// Why a node did not start, or ended with an error.
@@ -96,6 +96,9 @@ pub enum RunError {
         /// The problem.
         error: io::Error,
     },
+    /// A sidecar cannot run with its settings.
+    #[error("{0}")]
+    Sidecar(String),
     /// Another error of the system.
     #[error("the system denied a resource that the node needs: {0}")]
     Io(#[from] io::Error),
@@ -117,6 +120,7 @@ impl RunError {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Settings(_)
+            | Self::Sidecar(_)
             | Self::Access(_)
             | Self::Tls(_)
             | Self::File { .. }

@@ -238,7 +238,7 @@ impl Drop for StopOnDrop {
     }
 }
 
-fn admin_token(file: &Contents) -> Result<Token, RunError> {
+pub(super) fn admin_token(file: &Contents) -> Result<Token, RunError> {
     let setting = "--admin-token-file";
     Token::read(file).map_err(|error| RunError::File { setting, file: file.clone(), error })
 }

@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 
 use super::{
     AdminSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings, LogLevelSettings,
-    PublishSettings, SettingFlags, SubscribeSettings, SubscribersSettings, overview,
+    PublishSettings, SettingFlags, SidecarFlags, SubscribeSettings, SubscribersSettings, overview,
 };
 use crate::demo::DemoSettings;
 
@@ -30,6 +30,8 @@ pub enum Command {
     Serve(Box<SettingFlags>),
     /// Check the settings, and print their effective values and sources. Starts nothing and writes nothing.
     Check(Box<SettingFlags>),
+    /// Run beside an application, as a Redis that keeps its connections when a node fails.
+    Sidecar(Box<SidecarFlags>),
     /// Rename a corrupt data folder, so that the node can start with an empty one.
     SetAside {
         /// The folder.
@@ -43,7 +45,7 @@ pub enum Command {
     Dev(Box<DevSettings>),
     /// Run three nodes under load, with a page on which you kill a node or cut a link.
     Demo(DemoSettings),
-    /// Show the status of a node and its cluster.
+    /// Show the status of a node and its cluster, or of a sidecar.
     Status(AdminSettings),
     /// List the nodes of a cluster.
     Nodes(AdminSettings),

@@ -1,4 +1,4 @@
-//! The flags of a node's settings, generated from the table.
+//! The flags of a node and of a sidecar, generated from the table.
 
 use std::ffi::OsStr;
 
@@ -15,16 +15,22 @@ use carillon_broker::config::{
 
 /// Settings from the command line and the environment.
 #[derive(Clone, Debug)]
-pub struct SettingFlags {
+pub struct SettingFlags<const IS_SIDECAR: bool = false> {
     /// The sources of the settings.
     pub sources: Sources,
 }
 
-impl Args for SettingFlags {
+/// The same for a sidecar.
+pub type SidecarFlags = SettingFlags<true>;
+
+impl<const IS_SIDECAR: bool> Args for SettingFlags<IS_SIDECAR> {
     fn augment_args(command: Command) -> Command {
         let defaults = Settings::default();
-        let rows = |group| TABLE.iter().filter(move |row| row.group == group);
-        let settings = Group::ALL.into_iter().flat_map(rows).map(|row| flag(row, &defaults));
+        if IS_SIDECAR {
+            let rows = TABLE.iter().filter(|row| row.is_of_sidecar());
+            return command.args(rows.map(|row| sidecar_flag(row, &defaults))).arg(config_flag());
+        }
+        let settings = Group::ALL.into_iter().flat_map(Group::rows).map(|row| flag(row, &defaults));
         // Command lines of earlier versions still start a node, but the flags are hidden.
         let retired = RETIRED.iter().map(|row| Arg::new(row.name).long(row.name).hide(true));
         command.arg(config_flag()).args(settings).args(retired)
@@ -35,10 +41,11 @@ impl Args for SettingFlags {
     }
 }
 
-impl FromArgMatches for SettingFlags {
+impl<const IS_SIDECAR: bool> FromArgMatches for SettingFlags<IS_SIDECAR> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let mut sources = Sources::default();
         let names = TABLE.iter().chain(RETIRED).map(|row| row.name).chain([CONFIG]);
+        let names = names.filter(|name| matches.ids().any(|id| id == name));
         for name in names.filter(|name| matches.value_source(name) == Some(ValueSource::CommandLine)) {
             let mut texts: Vec<String> = matches.get_many(name).into_iter().flatten().cloned().collect();
             let given = if texts.len() == 1 { Given::Text(texts.remove(0)) } else { list(&texts) };
@@ -70,7 +77,7 @@ fn config_flag() -> Arg {
 
 /// Values are checked together with those of files and variables, with the same errors. clap only splits the
 /// command line.
-fn flag(row: &'static Row, defaults: &Settings) -> Arg {
+fn flag(row: &Row, defaults: &Settings) -> Arg {
     let arg = Arg::new(row.name)
         .long(row.name)
         .value_name(row.kind.value_name())
@@ -84,6 +91,28 @@ fn flag(row: &'static Row, defaults: &Settings) -> Arg {
         Value::Unset | Value::List(_) => arg,
         _ => arg.default_value(row.show(defaults)),
     }
+}
+
+fn sidecar_flag(row: &Row, defaults: &Settings) -> Arg {
+    let mut row = *row;
+    row.is_live = false;
+    let arg = flag(&row, defaults).help_heading(row.is_of_node().then_some("As for a node"));
+    let help = match row.name {
+        "admin-addr" => {
+            return arg
+                .default_value(None)
+                .long_help(None)
+                .help("Address for probes, metrics and status; none by default.");
+        }
+        "outbox-soft-s" => {
+            "Seconds for which a client with a full buffer may read nothing; 0 disables the limit."
+        }
+        "clients-bytes-max" => {
+            "Memory for all clients together, in bytes. 0 means half of that of the machine or container."
+        }
+        _ => return arg,
+    };
+    arg.help(help).long_help(None)
 }
 
 fn of_kind(arg: Arg, kind: Kind) -> Arg {

@@ -34,7 +34,7 @@ pub use bridge::{BridgeArgs, bridge};
 pub use clients::{ClientsSettings, LogLevelSettings, SubscribersSettings, clients, log_level, subscribers};
 pub use command_line::{Command, CommandLine};
 pub use dev::DevSettings;
-pub use flags::SettingFlags;
+pub use flags::{SettingFlags, SidecarFlags};
 pub use manual::{CompletionShell, completions, man};
 pub use publish::{PublishSettings, publish};
 pub use set_aside::set_aside;

@@ -1,13 +1,13 @@
 //! `carillon --help`: the commands, and only the names of the settings.
 
-use carillon_broker::config::{CONFIG, Group, TABLE};
+use carillon_broker::config::{CONFIG, Group};
 
 /// Columns of the list of settings.
 const WIDTH: usize = 100;
 
 /// A help template for clap.
 pub(super) fn template() -> String {
-    let rows = Group::ALL.into_iter().flat_map(|group| TABLE.iter().filter(move |row| row.group == group));
+    let rows = Group::ALL.into_iter().flat_map(Group::rows);
     let mut lines: Vec<String> = Vec::new();
     for name in std::iter::once(CONFIG).chain(rows.map(|row| row.name)) {
         let flag = format!(" --{name}");

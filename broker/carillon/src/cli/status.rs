@@ -27,7 +27,9 @@ pub struct AdminSettings {
 /// Prints the status of a node and its cluster.
 pub fn status(settings: &AdminSettings) -> ExitCode {
     show(settings, "/nodes", |status| {
-        if is_single_node(status) {
+        if status["role"] == "sidecar" {
+            sidecar_summary(status)
+        } else if is_single_node(status) {
             summary(status)
         } else {
             format!("{}\n{}", summary(status), nodes_table(status))
@@ -128,6 +130,24 @@ fn escape_json(body: &str) -> String {
         }
         escaped
     })
+}
+
+fn sidecar_summary(status: &Value) -> String {
+    let counts = |name: &str| {
+        let seen = status[name].as_object().into_iter().flatten().filter(|(_, count)| **count != 0);
+        let seen: Vec<_> = seen.map(|(label, count)| line::printable(&format!("{count} {label}"))).collect();
+        if seen.is_empty() { "none".to_owned() } else { seen.join(", ") }
+    };
+    let lines = [
+        ("sidecar", format!("version {}", text(&status["version"]))),
+        ("condition", line::printable(status["problem"].as_str().unwrap_or("a node answers"))),
+        ("to", text(&status["to"])),
+        ("keys at", text(&status["keys_at"])),
+        ("clients", text(&status["clients"])),
+        ("moves", counts("moves")),
+        ("closed", counts("closed")),
+    ];
+    lines.map(|(label, value)| format!("{label:<10} {value}\n")).concat()
 }
 
 fn summary(status: &Value) -> String {

@@ -1,6 +1,7 @@
 //! A node with its own process: signals, systemd, and a configuration that is reloaded.
 
 mod reload;
+mod sidecar;
 
 use std::{io, net::SocketAddr, sync::Arc};
 
@@ -8,6 +9,8 @@ use carillon_config::{Settings, Sources};
 use carillon_server::{Log, Node};
 
 use crate::app::{RunError, member, node_builder::Prepared, ports, users};
+
+pub use sidecar::sidecar_here;
 
 /// Checks settings and their files as far as possible without binding addresses or writing.
 pub fn check(settings: &Settings) -> Result<(), RunError> {

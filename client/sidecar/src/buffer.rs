@@ -1,0 +1,53 @@
+//! Bytes that wait for a parser or a socket.
+
+use std::ops::Deref;
+
+/// The capacity that an empty buffer keeps. Thousands of connections may be idle.
+const KEPT_BYTES: usize = 2 * 1024;
+
+/// A queue of bytes that frees its memory when it drains.
+#[derive(Debug, Default)]
+pub(crate) struct Buffer {
+    bytes: Vec<u8>,
+    start: usize,
+}
+
+impl Buffer {
+    pub(crate) fn push(&mut self, bytes: &[u8]) {
+        // Moves no more than was removed since the last move.
+        if self.start > self.len() {
+            self.bytes = self.to_vec();
+            self.start = 0;
+        }
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Removes bytes at the front.
+    pub(crate) fn advance(&mut self, len: usize) {
+        self.start += len;
+        if self.start == self.bytes.len() {
+            self.clear();
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.start = 0;
+        self.bytes.clear();
+        if self.bytes.capacity() > KEPT_BYTES {
+            self.bytes = Vec::new();
+        }
+    }
+
+    /// The memory that it has touched, in bytes.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+impl Deref for Buffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+}

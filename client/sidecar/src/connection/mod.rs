@@ -1,0 +1,204 @@
+//! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
+
+mod failover;
+mod keys;
+mod node;
+mod tap;
+mod turn;
+
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use carillon_client::Socket;
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use self::{
+    failover::Failover,
+    keys::Keys,
+    tap::Tap,
+    turn::{OUTPUT_BYTES_MAX, Turn},
+};
+use crate::{
+    CloseReason, Sidecar,
+    clients::Seat,
+    link::{Link, READ_BYTES, shown},
+    session::{Place, Requests, Session},
+};
+
+/// How long the last commands of a client that has left wait for an earlier one at the Redis. That one may block, and take an element of a
+/// list that nobody gets.
+const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
+
+struct Connection {
+    sidecar: Arc<Sidecar>,
+    seat: Arc<Seat>,
+    client: Link,
+    requests: Requests,
+    session: Session,
+    failover: Failover,
+    redis: Option<Box<(Keys, Tap)>>,
+    /// When the client closed its side.
+    closed: Option<Instant>,
+    /// Since when the client has much output, and reads none.
+    stalled_since: Option<Instant>,
+}
+
+pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
+    let seat = sidecar.clients.enter();
+    let mut connection = Connection {
+        client: Link::new(socket),
+        requests: Requests::new(sidecar.settings.argument_bytes_max),
+        session: Session::new(seat.first, sidecar.redis.is_some()),
+        failover: Failover::default(),
+        redis: sidecar.redis.as_ref().map(|_| Box::default()),
+        closed: None,
+        stalled_since: None,
+        sidecar: Arc::clone(sidecar),
+        seat: Arc::clone(&seat),
+    };
+    tokio::spawn(async move {
+        let mut timer = pin!(sleep_until(Instant::now()));
+        let reason = tokio::select! {
+            biased;
+            () = seat.evicted.notified() => CloseReason::MemoryBudget,
+            reason = poll_fn(|context| connection.poll(context, timer.as_mut())) => reason,
+        };
+        Box::pin(connection.close(reason, &addr)).await;
+    });
+}
+
+impl Connection {
+    fn poll(&mut self, context: &mut Context<'_>, mut timer: Pin<&mut Sleep>) -> Poll<CloseReason> {
+        let mut now = Instant::now();
+        loop {
+            match self.turn(context, now) {
+                Err(reason) => return Poll::Ready(reason),
+                Ok(None) => return Poll::Pending,
+                Ok(Some(next)) if next <= now => {}
+                Ok(Some(next)) => {
+                    // Each message postpones a deadline. Setting the timer would cost more than the message.
+                    if next < timer.deadline() || timer.deadline() <= now {
+                        timer.as_mut().reset(next);
+                    }
+                    std::task::ready!(timer.as_mut().poll(context));
+                    now = Instant::now();
+                }
+            }
+        }
+    }
+
+    /// Does what is possible without waiting. Returns the time of the next turn, if no socket causes one earlier.
+    fn turn(&mut self, context: &mut Context<'_>, now: Instant) -> Result<Option<Instant>, CloseReason> {
+        let has_progress = self.read_requests(context, now);
+        let has_all = self.requests.needs_input();
+        let mut turn = Turn {
+            sidecar: &self.sidecar,
+            context,
+            session: &mut self.session,
+            output: &mut self.client.output,
+            is_last: has_all && self.closed.is_some(),
+            now,
+            wake_at: None,
+            has_progress,
+        };
+        self.failover.poll(&mut turn)?;
+        let mut is_held = false;
+        if let (Some(redis), Some((keys, tap))) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
+            keys.poll(redis, &mut turn)?;
+            is_held = tap.poll(redis, &mut turn)?;
+        }
+        let settings = &self.sidecar.settings;
+        let is_behind_redis = !has_all && turn.session.waits_for(Place::Redis);
+        let time_max = if is_behind_redis { BLOCKED_TIME_MAX } else { settings.patience };
+        if self.closed.is_some_and(|closed| turn.is_due(closed + time_max)) {
+            return Err(CloseReason::ClientClosed);
+        }
+        let stalled_since =
+            (turn.output.len() >= OUTPUT_BYTES_MAX).then(|| self.stalled_since.unwrap_or(now));
+        let is_too_slow = stalled_since
+            .zip(settings.unread_time_max)
+            .is_some_and(|(since, time)| turn.is_due(since + time));
+        let Turn { wake_at, has_progress, .. } = turn;
+
+        let has_written = !is_held && self.client.write(context);
+        self.stalled_since = stalled_since.filter(|_| !has_written);
+        self.report_unknown_outcomes();
+        let end = self.requests.end.or(self.closed.map(|_| CloseReason::ClientClosed));
+        match end {
+            Some(reason) if has_all && self.session.is_answered() && self.client.output.is_empty() => {
+                Err(reason)
+            }
+            _ if is_too_slow && !has_written => Err(CloseReason::SlowClient),
+            _ if !self.hold_memory() => Err(CloseReason::MemoryBudget),
+            _ => Ok(if has_progress || has_written { Some(now) } else { wake_at }),
+        }
+    }
+
+    /// Returns whether anything has changed.
+    fn read_requests(&mut self, context: &mut Context<'_>, now: Instant) -> bool {
+        // It reads a little ahead, to notice a client that leaves while its commands wait.
+        let is_wanted = self.requests.needs_input() || self.client.input().len() < READ_BYTES;
+        let read =
+            if is_wanted && self.closed.is_none() { self.client.poll_read(context) } else { Poll::Pending };
+        if let Poll::Ready(Err(_)) = read {
+            self.closed = Some(now);
+        }
+        let mut used = 0;
+        if !self.client.input().is_empty() || !self.requests.needs_input() {
+            used = self.requests.read(self.client.input(), &mut self.session);
+            self.client.consume(used);
+        }
+        let has_answered = self.session.answer_own(&mut self.client.output);
+        read.is_ready() || used > 0 || has_answered || !is_wanted && self.requests.needs_input()
+    }
+
+    /// Returns false if the client must go.
+    fn hold_memory(&mut self) -> bool {
+        let at_redis = self.redis.as_deref().map_or(0, |(keys, tap)| keys.held_bytes() + tap.held_bytes());
+        let buffers = self.client.held_bytes() + self.failover.held_bytes() + at_redis;
+        self.sidecar
+            .clients
+            .hold(&self.seat, buffers + self.requests.held_bytes() + self.session.held_bytes())
+    }
+
+    fn report_unknown_outcomes(&mut self) {
+        let commands = self.session.take_unknown_outcomes();
+        if commands > 0 {
+            tracing::warn!(commands, "commands may have run at a node that has failed, and get an error");
+            self.sidecar.stats.unknown_outcomes.add(commands);
+        }
+    }
+
+    async fn close(&mut self, reason: CloseReason, addr: &str) {
+        self.sidecar.stats.closed[reason as usize].add(1);
+        if reason != CloseReason::ClientClosed {
+            let name = shown(self.session.identity.name());
+            tracing::warn!(addr, name, reason = reason.label(), "connection closed: {}", reason.meaning());
+        }
+        if matches!(reason, CloseReason::MemoryBudget | CloseReason::SlowClient) {
+            return;
+        }
+        if matches!(reason, CloseReason::NoNode | CloseReason::Gap | CloseReason::NotRestored) {
+            self.session.give_up(&mut self.client.output);
+            self.report_unknown_outcomes();
+        }
+        self.redis = None;
+        if let Some(mut node) = std::mem::take(&mut self.failover).into_link() {
+            node.output.clear();
+            tokio::spawn(async move { node.close().await });
+        }
+        self.client.close().await;
+    }
+}
+
+/// Also after a panic, which ends only this connection.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.sidecar.clients.leave(self.session.next_publication);
+    }
+}

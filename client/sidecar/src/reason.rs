@@ -1,0 +1,67 @@
+//! Why a client is disconnected or moved. The log and the metrics use the same words.
+
+/// Creates an enum, its list and its texts from one table.
+macro_rules! labelled {
+    ($(#[$doc:meta])* $name:ident { $($variant:ident $label:literal $meaning:literal)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum $name {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl $name {
+            /// All values, in the order of their numbers.
+            pub const ALL: [Self; [$($label),*].len()] = [$(Self::$variant),*];
+
+            /// The value in one word.
+            pub fn label(self) -> &'static str {
+                match self { $(Self::$variant => $label,)* }
+            }
+
+            /// What has happened.
+            pub fn meaning(self) -> &'static str {
+                match self { $(Self::$variant => $meaning,)* }
+            }
+        }
+    };
+}
+
+labelled! {
+    /// Why the connection of a client has ended.
+    CloseReason {
+        ClientClosed "client_closed" "the client closed the connection, or sent QUIT"
+        Gap "gap" "the client has missed messages that no server can send again"
+        NoNode "no_node" "no node has served the client for `--patience-s`"
+        ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"
+        NotRestored "not_restored" "a server rejected the client's login, database or subscriptions"
+        RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection"
+        ProtocolError "protocol_error" "the client sent data that is not RESP"
+        SlowClient "slow_client" "the client's buffer was full, and it read nothing for `--outbox-soft-s`"
+        MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most"
+        TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached"
+    }
+}
+
+labelled! {
+    /// Why a client has left its node.
+    MoveCause {
+        Drained "drained" "the node stops"
+        Lost "lost" "the connection to the node has ended"
+        Silent "silent" "the node is silent, and another one answers"
+        Gap "gap" "the node lacks messages that the client has missed"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_lists_each_reason() {
+        let manual = include_str!("../../../docs/SIDECAR.md");
+        for reason in CloseReason::ALL {
+            let row = format!("| `{}` | {} |", reason.label(), reason.meaning());
+            assert!(manual.contains(&row), "add this row to docs/SIDECAR.md: {row}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Knows the addresses of the nodes before they are needed: a DNS server may die together with a node.
+
+use std::{io, sync::Arc, time::Duration};
+
+use carillon_client::{Endpoint, Network, Opening, Socket, Transport};
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+
+/// The shortest time between two lookups of a name.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// The longest one: the time for which the DNS of Kubernetes keeps an answer by default.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The last addresses of a name, or the error if it never had any. `None` before the first lookup has ended.
+type Answer = Option<Result<Vec<Endpoint>, String>>;
+
+/// A transport that resolves names in the background.
+#[derive(Debug)]
+pub(crate) struct Resolver<T = Network> {
+    network: T,
+    names: Vec<(Endpoint, watch::Receiver<Answer>, Arc<Notify>)>,
+}
+
+impl<T: Transport + Clone + 'static> Resolver<T> {
+    pub(crate) fn new(names: &[Endpoint], network: T) -> Self {
+        let start = |name: &Endpoint| {
+            let ((answer, answers), asked) = (watch::channel(None), Arc::new(Notify::new()));
+            tokio::spawn(look_up(network.clone(), name.clone(), answer, Arc::clone(&asked)));
+            (name.clone(), answers, asked)
+        };
+        Self { names: names.iter().map(start).collect(), network }
+    }
+}
+
+async fn look_up(network: impl Transport, name: Endpoint, answer: watch::Sender<Answer>, asked: Arc<Notify>) {
+    while !answer.is_closed() {
+        let found = network.resolve(&name).await.map_err(|error| error.to_string());
+        if found.is_ok() || !matches!(*answer.borrow(), Some(Ok(_))) {
+            answer.send_replace(Some(found));
+        }
+        let _ = tokio::join!(sleep(PAUSE_MIN), timeout(PAUSE_MAX, asked.notified()));
+    }
+}
+
+impl<T: Transport> Transport for Resolver<T> {
+    fn open<'a>(&'a self, endpoint: &'a Endpoint) -> Opening<'a, Socket> {
+        self.network.open(endpoint)
+    }
+
+    fn resolve<'a>(&'a self, endpoint: &'a Endpoint) -> Opening<'a, Vec<Endpoint>> {
+        Box::pin(async move {
+            let known = self.names.iter().find(|(name, ..)| name == endpoint);
+            let (_, mut answers, asked) = known.cloned().ok_or(io::ErrorKind::NotFound)?;
+            asked.notify_one();
+            let answer = answers.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+            answer.ok_or(io::ErrorKind::NotFound)?.map_err(io::Error::other)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Answers once, fails once, and then hangs.
+    #[derive(Clone, Debug)]
+    struct DyingDns(watch::Sender<u32>);
+
+    impl Transport for DyingDns {
+        fn open<'a>(&'a self, _: &'a Endpoint) -> Opening<'a, Socket> {
+            unreachable!("the test only resolves")
+        }
+
+        fn resolve<'a>(&'a self, name: &'a Endpoint) -> Opening<'a, Vec<Endpoint>> {
+            self.0.send_modify(|lookups| *lookups += 1);
+            match *self.0.borrow() {
+                1 => Box::pin(async { Ok(vec![name.clone()]) }),
+                2 => Box::pin(async { Err(io::ErrorKind::TimedOut.into()) }),
+                _ => Box::pin(std::future::pending()),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_last_answer_outlives_the_dns_server() {
+        let (names, (dns, mut lookups)) = ([Endpoint::InProcess("nodes".into())], watch::channel(0));
+        let resolver = Resolver::new(&names, DyingDns(dns));
+        for count in 1..=3 {
+            lookups.wait_for(|lookups| *lookups >= count).await.unwrap();
+            assert_eq!(resolver.resolve(&names[0]).await.unwrap(), names);
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Opens connections to the nodes, and to the Redis of `--keys-at`.
+
+use std::{
+    convert::Infallible,
+    io,
+    pin::Pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use carillon_client::{
+    Address, ConnectError, ConnectionSettings, Endpoint, Network, Transport,
+    relay::{Backoff, Dialer},
+};
+use carillon_system::lock::lock;
+use socket2::SockRef;
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    link::{Link, probe_when_silent, shown},
+    resolver::Resolver,
+    session::UNKNOWN_CARILLON,
+};
+
+/// Short at first: a load balancer may lead the next attempt to a better node.
+const BACKOFF: Backoff = Backoff { min: Duration::from_millis(5), max: Duration::from_millis(500) };
+
+/// How long the first attempts wait for a node. A load balancer can lead them to a paused one, whose kernel still accepts connections.
+const GREETING_TIME: Duration = Duration::from_millis(500);
+
+/// The number of these attempts. Later ones wait for [`CONNECT_TIME_MAX`], because all nodes may be slow or far away.
+const QUICK_ATTEMPTS: u32 = 6;
+
+/// Enough for a lost packet.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Limit for clients that look for a node at the same time. Thousands would wait in its backlog until their attempts time out.
+const DIALS_MAX: usize = 128;
+
+/// After this time without a word from any node, the sidecar asks one itself.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// An attempt to connect.
+pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> + Send>>;
+
+/// A connection to a node that has answered.
+pub(crate) struct Greeted {
+    pub(crate) link: Link,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) needs_login: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Nodes {
+    dialer: Dialer,
+    resolver: Arc<Resolver>,
+    dials: Semaphore,
+    was_heard: AtomicBool,
+    problem: Mutex<Option<String>>,
+}
+
+impl Nodes {
+    pub(crate) fn new(endpoints: &[Endpoint], network: &Network) -> Self {
+        // Otherwise the kernel would deliver the commands of an abandoned connection minutes later, when nobody recognises the copies.
+        let network = network.clone().with_options(|tcp| SockRef::from(tcp).set_linger(Some(Duration::ZERO)));
+        let resolver = Arc::new(Resolver::new(endpoints, network));
+        let addresses = endpoints.iter().cloned().map(Address::new).collect();
+        Self {
+            dialer: Dialer::new(
+                addresses,
+                Arc::clone(&resolver) as _,
+                ConnectionSettings::default(),
+                BACKOFF,
+            ),
+            resolver,
+            dials: Semaphore::new(DIALS_MAX),
+            was_heard: AtomicBool::new(false),
+            problem: Mutex::new(Some("no node has answered yet".to_owned())),
+        }
+    }
+
+    /// Tries each node once, after the backoff for this many failures.
+    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Greeted> {
+        let nodes = Arc::clone(self);
+        Box::pin(async move {
+            back_off(failures).await;
+            let _turn = nodes.dials.acquire().await;
+            let time_max = if failures < QUICK_ATTEMPTS { GREETING_TIME } else { CONNECT_TIME_MAX };
+            let open = |Address { endpoint, .. }| {
+                let resolver = Arc::clone(&nodes.resolver);
+                async move { within(time_max, &endpoint, greet(&*resolver, endpoint.clone())).await }
+            };
+            nodes.dialer.connect_with(open).await.map_err(|failed| failed.error)
+        })
+    }
+
+    /// Lets all other nodes come first.
+    pub(crate) fn avoid(&self, endpoint: &Endpoint) {
+        self.dialer.failed(&endpoint.to_string());
+    }
+
+    pub(crate) fn note_heard(&self) {
+        self.was_heard.store(true, Relaxed);
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        lock(&self.problem).clone()
+    }
+
+    pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
+        let mut failures = 0;
+        loop {
+            let probe =
+                if self.was_heard.swap(false, Relaxed) { None } else { Some(self.dial(failures).await) };
+            match probe.transpose() {
+                Ok(greeted) => {
+                    failures = 0;
+                    if lock(&self.problem).take().is_some() {
+                        tracing::info!("a node answers");
+                    }
+                    if let Some(mut greeted) = greeted {
+                        greeted.link.close().await;
+                    }
+                    sleep(WATCH_INTERVAL).await;
+                }
+                Err(error) => {
+                    failures = failures.saturating_add(1);
+                    if failures == QUICK_ATTEMPTS {
+                        tracing::warn!(%error, to = self.dialer.servers(), "no node answers; retrying");
+                    }
+                    if failures >= QUICK_ATTEMPTS {
+                        *lock(&self.problem) = Some(error.to_string());
+                    }
+                }
+            }
+        }
+    }
+}
+
+async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted, ConnectError> {
+    let mut link = open(network, &endpoint).await?;
+    match link.ask(&["CARILLON", "RELAY"]).await {
+        Ok(reply) if reply.starts_with(b":") => {
+            Ok(Greeted { link, endpoint, needs_login: reply != b":0\r\n" })
+        }
+        Ok(reply) if reply.starts_with(b"-ERR unknown") => {
+            let reply = "it does not know CARILLON RELAY; --to needs nodes of the sidecar's version or newer";
+            Err(ConnectError::Refused { endpoint, reply: reply.to_owned() })
+        }
+        Ok(reply) => Err(ConnectError::Refused { endpoint, reply: shown(&reply) }),
+        Err(error) => Err(ConnectError::Ended { endpoint, error }),
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Redis {
+    pub(crate) address: Address,
+    network: Network,
+}
+
+impl Redis {
+    pub(crate) fn new(address: Address, network: &Network) -> Self {
+        // The probes of a client's own socket reach only the sidecar.
+        Self { address, network: network.clone().with_options(probe_when_silent) }
+    }
+
+    /// Tries once, after the backoff for this many failures.
+    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Link> {
+        let redis = Arc::clone(self);
+        Box::pin(async move {
+            back_off(failures).await;
+            let endpoint = &redis.address.endpoint;
+            within(CONNECT_TIME_MAX, endpoint, open(&redis.network, endpoint)).await
+        })
+    }
+
+    /// Waits until the server answers. Servers reject unknown commands and wrong arguments before they ask for a password.
+    pub(crate) async fn is_carillon(self: &Arc<Self>) -> bool {
+        let mut failures = 0;
+        loop {
+            let asked = async {
+                let mut link = self.dial(failures).await.map_err(io::Error::other)?;
+                timeout(CONNECT_TIME_MAX, link.ask(&["CARILLON"])).await?
+            };
+            match asked.await {
+                Ok(reply) => return reply.starts_with(b"-ERR wrong number") || reply == UNKNOWN_CARILLON,
+                Err(error) if failures == 0 => {
+                    tracing::warn!(%error, "the Redis of --keys-at does not answer");
+                }
+                Err(_) => {}
+            }
+            failures = failures.saturating_add(1);
+        }
+    }
+}
+
+async fn back_off(failures: u32) {
+    // Even a timer of no length takes a millisecond.
+    if failures > 0 {
+        sleep(BACKOFF.after(failures)).await;
+    }
+}
+
+async fn open(network: &dyn Transport, endpoint: &Endpoint) -> Result<Link, ConnectError> {
+    let socket = network.open(endpoint).await;
+    socket.map(Link::new).map_err(|error| ConnectError::of_opening(endpoint.clone(), error))
+}
+
+async fn within<T>(
+    after: Duration,
+    endpoint: &Endpoint,
+    attempt: impl Future<Output = Result<T, ConnectError>>,
+) -> Result<T, ConnectError> {
+    timeout(after, attempt).await.map_err(|_| ConnectError::TimedOut { endpoint: endpoint.clone(), after })?
+}

@@ -1,0 +1,130 @@
+//! What a client has told a server about itself.
+
+use carillon_client::{Credentials, relay::encode};
+use carillon_proto::{
+    command::CommandId as Id,
+    resp::{Protocol, Request},
+};
+
+use super::command::is;
+
+/// The identity of a connection, or the part of it that one command sets.
+#[derive(Clone, Default)]
+pub(crate) struct Identity {
+    /// User and password.
+    pub(super) login: Option<(Vec<u8>, Vec<u8>)>,
+    pub(super) protocol: Option<Protocol>,
+    pub(super) database: Option<Vec<u8>>,
+    name: Option<Vec<u8>>,
+    lib_name: Option<Vec<u8>>,
+    lib_ver: Option<Vec<u8>>,
+}
+
+/// A command that prepares a connection. The client does not see its reply.
+pub(crate) struct Setup {
+    pub(crate) request: Vec<u8>,
+    /// After an error, the client's commands would run with other rights or another meaning.
+    pub(crate) is_required: bool,
+}
+
+impl Setup {
+    pub(super) fn new(words: &[&[u8]], is_required: bool) -> Self {
+        Self { request: encode(words), is_required }
+    }
+}
+
+impl Identity {
+    /// What a command sets if the server accepts it.
+    pub(super) fn of(id: Id, request: Request<'_>) -> Self {
+        let arg = |at| request.get(at).map(<[u8]>::to_vec);
+        let mut part = Self::default();
+        match id {
+            Id::Auth if request.len() == 2 => part.login = Some(b"default".to_vec()).zip(arg(1)),
+            Id::Auth => part.login = arg(1).zip(arg(2)),
+            Id::Select => part.database = arg(1),
+            Id::ClientSetname => part.name = arg(2),
+            Id::ClientSetinfo if is(request, 2, "LIB-NAME") => part.lib_name = arg(3),
+            Id::ClientSetinfo => part.lib_ver = arg(3),
+            _ => {
+                part.protocol =
+                    arg(1).map(|version| if version == b"3" { Protocol::Resp3 } else { Protocol::Resp2 });
+                let mut at = 2;
+                while at < request.len() {
+                    if is(request, at, "AUTH") {
+                        (part.login, at) = (arg(at + 1).zip(arg(at + 2)), at + 3);
+                    } else {
+                        (part.name, at) = (arg(at + 1), at + 2);
+                    }
+                }
+            }
+        }
+        part
+    }
+
+    pub(super) fn apply(&mut self, part: Self) {
+        self.login = part.login.or(self.login.take());
+        self.protocol = part.protocol.or(self.protocol);
+        self.database = part.database.or(self.database.take());
+        self.name = part.name.or(self.name.take());
+        self.lib_name = part.lib_name.or(self.lib_name.take());
+        self.lib_ver = part.lib_ver.or(self.lib_ver.take());
+    }
+
+    pub(super) fn is_resp3(&self) -> bool {
+        self.protocol == Some(Protocol::Resp3)
+    }
+
+    pub(crate) fn name(&self) -> &[u8] {
+        self.name.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let texts = [&self.name, &self.lib_name, &self.lib_ver].into_iter().flatten();
+        texts.chain(self.login.iter().map(|(_, password)| password)).map(Vec::len).sum()
+    }
+
+    /// The commands that give it to a node. If the keys are at a Redis, the database is, too.
+    pub(super) fn at_node(&self, has_keys: bool) -> Vec<Setup> {
+        let login = self.login.iter().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true));
+        login.chain(self.after_login(has_keys)).collect()
+    }
+
+    /// The commands that give it to a Redis.
+    pub(crate) fn at_redis(&self, configured: Option<&Credentials>) -> Vec<Setup> {
+        self.login_at_redis(configured).into_iter().chain(self.after_login(true)).collect()
+    }
+
+    /// The login of `--keys-at`, otherwise the client's own, which a Redis without a password rejects.
+    pub(crate) fn login_at_redis(&self, configured: Option<&Credentials>) -> Option<Setup> {
+        let (user, password) = match configured {
+            Some(login) => {
+                (login.username.as_deref().unwrap_or("default").as_bytes(), login.password.as_bytes())
+            }
+            None => self.login.as_ref().map(|(user, password)| (&user[..], &password[..]))?,
+        };
+        // Redis 5 has no users.
+        let words: &[&[u8]] =
+            if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
+        Some(Setup::new(words, configured.is_some()))
+    }
+
+    fn after_login(&self, has_keys: bool) -> impl Iterator<Item = Setup> {
+        // Every user may send HELLO, but not CLIENT SETNAME.
+        let version = if self.is_resp3() { b"3" } else { b"2" };
+        let hello = (self.protocol.is_some() || self.name.is_some())
+            .then(|| Setup::new(&[b"HELLO", version, b"SETNAME", self.name()], self.is_resp3()));
+        let select =
+            self.database.as_ref().filter(|_| has_keys).map(|number| Setup::new(&[b"SELECT", number], true));
+        let info = |key, value: Option<&[u8]>| Some(Setup::new(&[b"CLIENT", b"SETINFO", key, value?], false));
+        let library =
+            [info(b"LIB-NAME", self.lib_name.as_deref()), info(b"LIB-VER", self.lib_ver.as_deref())];
+        [hello, select].into_iter().chain(library).flatten()
+    }
+}
+
+/// Omits the password.
+impl std::fmt::Debug for Identity {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Identity").field("name", &self.name).finish_non_exhaustive()
+    }
+}
