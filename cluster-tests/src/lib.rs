@@ -6,6 +6,7 @@
 pub mod attacks;
 mod authority;
 mod burst;
+mod cable;
 mod canary;
 pub mod chaos;
 mod cli;
@@ -39,6 +40,7 @@ mod workload;
 
 pub use authority::Authority;
 pub use burst::burst;
+pub use cable::Cable;
 pub use canary::{Canary, Seen};
 pub use carillon_not_checked::not_checked;
 pub use cli::{Ended, Running, run};

@@ -73,6 +73,19 @@ impl Server {
         .answering()
     }
 
+    /// Starts `carillon sidecar` for these nodes, with additional `flags`.
+    pub fn sidecar(nodes: &[SocketAddr], flags: &[&str]) -> Self {
+        Self::start(|addr, admin| {
+            let mut command = Command::new(carillon_binary());
+            command.arg("sidecar").args(nodes.iter().map(|node| format!("--to={node}")));
+            command
+                .args(["--client-addr", &addr.to_string(), "--admin-addr", &admin.to_string()])
+                .args(flags);
+            command
+        })
+        .answering()
+    }
+
     /// Waits until the admin port answers, too: the node accepts clients before that.
     fn answering(self) -> Self {
         let answered = eventually(START_TIME_MAX, || http::get(self.admin, "/livez"));

@@ -30,6 +30,16 @@ pub fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     bytes
 }
 
+fn words(value: &Value) -> String {
+    match value {
+        Value::Array(parts) | Value::Push(parts) => parts.iter().map(words).collect::<Vec<_>>().join(" "),
+        Value::Bulk(text) => text.escape_ascii().to_string(),
+        Value::Simple(text) | Value::Error(text) => text.clone(),
+        Value::Integer(number) => number.to_string(),
+        other => format!("{other:?}").to_lowercase(),
+    }
+}
+
 impl Wire {
     /// Connects.
     pub fn connect(addr: SocketAddr) -> Self {
@@ -57,6 +67,23 @@ impl Wire {
     pub fn ask(&mut self, args: &[&str]) -> Value {
         self.send(&command(args));
         self.receive()
+    }
+
+    /// Sends requests in one write. Semicolons separate them, and spaces their words.
+    pub fn tell(&mut self, requests: &str) {
+        let encode = |request: &str| command(&request.split_whitespace().collect::<Vec<_>>());
+        self.send(&requests.split(';').flat_map(encode).collect::<Vec<_>>());
+    }
+
+    /// Receives this many values, in the same notation.
+    pub fn hear(&mut self, count: usize) -> String {
+        (0..count).map(|_| words(&self.receive())).collect::<Vec<_>>().join(";")
+    }
+
+    /// Both: sends requests, and receives a value for each.
+    pub fn say(&mut self, requests: &str) -> String {
+        self.tell(requests);
+        self.hear(requests.split(';').count())
     }
 
     /// Sends a request to a server that may be gone.

@@ -32,6 +32,7 @@ mod released;
 mod scripts;
 mod secrets;
 mod service;
+mod sidecar;
 mod slow_disks;
 mod slow_members;
 mod slow_nodes;

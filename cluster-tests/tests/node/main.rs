@@ -25,6 +25,7 @@ mod rotation;
 mod saved_files;
 mod scripts;
 mod settings;
+mod sidecar;
 mod tls;
 mod transcripts;
 mod workload;

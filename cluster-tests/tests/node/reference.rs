@@ -27,8 +27,13 @@ pub(crate) struct Reference {
 impl Reference {
     /// Debian's Redis 7.0, and Redis 8.8 and Valkey 9.1 from conda-forge.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        let debian = Self { name: "Debian's redis", binary: "redis-server".into(), ..Self::default() };
-        [Some(debian), Self::newer("redis"), Self::newer("valkey")].into_iter().flatten()
+        [Some(Self::debian("Debian's redis")), Self::newer("redis"), Self::newer("valkey")]
+            .into_iter()
+            .flatten()
+    }
+
+    fn debian(name: &'static str) -> Self {
+        Self { name, binary: "redis-server".into(), ..Self::default() }
     }
 
     fn newer(name: &'static str) -> Option<Self> {
@@ -83,11 +88,15 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// Runs `compare` with each reference, and fails if it has found a difference.
+    /// Runs `compare` with each reference and once more through a sidecar, and fails if it has found a difference.
     pub(crate) fn with_each(compare: impl Fn(&mut Self)) {
         let mut differences = Vec::new();
-        for reference in Reference::all() {
-            let (theirs, ours) = (reference.start(), Server::carillon(&[]));
+        let direct = Reference::all().map(|reference| (reference, false));
+        for (reference, has_sidecar) in
+            direct.chain([(Reference::debian("Debian's redis, against a sidecar"), true)])
+        {
+            let (theirs, node) = (reference.start(), Server::carillon(&[]));
+            let ours = if has_sidecar { Server::sidecar(&[node.addr], &[]) } else { node };
             let mut comparison = Self { reference, theirs, ours, differences };
             compare(&mut comparison);
             differences = comparison.differences;

@@ -42,6 +42,13 @@ fn transcripts_match_byte_for_byte() {
         for shards in ["1", "3"] {
             transcript::play(&text, Server::carillon(&["--shards", shards]).addr)
                 .unwrap_or_else(|complaint| complain("carillon", complaint));
+            // A numbered message precedes its own reply, as any message does in a cluster and in Redis 7.0.
+            if path.ends_with("publish-to-itself.txt") {
+                continue;
+            }
+            let node = Server::carillon(&["--shards", shards]);
+            transcript::play(&text, Server::sidecar(&[node.addr], &[]).addr)
+                .unwrap_or_else(|complaint| complain("sidecar", complaint));
         }
         played += 1;
     }

@@ -1,0 +1,151 @@
+//! `--keys-at`: pub/sub at a node, and everything else at a Redis.
+
+use carillon_cluster_tests::{Running, Server, Wire, free_addr, run};
+
+use super::{expect_close, wait_for};
+
+/// A node, a Redis, and a sidecar for both.
+fn start() -> [Server; 3] {
+    let node = Server::carillon(&[]);
+    let redis = Server::redis_with(&["--notify-keyspace-events", "Kh", "--databases", "32"]);
+    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
+    [node, redis, sidecar]
+}
+
+fn connect(servers: &[Server; 3]) -> [Wire; 3] {
+    servers.each_ref().map(|server| Wire::connect(server.addr))
+}
+
+#[test]
+fn replies_are_those_of_one_redis() {
+    let ([_node, _redis, sidecar], alone) = (start(), Server::redis_with(&["--databases", "32"]));
+    for requests in [
+        "hset h a 1;publish c x;hgetall h;ping;pubsub numsub c;blpop l 0.05;publish c y;rpush l a;echo e;nosuch",
+        "select 20;sadd s a;publish c x;select 0;scard s;select 99;select 20;client setname n;scard s;reset;scard s",
+        "watch k;multi;incr k;publish c x;ping;exec;multi;nosuch;exec;multi;select 20;exec;client setname n;scard s",
+        "multi;incr k;reset;get k;exec;client reply off;incr k;publish c x;client reply on;get k",
+        "subscribe a;get k;ping;multi;unsubscribe;get k",
+        "client reply skip;hello 3;hgetall h;subscribe a;hgetall h;ping;client reply skip;hello 2;unsubscribe;hgetall h",
+    ] {
+        let [ours, theirs] = [&sidecar, &alone].map(|server| {
+            let mut wire = Wire::connect(server.addr);
+            wire.tell(&format!("{requests};quit"));
+            wire.bytes_until_end().escape_ascii().to_string()
+        });
+        assert_eq!(ours, theirs, "{requests}");
+    }
+}
+
+#[test]
+fn subscribers_get_the_messages_of_both_servers() {
+    let servers = start();
+    let ([mut node, mut redis, mut client], [.., mut subscriber]) = (connect(&servers), connect(&servers));
+    subscriber.say("subscribe a;psubscribe __key*;ssubscribe s");
+    wait_for(&mut redis, "pubsub shardnumsub s", "s 1");
+    client.say("eval redis.call('publish','a','script') 0;multi;spublish s together;exec;hset h f v");
+    assert_eq!(
+        subscriber.hear(3),
+        "message a script;smessage s together;pmessage __key* __keyspace@0__:h hset"
+    );
+    assert_eq!(client.say("publish a plain;pubsub numsub a"), "1;a 1");
+    assert_eq!(subscriber.hear(1), "message a plain");
+    assert_eq!(subscriber.say("unsubscribe a"), "unsubscribe a 1");
+    wait_for(&mut redis, "pubsub numsub a", "a 0");
+    assert_eq!([node.say("dbsize"), redis.say("dbsize")], ["0", "1"]);
+}
+
+#[test]
+fn only_users_of_the_redis_see_it_fail() {
+    let [_node, mut redis, sidecar] = start();
+    let greeted = || {
+        let mut wire = Wire::connect(sidecar.addr);
+        assert_eq!(wire.say("client setinfo lib-name x;select 20;ping"), "OK;OK;PONG");
+        assert!(wire.say("info").contains("loading:0"));
+        wire
+    };
+    let (mut user, mut publisher, mut subscribers) = (greeted(), greeted(), Vec::new());
+    assert_eq!(user.say("hset h f v"), "1");
+    for signal in ["CONT", "STOP", "KILL"] {
+        redis.signal(signal);
+        let mut subscriber = greeted();
+        subscriber.say("subscribe a");
+        subscribers.push(subscriber);
+        publisher.say(&format!("publish a {signal}"));
+        subscribers.iter_mut().for_each(|one| assert_eq!(one.hear(1), format!("message a {signal}")));
+    }
+    expect_close(&sidecar, &mut user, "redis_lost");
+
+    redis.kill();
+    redis.start_again();
+    let mut direct = Wire::connect(redis.addr);
+    wait_for(&mut direct, "pubsub numsub a", "a 3");
+    assert_eq!(publisher.say("incr n"), "1");
+    assert_eq!(direct.say("select 20;get n"), "OK;1");
+}
+
+#[test]
+fn a_client_that_leaves_takes_no_element_of_a_list() {
+    let servers = start();
+    for requests in ["blpop jobs 0", "blpop jobs 0;publish a 1"] {
+        let [_, mut redis, mut client] = connect(&servers);
+        let mut wait_for_blocked = |count| {
+            let line = format!("blocked_clients:{count}");
+            let within = std::time::Duration::from_secs(10);
+            carillon_cluster_tests::eventually(within, || redis.say("info clients").find(&line))
+                .expect(requests);
+        };
+        client.tell(requests);
+        wait_for_blocked(1);
+        drop(client);
+        wait_for_blocked(0);
+    }
+}
+
+#[test]
+fn the_password_of_the_redis_serves_only_clients_that_have_logged_in() {
+    let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--requirepass", "keys"]));
+    let passing_on = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
+    let refused = "NOAUTH Authentication required.";
+    assert_eq!(Wire::connect(passing_on.addr).say("incr n;auth keys;incr n"), format!("{refused};OK;1"));
+
+    Wire::connect(node.addr).say("config set requirepass nodes");
+    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &format!("redis://:keys@{}", redis.addr)]);
+    let mut client = Wire::connect(sidecar.addr);
+    assert_eq!(client.say("incr n;info;multi;incr n;exec"), [refused; 5].join(";"));
+    assert!(client.say("auth keys;incr n").ends_with(refused));
+    assert_eq!(client.say("auth nodes;incr n;reset;incr n"), format!("OK;2;RESET;{refused}"));
+}
+
+#[test]
+fn beside_a_bridge_each_message_arrives_once() {
+    let servers = start();
+    let ([_, mut redis, mut publisher], [.., mut subscriber]) = (connect(&servers), connect(&servers));
+    subscriber.say("subscribe a");
+    wait_for(&mut redis, "pubsub numsub a", "a 1");
+    let [to, from, _] = servers.each_ref().map(|server| server.addr.to_string());
+    let bridge = Running::start(&["bridge", "--from", &from, "--to", &to]);
+    wait_for(&mut redis, "pubsub numsub a", "a 0");
+    for number in 0..3 {
+        for wire in [&mut redis, &mut publisher] {
+            wire.say(&format!("publish a {number}"));
+            assert_eq!(subscriber.hear(1), format!("message a {number}"));
+        }
+    }
+    drop(bridge);
+    wait_for(&mut redis, "pubsub numsub a", "a 1");
+    redis.say("publish a alone");
+    assert_eq!(subscriber.hear(1), "message a alone");
+}
+
+#[test]
+fn what_would_double_or_loop_messages_is_refused() {
+    let servers = start();
+    let ([node, _, sidecar], own) =
+        (servers.each_ref().map(|one| one.addr.to_string()), free_addr().to_string());
+    for keys_at in [&node, &sidecar, &own] {
+        let ended = run(&["sidecar", "--to", &node, "--keys-at", keys_at, "--client-addr", &own], &[], b"");
+        assert!(ended.code == Some(64) && ended.errors.contains("is Carillon"), "{ended:?}");
+    }
+    let ended = run(&["bridge", "--from", &sidecar, "--to", &node], &[], b"");
+    assert!(ended.code == Some(1) && ended.errors.contains("its own messages"), "{ended:?}");
+}

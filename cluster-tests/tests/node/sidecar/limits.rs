@@ -1,0 +1,109 @@
+//! Bad input from either side, slow clients, and many clients.
+
+use std::{io::Write as _, net::TcpListener, thread};
+
+use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually, raise_open_files_limit};
+
+use super::{expect_close, wait_for, wait_for_close};
+
+const MIB: u64 = 1024 * 1024;
+
+fn start(flags: &[&str]) -> (Server, Server) {
+    let node = Server::carillon(&["--clients-max", "11000"]);
+    let sidecar = Server::sidecar(&[node.addr], flags);
+    (node, sidecar)
+}
+
+#[test]
+fn a_subscriber_that_never_reads_is_closed_in_bounded_memory() {
+    let (_node, sidecar) = start(&["--outbox-soft-s", "1"]);
+    let (mut subscriber, mut publisher) = (Wire::connect(sidecar.addr), Wire::connect(sidecar.addr));
+    subscriber.say("subscribe a");
+    let payload = "x".repeat(100_000);
+    (0..1000).for_each(|_| drop(publisher.ask(&["publish", "a", &payload])));
+    wait_for_close(&sidecar, "slow_client");
+    assert!(sidecar.resident_bytes_peak() < 32 * MIB, "{}", sidecar.resident_bytes_peak());
+}
+
+#[test]
+fn a_publisher_waits_while_there_is_no_node() {
+    let (node, sidecar) = start(&[]);
+    let mut publisher = Wire::connect(sidecar.addr);
+    node.signal("STOP");
+    let mut socket = publisher.socket.try_clone().expect("a socket");
+    let request = command(&["publish", "a", &"x".repeat(10_000)]);
+    let writer = thread::spawn(move || (0..10_000).try_for_each(|_| socket.write_all(&request)));
+    let is_full = || (sidecar.metric("carillon_sidecar_clients_bytes") >= MIB as f64).then_some(());
+    eventually(PATIENCE, is_full).expect("the queue fills");
+    node.signal("CONT");
+    assert_eq!(publisher.hear(10_000), ["0"].repeat(10_000).join(";"));
+    writer.join().expect("ends").expect("writes all");
+    assert!(sidecar.resident_bytes_peak() < 32 * MIB, "{}", sidecar.resident_bytes_peak());
+}
+
+#[test]
+fn an_endless_request_costs_only_its_own_connection() {
+    let (_node, sidecar) = start(&["--clients-bytes-max", "8MiB"]);
+    let (mut endless, mut other) = (Wire::connect(sidecar.addr), Wire::connect(sidecar.addr));
+    endless.send(b"*1000000\r\n");
+    let argument = format!("$10000\r\n{}\r\n", "x".repeat(10_000));
+    assert!((0..100_000).try_for_each(|_| endless.socket.write_all(argument.as_bytes())).is_err());
+    wait_for_close(&sidecar, "memory_budget");
+    assert_eq!(other.say("ping"), "PONG");
+}
+
+#[test]
+fn an_argument_above_the_limit_is_answered_as_at_a_node() {
+    let node = Server::carillon(&["--payload-bytes-max", "1024"]);
+    let (_behind, sidecar) = start(&["--payload-bytes-max", "1024"]);
+    let long = "x".repeat(100_000);
+    let requests = format!("ping;publish a {long};echo {long};multi;publish a {long};exec;ping");
+    assert_eq!(Wire::connect(sidecar.addr).say(&requests), Wire::connect(node.addr).say(&requests));
+}
+
+#[test]
+fn a_server_that_sends_nonsense_reaches_no_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let sidecar = Server::sidecar(&[listener.local_addr().expect("an address")], &["--patience-s", "2"]);
+    thread::spawn(move || {
+        let nonsense = [
+            "HTTP/1.1 400",
+            "$99999999999\r\n",
+            ">2\r\n$16\r\ncarillon-message\r\n:1\r\n",
+            ">0\r\n",
+            "*9\r\n*9\r\n",
+        ];
+        for (socket, nonsense) in listener.incoming().flatten().zip(nonsense.into_iter().cycle()) {
+            let mut wire = Wire::on(socket).expect("a socket");
+            for reply in [":0\r\n", "+OK\r\n", nonsense] {
+                let _ = wire.try_receive().and_then(|_| wire.socket.write_all(reply.as_bytes()));
+            }
+        }
+    });
+    let mut client = Wire::connect(sidecar.addr);
+    client.tell("subscribe a");
+    expect_close(&sidecar, &mut client, "no_node");
+}
+
+#[test]
+fn ten_thousand_clients_are_served_and_the_next_one_is_refused() {
+    raise_open_files_limit();
+    // Each needs two files of the sidecar.
+    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    let count = ((files - 256) / 2).min(10_000);
+    println!("{count} clients");
+    let (node, sidecar) = start(&[]);
+    eventually(PATIENCE, || (sidecar.metric("carillon_sidecar_clients") < 1.0).then_some(()))
+        .expect("no client");
+    let mut clients: Vec<_> = (0..count).map(|_| Wire::connect(sidecar.addr)).collect();
+    clients.iter_mut().for_each(|client| client.tell("subscribe a"));
+    assert_eq!(Wire::connect(sidecar.addr).hear(1), "ERR max number of clients reached");
+    let mut direct = Wire::connect(node.addr);
+    wait_for(&mut direct, "pubsub numsub a", &format!("a {count}"));
+    direct.say("publish a 1");
+    clients.iter_mut().for_each(|client| assert_eq!(client.hear(2), "subscribe a 1;message a 1"));
+    println!("{} MiB", sidecar.resident_bytes_peak() / MIB);
+    assert!(sidecar.resident_bytes_peak() < 128 * MIB);
+    drop(clients);
+    wait_for(&mut direct, "pubsub numsub a", "a 0");
+}

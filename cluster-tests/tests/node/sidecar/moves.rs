@@ -1,0 +1,216 @@
+//! What a client keeps when the sidecar loses its node.
+
+use carillon_cluster_tests::{Cable, PATIENCE, Server, Wire, eventually};
+
+use super::{expect_close, wait_for};
+
+const UNKNOWN: &str = "ERR the node failed before it replied; the command may or may not have run";
+
+struct Stage {
+    node: Server,
+    cable: Cable,
+    sidecar: Server,
+}
+
+/// With a client of the sidecar that has its node, and a client of the node.
+fn start() -> (Stage, Wire, Wire) {
+    let node = Server::carillon(&["--shards", "2"]);
+    let cable = Cable::to(node.addr);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    let (mut client, direct) = (Wire::connect(sidecar.addr), Wire::connect(node.addr));
+    assert_eq!(client.say("ping"), "PONG");
+    (Stage { node, cable, sidecar }, client, direct)
+}
+
+#[test]
+fn a_cut_after_any_byte_changes_no_reply() {
+    let (stage, ..) = start();
+    let requests = "client setname a;select 3;set k v;multi;get k;publish x 1;exec;multi;echo;exec;client reply skip;ping;\
+        subscribe a b c;psubscribe p*;ping;unsubscribe a b;unsubscribe;punsubscribe;get k;client getname;reset;get k;quit";
+    let converse = |server: &Server| {
+        let mut wire = Wire::connect(server.addr);
+        wire.tell(requests);
+        wire.bytes_until_end().escape_ascii().to_string()
+    };
+    let expected = converse(&stage.node);
+    for bytes in 0.. {
+        stage.cable.cut_after(Some(bytes));
+        assert_eq!(converse(&stage.sidecar), expected, "cut after {bytes} bytes");
+        if !stage.cable.cut_after(None) {
+            return assert!(bytes > 500, "only {bytes} bytes have passed");
+        }
+    }
+}
+
+#[test]
+fn a_user_with_few_rights_keeps_identity_and_subscriptions() {
+    let (stage, mut client, mut direct) = start();
+    assert_eq!(
+        direct.say("acl setuser app on >pw &a* +subscribe +psubscribe +ssubscribe +select +client|info"),
+        "OK"
+    );
+    client.say("hello 3 auth app pw setname chat;select 5;subscribe a;psubscribe a*;ssubscribe as");
+    assert!(
+        client.say("auth app wrong").starts_with("WRONGPASS")
+            && client.say("subscribe b").starts_with("NOPERM")
+    );
+
+    stage.cable.drop_replies();
+    assert_eq!(direct.say("publish a 1;spublish as 2"), "2;1");
+    stage.cable.cut();
+    assert_eq!(client.hear(3), "message a 1;pmessage a* a 1;smessage as 2");
+    let info = client.say("client info");
+    for field in ["name=chat", "db=5", "sub=1 psub=1 ssub=1", "user=app", "resp=3"] {
+        assert!(info.contains(field), "{field} in {info}");
+    }
+    wait_for(&mut direct, "pubsub numsub a", "a 1");
+}
+
+#[test]
+fn thousands_of_subscriptions_resume_in_resp2() {
+    let (stage, mut client, mut direct) = start();
+    let names: Vec<String> = (0..5000).map(|number| number.to_string()).collect();
+    client.tell(&format!("subscribe {}", names.join(" ")));
+    assert!(client.hear(5000).ends_with("subscribe 4999 5000"));
+    stage.cable.drop_replies();
+    assert_eq!(direct.say("publish 0 a;publish 4999 b"), "1;1");
+    stage.cable.cut();
+    assert_eq!(client.hear(2), "message 0 a;message 4999 b");
+}
+
+#[test]
+fn publishes_without_a_reply_arrive_once_also_from_transactions() {
+    let (stage, mut client, mut direct) = start();
+    let other = Server::sidecar(&[stage.node.addr], &[]);
+    let mut subscriber = Wire::connect(other.addr);
+    subscriber.say("subscribe a");
+    direct.say("subscribe a");
+    client.say("publish a;reset;multi;publish a 1");
+
+    stage.cable.drop_replies();
+    client.tell("publish a 2;exec;client reply skip;publish a 3;publish a 4");
+    let all = "message a 1;message a 2;message a 3;message a 4";
+    assert_eq!(direct.hear(4), all);
+    stage.cable.cut();
+    assert_eq!(client.hear(3), "QUEUED;2 2;2");
+    assert_eq!(direct.hear(4), all, "a subscriber without a sidecar gets the copies");
+    client.say("publish a 5");
+    assert_eq!(subscriber.hear(5), format!("{all};message a 5"));
+}
+
+#[test]
+fn a_change_without_a_reply_never_runs_twice() {
+    let (stage, mut client, mut direct) = start();
+    stage.cable.drop_replies();
+    client.tell("incr n;multi;incr n;publish a 1;exec;set lock 1 nx;set done 1;get n");
+    wait_for(&mut direct, "get done", "1");
+    stage.cable.cut();
+    assert_eq!(client.hear(8), format!("{UNKNOWN};OK;QUEUED;QUEUED;{UNKNOWN};{UNKNOWN};OK;2"));
+    assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 3.0);
+}
+
+#[test]
+fn a_transaction_fails_if_nobody_has_watched_its_keys() {
+    let (stage, mut client, _) = start();
+    assert_eq!(client.say("watch k;multi"), "OK;OK");
+    stage.cable.cut();
+    assert_eq!(client.say("incr k"), "QUEUED");
+    assert_eq!(client.say("exec;watch k;multi;incr k;exec"), "null;OK;OK;QUEUED;1");
+}
+
+#[test]
+fn events_of_the_streams_adapter_are_stored_once() {
+    let (stage, mut client, mut direct) = start();
+    let event = "xadd s maxlen ~ 1000 * uid u nsp / type 3";
+    client.say(event);
+    direct.say(&["xadd s * f v"; 250].join(";"));
+
+    // Three equal events: one has its reply, one has run, and one has not.
+    stage.cable.drop_replies();
+    client.tell(event);
+    wait_for(&mut direct, "xlen s", "252");
+    stage.cable.drop_requests();
+    client.tell(event);
+    let ids = [client.hear(1), client.hear(1)];
+    assert_eq!(direct.say("xlen s"), "253");
+    assert_eq!(
+        direct.say(&format!("xrange s {} +", ids[0])),
+        ids.map(|id| format!("{id} uid u nsp / type 3")).join(" ")
+    );
+}
+
+#[test]
+fn a_reader_at_the_end_of_a_stream_skips_no_entry() {
+    let (stage, mut client, mut direct) = start();
+    let read = "xread block 50 streams s $";
+    assert_eq!(client.say(&format!("xadd s 1 f old;{read}")), "1-0;null");
+    stage.cable.cut();
+    direct.say("xadd s 2 f new");
+    assert_eq!(client.say(read), "s 2-0 f new");
+    assert_eq!(client.say(read), "null");
+}
+
+#[test]
+fn a_stalled_node_is_kept_while_no_other_one_answers() {
+    let (stage, mut client, _) = start();
+    stage.node.signal("STOP");
+    client.tell("incr n");
+    eventually(PATIENCE, || (stage.sidecar.metric("carillon_sidecar_ready") < 1.0).then_some(()))
+        .expect("it notices");
+    stage.node.signal("CONT");
+    assert_eq!(client.hear(1), "1");
+}
+
+#[test]
+fn a_blocking_command_is_no_silence() {
+    let (_stage, mut client, _) = start();
+    let id = client.say("client id");
+    assert_eq!(client.say("xread block 3000 streams s $"), "null");
+    assert_eq!(client.say("client id"), id);
+}
+
+#[test]
+fn a_gap_closes_the_subscriber_only() {
+    let (mut stage, mut publisher, _) = start();
+    let mut subscriber = Wire::connect(stage.sidecar.addr);
+    subscriber.say("subscribe a");
+    stage.node.kill();
+    stage.node.start_again();
+    expect_close(&stage.sidecar, &mut subscriber, "gap");
+    assert_eq!(publisher.say("publish a 1"), "0");
+}
+
+#[test]
+fn a_rejected_login_does_not_continue_as_the_default_user() {
+    let (stage, mut client, mut direct) = start();
+    direct.say("acl setuser app on >old +@all ~*");
+    assert_eq!(client.say("auth app old"), "OK");
+    direct.say("acl setuser app <old >new");
+    stage.cable.cut();
+    client.tell("set k v");
+    expect_close(&stage.sidecar, &mut client, "not_restored");
+    assert_eq!(direct.say("get k"), "null");
+}
+
+#[test]
+fn a_client_that_a_node_closes_on_purpose_is_not_moved() {
+    let (stage, mut client, mut direct) = start();
+    assert_eq!(direct.say(&format!("client kill id {}", client.say("client id"))), "1");
+    expect_close(&stage.sidecar, &mut client, "closed_by_node");
+
+    // Without a login, a node takes only a few bytes.
+    direct.say("config set requirepass pw");
+    let mut stranger = Wire::connect(stage.sidecar.addr);
+    stranger.tell(&format!("echo {}", "x".repeat(200_000)));
+    expect_close(&stage.sidecar, &mut stranger, "closed_by_node");
+}
+
+#[test]
+fn shutdown_stops_one_node_only() {
+    let (stage, mut client, _) = start();
+    let next = Server::carillon(&[]);
+    stage.cable.lead_to(next.addr);
+    client.tell("shutdown");
+    expect_close(&stage.sidecar, &mut client, "closed_by_node");
+    assert_eq!(Wire::connect(next.addr).say("ping"), "PONG");
+}

@@ -1,0 +1,100 @@
+//! Starting, stopping, configuring and observing a sidecar.
+
+use carillon_cluster_tests::{Authority, PATIENCE, Running, Server, Wire, eventually, free_addr, http, run};
+
+use super::expect_close;
+
+fn wait_for_readiness(sidecar: &Server, code: u16, words: &str) {
+    let is_wanted = |answer: &(u16, String)| answer.0 == code && answer.1.contains(words);
+    eventually(PATIENCE, || http::get(sidecar.admin, "/readyz").filter(is_wanted)).expect(words);
+}
+
+#[test]
+fn it_starts_before_the_nodes_and_says_what_it_lacks() {
+    let mut node = Server::carillon(&[]);
+    node.kill();
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    let mut client = Wire::connect(sidecar.addr);
+    client.tell("incr n");
+    wait_for_readiness(&sidecar, 503, &format!("cannot connect to {}", node.addr));
+    node.start_again();
+    assert_eq!(client.hear(1), "1");
+    wait_for_readiness(&sidecar, 200, "ready");
+    let status = run(&["status", "--admin-addr", &sidecar.admin.to_string()], &[], b"").output;
+    assert!(status.contains("a node answers") && status.contains("clients    1"), "{status}");
+}
+
+#[test]
+fn without_a_node_it_closes_a_client_after_its_patience() {
+    let redis = Server::redis();
+    let sidecar = Server::sidecar(&[redis.addr], &["--patience-s", "1"]);
+    let mut client = Wire::connect(sidecar.addr);
+    client.tell("publish a 1");
+    expect_close(&sidecar, &mut client, "no_node");
+    wait_for_readiness(&sidecar, 503, "does not know CARILLON RELAY");
+}
+
+#[test]
+fn after_sigterm_it_ends_with_its_last_client() {
+    let (node, addr) = (Server::carillon(&[]), free_addr());
+    let mut sidecar =
+        Running::start(&["sidecar", "--to", &node.addr.to_string(), "--client-addr", &addr.to_string()]);
+    sidecar.errors_until(&["ready"]);
+    let mut client = Wire::connect(addr);
+    client.say("ping");
+    sidecar.signal("TERM");
+    sidecar.errors_until(&["stop requested"]);
+    client.tell("set last word");
+    drop(client);
+    assert_eq!(sidecar.code(), Some(0));
+    assert_eq!(Wire::connect(node.addr).say("get last"), "word");
+}
+
+#[test]
+fn a_file_configures_a_unix_socket_and_tls_with_a_certificate() {
+    let authority = Authority::new();
+    authority.sign("both", &["localhost"]);
+    let [ca, cert, key, unix, file] = ["ca.pem", "both.pem", "both.key", "socket", "sidecar.toml"]
+        .map(|name| authority.path(name).display().to_string());
+    let files = ["--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
+    let node =
+        Server::carillon_tls_only(&[&files[..], &["--tls-only", "--tls-client-auth", "required"]].concat());
+    let to = format!("rediss://localhost:{}", node.addr.port());
+    let settings =
+        format!("to = ['{to}']\nca-file = '{ca}'\ncert-file = '{cert}'\nkey-file = '{key}'\nshards = 2");
+    std::fs::write(&file, settings).expect("writes");
+    let mut sidecar = Running::start(&[
+        "sidecar",
+        "--config",
+        &file,
+        "--client-unix",
+        &unix,
+        "--client-addr",
+        "127.0.0.1:0",
+    ]);
+    assert!(sidecar.errors_until(&["ready"]).contains("shards is no setting of a sidecar"));
+
+    let server = format!("unix://{unix}");
+    let mut subscriber = Running::subscribed(&["--server", &server, "a"]);
+    let payload = "x".repeat(8_000_000);
+    assert_eq!(run(&["pub", "--server", &server, "--lines", "a"], &[], payload.as_bytes()).output, "1\n");
+    assert!(subscriber.line().contains(&payload));
+}
+
+#[test]
+fn wrong_settings_are_explained_without_their_passwords() {
+    let to = free_addr().to_string();
+    for (variables, words) in [
+        (&[][..], "--to is missing"),
+        (&[("CARILLON_TO", "redis://:secret@localhost")], "has a password"),
+        (&[("CARILLON_TO", &to), ("CARILLON_KEYS_AT", "http://:secret@localhost")], "--keys-at"),
+        (&[("CARILLON_TO", &to), ("CARILLON_ADMIN_ADDR", "0.0.0.0:0")], "beyond loopback"),
+        (&[("CARILLON_TO", &to), ("CARILLON_PATIENCE_S", "0")], "from 1 to 50"),
+    ] {
+        let ended = run(&["sidecar", "--client-addr", "127.0.0.1:0"], variables, b"");
+        assert!(
+            ended.code == Some(64) && ended.errors.contains(words) && !ended.errors.contains("secret"),
+            "{ended:?}"
+        );
+    }
+}
