@@ -91,7 +91,7 @@ fn ten_thousand_clients_are_served_and_the_next_one_is_refused() {
     // Each needs two files of the sidecar.
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
     let count = ((files - 256) / 2).min(10_000);
-    println!("{count} clients");
+    eprintln!("{count} clients");
     let (node, sidecar) = start(&[]);
     eventually(PATIENCE, || (sidecar.metric("carillon_sidecar_clients") < 1.0).then_some(()))
         .expect("no client");
@@ -102,7 +102,7 @@ fn ten_thousand_clients_are_served_and_the_next_one_is_refused() {
     wait_for(&mut direct, "pubsub numsub a", &format!("a {count}"));
     direct.say("publish a 1");
     clients.iter_mut().for_each(|client| assert_eq!(client.hear(2), "subscribe a 1;message a 1"));
-    println!("{} MiB", sidecar.resident_bytes_peak() / MIB);
+    eprintln!("{} MiB", sidecar.resident_bytes_peak() / MIB);
     assert!(sidecar.resident_bytes_peak() < 128 * MIB);
     drop(clients);
     wait_for(&mut direct, "pubsub numsub a", "a 0");
