@@ -25,7 +25,7 @@ use crate::{
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
-    resume::demand::Demand,
+    resume::{demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
     shard::{
         drain::DrainPlan,
@@ -116,8 +116,7 @@ pub struct Node {
     pub tls: OnceLock<Tls>,
     /// Publishers must wait until other nodes have caught up.
     pub plane_is_full: AtomicBool,
-    /// A peer lacks a message that has its reply.
-    pub(crate) has_lagging_peer: AtomicBool,
+    pub(crate) lacked: Lacked,
     /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
     pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
@@ -158,7 +157,7 @@ impl Node {
             without_effect: SettingsWithoutEffect::default(),
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
-            has_lagging_peer: AtomicBool::new(false),
+            lacked: Lacked::default(),
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),

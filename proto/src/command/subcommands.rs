@@ -61,6 +61,11 @@ pub(super) const ACL: &[CommandSpec] = &[
 ];
 
 pub(super) const CARILLON: &[CommandSpec] = &[
+    row(CommandId::CarillonAfter, "carillon|after", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Waits until every node has a message, so that the next ones cannot overtake it.",
+    ),
     row(CommandId::CarillonPublisher, "carillon|publisher", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",

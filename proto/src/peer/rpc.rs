@@ -539,6 +539,9 @@ pub struct CompletionQueryReply {
     /// The last sequence number without a gap before it.
     #[prost(uint64, tag = "2")]
     pub last: u64,
+    /// The next sequence number that the node may still deliver, also of an origin in the view. 0 if there is none, and from older versions.
+    #[prost(uint64, tag = "3")]
+    pub awaited: u64,
 }
 
 /// Asks for missing messages.

@@ -20,7 +20,7 @@ use carillon_proto::{
     position::Publication,
 };
 
-use super::{Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport};
+use super::{Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport, completion::Departed};
 use crate::{
     Arrival, Inbound, Nanos,
     quic::{PeerError, StreamEnd, Violation},
@@ -173,8 +173,16 @@ impl<T> Exchange<T> {
 
     /// Which messages of a departed node are here. The view of the request must be installed.
     pub fn answer_query(&self, request: &CompletionQueryRequest) -> CompletionQueryReply {
-        let Held { last } = self.holds((request.origin, request.incarnation));
-        CompletionQueryReply { has_started: last.is_some(), last: last.unwrap_or_default() }
+        let key = (request.origin, request.incarnation);
+        let Held { last } = self.holds(key);
+        let is_open =
+            self.origins.contains_key(&key) || self.departed.get(&key).is_some_and(Departed::is_incomplete);
+        let next = self.inbound(key).map(Inbound::last).or(last).unwrap_or_default() + 1;
+        CompletionQueryReply {
+            has_started: last.is_some(),
+            last: last.unwrap_or_default(),
+            awaited: if is_open { next } else { 0 },
+        }
     }
 
     /// Messages of a departed node; none if they were dropped.
@@ -193,7 +201,7 @@ impl<T> Exchange<T> {
         mut deliver: impl FnMut(u64, &PublishRef<'_>),
     ) {
         match reply {
-            Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last })) => {
+            Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last, .. })) => {
                 self.take_held(ask, Held { last: has_started.then_some(last) }, now);
             }
             Some(reply::Kind::CompletionFetch(CompletionFetchReply { first, frames }))

@@ -358,9 +358,9 @@ impl<T> Outbound<T> {
         self.keys(|peer| !peer.is_given_up && !self.lacks_answered(peer)).any(|peer| peer == key)
     }
 
-    /// Whether any peer lacks a message with a reply.
-    pub fn has_lagging_peer(&self) -> bool {
-        self.peers.iter().any(|peer| self.lacks_answered(peer))
+    /// The number of the last message with a reply, if a peer lacks it.
+    pub fn lacked(&self) -> Option<u64> {
+        self.peers.iter().any(|peer| self.lacks_answered(peer)).then(|| self.first_unanswered() - 1)
     }
 
     fn lacks_answered(&self, peer: &Peer) -> bool {

@@ -4,6 +4,7 @@
 
 mod command;
 mod departed;
+mod everywhere;
 mod receive;
 mod send;
 mod single_node;
@@ -75,8 +76,8 @@ pub trait FirstShard: Debug + 'static {
     /// Sets whether publishers must wait.
     fn set_full(&self, is_full: bool);
 
-    /// Sets whether a peer lacks a message that is complete. Called before [`complete`](Self::complete).
-    fn set_lagging(&self, has_lagging_peer: bool);
+    /// Names the last complete message, if a peer lacks it. Called before [`complete`](Self::complete).
+    fn set_lacked(&self, last: Option<Stamp>);
 
     /// How long publishers should wait for subscribers of this node that are far behind, since the last call.
     fn take_backpressure(&self) -> Option<Duration>;
@@ -279,7 +280,8 @@ impl<S: FirstShard> Plane<S> {
             let mut state = self.state.borrow_mut();
             let now = clock::now_ns();
             state.exchange.complete(now, &mut answered);
-            self.shard.set_lagging(state.exchange.outbound().has_lagging_peer());
+            let lacked = state.exchange.outbound().lacked();
+            self.shard.set_lacked(lacked.map(|number| Stamp { origin: origin(state.exchange.me()), number }));
             if state.exchange.has_urgent_events(now) {
                 state.exchange.events(now).for_each(|event| self.outlet.tell(event));
             }

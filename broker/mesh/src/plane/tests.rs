@@ -65,7 +65,7 @@ impl FirstShard for Clients {
         true
     }
 
-    fn set_lagging(&self, _has_lagging_peer: bool) {}
+    fn set_lacked(&self, _last: Option<carillon_proto::position::Stamp>) {}
 
     fn set_full(&self, _is_full: bool) {}
 

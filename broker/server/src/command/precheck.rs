@@ -50,8 +50,10 @@ pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
     if spec.flags.contains(Flags::NO_MULTI) && session.transaction.is_some() {
         return Some(Objection::InTransaction);
     }
-    if spec.id == CommandId::CarillonSubscribe && call.connection.relay.get().is_some() {
-        // It restores what its client has subscribed to. The handler checks the rights for that.
+    if matches!(spec.id, CommandId::CarillonSubscribe | CommandId::CarillonAfter)
+        && call.connection.relay.get().is_some()
+    {
+        // It restores the connection of its client. The handler checks the rights to the subscriptions.
         return None;
     }
     if let Some(denied) = denial(call) {

@@ -84,8 +84,6 @@ async fn finish(reader: &Reader<'_>, reason: CloseReason) {
         while connection.requests_in_flight() > 0 {
             reader.wait_for_room().await;
         }
-        let _ =
-            tokio::time::timeout(LAST_REPLIES_TIME_MAX / 2, relay::wait_for_peers(shard, connection)).await;
         relay::tell_closed(shard, connection, reason);
         loop {
             shard.write(connection);

@@ -1,9 +1,25 @@
 //! What a node tells a relay, such as the sidecar, so that it can move its client to another node. See `docs/RESUME.md`.
 
-use std::{io::IoSlice, rc::Rc, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    future::poll_fn,
+    io::IoSlice,
+    pin::Pin,
+    rc::Rc,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::Poll,
+    time::Duration,
+};
 
 use carillon_keys::Reading;
-use carillon_proto::resp::{Encoder, Protocol};
+use carillon_proto::{
+    position::Stamp,
+    resp::{Encoder, Protocol},
+};
+use carillon_system::lock::lock;
+use tokio::sync::oneshot;
 
 use crate::{
     CloseReason, Shard,
@@ -14,43 +30,64 @@ use crate::{
     connection::{Connection, session::Queued},
 };
 
-/// Interval of the checks whether a lagging peer has caught up.
-const LAG_PAUSE: Duration = Duration::from_millis(2);
+/// How long CARILLON AFTER waits. A node that lacks a message for so long is leaving the view.
+const AFTER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The state of a connection after CARILLON RELAY.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Relay {
-    /// A peer may lack a message of this connection that has its reply.
-    is_ahead: bool,
+    /// A peer may lack the connection's messages up to this one, although they have their replies.
+    lacked: Option<Stamp>,
+}
+
+/// This node's last message with a reply, if a peer lacks it. While all peers keep up, it takes no lock.
+#[derive(Debug, Default)]
+pub(crate) struct Lacked {
+    is_set: AtomicBool,
+    last: Mutex<Option<Stamp>>,
+}
+
+impl Lacked {
+    pub(crate) fn set(&self, last: Option<Stamp>) {
+        if last.is_some() || self.is_set.load(Relaxed) {
+            *lock(&self.last) = last;
+            self.is_set.store(last.is_some(), Relaxed);
+        }
+    }
+
+    fn get(&self) -> Option<Stamp> {
+        if self.is_set.load(Relaxed) { *lock(&self.last) } else { None }
+    }
 }
 
 /// Shows that the node is alive, whatever the connection waits for.
 pub(crate) fn tell_alive(shard: &Shard, connection: &Connection) {
-    if connection.relay.get().is_some() {
-        tell_ahead(shard, connection, is_ahead(shard, connection));
+    if let Some(relay) = connection.relay.get() {
+        tell_lacked(shard, connection, shard.node.lacked.get().and(relay.lacked));
     }
 }
 
-/// Publishes have got their replies. If a peer lacks them, later ones could overtake them through another node.
+/// A publish gets its reply. If a peer lacks the message, the next one could overtake it through another node.
 pub(crate) fn note_published(shard: &Shard, connection: &Connection) {
     let Some(relay) = connection.relay.get() else { return };
-    let is_ahead = shard.node.has_lagging_peer.load(Relaxed);
-    if is_ahead != relay.is_ahead {
-        tell_ahead(shard, connection, is_ahead);
+    let lacked = shard.node.lacked.get();
+    if lacked != relay.lacked {
+        tell_lacked(shard, connection, lacked);
     }
 }
 
-fn is_ahead(shard: &Shard, connection: &Connection) -> bool {
-    connection.relay.get().is_some_and(|relay| relay.is_ahead) && shard.node.has_lagging_peer.load(Relaxed)
+fn tell_lacked(shard: &Shard, connection: &Connection, lacked: Option<Stamp>) {
+    connection.relay.set(Some(Relay { lacked }));
+    notify(shard, connection, |push| write_with_stamp(push, &["carillon-alive"], lacked));
 }
 
-fn tell_ahead(shard: &Shard, connection: &Connection, is_ahead: bool) {
-    connection.relay.set(Some(Relay { is_ahead }));
-    notify(shard, connection, |push| {
-        push.push(2);
-        push.bulk("carillon-alive");
-        push.integer(u8::from(is_ahead));
-    });
+fn write_with_stamp(push: &mut Encoder<'_>, words: &[&str], stamp: Option<Stamp>) {
+    push.push(words.len() + if stamp.is_some() { 2 } else { 0 });
+    words.iter().for_each(|word| push.bulk(word));
+    if let Some(Stamp { origin, number }) = stamp {
+        push.bulk(origin.to_string());
+        push.integer(number);
+    }
 }
 
 /// The node drains.
@@ -77,11 +114,25 @@ fn notify(shard: &Shard, connection: &Connection, write: impl FnOnce(&mut Encode
     }
 }
 
-/// Waits until every peer has the connection's messages, so that the relay can continue elsewhere at once.
-pub(crate) async fn wait_for_peers(shard: &Shard, connection: &Connection) {
-    while is_ahead(shard, connection) {
-        tokio::time::sleep(LAG_PAUSE).await;
-    }
+/// Replies when every node has this message.
+pub(crate) fn after(call: &Call<'_>, stamp: Stamp) -> Flow {
+    let (mut done, mut waiting) = oneshot::channel::<()>();
+    call.shard.node.on_shard(0, move |first| {
+        let Some(plane) = first.plane.borrow().clone() else { return };
+        first.node.tasks.spawn_local("wait of a relay", async move {
+            tokio::select! {
+                _ = tokio::time::timeout(AFTER_TIME_MAX, plane.wait_until_everywhere(stamp)) => {}
+                () = done.closed() => {}
+            }
+        });
+    });
+    let connection = Rc::clone(call.connection);
+    Flow::defer(poll_fn(move |context| {
+        if connection.is_closing() {
+            return Poll::Ready(Vec::new());
+        }
+        Pin::new(&mut waiting).poll(context).map(|_| b"+OK\r\n".to_vec())
+    }))
 }
 
 /// Follows the last reply of a connection.
@@ -105,15 +156,16 @@ pub(crate) fn tell_refused(shard: &Shard, connection: &Connection, reason: Close
 }
 
 fn closed(shard: &Shard, connection: &Connection, reason: CloseReason) -> Option<Vec<u8>> {
-    connection.relay.get()?;
+    let relay = connection.relay.get()?;
     // It would become an element of the reply to EXEC.
     connection.session.try_borrow().ok().filter(|session| session.executing.is_none())?;
     let mut notice = Vec::new();
     let mut push = Encoder::new(&mut notice, Protocol::Resp3);
-    push.push(3);
-    push.bulk("carillon-closed");
-    push.integer(u8::from(is_ahead(shard, connection)));
-    push.bulk(reason.label());
+    write_with_stamp(
+        &mut push,
+        &["carillon-closed", reason.label()],
+        shard.node.lacked.get().and(relay.lacked),
+    );
     Some(notice)
 }
 

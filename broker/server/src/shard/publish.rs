@@ -9,7 +9,7 @@ use std::{
 use carillon_hub::{Message, OwnedMessage, Seat};
 use carillon_keys::Applied;
 use carillon_mesh::{ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions};
-use carillon_proto::position::{Label, Position};
+use carillon_proto::position::{Label, Position, Stamp};
 use carillon_system::Tasks;
 use tokio::sync::mpsc;
 
@@ -255,11 +255,8 @@ impl FirstShard for Shard {
         self.node.gate.is_open()
     }
 
-    fn set_lagging(&self, has_lagging_peer: bool) {
-        // Other shards read its neighbours in memory for each request.
-        if self.node.has_lagging_peer.load(Ordering::Relaxed) != has_lagging_peer {
-            self.node.has_lagging_peer.store(has_lagging_peer, Ordering::Relaxed);
-        }
+    fn set_lacked(&self, last: Option<Stamp>) {
+        self.node.lacked.set(last);
     }
 
     fn set_full(&self, is_full: bool) {

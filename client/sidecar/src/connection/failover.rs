@@ -17,7 +17,7 @@ use crate::{
     session::Place,
 };
 
-/// By this time after its last word, a node has passed on what it had, or the others have evicted it and completed its messages.
+/// By this time after its last word, a paused node has run the changes that it had, or has lost its lease.
 const SETTLING_TIME: Duration = Duration::from_secs(4);
 
 /// How long, and how often at least, a client asks for its missed messages. A node that has just entered lacks them, and a load balancer
@@ -39,7 +39,7 @@ pub(super) struct Failover {
     unserved_since: Option<Instant>,
     /// When a node first lacked the missed messages, and how many have.
     gaps: Option<(Instant, u32)>,
-    /// Until then, new commands could overtake those that the last node has got.
+    /// Until then, new commands could overtake changes that the last node has got.
     held_until: Option<Instant>,
 }
 
@@ -124,7 +124,7 @@ impl Failover {
         self.failures = self.failures.saturating_add(u32::from(turn.now < node.opened + LASTING_TIME));
 
         let may_change_keys = turn.session.leave_node(cause == MoveCause::Drained)?;
-        if node.is_ahead || may_change_keys && cause == MoveCause::Silent {
+        if may_change_keys && cause == MoveCause::Silent {
             self.held_until = Some(node.heard + SETTLING_TIME);
         }
         if cause == MoveCause::Gap {

@@ -37,8 +37,6 @@ pub(super) struct Node {
     pub(super) heard: Instant,
     /// It has announced that it drains.
     pub(super) is_leaving: bool,
-    /// Another node lacks messages of this client that have their replies.
-    pub(super) is_ahead: bool,
     /// `None` before it has begun.
     restore: Option<Restore>,
     has_replied: bool,
@@ -54,7 +52,6 @@ impl Node {
             opened: now,
             heard: now,
             is_leaving: false,
-            is_ahead: false,
             restore: None,
             has_replied: false,
             has_all: false,
@@ -146,16 +143,23 @@ impl Node {
     fn take_push(&mut self, len: usize, turn: &mut Turn<'_, '_>) -> Result<Option<()>, End> {
         let push = &self.link.input()[..len];
         let mut fields = Fields(push);
+        let mut note_lacked = |mut stamp: Fields<'_>| {
+            // Until then, that of the previous node counts.
+            if self.is_restored() {
+                turn.session.lacked = stamp.bulk().map(<[u8]>::to_vec).zip(stamp.integer());
+            }
+        };
         match fields.aggregate().and(fields.bulk()).unwrap_or_default() {
             b"carillon-alive" => {
-                self.is_ahead = fields.integer() != Some(0);
+                note_lacked(fields);
                 turn.sidecar.nodes.note_heard();
             }
             b"carillon-leaving" => self.is_leaving = true,
             b"carillon-gap" => return Err(End::Move(MoveCause::Gap)),
             b"carillon-closed" => {
-                self.is_ahead = fields.integer() != Some(0);
-                return Err(match fields.bulk().unwrap_or_default() {
+                let reason = fields.bulk().unwrap_or_default();
+                note_lacked(fields);
+                return Err(match reason {
                     b"client_closed" if self.has_all => End::Close(CloseReason::ClientClosed),
                     b"client_closed" | b"shutdown" => End::Move(MoveCause::Drained),
                     // The node does not see the commands for the Redis.

@@ -53,6 +53,8 @@ pub(crate) struct Session {
     pub(crate) has_new_identity: bool,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) next_publication: Publication,
+    /// The origin and the number of its last message, if that has its reply although a node lacks it.
+    pub(crate) lacked: Option<(Vec<u8>, i64)>,
     /// The client has sent a command. A probe of the port needs no node.
     pub(crate) needs_node: bool,
     /// Whether the nodes ask for a password; `None` before one has answered.
@@ -82,6 +84,7 @@ impl Session {
             has_new_identity: false,
             subscriptions: Subscriptions::default(),
             next_publication,
+            lacked: None,
             needs_node: false,
             needs_login: None,
             uses_redis: false,

@@ -94,6 +94,13 @@ impl Restore {
         {
             self.send(&encode(&words), true, to_node);
         }
+        if let Some((origin, number)) = &session.lacked {
+            self.send(
+                &encode(&[&b"CARILLON"[..], b"AFTER", origin, number.to_string().as_bytes()]),
+                false,
+                to_node,
+            );
+        }
         if let Some(transaction) = transaction(session) {
             self.send(&encode(&["MULTI"]), true, to_node);
             transaction.commands().for_each(|command| self.send(&command.request, false, to_node));

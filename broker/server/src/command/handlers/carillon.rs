@@ -16,7 +16,10 @@ use carillon_proto::{
 use crate::{
     access,
     command::dispatch::{Call, Flow},
-    resume::{relay::Relay, replay::Replay},
+    resume::{
+        relay::{self, Relay},
+        replay::Replay,
+    },
     subscriptions::change,
     transport::Stream,
 };
@@ -74,6 +77,14 @@ pub(super) fn relay(call: &Call<'_>) -> Flow {
     }
     let needs_login = access::needs_auth(shard, connection);
     call.reply(|reply| reply.integer(u8::from(needs_login)))
+}
+
+/// Waits for a message that the client has published at another node.
+pub(super) fn after(call: &Call<'_>) -> Flow {
+    match stamp(call, 2) {
+        Some(stamp) => relay::after(call, stamp),
+        None => call.error("ERR CARILLON AFTER needs an origin and a number, as a node has sent them"),
+    }
 }
 
 /// Subscribes to all names, sends the missed messages, and then replies.
@@ -200,13 +211,16 @@ fn parse_position(call: &Call<'_>, mut at: usize, wanted: &mut ResumeRequest) ->
     at += 2;
     let mut position = Position { epoch, seen: Vec::new() };
     for _ in 0..count {
-        let origin = call.request.get(at).and_then(|text| std::str::from_utf8(text).ok());
-        let origin: Origin = origin.and_then(|text| text.parse().ok()).ok_or(PROBLEM)?;
-        position.seen.push(Stamp { origin, number: number(call, at + 1).ok_or(PROBLEM)? });
+        position.seen.push(stamp(call, at).ok_or(PROBLEM)?);
         at += 2;
     }
     wanted.position = Some(position);
     Ok(at)
+}
+
+fn stamp(call: &Call<'_>, at: usize) -> Option<Stamp> {
+    let origin: Origin = std::str::from_utf8(call.request.get(at)?).ok()?.parse().ok()?;
+    Some(Stamp { origin, number: number(call, at + 1)? })
 }
 
 fn number(call: &Call<'_>, at: usize) -> Option<u64> {

@@ -58,6 +58,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::AclSetuser => acl::setuser(call),
         Id::AclUsers => acl::users(call),
         Id::AclWhoami => acl::whoami(call),
+        Id::CarillonAfter => carillon::after(call),
         Id::CarillonPublisher => carillon::publisher(call),
         Id::CarillonRelay => carillon::relay(call),
         Id::CarillonSubscribe => carillon::subscribe(call),
