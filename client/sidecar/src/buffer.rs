@@ -13,13 +13,22 @@ pub(crate) struct Buffer {
 }
 
 impl Buffer {
+    #[inline]
     pub(crate) fn push(&mut self, bytes: &[u8]) {
-        // Moves no more than was removed since the last move.
-        if self.start > self.len() {
-            self.bytes = self.to_vec();
-            self.start = 0;
+        if bytes.len() > self.bytes.capacity() - self.bytes.len() {
+            self.reserve(bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Makes room for this many more bytes.
+    #[inline(never)]
+    pub(crate) fn reserve(&mut self, len: usize) {
+        // Moves no more than was removed since the last move.
+        if self.start > self.len() {
+            (self.bytes, self.start) = (self.to_vec(), 0);
+        }
+        self.bytes.reserve(len);
     }
 
     /// Removes bytes at the front.

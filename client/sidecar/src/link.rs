@@ -64,6 +64,8 @@ impl Link {
         let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut self.reader).poll_read(context, &mut read))?;
+        // This also frees the memory of a long value that is done.
+        self.input.reserve(read.filled().len());
         self.input.push(read.filled());
         Poll::Ready(if read.filled().is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) })
     }

@@ -180,6 +180,9 @@ impl Node {
 fn messages(input: &[u8], turn: &mut Turn<'_, '_>) -> Result<usize, CloseReason> {
     let (mut len, mut count, bytes_max) = (0, 0, turn.sidecar.settings.clients_bytes_max);
     while let Some(message) = Numbered::read(&input[len..]) {
+        if len == 0 {
+            turn.output.reserve(input.len());
+        }
         count += u64::from(turn.session.message(&message, turn.now, (turn.output, bytes_max))?);
         len += message.len;
     }
