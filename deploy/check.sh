@@ -47,8 +47,8 @@ has_tool kubectl-helm || exit 0
 kubectl=target/tools/kubectl-helm/bin/kubectl
 helm=target/tools/kubectl-helm/bin/helm
 
-say 'chart'
-"$helm" lint --strict --quiet deploy/helm/carillon
+say 'charts'
+"$helm" lint --strict --quiet deploy/helm/carillon deploy/helm/carillon-sidecar
 
 say "schemas of Kubernetes ${versions[*]}"
 rm -rf "$out/rendered" "$out/kustomize"
@@ -60,6 +60,14 @@ for overlay in deploy/kustomize/overlays/*/; do
   "$kubectl" kustomize "$out/kustomize/overlays/$name" > "$out/rendered/$name.yaml"
 done
 "$kubectl" kustomize deploy/examples/kubernetes-chat > "$out/rendered/chat.yaml"
+# The tests of the chart compare the library chart with these components.
+mkdir -p "$out/sidecar"
+deploy=$(realpath --relative-to "$out/sidecar" deploy)
+cat > "$out/sidecar/kustomization.yaml" << END
+resources: [$deploy/examples/kubernetes-chat]
+components: [$deploy/examples/kubernetes-chat/sidecar, $deploy/kustomize/components/sidecar-tls]
+END
+"$kubectl" kustomize "$out/sidecar" > "$out/rendered/sidecar.yaml"
 cp deploy/examples/bridge.yaml "$out/rendered/"
 "$helm" template carillon deploy/helm/carillon --set tls.secret=tls,monitoring.enabled=true,discovery.enabled=true > "$out/rendered/chart.yaml"
 "$venv/bin/python" deploy/split.py "$out/rendered"

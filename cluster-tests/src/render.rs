@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::conda_forge;
@@ -91,6 +91,15 @@ impl Kustomize {
         fs::write(folder.join("kustomization.yaml"), kustomization).expect("writes");
         kustomize(&folder)
     }
+
+    /// Like [`own`](Self::own), with this workload as the only resource.
+    pub fn application(&self, workload: &Value, mut kustomization: Value) -> Vec<Value> {
+        let folder = self.folder.path().join("mine");
+        fs::create_dir_all(&folder).expect("a folder");
+        fs::write(folder.join("workload.yaml"), workload.to_string()).expect("writes");
+        kustomization["resources"] = json!(["workload.yaml"]);
+        self.own(&kustomization.to_string())
+    }
 }
 
 fn kustomize(folder: &Path) -> Vec<Value> {
@@ -113,6 +122,26 @@ pub fn helm_parent(release: &str, chart_yaml: &str, args: &[&str]) -> Vec<Value>
     parse(&output(
         Command::new(tool("helm")).args(["template", "--skip-tests", release]).arg(parent.path()).args(args),
     ))
+}
+
+/// The objects of an application's chart with one template, which depends on the sidecar's chart.
+///
+/// # Errors
+///
+/// Helm's message, if it rejects the values.
+pub fn helm_application(template: &str, values: &Value) -> Result<Vec<Value>, String> {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let path = folder.path();
+    copy(&root().join("deploy/helm/carillon-sidecar"), &path.join("charts/carillon-sidecar"));
+    let dependency = json!({"name": "carillon-sidecar", "version": env!("CARGO_PKG_VERSION")});
+    let chart = json!({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]});
+    fs::create_dir(path.join("templates")).expect("a folder");
+    fs::write(path.join("templates/workload.yaml"), template).expect("writes");
+    fs::write(path.join("Chart.yaml"), chart.to_string()).expect("writes");
+    fs::write(path.join("values.yaml"), values.to_string()).expect("writes");
+    let output = Command::new(tool("helm")).arg("template").arg(path).output().expect("helm runs");
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    if output.status.success() { Ok(parse(&stdout)) } else { Err(stderr.into()) }
 }
 
 /// The chart's error message if it rejects these arguments.

@@ -54,7 +54,7 @@ def build(given: Namespace, work: Path, out: Path) -> None:
         if not given.without_image:
             jobs.append(pool.submit(image.pack, own, work / "image", out))
         if not given.without_chart:
-            run(HELM, "package", "deploy/helm/carillon", "--destination", out / "helm")
+            run(HELM, "package", "deploy/helm/carillon", "deploy/helm/carillon-sidecar", "--destination", out / "helm")
         for job in jobs:
             job.result()
     files = sorted(path.relative_to(out) for path in out.rglob("*") if path.is_file())

@@ -14,9 +14,11 @@ BEFORE_VERSION = {
     "client/node/package.json": r'"name": "carillon",\s+"version": "',
     "client/node/package-lock.json": r'"name": "carillon",\s+"version": "',
     "deploy/helm/carillon/Chart.yaml": r"\nversion: |\nappVersion: ",
+    "deploy/helm/carillon-sidecar/Chart.yaml": r"\nversion: |\nappVersion: ",
+    "deploy/kustomize/components/sidecar/container.yaml": r"image: carillon:",
     "deploy/kustomize/base/kustomization.yaml": r"newTag: ",
     "deploy/examples/bridge.yaml": r"image: carillon:",
-    "deploy/README.md": r"/carillon:|newTag: |\n  tag: ",
+    "deploy/README.md": r"/carillon:|newTag: |\n  tag: |\n    version: ",
     "docs/COMPATIBILITY.md": r"\| carillon(?:/ioredis)?(?: \([^)]*\))? ",
     "docs/INSTALL.md": r"carillon[-_:]",
 }

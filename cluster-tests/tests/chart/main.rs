@@ -1,6 +1,7 @@
 //! The Helm chart renders the same objects as the kustomize base.
 
 mod policies;
+mod sidecar;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -132,7 +133,7 @@ fn the_overlays_in_the_readme_render() {
     let overlays = yaml_in_the_readme("resources:");
     let kustomize = Kustomize::default();
     // With the lines for TLS.
-    let complete = |text: &str| text.replace("# components:", "components:").replace("#   - ", "  - ");
+    let complete = |text: &str| text.replace("  # - ", "  - ");
     let rendered = overlays.iter().map(|text| by_name(kustomize.own(&complete(text))));
     let [named, combined, chat] = &rendered.collect::<Vec<_>>()[..] else { panic!("three: {overlays:?}") };
     let find = |objects: &Objects, kind: &str| objects[&(kind.to_owned(), "carillon".to_owned())].clone();
@@ -149,7 +150,9 @@ fn the_overlays_in_the_readme_render() {
     let clients = find(combined, "NetworkPolicy")["spec"]["ingress"][0]["from"].clone();
     assert_eq!(clients.as_array().map(Vec::len), Some(2), "{clients}");
     let chat = serde_json::to_string(&chat[&("Deployment".to_owned(), "chat".to_owned())]).expect("JSON");
-    for part in ["registry.example/carillon-chat:0.1.0", "REDIS_TLS_CA_FILE"] {
+    for part in
+        ["registry.example/carillon-chat:0.1.0", "registry.example/carillon:0.1.0", "rediss://", "localhost"]
+    {
         assert!(chat.contains(part), "no {part} in {chat}");
     }
 }

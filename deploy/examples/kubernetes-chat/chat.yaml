@@ -4,6 +4,8 @@ metadata:
   name: chat
   labels:
     app.kubernetes.io/name: chat
+    # Has an effect only with the component sidecar.
+    carillon-sidecar: enabled
 spec:
   replicas: 3
   selector:
