@@ -1,10 +1,10 @@
-# Three nodes and two instances of the chat demo on one machine, to try it:
+# Three nodes and two instances of the chat demo, each with a sidecar, on one machine, to try it:
 #
 #   openssl rand -hex 32 > deploy/cluster-secret
 #   docker compose --file deploy/compose.yaml up --build
 #
 # Then open http://localhost:3000 and http://localhost:3001. It also works with podman-compose.
-# Your own application reaches the nodes at 127.0.0.1:16379, 16380 and 16381.
+# Your own application reaches the nodes at 127.0.0.1:16379, 16380 and 16381, or as "carillon" inside this project.
 name: carillon
 
 x-node: &node
@@ -33,13 +33,32 @@ x-node: &node
   stop_grace_period: 20s
   restart: on-failure
 
-x-chat: &chat
-  image: carillon-chat
-  build: examples/socketio-chat
+# Keeps the connections of one application open while nodes stop or fail.
+x-sidecar: &sidecar
+  image: carillon
+  # The nodes build the image.
+  pull_policy: never
+  command:
+    - sidecar
+    - --to=node-a:6379,node-b:6379,node-c:6379
+    # For containers of this project: the port is not published.
+    - --client-addr=0.0.0.0:6379
+    # For the health check of the image.
+    - --admin-addr=127.0.0.1:9379
+  read_only: true
+  cap_drop:
+    - ALL
+  security_opt:
+    - no-new-privileges:true
+  restart: on-failure
   depends_on:
     - node-a
     - node-b
     - node-c
+
+x-chat: &chat
+  image: carillon-chat
+  build: examples/socketio-chat
 
 services:
   node-a:
@@ -81,19 +100,24 @@ services:
       default:
         aliases:
           - carillon
+  sidecar-a: *sidecar
+  sidecar-b: *sidecar
   chat-a:
     <<: *chat
     environment:
       INSTANCE: chat-a
-      # One name for all three nodes: after a disconnect, the client connects to another one.
-      REDIS_HOST: carillon
+      REDIS_HOST: sidecar-a
+    depends_on:
+      - sidecar-a
     ports:
       - "3000:3000"
   chat-b:
     <<: *chat
     environment:
       INSTANCE: chat-b
-      REDIS_HOST: carillon
+      REDIS_HOST: sidecar-b
+    depends_on:
+      - sidecar-b
     ports:
       - "3001:3000"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs deploy/compose.yaml with podman-compose in separate network, mount and process namespaces, as root: three nodes form a
-# cluster, users chat, a node is killed, the chat continues, and the node returns.
+# cluster, users chat, each node is killed and returns, and the chat keeps its connections to the sidecars.
 #
 #   CARILLON_BIN=PATH ./run.sh
 #
@@ -40,7 +40,7 @@ fi
 fail() {
   printf '%s\n' "$1" >&2
   podman ps --all >&2 || true
-  for name in node-a node-b node-c chat-a chat-b; do podman logs --tail 20 "carillon_${name}_1" >&2 || true; done
+  for name in node-{a,b,c} {sidecar,chat}-{a,b}; do podman logs --tail 20 "carillon_${name}_1" >&2 || true; done
   exit 1
 }
 
@@ -97,7 +97,7 @@ in_view() { [[ $(carillon "$1" nodes --json | grep -o '"in_view":true,"lag"' | w
 # Its own path for the subnets of its networks; nothing is built or downloaded.
 compose up --detach --no-build > "$WORK/up.log" 2>&1 || { cat "$WORK/up.log"; fail 'compose up'; }
 until_so 'three nodes are in the view' in_view node-a 3
-for name in node-a node-b node-c; do podman healthcheck run "carillon_${name}_1" > /dev/null || fail "$name is not healthy"; done
+for name in node-{a,b,c} sidecar-{a,b}; do podman healthcheck run "carillon_${name}_1" > /dev/null || fail "$name is not healthy"; done
 for port in 16379 16380 16381; do
   until_so "port $port is published" "$CARILLON_BIN" pub --server "127.0.0.1:$port" news hello > /dev/null
 done
@@ -111,11 +111,20 @@ talk() {
   [[ $told == *'"twice":false,"connects":1'* ]] || fail "a message twice, or a lost page, $1"
 }
 talk 'all is well'
-podman kill --signal KILL carillon_node-b_1 > /dev/null
-talk 'a node is killed'
-until_so 'the others have noticed' in_view node-a 2
-podman start carillon_node-b_1 > /dev/null
-until_so 'it is back' in_view node-a 3
-talk 'it is back'
+chat_logs() { podman logs carillon_chat-a_1 && podman logs carillon_chat-b_1; } 2>&1
+outages() { chat_logs | grep --count 'is away' || true; }
+before=$(outages)
+witness=node-c
+for victim in node-{a,b,c}; do
+  podman kill --signal KILL "carillon_${victim}_1" > /dev/null
+  talk "$victim is killed"
+  until_so 'the others have noticed' in_view "$witness" 2
+  podman start "carillon_${victim}_1" > /dev/null
+  # The node itself first shows the view from before its death.
+  until_so 'it is back' in_view "$witness" 3
+  talk 'it is back'
+  witness=$victim
+done
+[[ $(outages) == "$before" ]] || fail 'the chat has lost a connection to its sidecar'
 compose down --timeout 20 > "$WORK/down.log" 2>&1 || { cat "$WORK/down.log"; fail 'compose down'; }
 echo 'compose.yaml: all is well'
