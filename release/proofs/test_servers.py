@@ -7,7 +7,7 @@ import pytest
 
 from brokers import assert_serves
 from packages.image import own_storage
-from packages.project import HELM, ROOT, VERSION, run
+from packages.project import HELM, ROOT, VERSION, put, run
 from packages.target import host
 
 DEB = f"carillon_{VERSION}_{host().debian}.deb"
@@ -60,3 +60,12 @@ def test_the_packed_chart_renders_like_its_source(packages: Path, tmp_path: Path
     packed = run(HELM, *template, packages / f"helm/carillon-{VERSION}.tgz", cwd=tmp_path)
     assert packed == run(HELM, *template, "deploy/helm/carillon")
     assert f"carillon:{VERSION}" in packed
+
+
+def test_another_chart_includes_the_packed_sidecar(packages: Path, tmp_path: Path) -> None:
+    if not (packages / "helm").exists():
+        pytest.skip("chart-package: built with --without-chart; helm needs micromamba")
+    put(tmp_path / "charts/sidecar.tgz", packages / f"helm/carillon-sidecar-{VERSION}.tgz")
+    put(tmp_path / "Chart.yaml", json.dumps({"apiVersion": "v2", "name": "shop", "version": "9.0.0"}))
+    put(tmp_path / "templates/pod.yaml", 'initContainers: {{ include "carillon-sidecar.container" . | nindent 2 }}')
+    assert f"image: carillon:{VERSION}" in run(HELM, "template", tmp_path)

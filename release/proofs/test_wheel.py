@@ -9,7 +9,7 @@ import socketio  # type: ignore[import-untyped]
 from aiohttp import web
 from aiohttp.test_utils import TestServer as WebServer
 
-from brokers import PATIENCE_SECONDS, reserved_ports, started
+from brokers import PATIENCE_SECONDS, assert_serves, reserved_ports, started
 from packages.project import run
 
 
@@ -43,6 +43,7 @@ def test_python_socketio_works_on_carillon_dev(packages: Path, tmp_path: Path) -
         "carillon",
         cwd=tmp_path,
     )
+    assert_serves(tmp_path / "bin/carillon", tmp_path)
     with reserved_ports() as ports:
         flags = [f"--client-port={ports[0]}", f"--peer-port={ports[0]}", f"--admin-port={ports[3]}"]
         with started(tmp_path / "bin/carillon", "dev", *flags, cwd=tmp_path) as cluster:
