@@ -66,10 +66,10 @@ build_scenarios() {
 
 [[ -x $CARILLON_BIN ]] || { echo "there is no $CARILLON_BIN: run cargo build --release" >&2; exit 64; }
 install_programs
+cluster-tests/compat/install.sh < /dev/null
 if [[ ${1:-} != exec ]]; then
   # Otherwise one cluster would take the terminal, and with it Ctrl-C.
   exec < /dev/null
-  cluster-tests/compat/install.sh
   scenarios=$(build_scenarios)
 fi
 declare -A clusters=()

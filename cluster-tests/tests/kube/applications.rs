@@ -19,6 +19,9 @@ pub(crate) const CHAT_PORT: u16 = 3000;
 /// The chat's manifests, from a user's overlay.
 const MANIFESTS: &str = "../carillon/deploy/examples/kubernetes-chat";
 
+/// The component, from a user's overlay.
+pub(crate) const SIDECAR: &str = "../carillon/deploy/kustomize/components/sidecar";
+
 /// Applies a Deployment and its other objects to the host for applications, and waits for its pods.
 pub(crate) fn deploy_application(stage: &Stage, mut objects: Vec<Value>) -> Vec<Pod> {
     let deployment = find(&mut objects, "Deployment");
@@ -35,7 +38,8 @@ pub(crate) fn deploy_chat(stage: &Stage, components: &[String]) -> Vec<Pod> {
     let overlay = json!({"resources": [MANIFESTS], "components": components});
     let pods = deploy_application(stage, stage.kustomize.own(&overlay.to_string()));
     for pod in &pods {
-        wait_until("the chat connects", || pod.log().contains("broker carillon-ready:6379 is connected"));
+        let host = if pod.sidecar().is_null() { "carillon-ready" } else { "localhost" };
+        wait_until("the chat connects", || pod.log().contains(&format!("broker {host}:6379 is connected")));
     }
     pods
 }
@@ -63,9 +67,19 @@ impl People {
 }
 
 #[test]
+fn the_chats_sidecars_use_tls_with_a_tls_only_broker() {
+    talk_over_tls(&[format!("{MANIFESTS}/sidecar"), format!("{SIDECAR}-tls")]);
+}
+
+#[test]
+#[ignore = "./test.sh release runs it"]
 fn the_chat_uses_tls_with_a_tls_only_broker() {
+    talk_over_tls(&[format!("{MANIFESTS}/tls")]);
+}
+
+fn talk_over_tls(components: &[String]) {
     let (stage, _certifier, _first) = tls_stage();
-    let mut people = People::enter(&stage, &deploy_chat(&stage, &[format!("{MANIFESTS}/tls")]));
+    let mut people = People::enter(&stage, &deploy_chat(&stage, components));
     people.talk();
     assert_eq!(people.talk(), 4, "everybody is heard at once");
 }
@@ -73,8 +87,21 @@ fn the_chat_uses_tls_with_a_tls_only_broker() {
 #[test]
 #[ignore = "./test.sh release runs it"]
 fn the_chat_continues_after_a_broker_crash_and_another_stop() {
+    talk_during_a_crash_and_a_stop(&[]);
+}
+
+#[test]
+#[ignore = "./test.sh release runs it"]
+fn the_chat_behind_sidecars_stays_connected() {
+    for log in talk_during_a_crash_and_a_stop(&[format!("{MANIFESTS}/sidecar")]) {
+        assert!(!log.contains("is away") && !log.contains("cannot"), "{log}");
+    }
+}
+
+/// Returns the logs of the chat.
+fn talk_during_a_crash_and_a_stop(components: &[String]) -> Vec<String> {
     let stage = Stage::install("three");
-    let mut people = People::enter(&stage, &deploy_chat(&stage, &[]));
+    let mut people = People::enter(&stage, &deploy_chat(&stage, components));
     assert_eq!(people.talk(), 4, "nothing is wrong: everybody is heard at once");
 
     stage.kube.kill(&[stage.pod(1)]);
@@ -89,7 +116,9 @@ fn the_chat_continues_after_a_broker_crash_and_another_stop() {
     people.talk();
     assert_eq!(people.talk(), 4, "all is well again");
 
-    for pod in stage.kube.pods(CHAT) {
+    let pods = stage.kube.pods(CHAT);
+    for pod in &pods {
         assert!(pod.restarts() == 0 && !pod.is_terminating(), "{}", pod.log());
     }
+    pods.iter().map(Pod::log).collect()
 }

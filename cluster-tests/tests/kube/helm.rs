@@ -9,6 +9,7 @@ use crate::{
     pod::Pod,
     program::{ours, run},
     stage::{CPU_REQUEST, Stage, find, ok},
+    unchanged::{PAUSE_OF_AN_UPDATE, Unchanged},
 };
 
 fn helm(stage: &Stage, args: &str) {
@@ -35,12 +36,15 @@ fn secrets(stage: &Stage) -> [String; 3] {
 fn an_upgrade_and_a_rollback_under_load_lose_nothing() {
     let stage = Stage::with_volumes(3);
     deploy(&stage, "install");
+    let mut unchanged = Unchanged::start(&stage);
     let (before, load) = (secrets(&stage), Load::start(&stage));
     deploy(&stage, "upgrade --set podLabels.version=next");
     helm(&stage, "rollback carillon");
     stage.wait_for_rollout();
     assert_eq!(stage.kube.gone().len(), 6, "each pod was replaced twice");
     assert_eq!(secrets(&stage), before);
+    unchanged.judge("two rolling updates", PAUSE_OF_AN_UPDATE);
+    unchanged.stop();
     load.settle();
     load.judge_graceful("a stopping node answers all received commands");
     helm(&stage, "test carillon --logs");

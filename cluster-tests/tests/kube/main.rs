@@ -17,3 +17,5 @@ mod rollouts;
 mod runbooks;
 mod scaling;
 mod stage;
+mod unchanged;
+mod users;

@@ -230,7 +230,7 @@ impl Namespace {
 impl Drop for Namespace {
     fn drop(&mut self) {
         if thread::panicking() {
-            let logs = "logs --selector !none --prefix --tail 15 --ignore-errors";
+            let logs = "logs --selector !none --all-containers --prefix --tail 15 --ignore-errors";
             for args in ["get pods,pvc --output wide", "events --types Warning", logs] {
                 eprintln!("{}", self.try_kubectl(args, "").unwrap_or_else(|error| error));
             }

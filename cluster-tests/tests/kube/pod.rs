@@ -49,12 +49,17 @@ impl Pod {
         &self.0["status"]["containerStatuses"][0]
     }
 
+    /// The status of its sidecar; `null` without one.
+    pub(crate) fn sidecar(&self) -> &Value {
+        &self.0["status"]["initContainerStatuses"][0]
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.container()["state"]["running"].is_object() && self.0["status"]["podIP"].is_string()
     }
 
     pub(crate) fn restarts(&self) -> u64 {
-        self.container()["restartCount"].as_u64().unwrap_or_default()
+        [self.container(), self.sidecar()].iter().filter_map(|status| status["restartCount"].as_u64()).sum()
     }
 
     /// The code with which its container ended last.

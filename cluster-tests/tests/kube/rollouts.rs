@@ -1,11 +1,17 @@
 //! Updates.
 
-use crate::{load::Load, pod::Pod, stage::Stage};
+use crate::{
+    load::Load,
+    pod::Pod,
+    stage::Stage,
+    unchanged::{PAUSE_OF_AN_UPDATE, Unchanged},
+};
 
 #[test]
 #[ignore = "./test.sh release runs it"]
 fn a_rolling_update_under_load_loses_nothing() {
     let stage = Stage::install("three");
+    let mut unchanged = Unchanged::start(&stage);
     let (load, before) = (Load::start(&stage), stage.pods());
     stage.kube.kubectl("rollout restart statefulset/carillon");
     stage.wait_for_rollout();
@@ -14,6 +20,8 @@ fn a_rolling_update_under_load_loses_nothing() {
     }
     let gone = stage.kube.gone();
     assert_eq!(gone.iter().map(Pod::name).collect::<Vec<_>>(), ["carillon-2", "carillon-1", "carillon-0"]);
+    unchanged.judge("a rolling update", PAUSE_OF_AN_UPDATE);
+    unchanged.stop();
     load.settle();
     load.judge_graceful("a stopping node answers all received commands");
     stage.finish(0);

@@ -1,30 +1,21 @@
 //! Socket.IO applications with different clients, and users who count their events.
 
-use std::{collections::BTreeMap, process::Command};
+use std::{collections::BTreeMap, process::Command, time::Duration};
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
     applications::{CHAT_PORT, deploy_chat},
     program::{Program, ours},
     stage::Stage,
+    users::{Count, Users},
 };
 
-/// What one user received of another user's events.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Count {
-    pub(super) sent: u64,
-    pub(super) lost: u64,
-    pub(super) twice: u64,
-    pub(super) reordered: u64,
-    /// The longest time without an event since the last count.
-    pub(super) pause_ms: u64,
-}
+/// The chat accepts four requests a second.
+const INTERVAL: Duration = Duration::from_millis(300);
 
 pub(super) struct Audience {
-    users: Program,
+    users: Users,
     _servers: [Program; 2],
 }
 
@@ -45,16 +36,15 @@ impl Audience {
         let mut servers = [start(Command::new("node"), "servers.mjs"), start(python, "servers.py")];
         let chat = json!({"chat": [chat[0].addr(CHAT_PORT), chat[1].addr(CHAT_PORT)]});
         let addrs: Value = servers.iter_mut().map(Program::read).chain([chat]).collect();
-        let users = Program::start(Command::new("node").arg(here.join("users.mjs")).arg(addrs.to_string()));
+        let users = Users::start(&addrs, INTERVAL);
         let mut audience = Self { users, _servers: servers };
         audience.count();
         audience
     }
 
-    /// Waits until a new event has crossed each application, and checks what each one promises. `users.mjs` ends
-    /// if a user loses the connection to its server.
+    /// Waits until a new event has crossed each application, and checks what each one promises.
     pub(super) fn count(&mut self) -> BTreeMap<String, Count> {
-        let counts: BTreeMap<String, Count> = serde_json::from_value(self.users.ask()).expect("counts");
+        let counts = self.users.count();
         for (name, count) in &counts {
             // Other clients lose what is published while they reconnect.
             if name.starts_with("carillon") {

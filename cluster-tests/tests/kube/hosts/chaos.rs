@@ -1,10 +1,15 @@
 //! Random deaths of pods and hosts under Socket.IO applications.
 
+use std::time::Duration;
+
 use carillon_cluster_tests::seed;
 use rustix::process::Signal;
 
-use super::{DeadHost, audience::Audience};
-use crate::{namespace::wait_until, stage::Stage};
+use super::{DeadHost, HOSTS, audience::Audience, lead_to};
+use crate::{namespace::wait_until, stage::Stage, unchanged::Unchanged};
+
+/// For clients behind sidecars, beside the load of other scenarios. One lookup at a dead DNS server can take this long.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 enum Victim {
@@ -13,7 +18,8 @@ enum Victim {
     Host,
 }
 
-/// Each round kills one victim of each kind, at a random node.
+/// Each round kills one victim of each kind, at a random node. Only the first victim is fixed: the host with a
+/// DNS server, and with all connections of one sidecar.
 #[test]
 fn users_miss_no_event_while_pods_and_hosts_die() {
     let rounds =
@@ -23,13 +29,22 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
         "CARILLON_TEST_SEED={seed} CARILLON_CHAOS_ROUNDS={rounds} cluster-tests/kubernetes/run.sh chaos"
     );
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut victims = [Victim::Process, Victim::Pod, Victim::Host].repeat(rounds);
-    random.shuffle(&mut victims);
+    let mut victims = [Victim::Host, Victim::Process, Victim::Pod].repeat(rounds);
+    random.shuffle(&mut victims[1..]);
 
     let stage = Stage::install("three-zones");
+    let beside_dns = stage.pods().iter().position(|pod| pod.host() == HOSTS[2]).expect("one on each host");
+    lead_to(&stage, Some(&stage.pod(beside_dns)));
+    let mut unchanged = Unchanged::start_in_turn(&stage, || lead_to(&stage, None));
     let mut audience = Audience::start(&stage);
-    for victim in victims {
-        let ordinal = random.usize(..3);
+    unchanged.judge("no fault", Duration::ZERO..PAUSE_MAX);
+    for (index, victim) in victims.into_iter().enumerate() {
+        // The pause shows that the sidecar was connected to that host.
+        let (ordinal, pause_min) = if index == 0 {
+            (beside_dns, Duration::from_secs(1))
+        } else {
+            (random.usize(..3), Duration::ZERO)
+        };
         let pod = stage.pod(ordinal);
         eprintln!("killing the {victim:?} of {} on {}", pod.name(), pod.host());
         let mut host = None;
@@ -41,6 +56,7 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
         let pauses: Vec<_> =
             audience.count().into_iter().map(|(name, count)| (name, count.pause_ms)).collect();
         eprintln!("longest pauses in ms: {pauses:?}");
+        unchanged.judge(&format!("a dead {victim:?}"), pause_min..PAUSE_MAX);
         drop(host);
         wait_until("the node starts again", || {
             let now = stage.pod(ordinal);
@@ -49,5 +65,6 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
         stage.wait_for_rollout();
     }
     audience.count();
+    unchanged.judge("the return of the node", Duration::ZERO..PAUSE_MAX);
     stage.assert_probes_killed_nothing();
 }

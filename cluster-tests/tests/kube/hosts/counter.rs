@@ -8,8 +8,8 @@ use std::{
 use carillon_client::{Client, Event};
 use tokio::runtime::Runtime;
 
-use super::audience::Count;
 use crate::namespace::wait_until;
+use crate::users::Count;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 

@@ -7,16 +7,31 @@ mod drains;
 mod leaders;
 mod silence;
 
-use std::process::Command;
+use std::{net::ToSocketAddrs as _, process::Command};
+
+use serde_json::json;
 
 use crate::{
     namespace::{api, wait_until},
+    pod::Pod,
     program::{ours, run},
-    stage::Stage,
+    stage::{PORT, Stage},
 };
 
 /// The hosts for nodes. A DNS server runs on the last one.
 const HOSTS: [&str; 3] = ["host1", "host2", "host3"];
+
+/// Lets both Services for clients lead only to one pod, or to all three.
+fn lead_to(stage: &Stage, pod: Option<&Pod>) {
+    let patch = json!({"spec": {"selector": {"statefulset.kubernetes.io/pod-name": pod.map(Pod::name)}}});
+    stage.kube.kubectl(&format!("patch service carillon carillon-ready --patch {patch}"));
+    let name = format!("carillon-ready.{}.svc.cluster.local:{PORT}", stage.kube.name);
+    let wanted = if pod.is_some() { 1 } else { 3 };
+    // Often enough to ask both DNS servers.
+    wait_until("DNS has the change", || {
+        (0..20).all(|_| name.to_socket_addrs().is_ok_and(|all| all.len() == wanted))
+    });
+}
 
 /// A host after a power failure; boots when dropped.
 struct DeadHost<'a> {

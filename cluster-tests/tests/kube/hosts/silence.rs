@@ -2,20 +2,16 @@
 
 use std::{
     fs,
-    net::ToSocketAddrs as _,
     process::Command,
     time::{Duration, Instant},
 };
 
 use carillon_cluster_tests::render;
-use serde_json::json;
 use tokio::runtime::Runtime;
 
-use super::{DeadHost, audience::Audience, counter::Counter};
+use super::{DeadHost, audience::Audience, counter::Counter, lead_to};
 use crate::{
     applications::deploy_application,
-    namespace::wait_until,
-    pod::Pod,
     program::{Program, ours},
     stage::{PORT, Stage},
 };
@@ -29,18 +25,6 @@ const RESUME_TIME: Duration = Duration::from_secs(15);
 
 /// A Redis beside the test, for the bridge.
 const REDIS: &str = "redis://10.77.0.1:6379";
-
-/// Lets both Services for clients lead only to one pod, or to all three.
-fn lead_to(stage: &Stage, pod: Option<&Pod>) {
-    let patch = json!({"spec": {"selector": {"statefulset.kubernetes.io/pod-name": pod.map(Pod::name)}}});
-    stage.kube.kubectl(&format!("patch service carillon carillon-ready --patch {patch}"));
-    let name = format!("carillon-ready.{}.svc.cluster.local:{PORT}", stage.kube.name);
-    let wanted = if pod.is_some() { 1 } else { 3 };
-    // Often enough to ask both DNS servers.
-    wait_until("DNS has the change", || {
-        (0..20).all(|_| name.to_socket_addrs().is_ok_and(|all| all.len() == wanted))
-    });
-}
 
 /// `deploy/examples/bridge.yaml` and its Redis.
 fn start_bridge(stage: &Stage, carillon: &str) -> Program {

@@ -1,7 +1,7 @@
 // In each application, a user at one server says numbers, and a user at another server counts them. For each line of input, waits
 // until a new number has crossed each application, and prints the counts as a line of JSON.
 //
-//   node users.mjs '[{"NAME": ["HOST:PORT", "HOST:PORT"]}, ...]'
+//   node users.mjs '[{"NAME": ["HOST:PORT", "HOST:PORT"]}, ...]' INTERVAL_MS
 
 import { randomUUID } from 'node:crypto';
 import { statSync } from 'node:fs';
@@ -10,9 +10,8 @@ import { createInterface } from 'node:readline';
 import { setTimeout as pause } from 'node:timers/promises';
 
 statSync('/run/carillon-kubernetes'); // Outside of the test's cluster, the addresses could lead anywhere.
-const { io } = createRequire(new URL('../../../compat/', import.meta.url))('socket.io-client');
-/** The chat accepts four requests a second. */
-const INTERVAL_MS = 300;
+const { io } = createRequire(new URL('../../compat/', import.meta.url))('socket.io-client');
+const INTERVAL_MS = Number(process.argv[3]);
 const PATIENCE_MS = 90_000;
 
 async function enter(name, address, room) {
@@ -31,6 +30,7 @@ async function converse([name, addresses], index) {
   const refused = new Set();
   const heard = new Set();
   const count = { sent: 0, twice: 0, reordered: 0, pauseMs: 0 };
+  let lowest = Infinity;
   let highest = 0;
   let heardAt;
 
@@ -43,20 +43,22 @@ async function converse([name, addresses], index) {
     if (heard.has(number)) count.twice += 1;
     else if (number < highest) count.reordered += 1;
     heard.add(number);
+    lowest = Math.min(lowest, number);
     highest = Math.max(highest, number);
     count.pauseMs = Math.max(count.pauseMs, now - (heardAt ?? now));
     heardAt = now;
   });
 
+  const hasHeardAfter = (number) => highest > number;
   return async () => {
     const [{ sent }, start] = [count, performance.now()];
-    while (!(Math.max(...heard) > sent)) {
+    while (!hasHeardAfter(sent)) {
       if (performance.now() - start > PATIENCE_MS) throw new Error(`no event has crossed ${name} for ${PATIENCE_MS} ms`);
       await pause(100);
     }
     // From the first number that arrived: before it, the server may not have subscribed yet.
     let lost = 0;
-    for (let number = Math.min(...heard); number < highest; number += 1) lost += Number(!heard.has(number) && !refused.has(number));
+    for (let number = lowest; number < highest; number += 1) lost += Number(!heard.has(number) && !refused.has(number));
     const result = { ...count, lost };
     count.pauseMs = 0;
     return [name, result];
