@@ -29,6 +29,7 @@ debug_build=(--workspace --no-default-features --locked)
 
 # Filters of nextest.
 quick_tests='kind(lib) | binary(tidy)'
+without_binary='not package(carillon-cluster-tests) | binary(chart)'
 long_tests="test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/)"
 left_out='none()'
 
@@ -296,12 +297,18 @@ usual() {
   need valgrind valgrind
   dependencies
   test_build
+  # The release build still runs, and uses the time in which these steps wait.
+  step 'programs and packages for clients and Kubernetes'
+  cluster-tests/kubernetes/run.sh install
+  local integration="not ($quick_tests | binary(simulation) | $left_out)"
+  step 'integration tests of the libraries and charts'
+  nextest -E "($integration) & ($without_binary)"
   wait_for_background
 
-  in_background 19 last_release_build instructions simulation oldest_rust
-  step 'integration tests'
-  nextest -E "not ($quick_tests | binary(simulation) | $left_out)"
-  in_background 0 chaos manifests
+  in_background 19 last_release_build instructions simulation manifests oldest_rust
+  step 'integration tests of the binary'
+  nextest -E "($integration) - ($without_binary)"
+  in_background 0 chaos
   upgrade
   node_client
   real_clients main

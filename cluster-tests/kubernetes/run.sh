@@ -5,6 +5,7 @@
 #   run.sh all                also those that only a release runs
 #   run.sh FILTER...          those whose names contain a filter, one by one
 #   run.sh exec COMMAND...    a command beside an empty cluster, such as bash
+#   run.sh install            only installs the programs and packages
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 here=$PWD/cluster-tests/kubernetes tools=$PWD/target/tools
@@ -64,9 +65,10 @@ build_scenarios() {
     jq --raw-output 'select(.target.name == "kube").executable'
 }
 
-[[ -x $CARILLON_BIN ]] || { echo "there is no $CARILLON_BIN: run cargo build --release" >&2; exit 64; }
 install_programs
 cluster-tests/compat/install.sh < /dev/null
+[[ ${1:-} != install ]] || exit 0
+[[ -x $CARILLON_BIN ]] || { echo "there is no $CARILLON_BIN: run cargo build --release" >&2; exit 64; }
 if [[ ${1:-} != exec ]]; then
   # Otherwise one cluster would take the terminal, and with it Ctrl-C.
   exec < /dev/null
