@@ -30,7 +30,8 @@ debug_build=(--workspace --no-default-features --locked)
 # Filters of nextest.
 quick_tests='kind(lib) | binary(tidy)'
 without_binary='not package(carillon-cluster-tests) | binary(chart)'
-long_tests="test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/)"
+# Some cases of the simulation have the name of a test with real processes.
+long_tests="(test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/) - (binary(simulation) & test(service::)))"
 left_out='none()'
 
 # ---- Tools
@@ -305,7 +306,7 @@ usual() {
   nextest -E "($integration) & ($without_binary)"
   wait_for_background
 
-  in_background 19 last_release_build instructions simulation manifests oldest_rust
+  in_background 19 last_release_build instructions simulation manifests
   step 'integration tests of the binary'
   nextest -E "($integration) - ($without_binary)"
   in_background 0 chaos
@@ -316,7 +317,7 @@ usual() {
   wait_for_background
 
   left_to_release long-tests 'those of cluster-tests/long-tests.txt'
-  left_to_release other-parts 'the parts browser and packages, cargo doc, the unit under systemd, compose.yaml'
+  left_to_release other-parts 'the parts browser and packages, cargo doc, the oldest Rust, the unit under systemd, compose.yaml'
 }
 
 release() {
@@ -324,6 +325,7 @@ release() {
   need_for_clients
   release_build
   documentation
+  oldest_rust
   without_kubernetes
   browser
   packages

@@ -33,6 +33,7 @@ fn secrets(stage: &Stage) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "./test.sh release runs it"]
 fn an_upgrade_and_a_rollback_under_load_lose_nothing() {
     let stage = Stage::with_volumes(3);
     deploy(&stage, "install");
@@ -84,6 +85,7 @@ fn helm_scales_and_takes_over_after_kubectl() {
     stage.kube.kubectl("delete statefulset carillon --cascade=orphan");
     let adopted = deploy(&stage, "upgrade --set storage.size=2Gi");
     assert!(adopted.iter().map(Pod::uid).eq(first.iter().map(Pod::uid)), "no pod was replaced");
+    helm(&stage, "test carillon --logs");
     stage.finish(0);
 }
 

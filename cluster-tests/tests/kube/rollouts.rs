@@ -8,7 +8,6 @@ use crate::{
 };
 
 #[test]
-#[ignore = "./test.sh release runs it"]
 fn a_rolling_update_under_load_loses_nothing() {
     let stage = Stage::install("three");
     let mut unchanged = Unchanged::start(&stage);

@@ -39,6 +39,7 @@ fn start_bridge(stage: &Stage, carillon: &str) -> Program {
 
 /// `docs/DEAD_HOSTS.md`, and "Dead host" in `deploy/README.md`.
 #[test]
+#[ignore = "./test.sh release runs it"]
 fn clients_leave_a_dead_host_and_the_runbook_moves_its_pod() {
     let stage = Stage::install("three");
     let before = stage.status(0).voters;
