@@ -107,6 +107,8 @@ services:
     environment:
       INSTANCE: chat-a
       REDIS_HOST: sidecar-a
+      # Turns off the chat's own timeout for a dead host.
+      BROKER: sidecar
     depends_on:
       - sidecar-a
     ports:
@@ -116,6 +118,7 @@ services:
     environment:
       INSTANCE: chat-b
       REDIS_HOST: sidecar-b
+      BROKER: sidecar
     depends_on:
       - sidecar-b
     ports:

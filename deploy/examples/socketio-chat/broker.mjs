@@ -31,7 +31,7 @@ export async function connectBroker(env, instance) {
 
 /**
  * The options of both connections. `env` holds REDIS_HOST, REDIS_PORT, REDIS_PASSWORD, and REDIS_TLS_CA_FILE if the broker uses
- * TLS: the certificate authority of its certificate.
+ * TLS: the certificate authority of its certificate. BROKER=sidecar says that the host is a sidecar.
  */
 function redisOptions(env) {
   return {
@@ -44,7 +44,8 @@ function redisOptions(env) {
     // SUBSCRIBE commands, so such a rejection is unhandled, and Node.js exits. With `null`, commands wait until the connection is
     // restored (ioredis README, "Auto-reconnect").
     maxRetriesPerRequest: null,
-    socketTimeout: SILENCE_MS_MAX,
+    // A sidecar replaces a silent node by itself. A reconnect during that pause would lose the messages that it resumes.
+    socketTimeout: env.BROKER === "sidecar" ? undefined : SILENCE_MS_MAX,
     // Reconnects within about a second, with a random delay so that many instances do not reconnect at the same moment.
     retryStrategy: (attempt) => Math.min(attempt * 100, 1_000) + Math.random() * 200,
   };

@@ -17,3 +17,6 @@ patches:
                 env:
                   - name: REDIS_HOST
                     value: localhost
+                  # Turns off the chat's own timeout for a dead host.
+                  - name: BROKER
+                    value: sidecar
