@@ -35,6 +35,8 @@ pub struct SidecarSettings {
     pub to: Vec<Endpoint>,
     /// The Redis for everything but pub/sub.
     pub keys_at: Option<Address>,
+    /// Its database for clients that select none.
+    pub keys_database: Option<String>,
     /// The authorities and the certificate for TLS.
     pub network: Network,
     /// How long a client waits for a node.

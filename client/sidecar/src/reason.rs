@@ -30,6 +30,7 @@ labelled! {
     /// Why the connection of a client has ended.
     CloseReason {
         ClientClosed "client_closed" "the client closed the connection, or sent QUIT"
+        Abandoned "abandoned" "the client left while its commands waited for a server; they are not sent again"
         Gap "gap" "the client has missed messages that no server can send again"
         NoNode "no_node" "no node has served the client for `--patience-s`"
         ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"

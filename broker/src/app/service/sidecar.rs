@@ -45,6 +45,9 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
         version = env!("CARGO_PKG_VERSION"),
         "ready"
     );
+    if let Some(addr) = settings.client_addr.iter().find(|addr| !addr.ip().to_canonical().is_loopback()) {
+        tracing::warn!(%addr, "listening beyond loopback: only a password at the nodes protects them, and the Redis of --keys-at");
+    }
     super::tell_systemd(sd_notify::NotifyState::Ready);
     let observed = async { Some(admin?.serve_read_only(Arc::clone(&sidecar), token).await) };
     tokio::select! {
@@ -74,12 +77,20 @@ fn sidecar_settings(settings: &Settings) -> Result<SidecarSettings, String> {
     Ok(SidecarSettings {
         to: settings.to.iter().map(node).collect::<Result<_, _>>()?,
         keys_at: settings.keys_at.as_ref().map(|text| address("--keys-at", text)).transpose()?,
+        keys_database: settings.keys_at.as_deref().and_then(database),
         network: tls.map_or_else(Network::default, Network::with_tls),
         patience: Duration::from_secs(settings.patience_s),
         unread_time_max: (settings.outbox_soft_s > 0).then(|| Duration::from_secs(settings.outbox_soft_s)),
         argument_bytes_max: settings.payload_bytes_max as usize,
         clients_bytes_max: carillon_server::clients_bytes_max(settings.clients_bytes_max) as usize,
     })
+}
+
+/// The number with which a valid URL ends.
+fn database(url: &str) -> Option<String> {
+    let (_, rest) = url.trim().strip_prefix("redis")?.split_once("://")?;
+    let (_, number) = rest.rsplit('@').next()?.split_once('/')?;
+    (!matches!(number, "" | "0")).then(|| number.to_owned())
 }
 
 /// The possible number of clients. Each has a socket of its own and one at a node, and up to two at the Redis.

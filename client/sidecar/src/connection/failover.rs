@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{
-    node::{End, Node},
+    node::{End, Node, SILENCE},
     turn::Turn,
 };
 use crate::{
@@ -20,8 +20,10 @@ use crate::{
 /// By this time after its last word, a paused node has run the changes that it had, or has lost its lease.
 const SETTLING_TIME: Duration = Duration::from_secs(4);
 
-/// How long, and how often at least, a client asks for its missed messages. A node that has just entered lacks them, and a load balancer
-/// may lead to it several times.
+/// How often a client asks for its missed messages. A node that has just entered lacks them, and a load balancer may lead to it several times.
+const GAPS_MAX: u32 = 20;
+
+/// If the attempts take this long, fewer are enough: the client gets no new messages meanwhile.
 const GAP_TIME: Duration = Duration::from_secs(3);
 const GAPS_MIN: u32 = 3;
 
@@ -41,6 +43,8 @@ pub(super) struct Failover {
     gaps: Option<(Instant, u32)>,
     /// Until then, new commands could overtake changes that the last node has got.
     held_until: Option<Instant>,
+    /// A node has failed, and no other one has got the client's commands yet.
+    is_interrupted: bool,
 }
 
 impl Failover {
@@ -70,6 +74,11 @@ impl Failover {
                 self.failures = 0;
             }
         }
+        if turn.has_client_left && turn.session.waits_for(Place::Nodes) && self.is_delayed(turn) {
+            // It may have timed out, and sent newer commands on another connection. These would undo them.
+            self.node = None;
+            return Err(CloseReason::Abandoned);
+        }
         if let Some(next) = self.next.take_if(|_| is_silent) {
             self.leave(MoveCause::Silent, turn)?;
             turn.session.needs_login = Some(next.needs_login);
@@ -81,8 +90,15 @@ impl Failover {
             }
             self.held_until.take_if(|until| turn.is_due(*until));
             node.send(turn, is_silent || self.held_until.is_some());
+            self.is_interrupted &= !node.is_restored() || self.held_until.is_some();
         }
         Ok(())
+    }
+
+    /// Whether a failure keeps the client's commands from a node.
+    fn is_delayed(&self, turn: &mut Turn<'_, '_>) -> bool {
+        self.is_interrupted
+            || self.node.is_none() && self.unserved_since.is_some_and(|since| turn.is_due(since + SILENCE))
     }
 
     fn find_next(&mut self, turn: &mut Turn<'_, '_>) {
@@ -123,14 +139,15 @@ impl Failover {
         tracing::info!(node = %node.endpoint, cause = cause.label(), "a client leaves its node: {}", cause.meaning());
         self.failures = self.failures.saturating_add(u32::from(turn.now < node.opened + LASTING_TIME));
 
+        self.is_interrupted |= cause != MoveCause::Drained;
         let may_change_keys = turn.session.leave_node(cause == MoveCause::Drained)?;
         if may_change_keys && cause == MoveCause::Silent {
             self.held_until = Some(node.heard + SETTLING_TIME);
         }
         if cause == MoveCause::Gap {
             let (since, count) = self.gaps.get_or_insert((turn.now, 0));
-            *count += 1;
-            if *count >= GAPS_MIN && turn.now >= *since + GAP_TIME {
+            (*count, self.failures) = (*count + 1, 1);
+            if *count >= GAPS_MAX || *count >= GAPS_MIN && turn.now >= *since + GAP_TIME {
                 return Err(CloseReason::Gap);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
+use carillon_client::relay::encode;
 use tokio::time::Instant;
 
 use super::turn::Turn;
@@ -12,11 +13,11 @@ use crate::{
     session::Place,
 };
 
-/// How long a client that may only want pub/sub waits for the Redis. Its connection there stays open as long, for its next command.
+/// How long a client that may only want pub/sub waits for the Redis.
 const HANDSHAKE_TIME: Duration = Duration::from_millis(500);
 
-/// From this much unread output on, replies wait at the Redis. Some clients write a whole pipeline before they read.
-const REPLIES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Keys {
@@ -24,8 +25,9 @@ pub(super) struct Keys {
     dial: Option<Dial<Link>>,
     /// For each reply to a command of the sidecar, whether it must succeed.
     setup: VecDeque<bool>,
-    /// Since when a client that does not use the Redis waits for it (true), or does not.
-    since: Option<(bool, Instant)>,
+    /// Since when a client that does not use the Redis waits for it.
+    waiting_since: Option<Instant>,
+    ping_at: Option<Instant>,
     was_used: bool,
 }
 
@@ -46,10 +48,13 @@ impl Keys {
         if !is_waiting && self.link.is_none() {
             return Ok(());
         }
-        self.since.take_if(|(was_waiting, _)| *was_waiting != is_waiting);
-        let (_, since) = *self.since.get_or_insert((is_waiting, turn.now));
+        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(turn.now));
         // Only RESET ends the use, and a new connection is the same.
-        if self.was_used || self.exchange(redis, turn).is_err() || turn.is_due(since + HANDSHAKE_TIME) {
+        if self.was_used
+            || self.exchange(redis, turn).is_err()
+            || turn.session.waits_for(Place::Either)
+                && self.waiting_since.is_some_and(|since| turn.is_due(since + HANDSHAKE_TIME))
+        {
             (*self, turn.has_progress) = (Self::default(), true);
             if turn.session.waits_for(Place::Either) {
                 turn.session.divert_to_node();
@@ -64,16 +69,22 @@ impl Keys {
             turn.session.has_new_identity = true;
             return Ok(());
         };
-        if turn.output.len() < REPLIES_BYTES_MAX && turn.read(link)? {
+        if !turn.is_client_slow() && turn.read(link)? {
             while let Some(value) = link.frame()? {
                 let len = take(value, &mut self.setup, turn)?;
                 link.consume(len);
             }
         }
-        let session = &mut *turn.session;
+        let needs_pings = turn.session.uses_redis && turn.session.is_busy_at_nodes() && self.setup.is_empty();
+        self.ping_at = needs_pings.then(|| self.ping_at.unwrap_or(turn.now + PING_INTERVAL));
+        if self.ping_at.take_if(|time| turn.is_due(*time)).is_some() {
+            link.output.push(&encode(&["PING"]));
+            self.setup.push_back(false);
+        }
+        let (session, database) = (&mut *turn.session, turn.sidecar.settings.keys_database.as_deref());
         if session.waits_for(Place::Redis) || session.waits_for(Place::Either) {
             if std::mem::take(&mut session.has_new_identity) {
-                for setup in session.identity.at_redis(redis.address.credentials.as_ref()) {
+                for setup in session.identity.at_redis(redis.address.credentials.as_ref(), database) {
                     link.output.push(&setup.request);
                     self.setup.push_back(setup.is_required);
                 }
@@ -125,6 +136,7 @@ fn take(value: &[u8], setup: &mut VecDeque<bool>, turn: &mut Turn<'_, '_>) -> io
 fn is_outage(reply: &[u8]) -> bool {
     const LOADING: &[u8] = b"\nloading:1";
     match reply {
+        _ if reply.starts_with(b"-NOPERM") => false,
         [b'-', error @ ..] => !error.starts_with(b"ERR ") || error.starts_with(b"ERR max number"),
         _ => reply.windows(LOADING.len()).any(|text| text == LOADING),
     }

@@ -30,8 +30,7 @@ use crate::{
     session::{Place, Requests, Session},
 };
 
-/// How long the last commands of a client that has left wait for an earlier one at the Redis. That one may block, and take an element of a
-/// list that nobody gets.
+/// How long the last commands of a client that has left wait for a blocking one at the Redis, which could take an element that nobody gets.
 const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
 
 struct Connection {
@@ -101,6 +100,7 @@ impl Connection {
             context,
             session: &mut self.session,
             output: &mut self.client.output,
+            has_client_left: self.closed.is_some(),
             is_last: has_all && self.closed.is_some(),
             now,
             wake_at: None,
@@ -113,10 +113,10 @@ impl Connection {
             is_held = tap.poll(redis, &mut turn)?;
         }
         let settings = &self.sidecar.settings;
-        let is_behind_redis = !has_all && turn.session.waits_for(Place::Redis);
+        let is_behind_redis = !has_all && turn.session.waits_for(Place::Redis) && turn.session.may_block();
         let time_max = if is_behind_redis { BLOCKED_TIME_MAX } else { settings.patience };
         if self.closed.is_some_and(|closed| turn.is_due(closed + time_max)) {
-            return Err(CloseReason::ClientClosed);
+            return Err(CloseReason::Abandoned);
         }
         let stalled_since =
             (turn.output.len() >= OUTPUT_BYTES_MAX).then(|| self.stalled_since.unwrap_or(now));

@@ -6,7 +6,7 @@ use carillon_client::Endpoint;
 use carillon_proto::resp::Fields;
 use tokio::time::Instant;
 
-use super::turn::{OUTPUT_BYTES_MAX, Turn};
+use super::turn::Turn;
 use crate::{
     CloseReason, MoveCause,
     link::{Link, shown},
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A node speaks once a second, also while it runs a blocking command.
-const SILENCE: Duration = Duration::from_secs(2);
+pub(super) const SILENCE: Duration = Duration::from_secs(2);
 
 /// Why the connection ends.
 pub(super) enum End {
@@ -62,7 +62,7 @@ impl Node {
         turn.is_due(self.heard + SILENCE)
     }
 
-    fn is_restored(&self) -> bool {
+    pub(super) fn is_restored(&self) -> bool {
         self.restore.as_ref().is_some_and(Restore::is_done)
     }
 
@@ -92,7 +92,7 @@ impl Node {
 
     /// Reads once, and processes all complete values.
     pub(super) fn receive(&mut self, turn: &mut Turn<'_, '_>) -> Result<(), End> {
-        let is_client_slow = turn.output.len() >= OUTPUT_BYTES_MAX;
+        let is_client_slow = turn.is_client_slow();
         if !is_client_slow && !turn.read(&mut self.link)? {
             return Ok(());
         }

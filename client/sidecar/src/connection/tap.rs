@@ -40,6 +40,7 @@ pub(super) struct Tap {
     /// Messages have waited at the Redis because the client was slow, and some may still wait.
     has_backlog: bool,
     is_beside_bridge: bool,
+    needs_login: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -89,6 +90,7 @@ impl Tap {
                         turn.session.identity.login_at_redis(redis.address.credentials.as_ref())
                     {
                         self.send(&mut link, &login.request);
+                        self.needs_login = login.is_required;
                     }
                     self.stage = Stage::StandingBy(turn.now);
                     link
@@ -158,8 +160,8 @@ impl Tap {
     fn take_reply(&mut self, reply: &[u8], bridges: Option<i64>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         self.unanswered = self.unanswered.checked_sub(1).ok_or_else(|| io::Error::other(shown(reply)))?;
         if self.stage != Stage::Subscribed && self.unanswered > 0 {
-            // The next reply shows whether the login was needed.
-            return Ok(());
+            let is_rejected = self.needs_login && reply.starts_with(b"-");
+            return if is_rejected { Err(io::Error::other(shown(reply))) } else { Ok(()) };
         }
         if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR unknown") {
             tracing::warn!(reply = shown(reply), "the Redis rejects a command for a subscriber");

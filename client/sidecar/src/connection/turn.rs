@@ -13,6 +13,9 @@ use crate::{Sidecar, buffer::Buffer, link::Link, servers::Dial, session::Session
 /// From this much unread output on, the sidecar reads no more messages. They wait at the server, whose limits apply.
 pub(super) const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
+/// The same for the replies of a client that uses the Redis. Some write a whole pipeline before they read.
+const REPLIES_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// What the server sides of a connection work with.
 pub(super) struct Turn<'a, 'b> {
     pub(super) sidecar: &'a Sidecar,
@@ -20,7 +23,9 @@ pub(super) struct Turn<'a, 'b> {
     pub(super) session: &'a mut Session,
     /// For the client.
     pub(super) output: &'a mut Buffer,
-    /// The client has closed its side, and the session has all of its commands.
+    /// The client has closed its side.
+    pub(super) has_client_left: bool,
+    /// The session also has all of its commands.
     pub(super) is_last: bool,
     pub(super) now: Instant,
     /// The earliest time that was not due yet.
@@ -36,6 +41,12 @@ impl Turn<'_, '_> {
             self.wake_at = Some(self.wake_at.map_or(time, |other| other.min(time)));
         }
         self.now >= time
+    }
+
+    /// Whether the servers must wait until the client has read more.
+    pub(super) fn is_client_slow(&self) -> bool {
+        let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
+        self.output.len() >= if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX }
     }
 
     /// Reads once. Returns whether there is new input.

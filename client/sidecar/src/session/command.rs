@@ -3,7 +3,7 @@
 use carillon_client::{SubscriptionKind, relay::encode};
 use carillon_proto::{
     command::{self, CommandId as Id, CommandSpec, Flags},
-    resp::{Request, parse_integer},
+    resp::{Fields, Request, parse_integer},
 };
 
 use super::{identity::Identity, stream_events::StreamEvent};
@@ -91,6 +91,13 @@ impl Command {
     /// A command that the sidecar answers itself.
     pub(super) fn answered(reply: impl Into<Vec<u8>>) -> Self {
         Self { request: Vec::new(), kind: Kind::Plain(Effect::Nothing), instead: Some(reply.into()) }
+    }
+
+    /// Its name and its arguments.
+    pub(super) fn args(&self) -> impl Iterator<Item = &[u8]> {
+        let mut fields = Fields(&self.request);
+        fields.aggregate();
+        std::iter::from_fn(move || fields.bulk())
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -187,10 +194,16 @@ impl Route {
             // A Redis that accepts it could send the client to another address.
             Id::Client if is(request, 1, "MAINT_NOTIFICATIONS") => Self::Nodes,
             Id::Ping | Id::Echo => Self::Ping,
-            Id::Info | Id::Select | Id::ClientId | Id::ConfigGet | Id::Role => Self::Handshake,
-            Id::Command | Id::CommandDocs | Id::ClusterInfo | Id::ClusterNodes | Id::ClusterSlots => {
+            Id::Info | Id::Select | Id::ClientId | Id::ClientInfo | Id::Time | Id::ConfigGet | Id::Role => {
                 Self::Handshake
             }
+            Id::Command
+            | Id::CommandCount
+            | Id::CommandDocs
+            | Id::CommandInfo
+            | Id::ClusterInfo
+            | Id::ClusterNodes
+            | Id::ClusterSlots => Self::Handshake,
             _ => Self::Redis,
         }
     }

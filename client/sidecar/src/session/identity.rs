@@ -86,15 +86,16 @@ impl Identity {
     /// The commands that give it to a node. If the keys are at a Redis, the database is, too.
     pub(super) fn at_node(&self, has_keys: bool) -> Vec<Setup> {
         let login = self.login.iter().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true));
-        login.chain(self.after_login(has_keys)).collect()
+        login.chain(self.after_login(self.database.as_deref().filter(|_| has_keys))).collect()
     }
 
-    /// The commands that give it to a Redis.
-    pub(crate) fn at_redis(&self, configured: Option<&Credentials>) -> Vec<Setup> {
-        self.login_at_redis(configured).into_iter().chain(self.after_login(true)).collect()
+    /// The commands that give it to a Redis, with the login and the database of `--keys-at`.
+    pub(crate) fn at_redis(&self, login: Option<&Credentials>, database: Option<&str>) -> Vec<Setup> {
+        let database = self.database.as_deref().or(database.map(str::as_bytes));
+        self.login_at_redis(login).into_iter().chain(self.after_login(database)).collect()
     }
 
-    /// The login of `--keys-at`, otherwise the client's own, which a Redis without a password rejects.
+    /// The login of `--keys-at`, otherwise the client's own. A Redis without a password rejects that of the default user.
     pub(crate) fn login_at_redis(&self, configured: Option<&Credentials>) -> Option<Setup> {
         let (user, password) = match configured {
             Some(login) => {
@@ -105,16 +106,15 @@ impl Identity {
         // Redis 5 has no users.
         let words: &[&[u8]] =
             if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
-        Some(Setup::new(words, configured.is_some()))
+        Some(Setup::new(words, configured.is_some() || user != b"default"))
     }
 
-    fn after_login(&self, has_keys: bool) -> impl Iterator<Item = Setup> {
+    fn after_login(&self, database: Option<&[u8]>) -> impl Iterator<Item = Setup> {
         // Every user may send HELLO, but not CLIENT SETNAME.
         let version = if self.is_resp3() { b"3" } else { b"2" };
         let hello = (self.protocol.is_some() || self.name.is_some())
             .then(|| Setup::new(&[b"HELLO", version, b"SETNAME", self.name()], self.is_resp3()));
-        let select =
-            self.database.as_ref().filter(|_| has_keys).map(|number| Setup::new(&[b"SELECT", number], true));
+        let select = database.map(|number| Setup::new(&[b"SELECT", number], true));
         let info = |key, value: Option<&[u8]>| Some(Setup::new(&[b"CLIENT", b"SETINFO", key, value?], false));
         let library =
             [info(b"LIB-NAME", self.lib_name.as_deref()), info(b"LIB-VER", self.lib_ver.as_deref())];

@@ -122,6 +122,21 @@ impl Session {
         self.place == place && !self.is_answered()
     }
 
+    /// Whether the first command is one of Redis's blocking ones.
+    pub(crate) fn may_block(&self) -> bool {
+        let name = self.awaited().and_then(|command| command.args().next()).unwrap_or_default();
+        let begins = |start: &str| {
+            name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
+        };
+        ["BL", "BR", "BZ", "XREAD"].into_iter().any(begins)
+    }
+
+    /// Whether the client does pub/sub, and a command of the sidecar would run at the Redis at once.
+    pub(crate) fn is_busy_at_nodes(&self) -> bool {
+        self.transaction.is_none()
+            && (self.place == Place::Nodes || self.is_answered() && !self.subscriptions.is_empty())
+    }
+
     pub(crate) fn has_events_in_doubt(&self) -> bool {
         self.queue.stream_in_doubt().is_some()
     }
@@ -185,7 +200,7 @@ impl Session {
             },
             b"carillon-reading" => {
                 let ids: Vec<_> = std::iter::from_fn(|| fields.bulk()).collect();
-                self.streams.note_waiting(&self.queue.awaited()?.request, &ids)
+                self.streams.note_waiting(self.queue.awaited()?, &ids)
             }
             b"carillon-message" | b"carillon-smessage" => None,
             verb if verb.ends_with(b"subscribe") => {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use ahash::HashSet;
 use carillon_client::relay::encode;
 use carillon_proto::resp::{Encoder, Protocol};
 
@@ -88,6 +89,9 @@ impl Queue {
     /// The same if the sent commands may have run: those that must not run twice get an error. The arguments are the state before the
     /// first one. Returns whether any of them changes keys.
     pub(super) fn doubt(&mut self, mut transaction: Option<Effect>, mut is_watching: bool) -> bool {
+        for at in self.overtaken_reads() {
+            self.commands[at].kind = Kind::Plain(Effect::Once);
+        }
         let mut has_changes = false;
         for command in self.commands.iter_mut().take(self.sent) {
             let effect = match (&command.kind, transaction) {
@@ -120,6 +124,20 @@ impl Queue {
         }
         self.rewind(|_| {});
         has_changes
+    }
+
+    /// The sent reads that share an argument with a later change. The second time, they could see that change.
+    fn overtaken_reads(&self) -> Vec<usize> {
+        let (mut changed, mut reads) = (HashSet::default(), Vec::new());
+        for (at, command) in self.commands.range(..self.sent).enumerate().rev() {
+            let mut args = command.args().skip(1);
+            match command.kind {
+                Kind::Plain(Effect::Repeatable | Effect::Once) => changed.extend(args),
+                Kind::Plain(Effect::Read) if args.any(|arg| changed.contains(arg)) => reads.push(at),
+                _ => {}
+            }
+        }
+        reads
     }
 
     /// A stream that may or may not have events of this queue.

@@ -5,9 +5,9 @@
 
 use ahash::HashMap;
 use carillon_client::relay::encode;
-use carillon_proto::resp::{Fields, Request, RequestDecoder};
+use carillon_proto::resp::{Fields, Request};
 
-use super::command::is;
+use super::command::{Command, is};
 
 /// Limit for the remembered streams, and for the length of their names. The adapter uses one, or `streamCount`.
 const STREAMS_MAX: usize = 256;
@@ -62,12 +62,11 @@ impl Streams {
     }
 
     /// The node has named the ids at which this XREAD waits.
-    pub(super) fn note_waiting(&mut self, xread: &[u8], ids: &[&[u8]]) -> Option<()> {
-        let mut decoder = RequestDecoder::new(usize::MAX);
-        let (request, _) = decoder.decode(xread).ok()??;
-        let mut words: Vec<&[u8]> = request.args(0).take(request.len().checked_sub(ids.len())?).collect();
+    pub(super) fn note_waiting(&mut self, xread: &Command, ids: &[&[u8]]) -> Option<()> {
+        let mut words: Vec<&[u8]> = xread.args().collect();
+        words.truncate(words.len().checked_sub(ids.len())?);
         words.extend(ids);
-        (self.waiting, self.is_known_to_node) = (Some((xread.to_vec(), encode(&words))), true);
+        (self.waiting, self.is_known_to_node) = (Some((xread.request.clone(), encode(&words))), true);
         Some(())
     }
 

@@ -117,6 +117,45 @@ fn the_password_of_the_redis_serves_only_clients_that_have_logged_in() {
 }
 
 #[test]
+fn a_user_that_the_redis_rejects_is_not_its_default_user() {
+    let servers = start();
+    let [mut node, mut redis, mut client] = connect(&servers);
+    node.say("acl setuser app on >pw +@pubsub");
+    assert_eq!(client.say("auth app pw"), "OK");
+    client.tell("set k v");
+    expect_close(&servers[2], &mut client, "not_restored");
+    assert_eq!(redis.say("dbsize"), "0");
+}
+
+#[test]
+fn the_database_of_the_url_applies_until_a_client_selects_one() {
+    let [node, redis, _] = start();
+    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &format!("redis://{}/3", redis.addr)]);
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n;select 0;get n;select 3;get n"), "1;OK;null;OK;1");
+}
+
+#[test]
+fn the_redis_does_not_take_a_subscriber_for_idle() {
+    let servers = start();
+    let [_, mut idle, mut subscriber] = connect(&servers);
+    subscriber.say("get k;subscribe a");
+    idle.say("config set timeout 3");
+    assert_eq!(idle.bytes_until_end(), b"");
+    assert_eq!(subscriber.say("unsubscribe;get k"), "unsubscribe a 0;null");
+}
+
+#[test]
+fn a_publish_does_not_block_a_pipeline_that_is_read_at_its_end() {
+    let servers = start();
+    let [.., mut client] = connect(&servers);
+    client.socket.set_write_timeout(Some(carillon_cluster_tests::PATIENCE)).expect("a timeout");
+    let set = format!("set k {};", "x".repeat(100_000));
+    client.tell(&format!("{set}{}publish a 1;{}ping", "get k;".repeat(150), set.repeat(150)));
+    (0..302).for_each(|_| drop(client.receive()));
+    assert_eq!(client.hear(1), "PONG");
+}
+
+#[test]
 fn beside_a_bridge_each_message_arrives_once() {
     let servers = start();
     let ([_, mut redis, mut publisher], [.., mut subscriber]) = (connect(&servers), connect(&servers));

@@ -2,7 +2,7 @@
 
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Wire, eventually};
 
-use super::{expect_close, wait_for};
+use super::{expect_close, wait_for, wait_for_close};
 
 const UNKNOWN: &str = "ERR the node failed before it replied; the command may or may not have run";
 
@@ -107,6 +107,29 @@ fn a_change_without_a_reply_never_runs_twice() {
     stage.cable.cut();
     assert_eq!(client.hear(8), format!("{UNKNOWN};OK;QUEUED;QUEUED;{UNKNOWN};{UNKNOWN};OK;2"));
     assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 3.0);
+}
+
+#[test]
+fn a_repeated_read_sees_no_later_change_of_its_pipeline() {
+    let (stage, mut client, mut direct) = start();
+    client.say("mset a old b old");
+    stage.cable.drop_replies();
+    client.tell("get a;get b;set a new");
+    wait_for(&mut direct, "get a", "new");
+    stage.cable.cut();
+    assert_eq!(client.hear(3), format!("{UNKNOWN};old;OK"));
+}
+
+#[test]
+fn commands_of_a_client_that_has_given_up_undo_no_newer_ones() {
+    let (stage, mut client, mut direct) = start();
+    stage.cable.drop_requests();
+    stage.cable.drop_replies();
+    client.tell("set k old");
+    drop(client);
+    direct.say("set k new");
+    wait_for_close(&stage.sidecar, "abandoned");
+    assert_eq!(direct.say("get k"), "new");
 }
 
 #[test]
