@@ -30,7 +30,7 @@ const io = new Server(http, {
 });
 
 const serverSideEvents = [];
-const app = { io, serverSideEvents, connectionErrors };
+const app = { io, publisher, serverSideEvents, connectionErrors };
 for (const namespace of ['/', '/chat']) {
   io.of(namespace).on('connection', (socket) => {
     socket.data.name = socket.handshake.auth.name;

@@ -6,15 +6,14 @@
 
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { carillonBinary } from './binary.mjs';
 import { freePort } from './ports.mjs';
 import { RespConnection } from './resp.mjs';
 import { eventually } from './wait.mjs';
 
-const DEFAULT_BINARY = fileURLToPath(new URL('../../../target/release/carillon', import.meta.url));
 const START_TIMEOUT_MS = 10_000;
 
 /** 'redis' or 'carillon': the broker that the results belong to. */
@@ -128,12 +127,4 @@ function commandLine(port, folder, flags) {
     ...['--log-level', 'warn'],
     ...flags,
   ];
-}
-
-export function carillonBinary() {
-  const binary = process.env.CARILLON_BIN || DEFAULT_BINARY;
-  if (!existsSync(binary)) {
-    throw new Error(`no broker to test at ${binary}: run 'cargo build --release', set CARILLON_BIN, or set BROKER=redis`);
-  }
-  return binary;
 }

@@ -61,6 +61,11 @@ export class Cluster {
     this.#links.isolate(node.peerPort);
   }
 
+  /** Interrupts the link between two nodes. Both still reach the third. */
+  cutLink(one, other) {
+    this.#links.cut(one.peerPort, other.peerPort);
+  }
+
   restoreLinks() {
     this.#links.restore();
   }

@@ -5,8 +5,8 @@ import { once } from 'node:events';
 
 export class Links {
   #relays = [];
-  /** The real port of a node that no other one reaches now. */
-  #alone;
+  /** The real ports of one or two nodes. A link is cut if it has all of them as its ends. */
+  #cut;
 
   /** Relays to these ports. `ports[index]` is the address at which other nodes reach the node of `targets[index]`. */
   static async start(ports, targets) {
@@ -17,11 +17,16 @@ export class Links {
 
   /** Interrupts both directions between a node and all others. Their clients still reach them. */
   isolate(target) {
-    this.#alone = target;
+    this.#cut = [target];
+  }
+
+  /** Interrupts both directions between two nodes. */
+  cut(one, other) {
+    this.#cut = [one, other];
   }
 
   restore() {
-    this.#alone = undefined;
+    this.#cut = undefined;
   }
 
   stop() {
@@ -49,6 +54,6 @@ export class Links {
   }
 
   #isCut(...ends) {
-    return ends.includes(this.#alone);
+    return this.#cut?.every((port) => ends.includes(port));
   }
 }

@@ -2,7 +2,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { carillonBinary } from './broker.mjs';
+import { carillonBinary } from './binary.mjs';
 import { eventually } from './wait.mjs';
 
 /** A dead node refuses the connection immediately; a busy one may take a while. */

@@ -64,4 +64,16 @@ export const operations = {
   },
 
   connectionErrors: ({ connectionErrors }) => connectionErrors,
+
+  /** Adds rejected publishes to `connectionErrors`, because the sharded adapter hides them. They stay rejected. */
+  recordFailedPublishes: ({ publisher, connectionErrors }) => {
+    for (const method of ['publish', 'spublish', 'sPublish'].filter((name) => name in publisher)) {
+      const publish = publisher[method].bind(publisher);
+      publisher[method] = (...args) =>
+        publish(...args).catch((error) => {
+          connectionErrors.push(`${method}: ${error.message}`);
+          throw error;
+        });
+    }
+  },
 };

@@ -43,6 +43,23 @@ export class SocketIoServer {
     return server;
   }
 
+  get pid() {
+    return this.#process.pid;
+  }
+
+  get isRunning() {
+    return this.#process.exitCode === null && this.#process.signalCode === null;
+  }
+
+  get printed() {
+    return this.#printed;
+  }
+
+  /** Like `ask`, without waiting for the result. A process that has ended ignores it. */
+  tell(operation, args) {
+    this.#process.send({ operation, args }, () => {});
+  }
+
   ask(operation, args = {}) {
     const id = ++this.#lastId;
     const reply = new Promise((resolve, reject) => {
@@ -68,7 +85,7 @@ export class SocketIoServer {
   }
 
   async stop() {
-    if (this.#process.exitCode !== null || this.#process.signalCode !== null) return;
+    if (!this.isRunning) return;
     const exited = once(this.#process, 'exit');
     this.#process.kill('SIGKILL');
     await exited;

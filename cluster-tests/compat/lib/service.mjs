@@ -8,16 +8,18 @@ export class Service {
   port;
   #server;
   #portOf;
+  #choose;
   /** The node of each open connection. */
   #nodes = new Map();
 
   /**
    * `nodes` in order of preference: a Service distributes clients, but a test has to know where its clients are. `portOf` chooses
-   * the port of a node.
+   * the port of a node, `choose` the node for a new connection.
    */
-  static async start(nodes, { port = 0, portOf = (node) => node.clientPort } = {}) {
+  static async start(nodes, { port = 0, portOf = (node) => node.clientPort, choose = firstReady } = {}) {
     const service = new Service();
     service.#portOf = portOf;
+    service.#choose = choose;
     service.#server = net.createServer((client) => service.#connect(client, nodes)).listen(port, '127.0.0.1');
     await once(service.#server, 'listening');
     service.port = service.#server.address().port;
@@ -36,7 +38,7 @@ export class Service {
 
   async #connect(client, nodes) {
     client.setNoDelay().on('error', () => {});
-    const node = await firstReady(nodes);
+    const node = await this.#choose(nodes);
     if (!node || client.destroyed) return client.destroy();
     const upstream = net.connect(this.#portOf(node), '127.0.0.1').setNoDelay();
     this.#nodes.set(client, node);

@@ -1,0 +1,43 @@
+// `carillon sidecar` as a separate process on free ports.
+
+import { carillonBinary } from './binary.mjs';
+import { Program } from './program.mjs';
+
+/** With COMPAT_SIDECAR=1, the clients of a single broker connect through a sidecar. */
+export const throughSidecar = process.env.COMPAT_SIDECAR === '1';
+
+export class Sidecar extends Program {
+  port;
+  #adminAddr;
+
+  /** `ports` are those of nodes, or of a balancer. */
+  static async start(ports, flags = []) {
+    const sidecar = new Sidecar(carillonBinary(), [
+      'sidecar',
+      ...['--to', ports.map((port) => `127.0.0.1:${port}`).join()],
+      ...['--client-addr', '127.0.0.1:0'],
+      ...['--admin-addr', '127.0.0.1:0'],
+      ...['--log-format', 'json'],
+      ...flags,
+    ]);
+    const [line] = await sidecar.started(() => /^.*"message":"ready".*\n/m.exec(sidecar.printed));
+    sidecar.port = Number(/"client_addr":"[^"]*:(\d+)"/.exec(line)[1]);
+    sidecar.#adminAddr = /"admin_addr":"([^"]+)"/.exec(line)[1];
+    return sidecar;
+  }
+
+  get url() {
+    return `redis://127.0.0.1:${this.port}`;
+  }
+
+  /** How often its connections have moved to another node, for any cause. */
+  async moves() {
+    this.assertRunning();
+    const page = await (await fetch(`http://${this.#adminAddr}/metrics`)).text();
+    return [...page.matchAll(/^carillon_sidecar_moves_total\{.*\} (\S+)$/gm)].reduce((sum, [, count]) => sum + Number(count), 0);
+  }
+
+  assertRunning() {
+    if (!this.isRunning) throw new Error(`a sidecar died during the test; it printed:\n${this.printed}`);
+  }
+}

@@ -1,0 +1,152 @@
+// Runs unchanged applications under load against one cluster, each instance behind its own sidecar, and causes one fault after the other.
+
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { setTimeout as pause } from 'node:timers/promises';
+import { randomFrom } from '../../../client/node/test/lib/random.mjs';
+import { Sidecar } from '../lib/sidecar.mjs';
+import { eventually } from '../lib/wait.mjs';
+import { Application } from './application.mjs';
+import { faults } from './faults.mjs';
+import { NodeInstance, PhpInstance, PythonInstance } from './instances.mjs';
+import { Network } from './network.mjs';
+
+// By default SIGTERM ends a process without its exit handlers, which kill the nodes and the sidecars.
+process.once('SIGTERM', () => process.exit(1));
+
+const APPLICATIONS = {
+  'ioredis 5, classic': () => new NodeInstance('ioredis5', 'classic'),
+  'ioredis 6, sharded': () => new NodeInstance('ioredis6', 'sharded dynamic'),
+  'node-redis 6, classic': () => new NodeInstance('redis6', 'classic'),
+  'node-redis 5, sharded': () => new NodeInstance('redis5', 'sharded dynamic'),
+  'python-socketio': () => new PythonInstance(),
+  phpredis: () => new PhpInstance(),
+};
+
+const LOGS = new URL('../results/sidecar-faults.log', import.meta.url);
+/** An election and an eviction take about half of it. */
+const STALL_MS_MAX = 10_000;
+/** Pause between the end of a fault and the next one. */
+const CALM_MS_MAX = 300;
+
+export class Judge {
+  #applications = Object.entries(APPLICATIONS).map(([name, newInstance]) => new Application(name, newInstance));
+  /** By the name of their instance. */
+  #sidecars = new Map();
+  /** The nodes whose connections have had to move. */
+  #emptied = new Set();
+  #unmoved = [];
+  #network;
+  #random;
+
+  /**
+   * Causes `count` faults, in shuffled rounds of all `kinds`. `rate` is in events a second of each instance. With `isDirect` there are no
+   * sidecars: the applications connect to the balancer. The logs of nodes and sidecars go to `LOGS`. Returns:
+   *
+   * - `events`: the number of events that had to arrive
+   * - `verdicts`: by application, to compare with `UNHARMED`
+   * - `unmoved`: the faults and the sidecars that lack a move, and so prove nothing
+   */
+  static async run({ seed, kinds = Object.keys(faults), count = kinds.length, rate, isDirect = false, log }) {
+    const judge = new Judge();
+    judge.#random = randomFrom(seed);
+    judge.#network = await Network.start();
+    try {
+      await judge.#start(rate, isDirect);
+      const round = [];
+      for (let number = 1; number <= count; number += 1) {
+        if (round.length === 0) round.push(...kinds);
+        const [kind] = round.splice(judge.#random(round.length), 1);
+        log(await judge.#strike(number, kind));
+      }
+      return await judge.#result();
+    } finally {
+      await judge.#stop();
+      mkdirSync(new URL('.', LOGS), { recursive: true });
+      if (!isDirect) writeFileSync(LOGS, judge.#logs());
+    }
+  }
+
+  async #start(rate, isDirect) {
+    const { ports, balancer } = this.#network;
+    const sidecar = async (name, to) => {
+      this.#sidecars.set(name, await Sidecar.start(to));
+      return this.#sidecars.get(name).port;
+    };
+    for (const application of this.#applications) {
+      const { name } = application;
+      ports.push(ports.shift());
+      if (isDirect) await application.start([balancer.port, balancer.port]);
+      else await application.start([await sidecar(`${name}, list`, ports), await sidecar(`${name}, balancer`, [balancer.port])]);
+    }
+    for (const application of this.#applications) application.startTicking(rate);
+    await this.#flows('before the faults');
+  }
+
+  /** Causes a fault, checks the applications after it, and returns a line for the log. */
+  async #strike(number, kind) {
+    const { cluster, routes } = this.#network;
+    const fault = faults[kind];
+    await pause(this.#random(CALM_MS_MAX));
+    const node = this.#victim();
+    const name = `fault ${number}, ${kind} of ${node.name}${node === (await cluster.leader()) ? ' (leader)' : ''}`;
+    const movesBefore = await this.#moves();
+
+    await fault.run({ node, cluster, route: routes.get(node), random: this.#random, flows: () => this.#flows(`during ${name}`) });
+    await this.#network.complete();
+    await this.#flows(`after ${name}`);
+    await Promise.all(this.#running.map((application) => application.checkFetchSockets(`after ${name}`)));
+
+    const moves = (await this.#moves()) - movesBefore;
+    if (fault.moves) this.#emptied.add(node);
+    if (fault.moves && moves === 0) this.#unmoved.push(name);
+    return `${name}: ${moves} moves, longest pause ${Math.max(...this.#applications.map((application) => application.takePauseMs()))} ms`;
+  }
+
+  /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
+  #victim() {
+    const { cluster, routes } = this.#network;
+    const used = cluster.nodes.filter((node) => routes.get(node).isUsed);
+    const candidates = [used.filter((node) => !this.#emptied.has(node)), used, cluster.nodes].find((nodes) => nodes.length > 0);
+    return candidates[this.#random(candidates.length)];
+  }
+
+  /** Waits until events arrive that are emitted from now on. */
+  #flows(when) {
+    return Promise.all(this.#running.map((application) => arrival(application, application.emitted + 1, when)));
+  }
+
+  async #moves() {
+    const counts = await Promise.all([...this.#sidecars.values()].map((sidecar) => sidecar.moves()));
+    return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  async #result() {
+    for (const application of this.#applications) application.stopTicking();
+    await Promise.all(this.#running.map((application) => arrival(application, application.emitted, 'at the end')));
+    for (const [name, sidecar] of this.#sidecars) if ((await sidecar.moves()) === 0) this.#unmoved.push(name);
+    const verdicts = {};
+    for (const application of this.#applications) verdicts[application.name] = await application.verdict();
+    return { events: this.#applications.reduce((sum, { emitted }) => sum + 2 * emitted, 0), verdicts, unmoved: this.#unmoved };
+  }
+
+  get #running() {
+    return this.#applications.filter(({ isRunning }) => isRunning);
+  }
+
+  #logs() {
+    const ofNodes = this.#network.cluster.nodes.map(({ name, log }) => [name, log]);
+    return [...ofNodes, ...[...this.#sidecars].map(([name, { printed }]) => [name, printed])].map(([name, log]) => `== ${name}\n${log}`).join('\n');
+  }
+
+  async #stop() {
+    await Promise.all(this.#applications.map((application) => application.stop()));
+    await Promise.all([...this.#sidecars.values()].map((sidecar) => sidecar.stop()));
+    await this.#network.stop();
+  }
+}
+
+/** Waits for an event. A stall is an error in the verdict, and the run continues. */
+function arrival(application, number, when) {
+  const isOver = () => application.hasReceived(number) || !application.isRunning;
+  return eventually(`event ${number} has arrived`, isOver, { timeoutMs: STALL_MS_MAX }).catch((error) => application.addError(`${when}: ${error.message}`));
+}
