@@ -4,8 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 
 const at = (name) => new URL(`./results/${name}`, import.meta.url);
 const rows = readFileSync(at('rows.jsonl'), 'utf8').trim().split('\n').map((line) => JSON.parse(line));
-const key = ({ package: name, version, adapter = '', mode = '', protocol = '', nodes }) =>
-  [name, version, adapter, mode, protocol, nodes ? `${nodes} nodes` : ''].join(' ');
+const key = ({ package: name, version, adapter = '', mode = '', protocol = '', nodes, sidecar }) =>
+  [name, version, adapter, mode, protocol, nodes ? `${nodes} nodes` : '', sidecar ? 'through a sidecar' : ''].join(' ');
 rows.sort((one, other) => key(one).localeCompare(key(other), 'en', { numeric: true }));
 writeFileSync(at('compat.json'), `${JSON.stringify(rows, null, 1)}\n`);
 

@@ -30,7 +30,14 @@ node-redis. ioredis and Carillon's client send them again.`;
 const WITH_IOREDIS_5 = `With ioredis 5, wait for \`ready\` before clients connect. In the mode \`dynamic-private\` it otherwise drops its own subscriptions
 (redis/ioredis#2037).`;
 
-const rows = JSON.parse(readFileSync(new URL('./results/compat.json', import.meta.url), 'utf8'));
+/** Explains the table of through-sidecar.sh. */
+const THROUGH_A_SIDECAR = `### Through a sidecar
+
+The tests with one node run again with \`carillon sidecar\` between the clients and the broker. A row covers all modes of the package.
+Clients of Sentinel or Cluster are left out: a sidecar is a standalone server.`;
+
+const results = JSON.parse(readFileSync(new URL('./results/compat.json', import.meta.url), 'utf8'));
+const rows = results.filter((row) => !row.sidecar);
 const mark = (row) => (row === undefined ? '–' : row.pass ? '✅' : '❌');
 const line = (cells) => `| ${cells.join(' | ')} |`;
 const table = (head, body) => [line(head), line(head.map(() => '---')), ...body.map(line)].join('\n');
@@ -74,8 +81,23 @@ function others() {
   );
 }
 
+/** One line for each package. A client library has one for each adapter and protocol. */
+function throughSidecar() {
+  const tested = results.filter((row) => row.sidecar);
+  if (tested.length === 0) return '';
+  const nameOf = (row) => {
+    const [adapter] = /^@socket\.io\S+/.exec(row.adapter) ?? [];
+    return `${row.package} ${row.version}${adapter ? `, ${row.protocol}, with ${adapter}` : ''}`;
+  };
+  const passes = (name) => tested.every((row) => nameOf(row) !== name || row.pass);
+  const body = [...new Set(tested.map(nameOf))].map((name) => [name, mark({ pass: passes(name) })]);
+  return `${THROUGH_A_SIDECAR}\n\n${table(['package', 'works'], body)}`;
+}
+
 const onThreeNodes = matrix(3);
-const report = [matrix(), WITH_IOREDIS_5, streams(), others(), onThreeNodes && `${ON_THREE_NODES}\n\n${onThreeNodes}`].filter(Boolean).join('\n\n');
+const report = [matrix(), WITH_IOREDIS_5, streams(), others(), onThreeNodes && `${ON_THREE_NODES}\n\n${onThreeNodes}`, throughSidecar()]
+  .filter(Boolean)
+  .join('\n\n');
 const [action, file] = process.argv.slice(2);
 if (!action) {
   console.log(report);

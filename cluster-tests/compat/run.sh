@@ -20,17 +20,18 @@ rm -f results/rows.jsonl results/compat.json
 
 # Every suite runs, even after another one has failed: the table must show everything that works.
 failed=0
-GLOBIGNORE=./discovery.test.mjs:./silent-node.test.mjs
-alone=(silent-node.test.mjs)
+GLOBIGNORE=./discovery.test.mjs:./silent-node.test.mjs:./sidecar-faults.test.mjs
+alone=(silent-node.test.mjs sidecar-faults.test.mjs)
 if [[ ${COMPAT_CLIENTS-} == main ]]; then GLOBIGNORE+=:./bridge.test.mjs; else alone+=(discovery.test.mjs); fi
 node --test --test-concurrency=2 --test-reporter=../not-checked/reporter.mjs ./*.test.mjs || failed=1
-# These suites need the machine for themselves. One measures milliseconds. In the other, ioredis can lose its sharded subscriptions for
-# good if reconnecting takes seconds.
+# These suites need the machine for themselves. One measures milliseconds, one runs thirty processes. In the third, ioredis can lose its
+# sharded subscriptions for good if reconnecting takes seconds.
 node --test --test-concurrency=1 --test-reporter=../not-checked/reporter.mjs "${alone[@]}" || failed=1
 PYTHONPATH=../not-checked .venv/bin/pytest -p not_checked -q python || failed=1
 
-# The cluster scenario with ioredis; redis-server has no comparable cluster.
+# The sidecar, and the cluster scenario with ioredis; redis-server has nothing comparable.
 if [[ ${BROKER-} != redis ]]; then
+  ./through-sidecar.sh || failed=1
   cargo nextest run --locked --workspace --no-default-features --run-ignored only \
     --filterset 'binary(cluster) & test(ioredis_clients)' || failed=1
 fi

@@ -16,6 +16,7 @@ import { Broker, brokerName } from './lib/broker.mjs';
 import { Listener } from './lib/listener.mjs';
 import { freePort, takePorts } from './lib/ports.mjs';
 import { Row } from './lib/results.mjs';
+import { throughSidecar } from './lib/sidecar.mjs';
 import { unique } from './lib/two-servers.mjs';
 import { eventually } from './lib/wait.mjs';
 
@@ -116,9 +117,9 @@ const DISCOVERING = [
 const WIRINGS = [
   { adapter: crate('redis'), protocol: 'RESP3', start: over(APP, ['--driver', 'redis']) },
   { adapter: crate('fred'), protocol: 'RESP3', start: over(APP, ['--driver', 'fred']) },
-  ...(brokerName === 'redis' ? [] : DISCOVERING),
+  ...(brokerName === 'redis' || throughSidecar ? [] : DISCOVERING),
   { adapter: 'carillon-socketioxide', protocol: 'RESP3', start: over(EXAMPLE, []) },
-  { adapter: 'carillon-socketioxide', protocol: 'nodes inside the instances', start: embedded },
+  ...(throughSidecar ? [] : [{ adapter: 'carillon-socketioxide', protocol: 'nodes inside the instances', start: embedded }]),
 ];
 
 for (const { adapter, protocol, start } of WIRINGS) {

@@ -3,6 +3,8 @@
 //   BROKER=redis          a redis-server, the reference: everything here must pass against it first
 //   CARILLON_BIN=PATH     that carillon binary
 //   neither               target/release/carillon of this repository
+//
+// With COMPAT_SIDECAR=1, `port` and `url` are those of a sidecar in front of it, which keeps running when the broker restarts.
 
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,6 +14,7 @@ import { join } from 'node:path';
 import { carillonBinary } from './binary.mjs';
 import { freePort } from './ports.mjs';
 import { RespConnection } from './resp.mjs';
+import { Sidecar, throughSidecar } from './sidecar.mjs';
 import { eventually } from './wait.mjs';
 
 const START_TIMEOUT_MS = 10_000;
@@ -28,6 +31,8 @@ export function brokerVersion() {
 export class Broker {
   #process;
   #control;
+  #ownPort;
+  #sidecar;
   #folder = mkdtempSync(join(tmpdir(), 'carillon-compat-'));
   #lastWords = '';
 
@@ -37,8 +42,15 @@ export class Broker {
   static async start(flags = []) {
     const broker = new Broker();
     broker.#flags = flags;
-    broker.port = await freePort();
+    broker.#ownPort = await freePort();
     await broker.#launch();
+    if (throughSidecar) {
+      broker.#sidecar = await Sidecar.start([broker.#ownPort]).catch(async (error) => {
+        await broker.stop();
+        throw error;
+      });
+    }
+    broker.port = broker.#sidecar?.port ?? broker.#ownPort;
     return broker;
   }
 
@@ -58,7 +70,12 @@ export class Broker {
   }
 
   async stop() {
-    await this.#kill();
+    try {
+      await this.#kill();
+      this.#sidecar?.assertRunning();
+    } finally {
+      await this.#sidecar?.stop();
+    }
     rmSync(this.#folder, { recursive: true, force: true });
   }
 
@@ -72,13 +89,13 @@ export class Broker {
   }
 
   async #launch() {
-    const [binary, ...args] = commandLine(this.port, this.#folder, this.#flags);
+    const [binary, ...args] = commandLine(this.#ownPort, this.#folder, this.#flags);
     const child = spawn(binary, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding('utf8').on('data', (text) => (this.#lastWords = (this.#lastWords + text).slice(-4_000)));
     }
     this.#process = child;
-    await eventually(`${binary} answers PING on port ${this.port}`, () => this.#answersPing(), {
+    await eventually(`${binary} answers PING on port ${this.#ownPort}`, () => this.#answersPing(), {
       timeoutMs: START_TIMEOUT_MS,
       describe: () => `; it printed:\n${this.#lastWords}`,
     }).catch((error) => {
@@ -93,7 +110,7 @@ export class Broker {
     }
     let connection;
     try {
-      connection = await RespConnection.open(this.port);
+      connection = await RespConnection.open(this.#ownPort);
       await connection.command('PING');
       this.#control = connection;
       return true;

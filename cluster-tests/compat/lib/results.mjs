@@ -5,6 +5,7 @@ import { appendFileSync, mkdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { brokerName, brokerVersion } from './broker.mjs';
 import { installedVersion } from './clients.mjs';
+import { throughSidecar } from './sidecar.mjs';
 
 const FOLDER = fileURLToPath(new URL('../results', import.meta.url));
 const broker = `${brokerName} ${brokerVersion()}`;
@@ -51,7 +52,7 @@ export class Row {
   /** Call it before the broker is stopped: stopping fails when the broker has crashed, and then its rows are needed most. */
   write() {
     const pass = this.#failed.length === 0 && this.#passed > 0;
-    const row = { ...this.#what, broker, pass, passed: this.#passed, failed: this.#failed };
+    const row = { ...this.#what, broker, sidecar: throughSidecar, pass, passed: this.#passed, failed: this.#failed };
     mkdirSync(FOLDER, { recursive: true });
     appendFileSync(`${FOLDER}/rows.jsonl`, `${JSON.stringify(row)}\n`);
   }

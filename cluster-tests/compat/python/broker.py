@@ -10,6 +10,7 @@ import time
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
 START_TIMEOUT_SECONDS = 10
+THROUGH_SIDECAR = os.environ.get("COMPAT_SIDECAR") == "1"
 
 # As in ../lib/ports.mjs: below Linux's range for outgoing connections.
 FIRST_PORT = 31_200
@@ -24,11 +25,15 @@ class Broker:
         self.name = "redis" if self.is_redis() else "carillon"
         self.binary = "redis-server" if self.name == "redis" else _carillon_binary()
         self.port = free_port()
-        self.url = f"redis://127.0.0.1:{self.port}"
         self._folder = tempfile.mkdtemp(prefix="carillon-compat-")
         self._log = (pathlib.Path(self._folder) / "compat.log").open("w+")
-        self._process = subprocess.Popen(self._command(), stdout=self._log, stderr=subprocess.STDOUT)
-        self._await_ping()
+        self._processes = []
+        self._launch(self._command())
+        if THROUGH_SIDECAR:
+            node = f"127.0.0.1:{self.port}"
+            self.port = free_port()
+            self._launch([self.binary, "sidecar", "--to", node, "--client-addr", f"127.0.0.1:{self.port}"])
+        self.url = f"redis://127.0.0.1:{self.port}"
 
     @staticmethod
     def is_redis():
@@ -39,13 +44,25 @@ class Broker:
         return next(word.removeprefix("v=") for word in words.split() if any(c.isdigit() for c in word))
 
     def stop(self):
-        died = self._process.poll()
-        self._process.kill()
-        self._process.wait()
+        died = [process for process in self._processes if process.poll() is not None]
+        self._kill()
         printed = self._printed()
         self._log.close()
         shutil.rmtree(self._folder)
-        assert died is None, f"the broker died during the tests (code {died}); it printed:\n{printed}"
+        assert not died, f"{died} died during the tests; it printed:\n{printed}"
+
+    def _launch(self, command):
+        self._processes.append(subprocess.Popen(command, stdout=self._log, stderr=subprocess.STDOUT))
+        try:
+            self._await_ping()
+        except AssertionError:
+            self._kill()
+            raise
+
+    def _kill(self):
+        for process in self._processes:
+            process.kill()
+            process.wait()
 
     def _command(self):
         address = f"127.0.0.1:{self.port}"

@@ -7,7 +7,7 @@ import pathlib
 
 import pytest
 
-from broker import Broker
+from broker import THROUGH_SIDECAR, Broker
 
 RESULTS = pathlib.Path(__file__).resolve().parents[1] / "results"
 outcomes = collections.defaultdict(dict)
@@ -21,7 +21,7 @@ def broker():
     RESULTS.mkdir(exist_ok=True)
     with (RESULTS / "rows.jsonl").open("a") as rows:
         for key, tests in outcomes.items():
-            row = dict(subjects[key], broker=f"{broker.name} {broker.version()}")
+            row = dict(subjects[key], broker=f"{broker.name} {broker.version()}", sidecar=THROUGH_SIDECAR)
             failed = [name for name, passed in tests.items() if not passed]
             row.update({"pass": not failed, "passed": len(tests) - len(failed), "failed": failed})
             rows.write(json.dumps(row) + "\n")
