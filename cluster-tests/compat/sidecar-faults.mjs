@@ -15,7 +15,7 @@ const { values } = parseArgs({
   options: {
     faults: { type: 'string', default: '100' },
     kinds: { type: 'string', default: Object.keys(faults).join() },
-    rate: { type: 'string', default: '50' },
+    rate: { type: 'string', default: '25' },
     direct: { type: 'boolean', default: false },
   },
 });

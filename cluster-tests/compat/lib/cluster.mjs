@@ -126,7 +126,7 @@ export class Cluster {
 
   async stop() {
     await Promise.all(this.nodes.filter((node) => node.isRunning).map((node) => node.kill()));
-    this.#links?.stop();
+    await this.#links?.stop();
     this.#release();
     rmSync(this.#folder, { recursive: true, force: true });
   }

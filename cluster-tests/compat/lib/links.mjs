@@ -1,59 +1,63 @@
-// The network between the nodes of a cluster: UDP relays that a test can interrupt.
+// The network between the nodes of a cluster: UDP relays that a test can interrupt. They have their own thread: otherwise the nodes would
+// seem silent to each other whenever the test is busy.
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { Worker, parentPort, workerData } from 'node:worker_threads';
 
 export class Links {
-  #relays = [];
-  /** The real ports of one or two nodes. A link is cut if it has all of them as its ends. */
-  #cut;
+  #thread;
+  /** The real ports of the two ends of the cut link. The same port twice cuts all links of its node; zeros cut none. */
+  #cut = new Uint16Array(new SharedArrayBuffer(4));
 
   /** Relays to these ports. `ports[index]` is the address at which other nodes reach the node of `targets[index]`. */
   static async start(ports, targets) {
     const links = new Links();
-    links.#relays = await Promise.all(ports.map((port, index) => links.#relay(port, targets[index])));
+    links.#thread = new Worker(new URL(import.meta.url), { workerData: { links: { ports, targets, cut: links.#cut } } });
+    await once(links.#thread, 'message');
     return links;
   }
 
   /** Interrupts both directions between a node and all others. Their clients still reach them. */
   isolate(target) {
-    this.#cut = [target];
+    this.cut(target, target);
   }
 
   /** Interrupts both directions between two nodes. */
   cut(one, other) {
-    this.#cut = [one, other];
+    Atomics.store(this.#cut, 0, one);
+    Atomics.store(this.#cut, 1, other);
   }
 
   restore() {
-    this.#cut = undefined;
+    this.cut(0, 0);
   }
 
-  stop() {
-    for (const sockets of this.#relays) for (const socket of sockets) socket.close();
+  async stop() {
+    await this.#thread.terminate();
   }
+}
 
-  /** Returns its sockets. The target sees one address for each node that sends, as behind a NAT. */
-  async #relay(port, target) {
-    const own = createSocket('udp4').bind(port, '127.0.0.1');
-    await once(own, 'listening');
-    const sockets = [own];
-    const senders = new Map();
-    own.on('message', (datagram, { port: sender }) => {
-      if (this.#isCut(sender, target)) return;
-      let upstream = senders.get(sender);
-      if (!upstream) {
-        upstream = createSocket('udp4').on('error', () => {}); // A dead node refuses datagrams.
-        upstream.on('message', (reply) => this.#isCut(sender, target) || own.send(reply, sender, '127.0.0.1'));
-        senders.set(sender, upstream);
-        sockets.push(upstream);
-      }
-      upstream.send(datagram, target, '127.0.0.1');
-    });
-    return sockets;
-  }
+/** The target sees one address for each node that sends, as behind a NAT. */
+async function relay(port, target, cut) {
+  const isCut = (sender) => [0, 1].every((end) => [sender, target].includes(Atomics.load(cut, end)));
+  const own = createSocket('udp4').bind(port, '127.0.0.1');
+  await once(own, 'listening');
+  const senders = new Map();
+  own.on('message', (datagram, { port: sender }) => {
+    if (isCut(sender)) return;
+    let upstream = senders.get(sender);
+    if (!upstream) {
+      upstream = createSocket('udp4').on('error', () => {}); // A dead node refuses datagrams.
+      upstream.on('message', (reply) => isCut(sender) || own.send(reply, sender, '127.0.0.1'));
+      senders.set(sender, upstream);
+    }
+    upstream.send(datagram, target, '127.0.0.1');
+  });
+}
 
-  #isCut(...ends) {
-    return this.#cut?.every((port) => ends.includes(port));
-  }
+if (workerData?.links) {
+  const { ports, targets, cut } = workerData.links;
+  await Promise.all(ports.map((port, index) => relay(port, targets[index], cut)));
+  parentPort.postMessage('listening');
 }

@@ -14,13 +14,13 @@ export class Service {
 
   /**
    * `nodes` in order of preference: a Service distributes clients, but a test has to know where its clients are. `portOf` chooses
-   * the port of a node, `choose` the node for a new connection.
+   * the port of a node, `choose` the node for a new connection. With `allowHalfOpen`, a client that has ended its side still gets replies.
    */
-  static async start(nodes, { port = 0, portOf = (node) => node.clientPort, choose = firstReady } = {}) {
+  static async start(nodes, { port = 0, portOf = (node) => node.clientPort, choose = firstReady, allowHalfOpen = false } = {}) {
     const service = new Service();
     service.#portOf = portOf;
     service.#choose = choose;
-    service.#server = net.createServer((client) => service.#connect(client, nodes)).listen(port, '127.0.0.1');
+    service.#server = net.createServer({ allowHalfOpen }, (client) => service.#connect(client, nodes)).listen(port, '127.0.0.1');
     await once(service.#server, 'listening');
     service.port = service.#server.address().port;
     return service;

@@ -21,7 +21,11 @@ export class Network {
     network.cluster = await Cluster.start({ hasLinks: true });
     const { nodes } = network.cluster;
     for (const node of nodes) network.routes.set(node, await Route.start(node.clientPort));
-    network.balancer = await Service.start(nodes, { portOf: (node) => network.routes.get(node).port, choose: () => network.#next() });
+    network.balancer = await Service.start(nodes, {
+      portOf: (node) => network.routes.get(node).port,
+      choose: () => network.#next(),
+      allowHalfOpen: true,
+    });
     network.#probing = setInterval(() => network.#probe(), PROBE_INTERVAL_MS);
     return network;
   }
