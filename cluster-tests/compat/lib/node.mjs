@@ -93,6 +93,12 @@ export class Node {
     return (await this.#admin('status')).json();
   }
 
+  /** The value of a metric without labels. */
+  async metric(name) {
+    const page = await (await this.#admin('metrics')).text();
+    return Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)[1]);
+  }
+
   #admin(page) {
     return fetch(`http://127.0.0.1:${this.adminPort}/${page}`, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
   }

@@ -94,12 +94,15 @@ export class Judge {
     await fault.run({ node, cluster, route: routes.get(node), random: this.#random, flows: () => this.#flows(`during ${name}`) });
     await this.#network.complete();
     await this.#flows(`after ${name}`);
+    const lateBefore = await this.#lateCounts();
     await Promise.all(this.#running.map((application) => application.checkFetchSockets(`after ${name}`)));
+    const late = (await this.#lateCounts()) - lateBefore;
 
     const moves = (await this.#moves()) - movesBefore;
     if (fault.moves) this.#emptied.add(node);
     if (fault.moves && moves === 0) this.#unmoved.push(name);
-    return `${name}: ${moves} moves, longest pause ${Math.max(...this.#applications.map((application) => application.takePauseMs()))} ms`;
+    const pauseMs = Math.max(...this.#applications.map((application) => application.takePauseMs()));
+    return `${name}: ${moves} moves, longest pause ${pauseMs} ms${late > 0 ? `, ${late} late counts of subscribers` : ''}`;
   }
 
   /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
@@ -117,6 +120,12 @@ export class Judge {
 
   async #moves() {
     const counts = await Promise.all([...this.#sidecars.values()].map((sidecar) => sidecar.moves()));
+    return counts.reduce((sum, count) => sum + count, 0);
+  }
+
+  /** A node that misses the grace period, as on an overloaded machine, can be missing from NUMSUB: that explains a short fetchSockets. */
+  async #lateCounts() {
+    const counts = await Promise.all(this.#network.cluster.nodes.map((node) => node.metric('carillon_counts_incomplete_total')));
     return counts.reduce((sum, count) => sum + count, 0);
   }
 
