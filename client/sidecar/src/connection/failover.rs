@@ -126,8 +126,8 @@ impl Failover {
             self.unserved_since = None;
             return Ok(());
         }
-        let since =
-            *self.unserved_since.get_or_insert(self.node.as_ref().map_or(turn.now, |node| node.heard));
+        // Not since the node's last word: this process may have been paused, and not have read the later ones yet.
+        let since = *self.unserved_since.get_or_insert(turn.now);
         if turn.is_due(since + turn.sidecar.settings.patience) { Err(CloseReason::NoNode) } else { Ok(()) }
     }
 

@@ -162,6 +162,8 @@ impl Node {
                 return Err(match reason {
                     b"client_closed" if self.has_all => End::Close(CloseReason::ClientClosed),
                     b"client_closed" | b"shutdown" => End::Move(MoveCause::Drained),
+                    // This connection has waited while a slow client read the last output of the previous one.
+                    b"auth_timeout" | b"idle" if !self.is_restored() => End::Move(MoveCause::Lost),
                     // The node does not see the commands for the Redis.
                     b"idle" if turn.session.uses_redis => End::Move(MoveCause::Lost),
                     reason => {

@@ -229,6 +229,33 @@ fn a_client_that_a_node_closes_on_purpose_is_not_moved() {
 }
 
 #[test]
+fn a_pause_of_the_sidecar_uses_none_of_its_patience() {
+    let node = Server::carillon(&[]);
+    let sidecar = Server::sidecar(&[node.addr], &["--patience-s", "2"]);
+    let mut client = Wire::connect(sidecar.addr);
+    client.say("subscribe a");
+    sidecar.signal("STOP");
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    sidecar.signal("CONT");
+    assert_eq!(client.say("unsubscribe"), "unsubscribe a 0");
+}
+
+#[test]
+fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
+    let (stage, mut client, _) = start();
+    let impatient = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    stage.cable.lead_to(impatient.local_addr().expect("an address"));
+    stage.cable.cut();
+    let mut next = Wire::on(impatient.accept().expect("the sidecar comes").0).expect("a socket");
+    stage.cable.lead_to(stage.node.addr);
+    assert_eq!(next.hear(1), "CARILLON RELAY");
+    next.send(b":1\r\n");
+    let _restore = next.try_receive();
+    next.send(b">2\r\n$15\r\ncarillon-closed\r\n$12\r\nauth_timeout\r\n");
+    assert_eq!(client.say("ping"), "PONG");
+}
+
+#[test]
 fn shutdown_stops_one_node_only() {
     let (stage, mut client, _) = start();
     let next = Server::carillon(&[]);
