@@ -138,7 +138,7 @@ fn subscribers_get_the_numbers_of_the_publisher() {
         let mut shown = None;
         let mut check = |items: &[Value], payload: &str| {
             assert_eq!(text(items.last().expect("a payload")), payload);
-            match payload.parse::<i64>() {
+            match payload.trim_end_matches(", in a transaction").parse::<i64>() {
                 Ok(number) => {
                     assert_eq!(items[5], Value::Integer(number));
                     let publisher = shown.get_or_insert_with(|| items[4].clone());

@@ -256,7 +256,8 @@ fn names() -> Vec<String> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SETTINGS.md");
     let reference = fs::read_to_string(path).expect("the reference");
     let rows = reference.lines().filter_map(|line| line.strip_prefix("| `--")?.split_once('`'));
-    let names: Vec<String> = rows.map(|(name, _)| name.to_owned()).chain(["config".to_owned()]).collect();
+    let names: Vec<String> =
+        ["config"].into_iter().chain(rows.map(|(name, _)| name)).map(str::to_owned).collect();
     assert!(names.len() > 25, "the reference has another form");
     names
 }
@@ -267,6 +268,7 @@ fn help_man_page_and_completions_contain_every_setting() {
         &["--help"][..],
         &["serve", "--help"],
         &["check", "--help"],
+        &["sidecar", "--help"],
         &["man"],
         &["completions", "bash"],
         &["completions", "zsh"],
@@ -278,7 +280,15 @@ fn help_man_page_and_completions_contain_every_setting() {
         let text = ended.output.replace("\\-", "-").replace("-l ", "--");
         // The overview only names the flags.
         let has_variables = !args.contains(&"completions") && args != ["--help"];
-        for name in names() {
+        // The reference ends with the settings that only a sidecar has.
+        let all = names();
+        let (of_node, of_sidecar) = all.split_at(all.iter().position(|name| *name == "to").expect("--to"));
+        let wanted = match args[0] {
+            "man" | "completions" => &all[..],
+            "sidecar" => of_sidecar,
+            _ => of_node,
+        };
+        for name in wanted {
             assert!(text.contains(&format!("--{name}")), "{args:?} has no {name}");
             let variable = format!("CARILLON_{}", name.to_uppercase().replace('-', "_"));
             assert!(!has_variables || text.contains(&variable), "{args:?} has no {variable}");
