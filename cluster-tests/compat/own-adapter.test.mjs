@@ -172,7 +172,8 @@ test(`clients that change servers miss no event while servers and nodes are kill
         const numbers = () => user.numbers(event);
         await eventually(`${user.name} got the last event`, () => last === 0 || numbers().includes(last));
         const first = firsts[index].get(event) ?? 1;
-        assert.deepEqual(numbers(), Array.from({ length: numbers().length }, (_, at) => first + at), `${user.name} got each event of ${event} once and in order`);
+        const jumps = [first - 1, ...numbers()].flatMap((number, at, all) => (at > 0 && number !== all[at - 1] + 1 ? [`${number} after ${all[at - 1]}`] : []));
+        assert.deepEqual(jumps, [], `${user.name} got each event of ${event} once and in order`);
       }
     }
   } finally {

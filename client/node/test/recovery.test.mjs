@@ -143,6 +143,21 @@ test('a recovered client that is disconnected at once does not stay connected fo
   await eventually('the others hear of it', () => sent.some(({ data }) => data.gone?.includes('private')));
 });
 
+test('a client that recovers twice in a row gets no event twice', async (t) => {
+  const adapter = { nsp: new EventEmitter(), sids: new Map() };
+  const recovery = new Recovery(adapter, { uid: '00000001', send: () => true }, { present: async () => new Set() }, () => {}, 60_000);
+  t.after(() => recovery.close());
+  const recover = async (offset) => {
+    recovery.own.persist({ sid: 'id', pid: 'private', rooms: ['id'], data: {} });
+    return (await recovery.restore('private', offset)).missedPackets;
+  };
+  for (const server of ['a', 'b']) recovery.receive({ uid: server, number: 1, data: { packet: { type: 2, data: [server] }, opts: { rooms: [], except: [] } } });
+  // At the client's last server, the event of b came first.
+  const [[missed, offset], ...others] = await recover('~b.1');
+  assert.deepEqual([missed, others], ['a', []]);
+  assert.deepEqual(await recover(offset), []);
+});
+
 test('a change applies before the next event of the same server', () => {
   const [sockets, received] = [new Map(), []];
   const namespace = { name: '/', sockets, server: { opts: { connectionStateRecovery: {} }, encoder: { encode: (packet) => [packet.data[0]] } }, on() {} };

@@ -40,6 +40,20 @@ export function placeOfText(text: string): Place | undefined {
   return place;
 }
 
+/**
+ * Each event ends with this server's place at its arrival. Servers receive events in different orders, so that place can lack some that the
+ * client has. Its next recovery would repeat them.
+ */
+function raisePlaces(events: unknown[][], ofClient: Place): void {
+  for (const [index, data] of events.entries()) {
+    const place = placeOfText(String(data.at(-1)));
+    if (!place) continue;
+    const ahead = [...ofClient].filter(([server, number]) => number > (place.get(server) ?? 0));
+    if (ahead.length === 0) return; // places only grow
+    events[index] = [...data.slice(0, -1), textOfPlace(new Map([...place, ...ahead]))];
+  }
+}
+
 export class RecentEvents {
   readonly #keptMs: number;
   readonly #events: RecentEvent[] = [];
@@ -138,7 +152,9 @@ export class RecentEvents {
     }
     const isFor = ({ rooms: to, except }: RecentEvent) =>
       (to.length === 0 || to.some((room) => rooms.includes(room))) && !except.some((room) => rooms.includes(room));
-    return this.#events.filter((event) => event.number > (place.get(event.server) ?? 0) && isFor(event)).map(({ data }) => data);
+    const missed = this.#events.filter((event) => event.number > (place.get(event.server) ?? 0) && isFor(event)).map(({ data }) => data);
+    raisePlaces(missed, place);
+    return missed;
   }
 
   #forgetOld(now: number): void {
