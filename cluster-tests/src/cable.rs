@@ -55,7 +55,7 @@ impl Cable {
         self.each(Ends::cut);
     }
 
-    /// Closes the connection that passes on the last of so many more bytes from the server. Returns whether the previous cut has happened.
+    /// Closes a connection after `bytes` more bytes from the server. Returns whether the previous cut has happened.
     pub fn cut_after(&self, bytes: Option<usize>) -> bool {
         std::mem::replace(&mut lock(&self.state).cut_after, bytes).is_none()
     }

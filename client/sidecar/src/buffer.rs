@@ -21,7 +21,7 @@ impl Buffer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// Makes room for this many more bytes.
+    /// Reserves capacity for `len` more bytes.
     #[inline(never)]
     pub(crate) fn reserve(&mut self, len: usize) {
         // Moves no more than was removed since the last move.

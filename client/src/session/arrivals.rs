@@ -24,9 +24,9 @@ impl Arrivals {
         origin: &[u8],
         number: i64,
         publication: Option<Publication>,
-        now: Instant,
+        now: impl FnOnce() -> Instant,
     ) -> bool {
-        self.seen.note(origin, number) && publication.is_none_or(|known| self.publications.note(known, now))
+        self.seen.note(origin, number) && publication.is_none_or(|known| self.publications.note(known, now()))
     }
 
     /// Applies the elements of a `carillon-position`. Returns false if they are something else.

@@ -300,7 +300,7 @@ impl Serving<'_> {
             Pushed::Message(message) => self.route(message),
             Pushed::Numbered { stamp, publication, messages } => {
                 self.follows_message = true;
-                if self.session.arrivals.note(&stamp.origin, stamp.number, publication, Instant::now()) {
+                if self.session.arrivals.note(&stamp.origin, stamp.number, publication, Instant::now) {
                     messages.into_iter().for_each(|message| self.route(message));
                 }
             }

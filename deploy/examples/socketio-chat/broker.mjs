@@ -44,7 +44,7 @@ function redisOptions(env) {
     // SUBSCRIBE commands, so such a rejection is unhandled, and Node.js exits. With `null`, commands wait until the connection is
     // restored (ioredis README, "Auto-reconnect").
     maxRetriesPerRequest: null,
-    // A sidecar replaces a silent node by itself. A reconnect during that pause would lose the messages that it resumes.
+    // A sidecar replaces a silent node. A reconnect during that pause would lose the messages that it resumes.
     socketTimeout: env.BROKER === "sidecar" ? undefined : SILENCE_MS_MAX,
     // Reconnects within about a second, with a random delay so that many instances do not reconnect at the same moment.
     retryStrategy: (attempt) => Math.min(attempt * 100, 1_000) + Math.random() * 200,

@@ -55,6 +55,12 @@ impl<'a> Request<'a> {
         (index < self.len()).then(|| self.arg(index))
     }
 
+    /// Whether the argument at `index` is `word`, in any case.
+    #[inline]
+    pub fn is(&self, index: usize, word: &str) -> bool {
+        self.get(index).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
+    }
+
     /// The arguments from `start` on.
     pub fn args(&self, start: usize) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
         let source = self.source;

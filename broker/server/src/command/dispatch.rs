@@ -109,7 +109,7 @@ impl<S> Call<'_, S> {
 
     /// Whether the argument at `index` is `word`, in any case.
     pub(crate) fn is(&self, index: usize, word: &str) -> bool {
-        self.request.get(index).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
+        self.request.is(index, word)
     }
 
     pub(crate) fn len(&self) -> usize {

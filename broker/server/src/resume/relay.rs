@@ -108,10 +108,8 @@ pub(crate) fn tell_reading(shard: &Shard, connection: &Connection, reading: &Rea
 }
 
 fn notify(shard: &Shard, connection: &Connection, write: impl FnOnce(&mut Encoder<'_>)) {
-    if connection.relay.get().is_some() {
-        shard.hub.borrow_mut().notify(connection.seat, write);
-        shard.schedule_flush();
-    }
+    shard.hub.borrow_mut().notify(connection.seat, write);
+    shard.schedule_flush();
 }
 
 /// Replies when every node has this message.

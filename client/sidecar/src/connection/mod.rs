@@ -113,10 +113,11 @@ impl Connection {
             is_held = tap.poll(redis, &mut turn)?;
         }
         let settings = &self.sidecar.settings;
-        let is_behind_redis = !has_all && turn.session.waits_for(Place::Redis) && turn.session.may_block();
-        let time_max = if is_behind_redis { BLOCKED_TIME_MAX } else { settings.patience };
-        if self.closed.is_some_and(|closed| turn.is_due(closed + time_max)) {
-            return Err(CloseReason::Abandoned);
+        if let Some(closed) = self.closed {
+            let is_blocked = !has_all && turn.session.waits_for(Place::Redis) && turn.session.may_block();
+            if turn.is_due(closed + if is_blocked { BLOCKED_TIME_MAX } else { settings.patience }) {
+                return Err(CloseReason::Abandoned);
+            }
         }
         let stalled_since =
             (turn.output.len() >= OUTPUT_BYTES_MAX).then(|| self.stalled_since.unwrap_or(now));

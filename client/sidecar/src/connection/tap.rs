@@ -80,23 +80,7 @@ impl Tap {
     }
 
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
-        let mut link = match self.link.take() {
-            Some(link) => link,
-            None => match turn.dial(&mut self.dial, || redis.dial(self.failures)) {
-                None => return Ok(()),
-                Some(dialled) => {
-                    let mut link = dialled.map_err(io::Error::other)?;
-                    if let Some(login) =
-                        turn.session.identity.login_at_redis(redis.address.credentials.as_ref())
-                    {
-                        self.send(&mut link, &login.request);
-                        self.needs_login = login.is_required;
-                    }
-                    self.stage = Stage::StandingBy(turn.now);
-                    link
-                }
-            },
-        };
+        let Some(mut link) = self.take_link(redis, turn)? else { return Ok(()) };
         if turn.output.len() < OUTPUT_BYTES_MAX {
             self.receive(&mut link, turn)?;
         }
@@ -115,6 +99,21 @@ impl Tap {
         }
         self.link = Some(link);
         Ok(())
+    }
+
+    /// The open connection, or a new one; `None` while it connects.
+    fn take_link(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<Option<Link>> {
+        if self.link.is_some() {
+            return Ok(self.link.take());
+        }
+        let Some(dialled) = turn.dial(&mut self.dial, || redis.dial(self.failures)) else { return Ok(None) };
+        let mut link = dialled.map_err(io::Error::other)?;
+        if let Some(login) = turn.session.identity.login_at_redis(redis.address.credentials.as_ref()) {
+            self.send(&mut link, &login.request);
+            self.needs_login = login.is_required;
+        }
+        self.stage = Stage::StandingBy(turn.now);
+        Ok(Some(link))
     }
 
     fn send(&mut self, link: &mut Link, request: &[u8]) {

@@ -118,9 +118,9 @@ impl Kind {
             Id::Auth | Id::Hello | Id::Select | Id::ClientSetname | Id::ClientSetinfo => {
                 Self::Identity(Identity::of(spec.id, request).into())
             }
-            Id::ClientReply if is(request, 2, "ON") => Self::Replies(Replies::On),
-            Id::ClientReply if is(request, 2, "OFF") => Self::Replies(Replies::Off),
-            Id::ClientReply if is(request, 2, "SKIP") => Self::Replies(Replies::Skip(2)),
+            Id::ClientReply if request.is(2, "ON") => Self::Replies(Replies::On),
+            Id::ClientReply if request.is(2, "OFF") => Self::Replies(Replies::Off),
+            Id::ClientReply if request.is(2, "SKIP") => Self::Replies(Replies::Skip(2)),
             Id::Xadd => {
                 StreamEvent::of(request).map_or(Self::Plain(Effect::Once), |one| Self::Event(one.into()))
             }
@@ -149,7 +149,7 @@ impl Kind {
 impl Effect {
     fn of(spec: &CommandSpec, request: Request<'_>) -> Self {
         let has_any = |from, words: &[&str]| {
-            (from..request.len()).any(|at| words.iter().any(|word| is(request, at, word)))
+            (from..request.len()).any(|at| words.iter().any(|word| request.is(at, word)))
         };
         match spec.id {
             Id::Mset | Id::Psetex | Id::Setex | Id::Setrange => Self::Repeatable,
@@ -180,7 +180,7 @@ impl Effect {
 impl Route {
     fn of(spec: Option<&CommandSpec>, request: Request<'_>) -> Self {
         let Some(spec) = spec else {
-            return if is(request, 0, "SENTINEL") { Self::Handshake } else { Self::Redis };
+            return if request.is(0, "SENTINEL") { Self::Handshake } else { Self::Redis };
         };
         match spec.id {
             _ if spec.group == "pubsub" => Self::Nodes,
@@ -192,7 +192,7 @@ impl Route {
             | Id::ClientGetname
             | Id::ClientSetinfo => Self::Nodes,
             // A Redis that accepts it could send the client to another address.
-            Id::Client if is(request, 1, "MAINT_NOTIFICATIONS") => Self::Nodes,
+            Id::Client if request.is(1, "MAINT_NOTIFICATIONS") => Self::Nodes,
             Id::Ping | Id::Echo => Self::Ping,
             Id::Info | Id::Select | Id::ClientId | Id::ClientInfo | Id::Time | Id::ConfigGet | Id::Role => {
                 Self::Handshake
@@ -207,9 +207,4 @@ impl Route {
             _ => Self::Redis,
         }
     }
-}
-
-/// Whether the argument at this index is `word`, in any case.
-pub(super) fn is(request: Request<'_>, at: usize, word: &str) -> bool {
-    request.get(at).is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
 }

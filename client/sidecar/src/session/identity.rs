@@ -6,8 +6,6 @@ use carillon_proto::{
     resp::{Protocol, Request},
 };
 
-use super::command::is;
-
 /// The identity of a connection, or the part of it that one command sets.
 #[derive(Clone, Default)]
 pub(crate) struct Identity {
@@ -43,14 +41,14 @@ impl Identity {
             Id::Auth => part.login = arg(1).zip(arg(2)),
             Id::Select => part.database = arg(1),
             Id::ClientSetname => part.name = arg(2),
-            Id::ClientSetinfo if is(request, 2, "LIB-NAME") => part.lib_name = arg(3),
+            Id::ClientSetinfo if request.is(2, "LIB-NAME") => part.lib_name = arg(3),
             Id::ClientSetinfo => part.lib_ver = arg(3),
             _ => {
                 part.protocol =
                     arg(1).map(|version| if version == b"3" { Protocol::Resp3 } else { Protocol::Resp2 });
                 let mut at = 2;
                 while at < request.len() {
-                    if is(request, at, "AUTH") {
+                    if request.is(at, "AUTH") {
                         (part.login, at) = (arg(at + 1).zip(arg(at + 2)), at + 3);
                     } else {
                         (part.name, at) = (arg(at + 1), at + 2);

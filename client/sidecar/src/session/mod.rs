@@ -173,7 +173,7 @@ impl Session {
         if message.written_bytes() > bytes_max.saturating_sub(output.len()) {
             return Err(CloseReason::MemoryBudget);
         }
-        let is_new = self.arrivals.note(message.origin, message.number, message.publication, now);
+        let is_new = self.arrivals.note(message.origin, message.number, message.publication, || now);
         if is_new {
             message.write(self.push_byte(), output);
         }
@@ -349,6 +349,7 @@ impl Session {
         }
         if is_certain {
             self.queue.rewind(|_| {});
+            return Ok(false);
         }
         Ok(self.queue.doubt(self.transaction.as_ref().map(Transaction::effect), self.is_watching))
     }

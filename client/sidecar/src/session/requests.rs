@@ -5,7 +5,7 @@ use carillon_proto::resp::{Encoder, Protocol, ProtocolError, Request, RequestDec
 
 use super::{
     Place, Session,
-    command::{Command, Effect, Kind, Route, is},
+    command::{Command, Effect, Kind, Route},
 };
 use crate::{CloseReason, link::shown};
 
@@ -64,19 +64,19 @@ impl Requests {
         if request.is_empty() {
             return Ok(len);
         }
-        if is(request, 0, "POST") || is(request, 0, "HOST:") {
+        if request.is(0, "POST") || request.is(0, "HOST:") {
             // A web page can make a browser send commands to a local port, in the body of a request.
             self.end = Some(CloseReason::ProtocolError);
             return Ok(len);
         }
         let (mut command, route) = Command::of(request);
-        if is(request, 0, "QUIT") {
+        if request.is(0, "QUIT") {
             (command, self.end) = (Command::answered("+OK\r\n"), Some(CloseReason::ClientClosed));
-        } else if is(request, 0, "CARILLON") {
+        } else if request.is(0, "CARILLON") {
             command = refused(UNKNOWN_CARILLON.into(), self.is_in_transaction);
         } else if has_redis && let Some(text) = objection(request, &command.kind, self.is_in_transaction) {
             command = refused(encoded(text), self.is_in_transaction);
-        } else if has_redis && is(request, 0, "AUTH") && request.len() == 2 {
+        } else if has_redis && request.is(0, "AUTH") && request.len() == 2 {
             // Nodes without a password accept only this form. The password may be that of the Redis.
             command.request = encode(&[b"AUTH", &b"default"[..], request.arg(1)]);
         }
@@ -88,8 +88,7 @@ impl Requests {
     fn skip(&mut self, input: &[u8]) -> Result<usize, ProtocolError> {
         if let Some((begun, bytes)) = self.decoder.oversized(input) {
             let bytes_max = self.argument_bytes_max;
-            let command = if !self.is_in_transaction && (is(begun, 0, "PUBLISH") || is(begun, 0, "SPUBLISH"))
-            {
+            let command = if !self.is_in_transaction && (begun.is(0, "PUBLISH") || begun.is(0, "SPUBLISH")) {
                 let channel = shown(begun.get(1).unwrap_or_default());
                 tracing::warn!(
                     channel,
@@ -167,15 +166,15 @@ fn objection(request: Request<'_>, kind: &Kind, is_in_transaction: bool) -> Opti
             Some(IN_TRANSACTION)
         }
         Kind::Subscriptions(..)
-            if is(request, 0, "SUBSCRIBE") && request.args(1).any(|name| name == BRIDGE_CHANNEL) =>
+            if request.is(0, "SUBSCRIBE") && request.args(1).any(|name| name == BRIDGE_CHANNEL) =>
         {
             Some(
                 "ERR behind a sidecar with --keys-at, a bridge would get its own messages; connect it to the servers",
             )
         }
-        _ if is(request, 0, "CLIENT")
-            && is(request, 1, "TRACKING")
-            && (2..request.len()).any(|at| is(request, at, "REDIRECT")) =>
+        _ if request.is(0, "CLIENT")
+            && request.is(1, "TRACKING")
+            && (2..request.len()).any(|at| request.is(at, "REDIRECT")) =>
         {
             Some(
                 "ERR REDIRECT does not reach a subscriber behind the sidecar; use CLIENT TRACKING with RESP3",

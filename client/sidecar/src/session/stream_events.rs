@@ -7,7 +7,7 @@ use ahash::HashMap;
 use carillon_client::relay::encode;
 use carillon_proto::resp::{Fields, Request};
 
-use super::command::{Command, is};
+use super::command::Command;
 
 /// Limit for the remembered streams, and for the length of their names. The adapter uses one, or `streamCount`.
 const STREAMS_MAX: usize = 256;
@@ -27,7 +27,7 @@ impl StreamEvent {
     pub(super) fn of(request: Request<'_>) -> Option<Self> {
         let first = 3 + request.args(2).position(|arg| arg == b"*")?;
         let is_event =
-            is(request, first, "uid") && is(request, first + 2, "nsp") && is(request, first + 4, "type");
+            request.is(first, "uid") && request.is(first + 2, "nsp") && request.is(first + 4, "type");
         (is_event && request.arg(1).len() <= NAME_BYTES_MAX).then(|| Self {
             stream: request.arg(1).to_vec(),
             fields: request.len() - first,

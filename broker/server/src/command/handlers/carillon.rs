@@ -120,9 +120,16 @@ fn try_subscribe(call: &Call<'_>) -> Result<Flow, String> {
 /// Checks, for each kind of names, the right to Redis's command for it with these names.
 fn check_rights(call: &Call<'_>, wanted: &ResumeRequest) -> Result<(), String> {
     let user = Arc::clone(&call.connection.session.borrow().user);
-    let check = |name: &str, len: usize, at: &dyn Fn(usize) -> usize| {
+    wanted.names.iter().try_for_each(|(kind, names)| {
+        let name = match kind {
+            SubscriptionKind::Channel => "subscribe",
+            SubscriptionKind::Pattern => "psubscribe",
+            SubscriptionKind::ShardChannel => "ssubscribe",
+        };
         let spec = command::find_full(name.as_bytes()).ok_or("ERR the command table lacks it")?;
-        user.check(spec, len, |arg| call.arg(at(arg))).map_err(|denied| {
+        // The command's own name is argument 0, and its arguments start at 1.
+        let at = |arg: usize| (names.start + arg).saturating_sub(1);
+        user.check(spec, names.len() + 1, |arg| call.arg(at(arg))).map_err(|denied| {
             let denied = match denied {
                 Denied::Channel(arg) => Denied::Channel(at(arg)),
                 Denied::Command | Denied::Key(_) => denied,
@@ -130,15 +137,6 @@ fn check_rights(call: &Call<'_>, wanted: &ResumeRequest) -> Result<(), String> {
             access::note_denied(&Call { spec, ..*call }, denied);
             denied.text(&user.name, spec)
         })
-    };
-    wanted.names.iter().try_for_each(|(kind, names)| {
-        let name = match kind {
-            SubscriptionKind::Channel => "subscribe",
-            SubscriptionKind::Pattern => "psubscribe",
-            SubscriptionKind::ShardChannel => "ssubscribe",
-        };
-        // The command's own name is argument 0, and its arguments start at 1.
-        check(name, names.len() + 1, &|arg| (names.start + arg).saturating_sub(1))
     })
 }
 
