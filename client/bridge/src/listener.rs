@@ -25,6 +25,7 @@ async fn listen_once(shared: &Shared, side: Side) -> Result<std::convert::Infall
     let names = shared.clients[side].subscription().patterns([&shared.settings.pattern]).channels([BEATS]);
     let mut subscription = names.open().await?;
     shared.state().presence.set_connected(side, true, Instant::now());
+    shared.listening[side].notify_one();
     tracing::info!(broker = side.name(), pattern = shared.settings.pattern, "connected");
     loop {
         // After an error the stream ends.

@@ -30,6 +30,8 @@ pub(crate) struct Shared {
     state: Mutex<State>,
     /// There is something to publish.
     pub(crate) work: Each<Notify>,
+    /// The listener has subscribed.
+    pub(crate) listening: Each<Notify>,
     /// A request waits for a subscription.
     pub(crate) subscribe_now: Notify,
     /// The position of the server to which the bridge connects next. The last one may be a host that died.
@@ -79,6 +81,7 @@ impl Shared {
             id,
             state: Mutex::new(state),
             work,
+            listening: Each::default(),
             subscribe_now: Notify::new(),
             next_server,
         }

@@ -104,6 +104,10 @@ async fn write_on(
         link.connection += 1;
         link.connection
     };
+    if number == 1 {
+        // From the first beat on, sidecars leave the messages of this broker to the bridge.
+        shared.listening[side].notified().await;
+    }
     let mut beats = tokio::time::interval(BEAT);
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_beat = Instant::now();

@@ -176,6 +176,22 @@ fn beside_a_bridge_each_message_arrives_once() {
     assert_eq!(subscriber.hear(1), "message a alone");
 }
 
+/// Sidecars stop listening at that beat. The two commands use different connections, so one start proves little.
+#[test]
+fn a_bridge_listens_before_its_first_beat() {
+    let node = Server::carillon(&[]);
+    for _ in 0..20 {
+        let redis = Server::redis();
+        let mut monitor = Wire::connect(redis.addr);
+        monitor.say("monitor");
+        let _bridge =
+            Running::start(&["bridge", "--from", &redis.addr.to_string(), "--to", &node.addr.to_string()]);
+        let lines = std::iter::repeat_with(|| monitor.hear(1).to_lowercase());
+        let before: Vec<_> = lines.take_while(|line| !line.contains("publish")).collect();
+        assert!(before.iter().any(|line| line.contains("psubscribe")), "{before:?}");
+    }
+}
+
 #[test]
 fn what_would_double_or_loop_messages_is_refused() {
     let servers = start();
