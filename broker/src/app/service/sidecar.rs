@@ -2,7 +2,7 @@
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
-use carillon_client::{Address, Network, Socket, Tls};
+use carillon_client::{Address, Endpoint, Network, Socket, Tls};
 use carillon_config::Settings;
 use carillon_server::{ClientAddrs, Ends, Host, Listeners, SocketKind};
 use carillon_sidecar::{CloseReason, Count, MoveCause, Sidecar, SidecarSettings};
@@ -67,16 +67,23 @@ fn sidecar_settings(settings: &Settings) -> Result<SidecarSettings, String> {
     if settings.to.is_empty() {
         return Err("--to is missing; name the nodes, as in --to carillon:6379".to_owned());
     }
+    let to: Vec<_> = settings.to.iter().map(node).collect::<Result<_, _>>()?;
+    let keys_at = settings.keys_at.as_ref().map(|text| address("--keys-at", text)).transpose()?;
     let tls = match (&settings.ca_file, &settings.cert_file, &settings.key_file) {
         (None, None, None) => None,
         (Some(ca), None, None) => Some(Tls::with_authorities(ca)),
         (Some(ca), Some(cert), Some(key)) => Some(Tls::with_certificate(ca, cert, key)),
         _ => return Err("--cert-file and --key-file need each other, and --ca-file".to_owned()),
     };
-    let tls = tls.transpose().map_err(|error| format!("cannot use a file for TLS: {error}"))?;
+    let mut tls = tls.transpose().map_err(|error| format!("cannot use a file for TLS: {error}"))?;
+    let mut servers = to.iter().chain(keys_at.as_ref().map(|redis| &redis.endpoint));
+    if tls.is_none() && servers.any(|server| matches!(server, Endpoint::Tls { .. })) {
+        // Otherwise each connection would read these files, and all clients would wait meanwhile.
+        tls = Some(Tls::system().map_err(|error| format!("--ca-file is missing, and {error}"))?);
+    }
     Ok(SidecarSettings {
-        to: settings.to.iter().map(node).collect::<Result<_, _>>()?,
-        keys_at: settings.keys_at.as_ref().map(|text| address("--keys-at", text)).transpose()?,
+        to,
+        keys_at,
         keys_database: settings.keys_at.as_deref().and_then(database),
         network: tls.map_or_else(Network::default, Network::with_tls),
         patience: Duration::from_secs(settings.patience_s),

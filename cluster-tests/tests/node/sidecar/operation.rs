@@ -89,6 +89,14 @@ fn wrong_settings_are_explained_without_their_passwords() {
         (&[("CARILLON_TO", "redis://:secret@localhost")], "has a password"),
         (&[("CARILLON_TO", &to), ("CARILLON_KEYS_AT", "http://:secret@localhost")], "--keys-at"),
         (&[("CARILLON_TO", &to), ("CARILLON_ADMIN_ADDR", "0.0.0.0:0")], "beyond loopback"),
+        (
+            &[
+                ("CARILLON_TO", &format!("rediss://{to}")),
+                ("SSL_CERT_FILE", "/dev/null"),
+                ("SSL_CERT_DIR", "/dev/null"),
+            ],
+            "--ca-file is missing",
+        ),
         (&[("CARILLON_TO", &to), ("CARILLON_PATIENCE_S", "0")], "from 1 to 50"),
     ] {
         let ended = run(&["sidecar", "--client-addr", "127.0.0.1:0"], variables, b"");
