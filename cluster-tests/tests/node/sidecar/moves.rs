@@ -176,10 +176,15 @@ fn a_reader_at_the_end_of_a_stream_skips_no_entry() {
 #[test]
 fn a_stalled_node_is_kept_while_no_other_one_answers() {
     let (stage, mut client, _) = start();
+    let wait_for_ready = |is_ready| {
+        eventually(PATIENCE, || {
+            ((stage.sidecar.metric("carillon_sidecar_ready") > 0.0) == is_ready).then_some(())
+        })
+    };
+    wait_for_ready(true).expect("it finds the node");
     stage.node.signal("STOP");
     client.tell("incr n");
-    eventually(PATIENCE, || (stage.sidecar.metric("carillon_sidecar_ready") < 1.0).then_some(()))
-        .expect("it notices");
+    wait_for_ready(false).expect("it notices");
     stage.node.signal("CONT");
     assert_eq!(client.hear(1), "1");
 }
