@@ -22,7 +22,7 @@ use carillon_acl::User;
 use carillon_hub::{Message, SHARED_BYTES_MIN, Seat};
 use carillon_keys::{Proposal, Proposer};
 use carillon_mesh::PublishOptions;
-use carillon_proto::{command::CommandSpec, position::Publication, resp::Encoder};
+use carillon_proto::{command::CommandSpec, limits::CHANGE_BYTES_MAX, position::Publication, resp::Encoder};
 
 use crate::{
     CloseReason, Shard,
@@ -40,9 +40,6 @@ use crate::{
     },
     transport::{Caller, Ends, Stream},
 };
-
-/// Limit for a change of keys, in bytes: enough for a file of 12 MB, which Socket.IO's Streams adapter sends in base64.
-pub(crate) const CHANGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A command that waits for other shards or nodes. Returns its encoded reply.
 pub(crate) type Deferred = Pin<Box<dyn Future<Output = DeferredReply>>>;

@@ -1,7 +1,11 @@
 //! Turns the input of a client into commands, and decides where each runs.
 
 use carillon_client::relay::{BRIDGE_CHANNEL, encode};
-use carillon_proto::resp::{Encoder, Protocol, ProtocolError, Request, RequestDecoder};
+use carillon_proto::{
+    command::{self, CommandSpec},
+    limits::CHANGE_BYTES_MAX,
+    resp::{Encoder, Protocol, ProtocolError, Request, RequestDecoder},
+};
 
 use super::{
     Place, Session,
@@ -60,7 +64,7 @@ impl Requests {
     }
 
     fn decode(&mut self, input: &[u8], has_redis: bool) -> Result<usize, ProtocolError> {
-        let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input) };
+        let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, has_redis) };
         if request.is_empty() {
             return Ok(len);
         }
@@ -85,10 +89,11 @@ impl Requests {
     }
 
     /// Answers a request with an argument above the limit as a node does, and skips it.
-    fn skip(&mut self, input: &[u8]) -> Result<usize, ProtocolError> {
+    fn skip(&mut self, input: &[u8], has_redis: bool) -> Result<usize, ProtocolError> {
         if let Some((begun, bytes)) = self.decoder.oversized(input) {
             let bytes_max = self.argument_bytes_max;
-            let command = if !self.is_in_transaction && (begun.is(0, "PUBLISH") || begun.is(0, "SPUBLISH")) {
+            let spec = begun.get(0).and_then(command::find).filter(|_| !self.is_in_transaction);
+            let command = if spec.is_some_and(CommandSpec::publishes) {
                 let channel = shown(begun.get(1).unwrap_or_default());
                 tracing::warn!(
                     channel,
@@ -97,6 +102,8 @@ impl Requests {
                     "dropped a message that is too long; raise --payload-bytes-max"
                 );
                 Command::answered(":0\r\n")
+            } else if !has_redis && spec.is_some_and(|spec| spec.writes_value) {
+                with_evicted_value(begun)
             } else {
                 let text = format!(
                     "ERR argument of {bytes} bytes, above the limit of {bytes_max} (payload-bytes-max)"
@@ -182,6 +189,13 @@ fn objection(request: Request<'_>, kind: &Kind, is_in_transaction: bool) -> Opti
         }
         _ => None,
     }
+}
+
+/// Completes a command with a value that every node evicts at once. It gets the usual reply: an error would end a Socket.IO server.
+fn with_evicted_value(begun: Request<'_>) -> Command {
+    let value = vec![0; CHANGE_BYTES_MAX + 1];
+    let args: Vec<_> = begun.args(0).chain([&value[..]]).collect();
+    Command { request: encode(&args), kind: Kind::Plain(Effect::Once), instead: None }
 }
 
 /// A command that gets this error. In a transaction the server must reject something, too, so that EXEC fails.

@@ -62,6 +62,14 @@ fn an_argument_above_the_limit_is_answered_as_at_a_node() {
 }
 
 #[test]
+fn a_value_above_the_limit_is_evicted_without_an_error() {
+    let (_node, sidecar) = start(&["--payload-bytes-max", "1024"]);
+    let long = "x".repeat(100_000);
+    let requests = format!("set k old;set k {long} px 1000000;get k;xadd s 1-1 data {long};xlen s");
+    assert_eq!(Wire::connect(sidecar.addr).say(&requests), "OK;OK;null;1-1;0");
+}
+
+#[test]
 fn a_server_that_sends_nonsense_reaches_no_client() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let sidecar = Server::sidecar(&[listener.local_addr().expect("an address")], &["--patience-s", "2"]);

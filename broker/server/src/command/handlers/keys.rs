@@ -12,6 +12,7 @@ use bytes::Bytes;
 use carillon_keys::{Proposal, Reading, View, Watched};
 use carillon_proto::{
     command::CommandId,
+    limits::CHANGE_BYTES_MAX,
     resp::{Encoder, OwnedRequest, Request},
 };
 use carillon_script::Script;
@@ -23,7 +24,7 @@ use crate::{
         dispatch::{Call, Flow},
         precheck::denial,
     },
-    connection::{CHANGE_BYTES_MAX, Connection, session::Queued},
+    connection::{Connection, session::Queued},
     observe::{monitor, shown::Shown},
 };
 
