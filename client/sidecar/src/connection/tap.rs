@@ -85,7 +85,7 @@ impl Tap {
             self.receive(&mut link, turn)?;
         }
         if matches!(self.stage, Stage::StandingBy(until) if turn.is_due(until)) {
-            self.send(&mut link, &encode(&[b"PUBSUB", b"NUMSUB", BRIDGE_CHANNEL]));
+            self.send(&mut link, &encode(&[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL]));
             self.stage = Stage::Asking;
         }
         let subscriptions = &mut turn.session.subscriptions;

@@ -82,7 +82,7 @@ impl Requests {
             command = refused(encoded(text), self.is_in_transaction);
         } else if has_redis && request.is(0, "AUTH") && request.len() == 2 {
             // Nodes without a password accept only this form. The password may be that of the Redis.
-            command.request = encode(&[b"AUTH", &b"default"[..], request.arg(1)]);
+            command.request = encode(&[&b"AUTH"[..], b"default", request.arg(1)]);
         }
         self.next = Some((command, route));
         Ok(len)

@@ -87,7 +87,7 @@ impl Restore {
     fn search_or_resume(&mut self, session: &Session, to_node: &mut Buffer) {
         if let Some(stream) = session.queue.stream_in_doubt() {
             // This removes nothing. It is a change, so it waits for earlier ones that the leader has not committed yet.
-            self.send(&encode(&[b"XTRIM", stream, b"MINID", b"0"]), false, to_node);
+            self.send(&encode(&[&b"XTRIM"[..], stream, b"MINID", b"0"]), false, to_node);
             return self.search(stream, session.streams.last_id(stream), to_node);
         }
         for (_, words) in numbered_commands(&session.subscriptions.names(), &session.arrivals.position(true))
@@ -109,7 +109,7 @@ impl Restore {
 
     fn search(&mut self, stream: &[u8], after: &[u8], to_node: &mut Buffer) {
         let (start, count) = ([b"(", after].concat(), PAGE_ENTRIES.to_string());
-        to_node.push(&encode(&[b"XRANGE", stream, &start, b"+", b"COUNT", count.as_bytes()]));
+        to_node.push(&encode(&[&b"XRANGE"[..], stream, &start, b"+", b"COUNT", count.as_bytes()]));
         self.awaited.push_back(Step::Search(stream.to_vec()));
     }
 
