@@ -92,15 +92,19 @@ impl Requests {
     fn skip(&mut self, input: &[u8], has_redis: bool) -> Result<usize, ProtocolError> {
         if let Some((begun, bytes)) = self.decoder.oversized(input) {
             let bytes_max = self.argument_bytes_max;
-            let spec = begun.get(0).and_then(command::find).filter(|_| !self.is_in_transaction);
+            let spec = begun.get(0).and_then(command::find);
+            // Other commands can have a password there.
+            let name =
+                begun.get(1).filter(|_| spec.is_some_and(|spec| spec.publishes() || spec.writes_value));
+            tracing::warn!(
+                command = begun.get(0).map(shown),
+                name = name.map(shown),
+                bytes,
+                bytes_max,
+                "dropped an argument that is too long; raise --payload-bytes-max"
+            );
+            let spec = spec.filter(|_| !self.is_in_transaction);
             let command = if spec.is_some_and(CommandSpec::publishes) {
-                let channel = shown(begun.get(1).unwrap_or_default());
-                tracing::warn!(
-                    channel,
-                    bytes,
-                    bytes_max,
-                    "dropped a message that is too long; raise --payload-bytes-max"
-                );
                 Command::answered(":0\r\n")
             } else if !has_redis && spec.is_some_and(|spec| spec.writes_value) {
                 with_evicted_value(begun)
