@@ -18,8 +18,8 @@ use carillon_client::{
 use carillon_system::lock::lock;
 use socket2::SockRef;
 use tokio::{
-    sync::Semaphore,
-    time::{sleep, timeout},
+    sync::{Notify, Semaphore},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -162,22 +162,42 @@ async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted, C
 pub(crate) struct Redis {
     pub(crate) address: Address,
     network: Network,
+    /// The first failed attempt since the last successful one.
+    down_since: Mutex<Option<Instant>>,
+    returned: Notify,
 }
 
 impl Redis {
     pub(crate) fn new(address: Address, network: &Network) -> Self {
         // The probes of a client's own socket reach only the sidecar.
-        Self { address, network: network.clone().with_options(probe_when_silent) }
+        let network = network.clone().with_options(probe_when_silent);
+        Self { address, network, down_since: Mutex::default(), returned: Notify::new() }
     }
 
     /// Tries once, after the backoff for this many failures.
     pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Link> {
         let redis = Arc::clone(self);
         Box::pin(async move {
-            back_off(failures).await;
+            tokio::select! {
+                () = back_off(failures) => {}
+                // The scripts of that client may publish at once.
+                () = redis.returned.notified() => {}
+            }
             let endpoint = &redis.address.endpoint;
-            within(CONNECT_TIME_MAX, endpoint, open(&redis.network, endpoint)).await
+            let link = within(CONNECT_TIME_MAX, endpoint, open(&redis.network, endpoint)).await;
+            let mut down_since = lock(&redis.down_since);
+            if link.is_err() {
+                down_since.get_or_insert_with(Instant::now);
+            } else if down_since.take().is_some() {
+                redis.returned.notify_waiters();
+            }
+            link
         })
+    }
+
+    /// How long all attempts have failed.
+    pub(crate) fn downtime(&self) -> Duration {
+        lock(&self.down_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Waits until the server answers. Servers reject unknown commands and wrong arguments before they ask for a password.

@@ -19,6 +19,13 @@ const HANDSHAKE_TIME: Duration = Duration::from_millis(500);
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long libraries may repeat a command for an unreachable Redis: as long as ioredis does. Its own limit fails, because each reconnect succeeds.
+const RETRY_TIME: Duration = Duration::from_secs(10);
+
+/// The reply after that. redis-py treats LOADING as a failed connection, and bullmq looks for ECONNREFUSED.
+const UNREACHABLE: &[u8] =
+    b"-LOADING ECONNREFUSED: the Redis of --keys-at is unreachable; the command has not run\r\n";
+
 #[derive(Default)]
 pub(super) struct Keys {
     link: Option<Link>,
@@ -40,6 +47,9 @@ impl Keys {
                     return CloseReason::ClientClosed;
                 }
                 tracing::warn!(redis = %redis.address, %error, "lost the Redis");
+                if self.link.is_none() && redis.downtime() >= RETRY_TIME {
+                    turn.session.reject_for_redis(UNREACHABLE, turn.output);
+                }
                 let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
                 if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost }
             });

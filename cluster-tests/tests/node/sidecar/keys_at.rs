@@ -1,6 +1,6 @@
 //! `--keys-at`: pub/sub at a node, and everything else at a Redis.
 
-use carillon_cluster_tests::{Running, Server, Wire, free_addr, run};
+use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_addr, run};
 
 use super::{expect_close, wait_for};
 
@@ -84,15 +84,33 @@ fn only_users_of_the_redis_see_it_fail() {
 }
 
 #[test]
+fn a_library_does_not_repeat_a_command_for_ever_while_the_redis_is_down() {
+    let [_node, mut redis, sidecar] = start();
+    let attempt = || {
+        let mut wire = Wire::connect(sidecar.addr);
+        wire.tell("multi;incr n;exec");
+        Some(wire.bytes_until_end().escape_ascii().to_string()).filter(|replies| !replies.is_empty())
+    };
+    redis.kill();
+    assert_eq!(attempt(), None, "a quick restart causes no error");
+    let replies = eventually(PATIENCE, attempt).expect("errors");
+    assert_eq!(replies.matches("the command has not run").count(), 3, "{replies}");
+    redis.start_again();
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+    redis.kill();
+    assert_eq!(attempt(), None, "the next outage has its own time");
+}
+
+#[test]
 fn a_client_that_leaves_takes_no_element_of_a_list() {
     let servers = start();
     for requests in ["blpop jobs 0", "blpop jobs 0;publish a 1"] {
         let [_, mut redis, mut client] = connect(&servers);
         let mut wait_for_blocked = |count| {
             let line = format!("blocked_clients:{count}");
+            // Less than the sidecar's patience, which would end the wait, too.
             let within = std::time::Duration::from_secs(10);
-            carillon_cluster_tests::eventually(within, || redis.say("info clients").find(&line))
-                .expect(requests);
+            eventually(within, || redis.say("info clients").find(&line)).expect(requests);
         };
         client.tell(requests);
         wait_for_blocked(1);
