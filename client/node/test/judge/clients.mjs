@@ -19,8 +19,11 @@ async function own(carillon, broker) {
     await carillon.close();
     await broker?.close();
   };
-  /** Members that are in the view and have a vote. */
-  const voters = broker && (async () => (await broker.status()).members.filter((member) => member.in_view && member.voter).length);
+  /** Members that are in the view and have a vote. A fenced node can still be listed there, so it counts none. */
+  const voters = async () => {
+    const { members } = await broker.status();
+    return broker.whyNotReady === null ? members.filter((member) => member.in_view && member.voter).length : 0;
+  };
   return { pub, sub, isSafe: true, nodeOf: () => sub.server, stats: () => carillon.stats, close, voters };
 }
 
