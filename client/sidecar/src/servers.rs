@@ -180,7 +180,7 @@ impl Redis {
         Box::pin(async move {
             tokio::select! {
                 () = back_off(failures) => {}
-                // The scripts of that client may publish at once.
+                // Another client has reached the Redis, and its scripts may publish at once.
                 () = redis.returned.notified() => {}
             }
             let endpoint = &redis.address.endpoint;
