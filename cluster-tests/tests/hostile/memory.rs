@@ -202,21 +202,28 @@ fn the_memory_limit_spares_a_quiet_subscriber_with_many_rooms() {
 }
 
 /// Replies are sent at the end of the event loop's turn, and hundreds of clients may send requests in the
-/// same turn.
+/// same turn. A short request once waited until each of them had a megabyte of replies.
 #[test]
 fn long_replies_to_hundreds_of_clients_are_sent_in_turn() {
     const CLIENTS: usize = 300;
-    // Together just below the limit above which a client's further commands wait.
-    let requests = command(&["command", "docs"]).repeat(50);
+    // Their replies take about a megabyte, the limit above which a client's further commands wait.
+    const REQUESTS: usize = 50;
+    let requests = command(&["command", "docs"]).repeat(REQUESTS);
     let siege = Siege::begin(&["--clients-bytes-max", "67108864"]);
     let mut sockets: Vec<TcpStream> =
         (0..CLIENTS).map(|_| TcpStream::connect(siege.server.addr).expect("the node accepts")).collect();
-    siege.wait_until_alone_but(CLIENTS as u32);
+    let mut last = Wire::connect(siege.server.addr);
+    siege.wait_until_alone_but(CLIENTS as u32 + 1);
     siege.server.signal("STOP");
     sockets.iter_mut().for_each(|socket| socket.write_all(&requests).expect("the kernel takes it"));
+    last.send(&command(&["info", "stats"]));
     siege.server.signal("CONT");
-    // A request that is sent now is answered after them.
-    assert_eq!(Wire::connect(siege.server.addr).ask(&["ping"]), Value::Simple("PONG".into()));
+    let Value::Bulk(info) = last.receive() else { panic!("INFO is a text") };
+    let stats = String::from_utf8_lossy(&info);
+    let count = stats.lines().find_map(|line| line.strip_prefix("total_commands_processed:"));
+    let before_it: usize = count.and_then(|count| count.parse().ok()).expect("INFO counts the commands");
+    assert!(before_it < CLIENTS * REQUESTS / 4, "the last client has waited for {before_it} commands");
+    siege.wait_for_closed("memory_budget", 100.0);
     drop(sockets);
     siege.end(180);
 }

@@ -43,6 +43,10 @@ const UNREAD_REPLIES_MAX: usize = 1024 * 1024;
 /// The same for a subscriber, whose unread output is mostly messages. New subscriptions must not wait for them.
 const UNREAD_MESSAGES_MAX: usize = 16 * 1024 * 1024;
 
+/// After this many bytes of replies, a connection's further commands wait for another turn. A short request may have to wait for one
+/// such share of each busy connection.
+const REPLIES_SHARE_BYTES: usize = 64 * 1024;
+
 /// How long a leaving connection may continue to send commands before all have their replies. A client that
 /// never stops is disconnected after that.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(1);
@@ -418,24 +422,27 @@ impl<'a> Reader<'a> {
 
     /// Runs as many requests as possible. Returns the number of processed bytes.
     fn run_requests(&mut self, input: &[u8]) -> (usize, Stop) {
-        let waiting = || self.shard.hub.borrow().outbox(self.connection.seat).pending_bytes();
-        let before = waiting();
-        let ran = self.run_each(input);
-        self.shard.note_replied(waiting().saturating_sub(before));
+        let before = self.unread_bytes();
+        let ran = self.run_each(input, before + REPLIES_SHARE_BYTES);
+        self.shard.note_replied(self.unread_bytes().saturating_sub(before));
         ran
     }
 
-    /// Runs requests one after the other, those of EXEC first.
-    fn run_each(&mut self, input: &[u8]) -> (usize, Stop) {
+    /// Runs requests one after the other, those of EXEC first, until the outbox has `share_end` bytes.
+    fn run_each(&mut self, input: &[u8], share_end: usize) -> (usize, Stop) {
         let mut used = 0;
         loop {
             if self.connection.is_closing() {
                 return (used, Stop::NeedsInput);
             }
-            if self.has_much_unread() {
+            let unread = self.unread_bytes();
+            if self.is_much(unread) {
                 // Hundreds of clients may request long replies in the same turn.
                 self.shard.enforce_memory_budget();
                 return (used, Stop::MustWait);
+            }
+            if unread >= share_end && (used < input.len() || self.has_queued()) {
+                self.shard.end_turn_for_replies();
             }
             if self.shard.turn.get().is_over() {
                 return (used, Stop::TurnIsOver);
@@ -514,10 +521,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn has_much_unread(&self) -> bool {
-        let (hub, seat) = (self.shard.hub.borrow(), self.connection.seat);
-        let pending = hub.outbox(seat).pending_bytes();
-        pending > UNREAD_REPLIES_MAX && (pending > UNREAD_MESSAGES_MAX || !hub.counts(seat).any())
+    fn unread_bytes(&self) -> usize {
+        self.shard.hub.borrow().outbox(self.connection.seat).pending_bytes()
+    }
+
+    fn is_much(&self, unread: usize) -> bool {
+        let is_subscriber = || self.shard.hub.borrow().counts(self.connection.seat).any();
+        unread > UNREAD_REPLIES_MAX && (unread > UNREAD_MESSAGES_MAX || !is_subscriber())
     }
 
     /// Replies to invalid input, and ends the connection.

@@ -152,6 +152,11 @@ impl Shard {
         }
     }
 
+    /// Ends the turn, so that the current connection continues after those that wait. If it only yielded, it could overtake them for ever.
+    pub(crate) fn end_turn_for_replies(&self) {
+        self.note_replied(REPLIED_IN_A_TURN_MAX);
+    }
+
     /// Counts read bytes. Ends the turn if there are many.
     pub(crate) fn note_read(&self, bytes: usize) {
         let turn = self.turn.get();
