@@ -70,7 +70,7 @@ export class Cluster {
     this.#links.restore();
   }
 
-  /** Waits until every node is ready and has every other one in its view. */
+  /** Waits until every node is ready and has every other one in its view, with a link. */
   async complete() {
     await Promise.all(this.nodes.map((node) => node.ready()));
     await this.#everyView('all nodes', this.nodes, this.nodes);
@@ -90,7 +90,7 @@ export class Cluster {
       async () => {
         for (const node of askedNodes) {
           const { members } = await node.status().catch(() => ({ members: [] }));
-          seen[node.name] = members.filter((member) => member.in_view).map((member) => member.name).sort().join();
+          seen[node.name] = members.filter((member) => member.in_view).map(({ name, link_up }) => (link_up ? name : `${name} without a link`)).sort().join();
         }
         return askedNodes.every((node) => seen[node.name] === names);
       },

@@ -7,8 +7,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 const KILLED_MS_MAX = 1_500;
 /** On both sides of the 2 s after which a sidecar gives up a silent node, and below the eviction. */
 const SHORT_PAUSE_MS = { min: 200, max: 2_400 };
-/** On both sides of the 3.5 s after which the cluster evicts one end of the link. */
+/** On both sides of the time that the cluster needs to notice the cut, and to evict one end of the link 3.5 s later. */
 const CUT_LINK_MS = { min: 2_500, max: 5_500 };
+const LEASE_MS = 2_500;
 
 const between = (random, { min, max }) => min + random(max - min);
 
@@ -67,6 +68,9 @@ export const faults = {
       cluster.cutLink(node, others[random(others.length)]);
       await pause(between(random, CUT_LINK_MS));
       cluster.restoreLinks();
+      await cluster.complete();
+      // One end may be condemned and not know it yet. No status shows that, but its lease is not extended.
+      await pause(LEASE_MS);
     },
   },
 };
