@@ -240,3 +240,16 @@ fn resetstat_resets_counters_and_keeps_client_ids_unique() {
     numbers.dedup();
     assert_eq!(numbers.len(), 9);
 }
+
+#[test]
+fn a_transaction_with_long_replies_runs_to_its_end_after_its_client_has_left() {
+    let server = Server::carillon(&[]);
+    let [mut subscriber, mut client] = [(); 2].map(|()| Wire::connect(server.addr));
+    subscriber.say("subscribe c");
+    client.ask(&["set", "k", &"x".repeat(70_000)]);
+    server.signal("STOP");
+    client.tell("multi;get k;get k;get k;get k;publish c last;exec");
+    drop(client);
+    server.signal("CONT");
+    assert!(subscriber.hear(1).contains("last"));
+}

@@ -441,7 +441,8 @@ impl<'a> Reader<'a> {
                 self.shard.enforce_memory_budget();
                 return (used, Stop::MustWait);
             }
-            if unread >= share_end && (used < input.len() || self.has_queued()) {
+            // Not within EXEC: if the client has left, a write would end the connection after a part of its transaction.
+            if unread >= share_end && used < input.len() && !self.has_queued() {
                 self.shard.end_turn_for_replies();
             }
             if self.shard.turn.get().is_over() {
