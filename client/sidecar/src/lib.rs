@@ -88,7 +88,8 @@ impl Sidecar {
         let check = async {
             match &self.redis {
                 Some(redis) if redis.is_carillon().await => KeysAtCarillon(redis.address.endpoint.clone()),
-                _ => std::future::pending().await,
+                Some(redis) => match redis.watch().await {},
+                None => std::future::pending().await,
             }
         };
         tokio::select! {

@@ -23,8 +23,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// The reply after that. redis-py treats LOADING as a failed connection, and bullmq looks for ECONNREFUSED.
-const UNREACHABLE: &[u8] =
-    b"-LOADING ECONNREFUSED: the Redis of --keys-at is unreachable; the command has not run\r\n";
+const UNREACHABLE: &[u8] = b"-LOADING ECONNREFUSED: the Redis of --keys-at is unreachable\r\n";
+
+/// How long the rest of a pipeline or transaction gets that reply, too. After an earlier close, a library would send only the rest again.
+const REJECTION_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Keys {
@@ -36,23 +38,21 @@ pub(super) struct Keys {
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
     was_used: bool,
+    has_reply: bool,
+    rejects_until: Option<Instant>,
 }
 
 impl Keys {
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+        if let Some(until) = self.rejects_until {
+            turn.has_progress |= turn.session.waits_for(Place::Redis);
+            turn.session.reject_for_redis(UNREACHABLE, turn.output);
+            let is_done = turn.is_input_complete && turn.session.is_answered() || turn.is_due(until);
+            return if is_done { Err(CloseReason::RedisLost) } else { Ok(()) };
+        }
         if turn.session.uses_redis {
             self.was_used = true;
-            return self.exchange(redis, turn).map_err(|error| {
-                if turn.is_last {
-                    return CloseReason::ClientClosed;
-                }
-                tracing::warn!(redis = %redis.address, %error, "lost the Redis");
-                if self.link.is_none() && redis.downtime() >= RETRY_TIME {
-                    turn.session.reject_for_redis(UNREACHABLE, turn.output);
-                }
-                let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
-                if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost }
-            });
+            return self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn));
         }
         let is_waiting = turn.session.waits_for(Place::Either);
         if !is_waiting && self.link.is_none() {
@@ -73,6 +73,23 @@ impl Keys {
         Ok(())
     }
 
+    /// Ends the connection of a client that uses the Redis: at once, or after errors for its commands.
+    fn fail(&mut self, error: &io::Error, redis: &Redis, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+        if turn.is_last {
+            return Err(CloseReason::ClientClosed);
+        }
+        tracing::warn!(redis = %redis.address, %error, "lost the Redis");
+        if !self.has_reply {
+            redis.note_failure();
+            if redis.downtime() >= RETRY_TIME {
+                (self.rejects_until, turn.has_progress) = (Some(turn.now + REJECTION_TIME_MAX), true);
+                return Ok(());
+            }
+        }
+        let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
+        Err(if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost })
+    }
+
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let Some(link) = &mut self.link else {
             self.link = turn.dial(&mut self.dial, || redis.dial(0)).transpose().map_err(io::Error::other)?;
@@ -80,6 +97,9 @@ impl Keys {
             return Ok(());
         };
         if !turn.is_client_slow() && turn.read(link)? {
+            if !std::mem::replace(&mut self.has_reply, true) {
+                redis.note_reply();
+            }
             while let Some(value) = link.frame()? {
                 let len = take(value, &mut self.setup, turn)?;
                 link.consume(len);

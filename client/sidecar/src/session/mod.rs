@@ -365,7 +365,7 @@ impl Session {
         });
     }
 
-    /// Gives this error to the commands that wait for the Redis, which must not have got them.
+    /// Gives this error to the commands that wait for the Redis.
     pub(crate) fn reject_for_redis(&mut self, error: &[u8], output: &mut Buffer) {
         while let Some(command) = self.queue.pop_if(|_| self.place == Place::Redis) {
             self.answer(command, error, output);

@@ -1,6 +1,6 @@
 //! `--keys-at`: pub/sub at a node, and everything else at a Redis.
 
-use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_addr, run};
+use carillon_cluster_tests::{Cable, PATIENCE, Running, Server, Wire, eventually, free_addr, run};
 
 use super::{expect_close, wait_for};
 
@@ -83,22 +83,51 @@ fn only_users_of_the_redis_see_it_fail() {
     assert_eq!(direct.say("select 20;get n"), "OK;1");
 }
 
+/// What a new connection gets for these requests before it is closed.
+fn last_replies(sidecar: &Server, requests: &str) -> Option<String> {
+    let mut wire = Wire::connect(sidecar.addr);
+    wire.tell(requests);
+    Some(wire.bytes_until_end().escape_ascii().to_string()).filter(|replies| !replies.is_empty())
+}
+
 #[test]
 fn a_library_does_not_repeat_a_command_for_ever_while_the_redis_is_down() {
+    let [node, mut redis, direct] = start();
+    let proxy = Cable::to(redis.addr);
+    let sidecars = [direct, Server::sidecar(&[node.addr], &["--keys-at", &proxy.addr.to_string()])];
+    redis.kill();
+    for sidecar in &sidecars {
+        assert_eq!(last_replies(sidecar, "incr n"), None, "a quick restart causes no error");
+    }
+    for sidecar in &sidecars {
+        let replies = eventually(PATIENCE, || last_replies(sidecar, "incr n")).expect("an error");
+        assert!(replies.starts_with("-LOADING"), "{replies}");
+    }
+}
+
+/// A library sent the commands without a reply again, and they ran without their MULTI.
+#[test]
+fn a_transaction_for_an_unreachable_redis_is_rejected_to_its_end() {
     let [_node, mut redis, sidecar] = start();
-    let attempt = || {
-        let mut wire = Wire::connect(sidecar.addr);
-        wire.tell("multi;incr n;exec");
-        Some(wire.bytes_until_end().escape_ascii().to_string()).filter(|replies| !replies.is_empty())
-    };
     redis.kill();
-    assert_eq!(attempt(), None, "a quick restart causes no error");
-    let replies = eventually(PATIENCE, attempt).expect("errors");
-    assert_eq!(replies.matches("the command has not run").count(), 3, "{replies}");
+    eventually(PATIENCE, || last_replies(&sidecar, "incr n")).expect("an error");
+    let requests = format!("multi;{}exec;publish c x", "incr n;".repeat(1100));
+    let replies = last_replies(&sidecar, &requests).expect("errors");
+    assert_eq!(replies.matches("-LOADING").count(), 1102);
+    assert!(replies.ends_with(r":0\r\n"), "the PUBLISH has no reply");
+}
+
+#[test]
+fn an_outage_of_the_redis_ends_although_no_client_needs_it() {
+    let [_node, mut redis, sidecar] = start();
+    redis.kill();
+    eventually(PATIENCE, || last_replies(&sidecar, "incr n")).expect("an error");
     redis.start_again();
-    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+    let mut direct = Wire::connect(redis.addr);
+    let has_asked = |info: String| info.contains("cmdstat_ping") && info.contains("connected_clients:1");
+    eventually(PATIENCE, || has_asked(direct.say("info all")).then_some(())).expect("a PING of the sidecar");
     redis.kill();
-    assert_eq!(attempt(), None, "the next outage has its own time");
+    assert_eq!(last_replies(&sidecar, "incr n"), None, "the next outage has its own time");
 }
 
 #[test]
