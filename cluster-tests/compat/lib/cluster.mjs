@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { Links } from './links.mjs';
 import { Node } from './node.mjs';
 import { takePorts } from './ports.mjs';
@@ -14,6 +15,7 @@ const SIZE = 3;
 const PORTS_OF_A_NODE = 3;
 /** A dead node is evicted after 3.5 s, or later if an election is needed first. */
 const VIEW_TIMEOUT_MS = 15_000;
+const LEASE_MS = 2_500;
 
 export class Cluster {
   nodes;
@@ -74,6 +76,12 @@ export class Cluster {
   async complete() {
     await Promise.all(this.nodes.map((node) => node.ready()));
     await this.#everyView('all nodes', this.nodes, this.nodes);
+  }
+
+  /** After a fault, a ready node may be on its last lease, and no status shows that. Waits until such a node is fenced. */
+  async outlastLeases() {
+    await this.complete();
+    await pause(LEASE_MS);
   }
 
   /** Waits until the running nodes have evicted this one. */

@@ -17,8 +17,8 @@ process.on('exit', () => {
 });
 
 export class Node {
-  /** What it printed last. */
-  log = '';
+  /** What it has printed, in all its runs. */
+  printed = '';
   #args;
   #process;
 
@@ -31,11 +31,16 @@ export class Node {
   start() {
     const child = spawn(carillonBinary(), this.#args, { stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding('utf8').on('data', (text) => (this.log = (this.log + text).slice(-LOG_CHARS_MAX)));
+      stream.setEncoding('utf8').on('data', (text) => (this.printed += text));
     }
     running.add(child);
     child.once('exit', () => running.delete(child));
     this.#process = child;
+  }
+
+  /** What it printed last. */
+  get log() {
+    return this.printed.slice(-LOG_CHARS_MAX);
   }
 
   get pid() {

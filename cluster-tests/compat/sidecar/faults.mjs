@@ -1,4 +1,4 @@
-// The faults of one node. Each `run` causes the fault and ends it. With `moves`, the connections of the node must move.
+// The faults of one node. Each `run` causes the fault and ends it. With `moves`, the connections of the node must move; without, a node may be fenced after the end.
 // `flows` waits until new events of every application arrive: a fault that calls it lasts until the sidecars have found another node.
 
 import { setTimeout as pause } from 'node:timers/promises';
@@ -9,7 +9,6 @@ const KILLED_MS_MAX = 1_500;
 const SHORT_PAUSE_MS = { min: 200, max: 2_400 };
 /** On both sides of the time that the cluster needs to notice the cut, and to evict one end of the link 3.5 s later. */
 const CUT_LINK_MS = { min: 2_500, max: 5_500 };
-const LEASE_MS = 2_500;
 
 const between = (random, { min, max }) => min + random(max - min);
 
@@ -68,9 +67,6 @@ export const faults = {
       cluster.cutLink(node, others[random(others.length)]);
       await pause(between(random, CUT_LINK_MS));
       cluster.restoreLinks();
-      await cluster.complete();
-      // One end may be condemned and not know it yet. No status shows that, but its lease is not extended.
-      await pause(LEASE_MS);
     },
   },
 };

@@ -92,6 +92,7 @@ export class Judge {
     const movesBefore = await this.#moves();
 
     await fault.run({ node, cluster, route: routes.get(node), random: this.#random, flows: () => this.#flows(`during ${name}`) });
+    if (!fault.moves) await cluster.outlastLeases();
     await this.#network.complete();
     await this.#flows(`after ${name}`);
     const lateBefore = await this.#lateCounts();
@@ -143,8 +144,8 @@ export class Judge {
   }
 
   #logs() {
-    const ofNodes = this.#network.cluster.nodes.map(({ name, log }) => [name, log]);
-    return [...ofNodes, ...[...this.#sidecars].map(([name, { printed }]) => [name, printed])].map(([name, log]) => `== ${name}\n${log}`).join('\n');
+    const nodes = this.#network.cluster.nodes.map((node) => [node.name, node]);
+    return [...nodes, ...this.#sidecars].map(([name, { printed }]) => `== ${name}\n${printed}`).join('\n');
   }
 
   async #stop() {
