@@ -34,6 +34,8 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   let bullMq;
   let bull;
   let hashClients;
+  /** Replies to commands that are sent during the outage. */
+  let waiting;
 
   before(async () => {
     broker = stopLater(await Broker.start());
@@ -145,9 +147,12 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   });
 
   test('the Redis is killed: its users see it, the adapters work', async () => {
+    const reconnects = hashClients.map((client) => new Promise((resolve) => client.once('ready', resolve)));
     await redis.kill();
+    await within('the reconnects', Promise.all(reconnects));
     await eventually('a connection that uses keys reports an error', () => errors.length > 0);
     await adaptersWork('during the outage');
+    waiting = Promise.allSettled(hashClients.map((client) => client.incr(unique('waiting'))));
   });
 
   test('servers and a sidecar that start during the outage work', async () => {
@@ -160,6 +165,7 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   test('the Redis returns: the same queues and clients work again', async () => {
     redis.start();
     await redis.complete();
+    for (const reply of await within('the waiting commands', waiting)) assert.deepEqual(reply, { status: 'fulfilled', value: 1 });
     await Promise.all([bullMqWorks(), bullWorks(), hashesWork()]);
   });
 

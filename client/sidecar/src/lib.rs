@@ -88,8 +88,7 @@ impl Sidecar {
         let check = async {
             match &self.redis {
                 Some(redis) if redis.is_carillon().await => KeysAtCarillon(redis.address.endpoint.clone()),
-                Some(redis) => match redis.watch().await {},
-                None => std::future::pending().await,
+                _ => std::future::pending().await,
             }
         };
         tokio::select! {

@@ -19,7 +19,7 @@ use carillon_system::lock::lock;
 use socket2::SockRef;
 use tokio::{
     sync::{Notify, Semaphore},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use crate::{
@@ -162,9 +162,7 @@ async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted, C
 pub(crate) struct Redis {
     pub(crate) address: Address,
     network: Network,
-    /// The first failed attempt since the last one with a reply. A proxy accepts connections without its server, too.
-    down_since: Mutex<Option<Instant>>,
-    failed: Notify,
+    is_down: AtomicBool,
     returned: Notify,
 }
 
@@ -172,13 +170,7 @@ impl Redis {
     pub(crate) fn new(address: Address, network: &Network) -> Self {
         // The probes of a client's own socket reach only the sidecar.
         let network = network.clone().with_options(probe_when_silent);
-        Self {
-            address,
-            network,
-            down_since: Mutex::default(),
-            failed: Notify::new(),
-            returned: Notify::new(),
-        }
+        Self { address, network, is_down: AtomicBool::new(false), returned: Notify::new() }
     }
 
     /// Tries once, after the backoff for this many failures.
@@ -196,50 +188,28 @@ impl Redis {
         })
     }
 
-    /// A new connection has ended without a reply.
+    /// A new connection has failed.
     pub(crate) fn note_failure(&self) {
-        lock(&self.down_since).get_or_insert_with(Instant::now);
-        self.failed.notify_one();
+        self.is_down.store(true, Relaxed);
     }
 
-    /// A new connection has its first reply.
-    pub(crate) fn note_reply(&self) {
-        if lock(&self.down_since).take().is_some() {
+    /// A new connection works.
+    pub(crate) fn note_ready(&self) {
+        if self.is_down.swap(false, Relaxed) {
             self.returned.notify_waiters();
         }
     }
 
-    /// Notices the end of each outage, also while the clients are idle.
-    pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
-        loop {
-            self.failed.notified().await;
-            self.ask_until_answered("PING").await;
-        }
-    }
-
-    /// How long all attempts have failed.
-    pub(crate) fn downtime(&self) -> Duration {
-        lock(&self.down_since).map_or(Duration::ZERO, |since| since.elapsed())
-    }
-
     /// Waits until the server answers. Servers reject unknown commands and wrong arguments before they ask for a password.
     pub(crate) async fn is_carillon(self: &Arc<Self>) -> bool {
-        let reply = self.ask_until_answered("CARILLON").await;
-        reply.starts_with(b"-ERR wrong number") || reply == UNKNOWN_CARILLON
-    }
-
-    async fn ask_until_answered(self: &Arc<Self>, command: &str) -> Vec<u8> {
         let mut failures = 0;
         loop {
             let asked = async {
                 let mut link = self.dial(failures).await.map_err(io::Error::other)?;
-                timeout(CONNECT_TIME_MAX, link.ask(&[command])).await?
+                timeout(CONNECT_TIME_MAX, link.ask(&["CARILLON"])).await?
             };
             match asked.await {
-                Ok(reply) => {
-                    self.note_reply();
-                    return reply;
-                }
+                Ok(reply) => return reply.starts_with(b"-ERR wrong number") || reply == UNKNOWN_CARILLON,
                 Err(error) if failures == 0 => {
                     tracing::warn!(%error, "the Redis of --keys-at does not answer");
                 }

@@ -19,14 +19,11 @@ const HANDSHAKE_TIME: Duration = Duration::from_millis(500);
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long libraries may repeat a command for an unreachable Redis: as long as ioredis does. Its own limit fails, because each reconnect succeeds.
-const RETRY_TIME: Duration = Duration::from_secs(10);
+/// How long a library without an offline queue waits for a Redis that is down. Some reconnect at once, and send their command again.
+const RETRY_TIME: Duration = Duration::from_millis(100);
 
-/// The reply after that. redis-py treats LOADING as a failed connection, and bullmq looks for ECONNREFUSED.
-const UNREACHABLE: &[u8] = b"-LOADING ECONNREFUSED: the Redis of --keys-at is unreachable\r\n";
-
-/// How long the rest of a pipeline or transaction gets that reply, too. After an earlier close, a library would send only the rest again.
-const REJECTION_TIME_MAX: Duration = Duration::from_secs(1);
+/// Errors of a Redis that accepts connections, but cannot serve a new one.
+const NOT_READY: [&[u8]; 3] = [b"-LOADING", b"-DENIED", b"-ERR max number"];
 
 #[derive(Default)]
 pub(super) struct Keys {
@@ -37,21 +34,18 @@ pub(super) struct Keys {
     /// Since when a client that does not use the Redis waits for it.
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
-    was_used: bool,
-    has_reply: bool,
-    rejects_until: Option<Instant>,
+    /// Commands of the client may have run at the Redis, so no other link can replace this one.
+    has_sent: bool,
+    /// When the first attempt to reach the Redis failed, and how many have.
+    failures: Option<(Instant, u32)>,
 }
 
 impl Keys {
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
-        if let Some(until) = self.rejects_until {
-            turn.has_progress |= turn.session.waits_for(Place::Redis);
-            turn.session.reject_for_redis(UNREACHABLE, turn.output);
-            let is_done = turn.is_input_complete && turn.session.is_answered() || turn.is_due(until);
-            return if is_done { Err(CloseReason::RedisLost) } else { Ok(()) };
-        }
         if turn.session.uses_redis {
-            self.was_used = true;
+            if turn.has_client_left && self.failures.is_some() {
+                return Err(CloseReason::Abandoned);
+            }
             return self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn));
         }
         let is_waiting = turn.session.waits_for(Place::Either);
@@ -60,7 +54,7 @@ impl Keys {
         }
         self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(turn.now));
         // Only RESET ends the use, and a new connection is the same.
-        if self.was_used
+        if self.has_sent
             || self.exchange(redis, turn).is_err()
             || turn.session.waits_for(Place::Either)
                 && self.waiting_since.is_some_and(|since| turn.is_due(since + HANDSHAKE_TIME))
@@ -73,34 +67,40 @@ impl Keys {
         Ok(())
     }
 
-    /// Ends the connection of a client that uses the Redis: at once, or after errors for its commands.
+    /// Ends the connection of a client that uses the Redis, or lets its first commands wait for another attempt.
     fn fail(&mut self, error: &io::Error, redis: &Redis, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
         if turn.is_last {
             return Err(CloseReason::ClientClosed);
         }
-        tracing::warn!(redis = %redis.address, %error, "lost the Redis");
-        if !self.has_reply {
-            redis.note_failure();
-            if redis.downtime() >= RETRY_TIME {
-                (self.rejects_until, turn.has_progress) = (Some(turn.now + REJECTION_TIME_MAX), true);
-                return Ok(());
-            }
-        }
         let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
-        Err(if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost })
+        let (since, count) = self.failures.unwrap_or((turn.now, 0));
+        if count == 0 || is_rejected {
+            tracing::warn!(redis = %redis.address, %error, "lost the Redis");
+        }
+        if is_rejected {
+            return Err(CloseReason::NotRestored);
+        }
+        if self.has_sent || !turn.session.identity.has_offline_queue() && turn.now >= since + RETRY_TIME {
+            return Err(CloseReason::RedisLost);
+        }
+        redis.note_failure();
+        *self = Self { failures: Some((since, count.saturating_add(1))), ..Self::default() };
+        turn.has_progress = true;
+        Ok(())
     }
 
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let Some(link) = &mut self.link else {
-            self.link = turn.dial(&mut self.dial, || redis.dial(0)).transpose().map_err(io::Error::other)?;
+            let start = || redis.dial(self.failures.map_or(0, |(_, count)| count));
+            self.link = turn.dial(&mut self.dial, start).transpose().map_err(io::Error::other)?;
             turn.session.has_new_identity = true;
             return Ok(());
         };
         if !turn.is_client_slow() && turn.read(link)? {
-            if !std::mem::replace(&mut self.has_reply, true) {
-                redis.note_reply();
-            }
             while let Some(value) = link.frame()? {
+                if !self.has_sent && NOT_READY.iter().any(|error| value.starts_with(error)) {
+                    return Err(io::Error::other(shown(value)));
+                }
                 let len = take(value, &mut self.setup, turn)?;
                 link.consume(len);
             }
@@ -118,8 +118,17 @@ impl Keys {
                     link.output.push(&setup.request);
                     self.setup.push_back(setup.is_required);
                 }
+                if !self.has_sent {
+                    // A Redis accepts connections while it loads its data, and a proxy does without its server.
+                    link.output.push(&encode(&["PING"]));
+                    self.setup.push_back(false);
+                }
             }
             if self.setup.is_empty() {
+                if !self.has_sent {
+                    (self.has_sent, self.failures) = (session.uses_redis, None);
+                    redis.note_ready();
+                }
                 session.send(&mut link.output);
                 if turn.is_last {
                     // A blocking command must not take an element for a client that has left.
@@ -167,7 +176,7 @@ fn is_outage(reply: &[u8]) -> bool {
     const LOADING: &[u8] = b"\nloading:1";
     match reply {
         _ if reply.starts_with(b"-NOPERM") => false,
-        [b'-', error @ ..] => !error.starts_with(b"ERR ") || error.starts_with(b"ERR max number"),
+        [b'-', error @ ..] => !error.starts_with(b"ERR "),
         _ => reply.windows(LOADING.len()).any(|text| text == LOADING),
     }
 }

@@ -98,7 +98,6 @@ impl Connection {
         let mut turn = Turn {
             sidecar: &self.sidecar,
             context,
-            is_input_complete: has_all && self.client.input().is_empty() && !self.requests.is_in_transaction,
             session: &mut self.session,
             output: &mut self.client.output,
             has_client_left: self.closed.is_some(),

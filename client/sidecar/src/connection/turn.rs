@@ -27,8 +27,6 @@ pub(super) struct Turn<'a, 'b> {
     pub(super) has_client_left: bool,
     /// The session also has all of its commands.
     pub(super) is_last: bool,
-    /// The session has all input so far, and no transaction is open at its end.
-    pub(super) is_input_complete: bool,
     pub(super) now: Instant,
     /// The earliest time that was not due yet.
     pub(super) wake_at: Option<Instant>,

@@ -72,6 +72,12 @@ impl Identity {
         self.protocol == Some(Protocol::Resp3)
     }
 
+    /// Whether its library keeps commands while it cannot connect. It always can to a sidecar, which therefore keeps them in its place.
+    pub(crate) fn has_offline_queue(&self) -> bool {
+        let library = self.lib_name.as_deref().unwrap_or_default();
+        library.starts_with(b"node-redis") || library.starts_with(b"ioredis")
+    }
+
     pub(crate) fn name(&self) -> &[u8] {
         self.name.as_deref().unwrap_or_default()
     }

@@ -365,13 +365,6 @@ impl Session {
         });
     }
 
-    /// Gives this error to the commands that wait for the Redis.
-    pub(crate) fn reject_for_redis(&mut self, error: &[u8], output: &mut Buffer) {
-        while let Some(command) = self.queue.pop_if(|_| self.place == Place::Redis) {
-            self.answer(command, error, output);
-        }
-    }
-
     /// The client is about to be disconnected. It gets the errors that it can get in order, so that it does not repeat these commands.
     pub(crate) fn give_up(&mut self, output: &mut Buffer) {
         if self.leave_node(false).is_ok() {

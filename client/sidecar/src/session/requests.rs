@@ -24,7 +24,7 @@ pub(crate) struct Requests {
     /// A command that waits for the replies of the other server. That keeps the order of effects, not only that of replies.
     next: Option<(Command, Route)>,
     /// The commands so far end after MULTI, whether they have replies or not.
-    pub(crate) is_in_transaction: bool,
+    is_in_transaction: bool,
     /// No command follows, for this reason.
     pub(crate) end: Option<CloseReason>,
 }

@@ -2,7 +2,7 @@
 
 use carillon_cluster_tests::{Cable, PATIENCE, Running, Server, Wire, eventually, free_addr, run};
 
-use super::{expect_close, wait_for};
+use super::{expect_close, wait_for, wait_for_close};
 
 /// A node, a Redis, and a sidecar for both.
 fn start() -> [Server; 3] {
@@ -83,51 +83,62 @@ fn only_users_of_the_redis_see_it_fail() {
     assert_eq!(direct.say("select 20;get n"), "OK;1");
 }
 
-/// What a new connection gets for these requests before it is closed.
-fn last_replies(sidecar: &Server, requests: &str) -> Option<String> {
+/// A connection of this library, which has sent these requests.
+fn client_of(library: &str, sidecar: &Server, requests: &str) -> Wire {
     let mut wire = Wire::connect(sidecar.addr);
+    assert_eq!(wire.say(&format!("client setinfo lib-name {library}")), "OK");
     wire.tell(requests);
-    Some(wire.bytes_until_end().escape_ascii().to_string()).filter(|replies| !replies.is_empty())
+    wire
+}
+
+/// Other libraries are disconnected without a reply. Twice, so that the sidecar has certainly decided about earlier clients.
+fn expect_outage(sidecar: &Server) {
+    for library in ["redis-py", "phpredis"] {
+        assert_eq!(client_of(library, sidecar, "incr n").bytes_until_end(), b"");
+    }
 }
 
 #[test]
-fn a_library_does_not_repeat_a_command_for_ever_while_the_redis_is_down() {
+fn commands_of_a_library_with_an_offline_queue_wait_for_the_redis() {
     let [node, mut redis, direct] = start();
     let proxy = Cable::to(redis.addr);
-    let sidecars = [direct, Server::sidecar(&[node.addr], &["--keys-at", &proxy.addr.to_string()])];
-    redis.kill();
-    for sidecar in &sidecars {
-        assert_eq!(last_replies(sidecar, "incr n"), None, "a quick restart causes no error");
-    }
-    for sidecar in &sidecars {
-        let replies = eventually(PATIENCE, || last_replies(sidecar, "incr n")).expect("an error");
-        assert!(replies.starts_with("-LOADING"), "{replies}");
+    for sidecar in [direct, Server::sidecar(&[node.addr], &["--keys-at", &proxy.addr.to_string()])] {
+        redis.kill();
+        let mut first = client_of("node-redis", &sidecar, "multi;incr a;exec;publish c x");
+        let mut second = client_of("ioredis(bullmq)", &sidecar, "select 3;incr a");
+        let leaving = client_of("ioredis", &sidecar, "incr n");
+        expect_outage(&sidecar);
+        drop(leaving);
+        wait_for_close(&sidecar, "abandoned");
+
+        redis.start_again();
+        assert_eq!([first.hear(4), second.hear(2)], ["OK;QUEUED;1;0", "OK;1"]);
+        assert_eq!(first.say("get n"), "null");
+        redis.signal("KILL");
+        expect_close(&sidecar, &mut first, "redis_lost");
     }
 }
 
-/// A library sent the commands without a reply again, and they ran without their MULTI.
+/// ioredis would wait by itself, but a node has answered its INFO.
 #[test]
-fn a_transaction_for_an_unreachable_redis_is_rejected_to_its_end() {
-    let [_node, mut redis, sidecar] = start();
-    redis.kill();
-    eventually(PATIENCE, || last_replies(&sidecar, "incr n")).expect("an error");
-    let requests = format!("multi;{}exec;publish c x", "incr n;".repeat(1100));
-    let replies = last_replies(&sidecar, &requests).expect("errors");
-    assert_eq!(replies.matches("-LOADING").count(), 1102);
-    assert!(replies.ends_with(r":0\r\n"), "the PUBLISH has no reply");
-}
+fn commands_wait_while_the_redis_loads_its_data() {
+    let (node, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
+    let slow =
+        "--enable-debug-command yes --key-load-delay 10000 --loading-process-events-interval-bytes 1024";
+    let flags: Vec<_> = slow
+        .split(' ')
+        .chain(["--rdbcompression", "no", "--dir", folder.path().to_str().expect("UTF-8")])
+        .collect();
+    let redis = Server::redis_with(&flags);
+    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
+    let [mut loading, mut admin] = [(); 2].map(|()| Wire::connect(redis.addr));
+    loading.tell("debug populate 10000 key 500;debug reload");
+    eventually(PATIENCE, || admin.say("ping").find("LOADING")).expect("it loads");
 
-#[test]
-fn an_outage_of_the_redis_ends_although_no_client_needs_it() {
-    let [_node, mut redis, sidecar] = start();
-    redis.kill();
-    eventually(PATIENCE, || last_replies(&sidecar, "incr n")).expect("an error");
-    redis.start_again();
-    let mut direct = Wire::connect(redis.addr);
-    let has_asked = |info: String| info.contains("cmdstat_ping") && info.contains("connected_clients:1");
-    eventually(PATIENCE, || has_asked(direct.say("info all")).then_some(())).expect("a PING of the sidecar");
-    redis.kill();
-    assert_eq!(last_replies(&sidecar, "incr n"), None, "the next outage has its own time");
+    let mut client = client_of("ioredis", &sidecar, "select 0;dbsize");
+    expect_outage(&sidecar);
+    assert_eq!(admin.say("config set key-load-delay 0"), "OK");
+    assert_eq!(client.hear(2), "OK;10000");
 }
 
 #[test]
