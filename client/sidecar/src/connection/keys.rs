@@ -43,7 +43,7 @@ pub(super) struct Keys {
 impl Keys {
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
         if turn.session.uses_redis {
-            if turn.has_client_left && self.failures.is_some() {
+            if turn.has_client_left && self.is_retrying() {
                 return Err(CloseReason::Abandoned);
             }
             return self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn));
@@ -138,6 +138,10 @@ impl Keys {
         }
         link.write(turn.context);
         Ok(())
+    }
+
+    pub(super) fn is_retrying(&self) -> bool {
+        self.failures.is_some()
     }
 
     pub(super) fn held_bytes(&self) -> usize {

@@ -142,8 +142,11 @@ impl Connection {
 
     /// Returns whether anything has changed.
     fn read_requests(&mut self, context: &mut Context<'_>, now: Instant) -> bool {
-        // It reads a little ahead, to notice a client that leaves while its commands wait.
-        let is_wanted = self.requests.needs_input() || self.client.input().len() < READ_BYTES;
+        // It reads ahead, to notice a client that leaves while its commands wait. During an outage of the Redis only the memory budget
+        // limits that: a library may reconnect many times, and leave a copy of its commands each time.
+        let is_wanted = self.requests.needs_input()
+            || self.client.input().len() < READ_BYTES
+            || self.redis.as_deref().is_some_and(|(keys, _)| keys.is_retrying());
         let read =
             if is_wanted && self.closed.is_none() { self.client.poll_read(context) } else { Poll::Pending };
         if let Poll::Ready(Err(_)) = read {

@@ -106,10 +106,7 @@ fn commands_of_a_library_with_an_offline_queue_wait_for_the_redis() {
         redis.kill();
         let mut first = client_of("node-redis", &sidecar, "multi;incr a;exec;publish c x");
         let mut second = client_of("ioredis(bullmq)", &sidecar, "select 3;incr a");
-        let leaving = client_of("ioredis", &sidecar, "incr n");
         expect_outage(&sidecar);
-        drop(leaving);
-        wait_for_close(&sidecar, "abandoned");
 
         redis.start_again();
         assert_eq!([first.hear(4), second.hear(2)], ["OK;QUEUED;1;0", "OK;1"]);
@@ -117,6 +114,18 @@ fn commands_of_a_library_with_an_offline_queue_wait_for_the_redis() {
         redis.signal("KILL");
         expect_close(&sidecar, &mut first, "redis_lost");
     }
+}
+
+#[test]
+fn a_long_pipeline_does_not_hide_that_its_client_has_left_during_an_outage() {
+    let [_node, mut redis, sidecar] = start();
+    redis.kill();
+    let client = client_of("ioredis", &sidecar, &vec!["incr n"; 5000].join(";"));
+    expect_outage(&sidecar);
+    drop(client);
+    wait_for_close(&sidecar, "abandoned");
+    redis.start_again();
+    assert_eq!(Wire::connect(sidecar.addr).say("get n"), "null");
 }
 
 /// ioredis would wait by itself, but a node has answered its INFO.
