@@ -1,4 +1,5 @@
-// The faults of one node. Each `run` causes the fault and ends it. With `moves`, the connections of the node must move; without, a node may be fenced after the end.
+// The faults of one node. Each `run` causes the fault and ends it. With `moves`, the connections of the node must move.
+// A fault without `moves` can still fence a node shortly after `run` has returned.
 // `flows` waits until new events of every application arrive: a fault that calls it lasts until the sidecars have found another node.
 
 import { setTimeout as pause } from 'node:timers/promises';

@@ -72,7 +72,7 @@ impl Identity {
         self.protocol == Some(Protocol::Resp3)
     }
 
-    /// Whether its library keeps commands while it cannot connect. It always can to a sidecar, which therefore keeps them in its place.
+    /// Whether the client's library queues commands while it is disconnected. The sidecar holds such a client's commands while the Redis is down.
     pub(crate) fn has_offline_queue(&self) -> bool {
         let library = self.lib_name.as_deref().unwrap_or_default();
         library.starts_with(b"node-redis") || library.starts_with(b"ioredis")

@@ -91,7 +91,7 @@ fn client_of(library: &str, sidecar: &Server, requests: &str) -> Wire {
     wire
 }
 
-/// Other libraries are disconnected without a reply. Twice, so that the sidecar has certainly decided about earlier clients.
+/// Checks that libraries without an offline queue are disconnected without a reply. Two checks outlast the retry time of earlier clients.
 fn expect_outage(sidecar: &Server) {
     for library in ["redis-py", "phpredis"] {
         assert_eq!(client_of(library, sidecar, "incr n").bytes_until_end(), b"");
@@ -128,17 +128,18 @@ fn a_long_pipeline_does_not_hide_that_its_client_has_left_during_an_outage() {
     assert_eq!(Wire::connect(sidecar.addr).say("get n"), "null");
 }
 
-/// ioredis would wait by itself, but a node has answered its INFO.
+/// ioredis waits while INFO reports `loading:1`. Behind a sidecar it gets `loading:0` from a node, so the sidecar must hold its commands.
 #[test]
 fn commands_wait_while_the_redis_loads_its_data() {
     let (node, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
-    let slow =
-        "--enable-debug-command yes --key-load-delay 10000 --loading-process-events-interval-bytes 1024";
-    let flags: Vec<_> = slow
-        .split(' ')
-        .chain(["--rdbcompression", "no", "--dir", folder.path().to_str().expect("UTF-8")])
-        .collect();
-    let redis = Server::redis_with(&flags);
+    let flags = [
+        ["--dir", folder.path().to_str().expect("UTF-8")],
+        ["--enable-debug-command", "yes"],
+        ["--key-load-delay", "10000"],
+        ["--loading-process-events-interval-bytes", "1024"],
+        ["--rdbcompression", "no"],
+    ];
+    let redis = Server::redis_with(flags.as_flattened());
     let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
     let [mut loading, mut admin] = [(); 2].map(|()| Wire::connect(redis.addr));
     loading.tell("debug populate 10000 key 500;debug reload");
