@@ -344,6 +344,8 @@ fn execute(call: &Call<'_>) -> Flow {
     if call.shard.node.monitors.load(Ordering::Relaxed) > 0
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
+        // No application has sent it, and each idle sidecar probes the nodes with it.
+        && spec.id != CommandId::CarillonRelay
     {
         monitor::show(call);
     }

@@ -25,6 +25,19 @@ fn it_starts_before_the_nodes_and_says_what_it_lacks() {
 }
 
 #[test]
+fn monitor_shows_the_commands_of_clients_and_no_probes() {
+    // With one shard, the lines arrive in the order of the commands.
+    let node = Server::carillon(&["--shards", "1"]);
+    let mut monitor = Wire::connect(node.addr);
+    assert_eq!(monitor.say("monitor"), "OK");
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    wait_for_readiness(&sidecar, 200, "ready");
+    assert_eq!(Wire::connect(sidecar.addr).say("publish news x"), "0");
+    let line = monitor.hear(1);
+    assert!(line.ends_with(r#""publish" "news" "x""#), "{line}");
+}
+
+#[test]
 fn without_a_node_it_closes_a_client_after_its_patience() {
     let redis = Server::redis();
     let sidecar = Server::sidecar(&[redis.addr], &["--patience-s", "1"]);
