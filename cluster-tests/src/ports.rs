@@ -1,9 +1,12 @@
 //! Ports that are reserved for a node during a whole test, in which it is killed and started again.
 
 use std::{
+    io,
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     sync::Mutex,
 };
+
+use socket2::{Domain, Socket, Type};
 
 /// Below Linux's range for outgoing connections: no client's connection may take the port of a node that is
 /// down for a moment.
@@ -52,8 +55,17 @@ impl Ports {
         });
         ports
             .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
-            .filter(|addr| TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok())
+            .filter(|addr| bind_tcp(*addr).is_ok() && UdpSocket::bind(addr).is_ok())
     }
+}
+
+/// Binds without listening. A child process that another thread starts has a copy of the socket until its
+/// `exec`, and a test would mistake a listening copy for its server.
+fn bind_tcp(addr: SocketAddr) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&addr.into())?;
+    Ok(socket)
 }
 
 /// A loopback address that no other test uses until this process ends.
@@ -72,6 +84,15 @@ pub fn free_addr() -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_check_of_a_port_is_not_mistaken_for_a_server() {
+        let addr = free_addr();
+        let _copy = bind_tcp(addr).expect("the port is free");
+        std::net::TcpStream::connect(addr).expect_err("no server listens yet");
+        let _server = TcpListener::bind(addr).expect("the copy does not block a server");
+        bind_tcp(addr).expect_err("the port is taken");
+    }
 
     #[test]
     fn two_tests_never_get_the_same_port() {
