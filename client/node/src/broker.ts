@@ -27,7 +27,7 @@ const CLIENTS_CLOSE_MS_MAX = 2_000;
 
 /** Options of a client of the node in this process. */
 export interface ClientOptions extends Options {
-  /** Addresses of further brokers, as for `connect`. Other nodes of the same cluster are found without it. */
+  /** Addresses of further brokers, as for `connect`. Other nodes of the same cluster are found without it. A database also applies to this node. */
   others?: string | readonly string[];
 }
 
@@ -127,7 +127,11 @@ export class Broker {
       return { host: '', port: 0, inside: { name, isLast, open: () => new PipeSocket(this.#node, isLast) as unknown as Socket } };
     };
     const inside = [through('the broker in this process', false), through('another node, through the broker in this process', true)];
-    if (others !== undefined) return open([...inside, ...parseAddresses(others, settings)], settings, api);
+    if (others !== undefined) {
+      const outside = parseAddresses(others, settings);
+      for (const address of inside) address.database = outside[0]!.database;
+      return open([...inside, ...outside], settings, api);
+    }
     const carillon = open(inside, settings, api);
     for (const client of [carillon.pub, carillon.sub]) {
       this.#clients.add(client);

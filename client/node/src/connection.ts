@@ -42,6 +42,8 @@ export class Connection {
   readonly ended: Promise<CarillonError>;
   /** Everything that the server sent before this time has arrived. It is the time of the last answered PING. */
   completeUntil = Date.now();
+  /** Why the database of the address is not selected. */
+  selectError: CarillonError | undefined;
 
   readonly #settings: Settings;
   readonly #socket: Socket;
@@ -136,13 +138,18 @@ export class Connection {
 
   async #greet(address: Address): Promise<void> {
     const hello = ['HELLO', '3'];
-    if (address.password !== undefined) hello.push('AUTH', address.username ?? 'default', address.password);
+    if (address.password !== undefined) hello.push('AUTH', address.username || 'default', address.password);
     if (this.#settings.name !== undefined) hello.push('SETNAME', this.#settings.name);
     const ask = (words: string[]) => new Promise<Reply>((resolve) => this.send(words, resolve));
     // A Redis that is still loading its data answers PING with an error. Older versions do not support SETINFO.
     const [greeting, ping] = await Promise.all([ask(hello), ask(['PING']), ask(['CLIENT', 'SETINFO', 'LIB-NAME', 'carillon'])]);
-    if (greeting instanceof Error) throw greeting;
+    // A Redis without HELLO repeats its arguments, and so the password.
+    if (greeting instanceof Error) throw new Error(greeting.message.replace(/, with args .*/s, ''));
     if (ping instanceof Error && !/^NOPERM/.test(ping.message)) throw ping;
+    const selected = address.database ? await ask(['SELECT', String(address.database)]) : 'OK';
+    if (!(selected instanceof Error)) return;
+    if (!/^(ERR|NOPERM) /.test(selected.message)) throw selected;
+    this.selectError = new CarillonError('REPLY', `${selected.message} (for SELECT ${address.database}; allow it, or change the address)`);
   }
 
   /** Writes the commands now, not at the end of the tick. */

@@ -14,6 +14,7 @@ interface Target {
   path?: string | null;
   username?: string | null;
   password?: string | null;
+  db?: number;
   tls?: ConnectionOptions;
   connectionName?: string | null;
 }
@@ -28,6 +29,8 @@ type ConnectorClass = new (options: unknown) => AbstractConnector;
  * Without `servers` it connects to the `host` and `port` of ioredis. Errors, `gap` and `resumed` are events of the `Redis` object.
  */
 export function connectorTo(servers?: string | readonly string[], options: Options = {}): ConnectorClass {
+  // ioredis would report an invalid address later, and only as an event. Its option `tls` is not known yet.
+  if (servers != null) parseAddresses(servers, settingsOf({ tls: true }));
   class CarillonConnector {
     readonly #target: Target;
     #tunnel: Tunnel | undefined;
@@ -41,12 +44,12 @@ export function connectorTo(servers?: string | readonly string[], options: Optio
      * `retryStrategy` and calls this again. After a rejection, it would never retry.
      */
     async connect(emit: (event: string, value: unknown) => void): Promise<unknown> {
-      const { username, password, tls, connectionName } = this.#target;
+      const { username, password, tls, connectionName, db } = this.#target;
       const own = Object.entries({ username, password, tls, name: connectionName }).filter(
         ([, value]) => value !== undefined && value !== null,
       );
       const settings = settingsOf({ ...Object.fromEntries(own), ...options });
-      const tunnel = new Tunnel(parseAddresses(servers ?? serverOf(this.#target), settings), settings);
+      const tunnel = new Tunnel(parseAddresses(servers ?? serverOf(this.#target), settings, db || undefined), settings);
       this.#tunnel = tunnel;
       for (const event of ['error', 'gap', 'resumed']) tunnel.on(event, (value) => emit(event, value));
       const end = performance.now() + settings.connectMsMax;

@@ -18,7 +18,7 @@ export type { IoredisClient, NodeRedisClient };
 /**
  * Connects to a Carillon cluster, or to any Redis from version 6 on.
  *
- * `servers` contains one or more addresses, as a list or separated by commas: `host:port`, `redis://user:password@host:port`,
+ * `servers` contains one or more addresses, as a list or separated by commas: `host:port`, `redis://user:password@host:port/database`,
  * `rediss://…` for TLS, or `unix:///path`. A host name can resolve to several servers.
  *
  *     const carillon = connect("carillon:6379");

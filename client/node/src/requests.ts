@@ -14,6 +14,8 @@ import { commandOf } from './words.js';
 const PUBLISHES = new Set(['PUBLISH', 'SPUBLISH']);
 /** Commands that carry an event. Socket.IO's adapters ignore their replies, so the client reports a refusal. */
 const EVENTS = new Set([...PUBLISHES, 'XADD']);
+/** These work without the database of the address: a user of pub/sub may have no permission for SELECT. */
+const WITHOUT_DATABASE = new Set([...PUBLISHES, 'PUBSUB', 'PING', 'INFO']);
 /** Commands that change the state of the connection, or do not have exactly one reply. */
 const UNSUITABLE = new Set([
   'SUBSCRIBE',
@@ -232,6 +234,7 @@ export class Requests {
   #write(request: Request, connection: Connection): void {
     const { read, event } = request;
     if (event?.id) return this.#resolve(request, event.id);
+    if (connection.selectError && needsDatabase(request)) return this.#answered(request, connection.selectError);
     if (!this.#keepsWatch(request, connection)) {
       // The keys may have changed unnoticed. Redis aborts a transaction with this reply.
       connection.send(['UNWATCH'], () => this.pump());
@@ -331,6 +334,11 @@ function blockMsOf(words: readonly Word[]): number {
   // After STREAMS, it would be the name of a stream.
   const at = words.findIndex((word) => /^(BLOCK|STREAMS)$/i.test(String(word)));
   return /^BLOCK$/i.test(String(words[at])) ? Number(words[at + 1]) || Infinity : 0;
+}
+
+function needsDatabase({ command, publishes, replies }: Request): boolean {
+  // MULTI and EXEC have a reply each.
+  return replies > 1 ? publishes < replies - 2 : !WITHOUT_DATABASE.has(command);
 }
 
 function costOf(request: Request): number {

@@ -141,7 +141,9 @@ export class Tunnel extends Client {
       case 'READONLY':
         return 'OK';
       case 'SELECT':
-        return args[0] === '0' ? 'OK' : new CarillonError('INVALID', 'ERR channels are the same in all databases; remove the option db');
+        return Number(args[0]) === (this.addresses[0]?.database ?? 0)
+          ? 'OK'
+          : new CarillonError('INVALID', 'ERR the Connector cannot change its database; use another client with the option db');
       case 'CLIENT':
         return /^set(name|info)$/i.test(args[0] ?? '') ? 'OK' : undefined;
       default:
