@@ -49,8 +49,10 @@ io.on('connection', (socket) => {
 
 http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhost:${http.address().port}`));
 
-process.once('SIGTERM', async () => {
+async function stop() {
   await drain(io, { overMs: 5_000 });
   await carillon.close();
   await broker?.close();
-});
+  process.exit(); // a worker of a cluster does not end by itself
+}
+process.once('SIGTERM', stop).once('SIGINT', stop); // PM2 sends SIGINT

@@ -31,7 +31,9 @@ setInterval(() => io.emit('pulse'), 30_000).unref();
 
 http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhost:${http.address().port}`));
 
-process.once('SIGTERM', async () => {
+async function stop() {
   await drain(io, { overMs: 10_000 });
   await carillon.close();
-});
+  process.exit(); // a worker of a cluster does not end by itself
+}
+process.once('SIGTERM', stop).once('SIGINT', stop); // PM2 sends SIGINT

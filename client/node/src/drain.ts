@@ -1,8 +1,11 @@
 // Stops a Socket.IO server so that its clients move to other servers one after the other. It works with any adapter.
 
+import cluster from 'node:cluster';
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { Server } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from './deadline.js';
+import { type EngineSocket, type Transport, dismiss, dismissRelayed } from './dismiss.js';
 import { CarillonError } from './error.js';
 
 /** Timeout for `io.close()`, which waits for every HTTP request and for clients that have lost their network. */
@@ -18,6 +21,8 @@ export interface DrainOptions {
    * 2,000, because Socket.IO's client reconnects within 1,500 ms.
    */
   lingerMs?: number;
+  /** The HTTP server, if Socket.IO does not know it: after `io.bind(engine)`. */
+  httpServer?: Server;
 }
 
 /** The used part of Socket.IO's `Server`. This package does not depend on Socket.IO. */
@@ -27,17 +32,25 @@ export interface Drainable {
 }
 
 interface Engine {
-  clients: Record<string, { close(): void }>;
-  use(middleware: typeof rejectHandshake): void;
+  clients: Record<string, EngineSocket>;
+  /** Only in `@socket.io/cluster-engine`: the connections that this server relays for sessions of other servers. */
+  _remoteTransports?: Map<string, Transport>;
+  use(middleware: Middleware): void;
 }
+
+type Middleware = (
+  request: IncomingMessage & { _query?: { sid?: string } },
+  response: ServerResponse,
+  next: (error?: Error) => void,
+) => void;
 
 const draining = new WeakMap<Drainable, Promise<void>>();
 
 /**
  * Rejects new clients, closes the connections of the others evenly over `overMs`, and then closes the server. Resolves after at most
- * `overMs + lingerMs` and five seconds. A second call waits for the first one.
+ * `overMs + max(lingerMs, 2000)` and five seconds. A second call waits for the first one.
  */
-export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000 }: DrainOptions = {}): Promise<void> {
+export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000, httpServer }: DrainOptions = {}): Promise<void> {
   for (const [name, value] of Object.entries({ overMs, lingerMs })) {
     const isValid = typeof value === 'number' && value >= 0 && value <= DURATION_MS_MAX;
     if (!isValid)
@@ -49,32 +62,52 @@ export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000 }
       'drain needs a Server of Socket.IO 4.6 or newer that is attached to an HTTP server; pass the Server, not a namespace',
     );
   }
-  if (!draining.has(io)) draining.set(io, closeGradually(io, overMs, lingerMs));
+  if (!draining.has(io)) draining.set(io, closeGradually(io, overMs, lingerMs, httpServer));
   await draining.get(io);
 }
 
-async function closeGradually(io: Drainable, overMs: number, lingerMs: number): Promise<void> {
-  const engine = io.engine as Engine;
-  // The port stays open: clients with long polling need it until their turn.
-  engine.use(rejectHandshake);
-  const [connections, startMs] = [Object.values(engine.clients), performance.now()];
-  for (const [index, connection] of connections.entries()) {
-    const waitMs = startMs + (overMs * index) / connections.length - performance.now();
+async function closeGradually(io: Drainable, overMs: number, lingerMs: number, given: Server | undefined): Promise<void> {
+  const { engine, httpServer: attached } = io as Drainable & { engine: Engine; httpServer?: Server };
+  const http = attached ?? given;
+  engine.use(rejectNewClients(engine));
+  // A worker would get its share of all reconnects. Any other port stays open: clients with long polling need it until their turn.
+  const restoreListeners = cluster.isWorker && http?.listening ? stopListening(http) : undefined;
+
+  const turns = [
+    ...Object.values(engine.clients).map((socket) => () => dismiss(socket)),
+    ...relayedWebSockets(engine).map((transport) => () => dismissRelayed(transport)),
+  ];
+  const [dismissed, startMs] = [[] as Promise<void>[], performance.now()];
+  for (const [index, turn] of turns.entries()) {
+    const waitMs = startMs + (overMs * index) / turns.length - performance.now();
     if (waitMs > 0) await pause(waitMs);
-    // After `socket.disconnect()`, a client would neither reconnect nor recover its state.
-    connection.close();
+    dismissed.push(turn());
   }
-  if (connections.length > 0) await pause(lingerMs);
+  if (turns.length > 0) await Promise.all([...dismissed, pause(lingerMs)]);
+
+  restoreListeners?.();
+  if (!attached) given?.close();
   await resultWithin(CLOSE_MS_MAX, Promise.resolve(io.close()));
 }
 
-function rejectHandshake(
-  request: IncomingMessage & { _query?: { sid?: string } },
-  response: ServerResponse,
-  next: (error?: Error) => void,
-): void {
-  if (request._query?.sid) return next();
-  // With keep-alive, the client's next attempt would reach this server again.
-  response.setHeader('Connection', 'close');
-  next(new Error('the server is draining'));
+function relayedWebSockets(engine: Engine): Transport[] {
+  return [...(engine._remoteTransports?.values() ?? [])].filter(({ name, readyState }) => name === 'websocket' && readyState === 'open');
+}
+
+/** Keeps the open connections. The listeners of `close` would end the engine early; the result restores them for the final `close()`. */
+function stopListening(http: Server): () => void {
+  const listeners = http.rawListeners('close') as (() => void)[];
+  Server.prototype.close.call(http.removeAllListeners('close'));
+  return () => listeners.forEach((listener) => http.on('close', listener));
+}
+
+function rejectNewClients(engine: Engine): Middleware {
+  return (request, response, next) => {
+    const sid = request._query?.sid;
+    if (sid && engine.clients[sid]) return next();
+    // With keep-alive, the client's next attempt would reach this server again.
+    response.setHeader('Connection', 'close');
+    // A cluster engine serves the requests of any session. With an upgrade, that session would move to this server.
+    next(sid && !request.headers.upgrade ? undefined : new Error('the server is draining'));
+  };
 }

@@ -1,0 +1,65 @@
+// Makes a client of Socket.IO close its connection and reconnect.
+//
+// If the server closed it, the client's events on the way would be lost. After `socket.disconnect()`, the client would not reconnect, and on
+// a WebSocket it ignores the packet `close`. But at the packet `error` it closes at once, and keeps later events for its next connection.
+
+import type { EventEmitter } from 'node:events';
+import { resultWithin } from './deadline.js';
+
+/** Timeout for each of the two round trips. After them, the server closes the connection. */
+const ANSWER_MS_MAX = 1_000;
+
+interface Packet {
+  type: string;
+  data?: unknown;
+}
+
+interface Closable extends EventEmitter {
+  readyState: string;
+  close(): void;
+}
+
+/** The used part of Engine.IO's `Socket`. */
+export interface EngineSocket extends Closable {
+  write(data: unknown, ...rest: unknown[]): unknown;
+  sendPacket(type: string): void;
+}
+
+/** The used part of Engine.IO's `Transport`. */
+export interface Transport extends Closable {
+  name: string;
+  send(packets: Packet[]): void;
+}
+
+export function dismiss(socket: EngineSocket): Promise<void> {
+  const write = socket.write.bind(socket);
+  socket.write = (data, ...rest) => (isAck(data) ? write(data, ...rest) : socket);
+  return askToClose(socket, (type) => socket.sendPacket(type));
+}
+
+/** For a WebSocket whose session is at another server. */
+export function dismissRelayed(transport: Transport): Promise<void> {
+  const send = transport.send.bind(transport);
+  transport.send = (packets) => send(packets.filter(({ data }) => isAck(data)));
+  return askToClose(transport, (type) => send([{ type }]));
+}
+
+/**
+ * The caller has stopped the events, and the ping waits for the last one. If the client read an event together with the error, it would
+ * get that event twice: from its own buffer, and from the recovery.
+ */
+async function askToClose(connection: Closable, send: (type: string) => void): Promise<void> {
+  if (connection.readyState !== 'open') return;
+  const closed = new Promise((resolve) => connection.once('close', resolve));
+  const answered = new Promise((resolve) => connection.on('packet', ({ type }: Packet) => type === 'pong' && resolve(type)));
+  send('ping');
+  await resultWithin(ANSWER_MS_MAX, Promise.race([answered, closed]));
+  if (connection.readyState === 'open') send('error');
+  await resultWithin(ANSWER_MS_MAX, closed);
+  connection.close();
+}
+
+/** Recovery does not repeat acknowledgements, so they pass as long as possible. 3 is their type in Socket.IO's default encoding. */
+function isAck(data: unknown): boolean {
+  return typeof data === 'string' && data.startsWith('3');
+}
