@@ -27,7 +27,7 @@ export interface Inside {
 }
 
 /** The used part of a socket. */
-export type Socket = Pick<net.Socket, 'cork' | 'destroy' | 'on' | 'uncork' | 'write' | 'writableNeedDrain'>;
+export type Socket = Pick<net.Socket, 'cork' | 'destroy' | 'on' | 'uncork' | 'write' | 'writableNeedDrain'> & { end?(): void };
 
 const PORT = 6379;
 const SCHEME = /^[a-z]+:\/\//i;

@@ -114,12 +114,12 @@ export abstract class Client extends EventEmitter {
   }
 
   /** Subscribes after all earlier commands. `settled` is called once: when a server has confirmed all names or rejected one. */
-  protected subscribeTo(kind: Kind, names: readonly string[], settled: Settled): void {
+  protected subscribeTo(kind: Kind, names: readonly Word[], settled: Settled): void {
     this.requests.inOrder(() => this.subscriptions.add(kind, names, settled));
   }
 
   /** Unsubscribes after all earlier commands; without names, from all of this kind. */
-  protected unsubscribeFrom(kind: Kind, names: readonly string[] | undefined, settled: Settled): void {
+  protected unsubscribeFrom(kind: Kind, names: readonly Word[] | undefined, settled: Settled): void {
     this.requests.inOrder(() => this.subscriptions.remove(kind, names ?? this.subscriptions.names(kind), settled));
   }
 
@@ -147,6 +147,12 @@ export abstract class Client extends EventEmitter {
     this.requests.finish();
     while (!this.requests.isIdle && this.status !== 'end') await pause(5);
     this.destroy();
+  }
+
+  /** Sends all commands, then waits until the server closes the connection. Unlike `finish`, this interrupts a blocking command. */
+  protected async hangUp(): Promise<void> {
+    while (this.requests.hasUnsent && this.status !== 'end') await pause(5);
+    await this.#connection?.end();
   }
 
   /** Closes immediately. Commands without a reply fail. */

@@ -121,6 +121,14 @@ export class Connection {
     if (this.#output.push(bytes) === 1) process.nextTick(() => this.flush());
   }
 
+  /** Closes the sending side. The server replies to the earlier commands, and then closes the other side. */
+  async end(): Promise<void> {
+    clearInterval(this.#timer);
+    this.flush();
+    this.#socket.end?.();
+    await this.ended;
+  }
+
   /** Ends the connection. Only the first reason is used. */
   close(reason: CarillonError): void {
     if (this.#end) return;

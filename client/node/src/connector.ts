@@ -15,6 +15,7 @@ interface Target {
   username?: string | null;
   password?: string | null;
   db?: number;
+  disconnectTimeout: number;
   tls?: ConnectionOptions;
   connectionName?: string | null;
 }
@@ -61,7 +62,7 @@ export function connectorTo(servers?: string | readonly string[], options: Optio
     }
 
     disconnect(): void {
-      this.#tunnel?.stream.destroy();
+      void this.#tunnel?.end(this.#target.disconnectTimeout);
     }
 
     check(): boolean {

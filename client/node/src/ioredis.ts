@@ -151,7 +151,7 @@ export class IoredisClient extends Client {
 
   #change(how: 'add' | 'remove', kind: Kind, names: Names): Promise<number> {
     const callback = typeof names.at(-1) === 'function' ? (names.pop() as Callback) : undefined;
-    const all = names.flat().map(String);
+    const all = (names.flat() as Argument[]).map(toWord);
     const promise = new Promise<number>((resolve, reject) => {
       const settled: Settled = (error) => (error ? reject(error) : resolve(this.subscriptions.size));
       if (how === 'add') this.subscribeTo(kind, all, settled);

@@ -108,6 +108,10 @@ export class Requests {
     return this.#bytes === 0;
   }
 
+  get hasUnsent(): boolean {
+    return this.#unsent.length > 0;
+  }
+
   /** Sends a command as soon as a server accepts it. An unhandled rejection does not end the process. */
   send(words: readonly Word[]): Promise<Reply> {
     return this.#send(commandOf(words), encode(words), 1, [words]);

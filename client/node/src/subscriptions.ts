@@ -9,6 +9,7 @@ import { CarillonError } from './error.js';
 import { Position } from './position.js';
 import { Publications } from './publications.js';
 import { type Reply, type Word, bytesOf, listOf, numberOf } from './resp.js';
+import { keyOf } from './words.js';
 
 export type Kind = 'channel' | 'pattern' | 'shard';
 
@@ -81,7 +82,9 @@ export type Settled = (error?: CarillonError) => void;
 
 interface Name {
   kind: Kind;
-  name: string;
+  name: Word;
+  /** Its key in the map of all names. */
+  key: string;
   isWanted: boolean;
   /** Whether the last command for this name was a SUBSCRIBE. */
   isRequested: boolean;
@@ -146,27 +149,28 @@ export class Subscriptions {
   }
 
   /** The wanted names of a kind. */
-  names(kind: Kind): string[] {
+  names(kind: Kind): Word[] {
     return [...this.#names.values()].filter((name) => name.kind === kind && name.isWanted).map(({ name }) => name);
   }
 
   /** Subscribes. `settled` is called when a server has confirmed all names or rejected one. There is no timeout. */
-  add(kind: Kind, names: readonly string[], settled: Settled): void {
+  add(kind: Kind, names: readonly Word[], settled: Settled): void {
     if (this.#isClosed) return settled(new CarillonError('CLOSED', 'the client was closed'));
     const one = afterAll(names.length, settled);
-    for (const text of names) {
-      const name = this.#names.get(kind + text) ?? newName(kind, text);
-      this.#names.set(kind + text, name);
+    for (const word of names) {
+      const key = kind + keyOf(word);
+      const name = this.#names.get(key) ?? newName(kind, word, key);
+      this.#names.set(key, name);
       this.#change(name, true, one);
     }
     this.#sendChanges();
   }
 
   /** Unsubscribes. `settled` is called when the server has confirmed it, or immediately without a connection. */
-  remove(kind: Kind, names: readonly string[], settled: Settled): void {
+  remove(kind: Kind, names: readonly Word[], settled: Settled): void {
     const one = afterAll(names.length, settled);
-    for (const text of names) {
-      const name = this.#names.get(kind + text);
+    for (const word of names) {
+      const name = this.#names.get(kind + keyOf(word));
       if (name) this.#change(name, false, one);
       else one();
     }
@@ -321,7 +325,7 @@ export class Subscriptions {
 
   /** Resumes without those that were unsubscribed meanwhile. */
   #resumeWanted(names: Name[]): void {
-    const wanted = names.filter((name) => name.isWanted && this.#names.get(name.kind + name.name) === name);
+    const wanted = names.filter((name) => name.isWanted && this.#names.get(name.key) === name);
     if (wanted.length > 0) this.#resume(wanted);
   }
 
@@ -502,16 +506,18 @@ export class Subscriptions {
 
   #forget(name: Name, error?: CarillonError): void {
     // It may have been subscribed again meanwhile.
-    if (this.#names.get(name.kind + name.name) === name) this.#names.delete(name.kind + name.name);
+    if (this.#names.get(name.key) === name) this.#names.delete(name.key);
     this.#due.delete(name);
     for (const done of takeCallers(name)) done(error);
   }
 }
 
-function newName(kind: Kind, name: string): Name {
+function newName(kind: Kind, name: Word, key: string): Name {
   return {
     kind,
-    name,
+    // The caller may reuse its Buffer.
+    name: typeof name === 'string' ? name : Buffer.from(name),
+    key,
     isWanted: true,
     isRequested: false,
     pending: [],
@@ -558,6 +564,7 @@ function isRefusal(error: CarillonError): boolean {
 }
 
 /** Shortens a name for an error message. */
-function shorten(name: string): string {
+function shorten(word: Word): string {
+  const name = word.toString();
   return name.length > 100 ? `${name.slice(0, 100)}…` : name;
 }

@@ -4,12 +4,13 @@
 import { Duplex } from 'node:stream';
 import type { Address } from './address.js';
 import { Client } from './client.js';
+import { resultWithin } from './deadline.js';
 import { CarillonError } from './error.js';
 import type { Settings } from './options.js';
 import { Queue } from './queue.js';
 import { Parser, type Reply, bytesOf, encodeReply, listOf } from './resp.js';
 import type { Kind } from './subscriptions.js';
-import { inPairs } from './words.js';
+import { inPairs, keyOf } from './words.js';
 
 const KINDS: Record<string, Kind> = {
   SUBSCRIBE: 'channel',
@@ -79,8 +80,15 @@ export class Tunnel extends Client {
     return super.ready();
   }
 
+  /** Ends the stream as ioredis ends a socket: the server still gets the earlier commands, for at most `msMax`. */
+  async end(msMax: number): Promise<void> {
+    this.stream.end();
+    if (!this.requests.isIdle) await resultWithin(msMax, this.hangUp());
+    this.stream.destroy();
+  }
+
   protected deliver(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void {
-    if (!this.#confirmed.has(kind + (pattern ?? channel).toString())) return;
+    if (!this.#confirmed.has(kind + keyOf(pattern ?? channel))) return;
     const bytes = this.#push([Buffer.from(MESSAGES[kind]), ...(pattern ? [pattern] : []), channel, payload]);
     if (this.#confirmationsWaiting === 0) this.#write(bytes);
     else this.#slots.push({ bytes, confirmsSubscription: false });
@@ -96,7 +104,7 @@ export class Tunnel extends Client {
       this.requests.send(words).then(answer, () => answer(0));
       return;
     }
-    const args = words.slice(1).map(String);
+    const args = words.slice(1);
     if (kind) {
       if (verb.includes('UN')) this.#unsubscribe(kind, verb.toLowerCase(), args, answer);
       else this.#subscribe(kind, verb.toLowerCase(), args, answer);
@@ -109,7 +117,7 @@ export class Tunnel extends Client {
       // The server's reply is a map, for which RESP2 has a list of pairs.
       this.command(words).then(inPairs).then(answer, answer);
     } else {
-      const own = this.#answerMyself(verb, args);
+      const own = this.#answerMyself(verb, args.map(String));
       if (own === undefined) this.command(words).then(answer, answer);
       else answer(own);
     }
@@ -151,27 +159,29 @@ export class Tunnel extends Client {
     }
   }
 
-  #subscribe(kind: Kind, reply: string, names: string[], answer: (...replies: Reply[]) => void): void {
+  #subscribe(kind: Kind, reply: string, names: Buffer[], answer: (...replies: Reply[]) => void): void {
     const number = (this.#subscribes += 1);
     this.subscribeTo(kind, names, (error) => {
       if (error) return answer(error);
       const replies = names.map((name) => {
-        this.#confirmed.set(kind + name, Math.max(number, this.#confirmed.get(kind + name) ?? 0));
-        return [Buffer.from(reply), Buffer.from(name), this.#confirmed.size];
+        const key = kind + keyOf(name);
+        this.#confirmed.set(key, Math.max(number, this.#confirmed.get(key) ?? 0));
+        return [Buffer.from(reply), name, this.#confirmed.size];
       });
       answer(...replies);
     });
   }
 
-  #unsubscribe(kind: Kind, reply: string, given: string[], answer: (...replies: Reply[]) => void): void {
-    const names =
-      given.length > 0 ? given : [...this.#confirmed.keys()].filter((key) => key.startsWith(kind)).map((key) => key.slice(kind.length));
+  #unsubscribe(kind: Kind, reply: string, given: Buffer[], answer: (...replies: Reply[]) => void): void {
+    const all = () => [...this.#confirmed.keys()].filter((key) => key.startsWith(kind));
+    const names = given.length > 0 ? given : all().map((key) => Buffer.from(key.slice(kind.length), 'latin1'));
     const earlier = this.#subscribes;
     this.unsubscribeFrom(kind, names, () => {
       const replies = (names.length > 0 ? names : [null]).map((name) => {
+        const key = kind + keyOf(name ?? '');
         // A later SUBSCRIBE can be confirmed first, while this command waits for its other names.
-        if ((this.#confirmed.get(kind + name) ?? 0) <= earlier) this.#confirmed.delete(kind + name);
-        return [Buffer.from(reply), name === null ? null : Buffer.from(name), this.#confirmed.size];
+        if ((this.#confirmed.get(key) ?? 0) <= earlier) this.#confirmed.delete(key);
+        return [Buffer.from(reply), name, this.#confirmed.size];
       });
       answer(...replies);
     });

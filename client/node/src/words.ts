@@ -8,6 +8,11 @@ export function toWord(argument: Argument): Word {
   return argument instanceof Uint8Array ? Buffer.from(argument.buffer, argument.byteOffset, argument.byteLength) : String(argument);
 }
 
+/** A string with one character for each byte. As UTF-8, different binary names could become the same string. */
+export function keyOf(word: Word): string {
+  return (typeof word === 'string' ? Buffer.from(word) : word).toString('latin1');
+}
+
 /** The words of all options that have a value: each name, then its value. An option that is `true` has only its name. */
 export function named(options: Record<string, Argument | boolean | undefined>): Argument[] {
   return Object.entries(options).flatMap(([name, value]) =>

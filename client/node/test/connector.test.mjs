@@ -62,6 +62,41 @@ for (const [name, Redis, options] of [
       assert.deepEqual([pub.connections, sub.connections], [1, 1], 'ioredis saw no disconnect');
     });
 
+    test('delivers what was published before disconnect()', async (t) => {
+      const sub = open(t);
+      await sub.subscribe('last');
+      // The second count is above `inFlightMax`.
+      for (const count of [20, 2_000]) {
+        const pub = open(t, { disconnectTimeout: 600_000 });
+        await once(pub, 'ready');
+        let received = 0;
+        sub.on('message', () => (received += 1));
+        const replies = Array.from({ length: count }, () => pub.publish('last', 'words'));
+        pub.disconnect();
+        await Promise.all([...replies, once(pub, 'end')]);
+        await eventually('all messages came', () => received === count);
+      }
+    });
+
+    test('disconnect() interrupts a blocking command', async (t) => {
+      const redis = open(t, { disconnectTimeout: 600_000 });
+      await once(redis, 'ready');
+      const read = redis.xread('BLOCK', 0, 'STREAMS', 'empty', '$');
+      redis.disconnect();
+      await assert.rejects(read, /closed/);
+    });
+
+    test('binary channel names stay apart, also after a reconnect', async (t) => {
+      const [pub, sub] = [open(t), open(t)];
+      const [one, other] = [Buffer.of(0xff), Buffer.of(0xfe)];
+      assert.equal(await sub.subscribe(one, other, 'é'), 3);
+      assert.equal(await sub.unsubscribe(other), 2);
+      await broker.command('CLIENT', 'KILL', 'TYPE', 'pubsub');
+      const message = once(sub, 'messageBuffer');
+      for (const channel of [other, one]) await pub.publish(channel, 'x');
+      assert.deepEqual((await message)[0], one);
+    });
+
     test('a publish without a reply resolves with 0 and reports an error', async (t) => {
       const server = await FakeServer.start(([verb]) => (verb === 'INFO' || verb === 'info' ? '$9\r\nloading:0\r\n' : undefined));
       t.after(() => server.stop());
