@@ -10,8 +10,8 @@ const PORT_DEFAULT: u16 = 6379;
 /// A server's address. A URL may include credentials.
 ///
 /// Parsed from `host:port`, `host`, `redis://[[user]:password@]host[:port][/database]`, the same with
-/// `rediss://` for TLS, or `unix:///path`. The number of a database is accepted and ignored, because channels
-/// do not belong to databases.
+/// `rediss://` for TLS, or `unix:///path`. As in ioredis, a URL with a host can also have the parameters
+/// `db`, `username` and `password`. The database matters only for commands about keys.
 ///
 /// ```
 /// use carillon_client::{Address, Endpoint};
@@ -28,6 +28,8 @@ pub struct Address {
     pub endpoint: Endpoint,
     /// The credentials, if any.
     pub credentials: Option<Credentials>,
+    /// The database, if the URL names one.
+    pub database: Option<u32>,
 }
 
 /// The place of a server.
@@ -136,7 +138,33 @@ impl FromStr for Address {
 impl Address {
     /// An endpoint, without credentials.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, credentials: None }
+        Self { endpoint, credentials: None, database: None }
+    }
+
+    /// Parses the addresses of one cluster. A database applies to all: a failover must not change the keys.
+    pub(crate) fn list(list: &str) -> Result<Vec<Self>, AddressError> {
+        let mut addresses =
+            Self::split(list).into_iter().map(str::parse).collect::<Result<Vec<Self>, _>>()?;
+        let database = addresses.iter().find_map(|address| address.database);
+        for address in &mut addresses {
+            address.database = address.database.or(database);
+            if address.database != database {
+                let problem = "an earlier address names another database; use the same in all";
+                return Err(AddressError { address: address.to_string(), problem });
+            }
+        }
+        Ok(addresses)
+    }
+
+    /// Splits a list of addresses at its commas, except at those in a password.
+    pub fn split(mut list: &str) -> Vec<&str> {
+        let mut texts = Vec::new();
+        while let Some(comma) = separator(list) {
+            texts.push(list[..comma].trim());
+            list = &list[comma + 1..];
+        }
+        texts.push(list.trim());
+        texts
     }
 
     /// The same address with these credentials.
@@ -149,42 +177,82 @@ impl Address {
         match self.endpoint {
             Endpoint::Tcp { host, port } => {
                 let name = host.clone();
-                Self { endpoint: Endpoint::Tls { host, port, name }, credentials: self.credentials }
+                Self { endpoint: Endpoint::Tls { host, port, name }, ..self }
             }
             _ => self,
         }
     }
 }
 
+/// The comma after the first address.
+fn separator(list: &str) -> Option<usize> {
+    let is_url = |text: &str| text.trim_start().trim_start_matches(char::is_alphabetic).starts_with("://");
+    let next_url = list.match_indices(',').map(|(at, _)| at).find(|at| is_url(&list[at + 1..]));
+    let text = before_login_parameters(&list[..next_url.unwrap_or(list.len())]);
+    let host = text.rfind('@').unwrap_or(0);
+    text[host..].find(',').map(|at| host + at).or(next_url)
+}
+
+/// The values of these parameters can contain `@` and commas.
+fn before_login_parameters(text: &str) -> &str {
+    let starts = ["?password=", "&password=", "?username=", "&username="].map(|name| text.find(name));
+    &text[..starts.into_iter().flatten().min().unwrap_or(text.len())]
+}
+
 fn parse(text: &str) -> Result<Address, &'static str> {
+    if text.is_empty() {
+        return Err("it is empty; use host:port, and check that its variable is set");
+    }
     let Some((scheme, rest)) = text.split_once("://") else {
-        if text.contains('@') {
-            return Err("credentials need the form redis://user:password@host:port");
+        if text.contains(['@', '?', '=']) {
+            return Err("credentials and parameters need the form redis://user:password@host:port");
         }
-        return Ok(Address { endpoint: tcp(text)?, credentials: None });
+        return Ok(Address::new(tcp(text)?));
     };
     match scheme {
         "redis" => parse_redis(rest),
         "rediss" => parse_redis(rest).map(Address::over_tls),
-        "unix" if rest.starts_with('/') && rest.len() > 1 => {
-            Ok(Address { endpoint: Endpoint::Unix(rest.into()), credentials: None })
-        }
+        "unix" if rest.contains('?') => Err("a Unix socket takes no parameters; give credentials separately"),
+        "unix" if rest.starts_with('/') && rest.len() > 1 => Ok(Address::new(Endpoint::Unix(rest.into()))),
         "unix" => Err("a Unix socket needs an absolute path, as in unix:///run/carillon.sock"),
         _ => Err("the scheme must be redis://, rediss:// or unix://"),
     }
 }
 
 fn parse_redis(rest: &str) -> Result<Address, &'static str> {
-    // In a password, '@' and '/' must be written as %40 and %2F.
-    let (credentials, rest) = match rest.rsplit_once('@') {
-        Some((credentials, rest)) => (Some(parse_credentials(credentials)?), rest),
+    let (credentials, rest) = match before_login_parameters(rest).rfind('@') {
+        Some(at) => (Some(parse_credentials(&rest[..at])?), &rest[at + 1..]),
         None => (None, rest),
     };
-    let (host, database) = rest.split_once('/').unwrap_or((rest, ""));
-    if !database.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("only the number of a database can follow the host");
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let [database, username, password] = parameters(query)?;
+    // As in ioredis, the other parts of the URL override its parameters.
+    let credentials = match (credentials, username, password) {
+        (None, username, Some(password)) => Some(Credentials { username, password }),
+        (None, Some(_), None) => return Err("the user has no password; add &password="),
+        (credentials, ..) => credentials,
+    };
+    let database = if path.is_empty() { database.as_deref() } else { Some(path) };
+    let database =
+        database.map(str::parse).transpose().map_err(|_| "the database must be a number, as in /3")?;
+    Ok(Address { endpoint: tcp(host)?, credentials, database })
+}
+
+/// The values of `db`, `username` and `password`.
+fn parameters(query: &str) -> Result<[Option<String>; 3], &'static str> {
+    if query.contains('#') {
+        return Err("write a # in a parameter as %23");
     }
-    Ok(Address { endpoint: tcp(host)?, credentials })
+    let mut values = [None, None, None];
+    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+        let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        let index = ["db", "username", "password"].iter().position(|known| *known == name);
+        let index = index
+            .ok_or("remove all parameters except db, username and password; write a & in them as %26")?;
+        values[index] = Some(percent_decoded(&value.replace('+', " "))?).filter(|value| !value.is_empty());
+    }
+    Ok(values)
 }
 
 /// Rejects `redis://word@host`: redis-cli treats the word as a password, other clients as a user.
@@ -213,7 +281,7 @@ fn tcp(text: &str) -> Result<Endpoint, &'static str> {
             None => (text, None),
         }
     };
-    if host.is_empty() || host.contains(|symbol: char| symbol.is_whitespace() || "/?#".contains(symbol)) {
+    if host.is_empty() || host.contains(|symbol: char| symbol.is_whitespace() || "/?#&=@".contains(symbol)) {
         return Err("the host is missing; the form is host:port");
     }
     let port = match port {
@@ -224,8 +292,7 @@ fn tcp(text: &str) -> Result<Endpoint, &'static str> {
 }
 
 fn percent_decoded(text: &str) -> Result<String, &'static str> {
-    const PROBLEM: &str =
-        "a % in credentials must be followed by two hexadecimal digits, and the result must be UTF-8";
+    const PROBLEM: &str = "a % must start an escape of UTF-8, such as %40; write the sign itself as %25";
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
@@ -242,12 +309,12 @@ fn percent_decoded(text: &str) -> Result<String, &'static str> {
     String::from_utf8(bytes).map_err(|_| PROBLEM)
 }
 
-/// The part of an address that may appear in an error.
+/// The part of an invalid address that may appear in an error. A mistake can move a password to any place.
 fn without_credentials(text: &str) -> String {
-    let Some((before, host)) = text.rsplit_once('@') else { return text.to_owned() };
-    match before.split_once("://") {
-        Some((scheme, _)) => format!("{scheme}://…@{host}"),
-        None => format!("…@{host}"),
+    match text.split_once("://").filter(|(scheme, _)| scheme.chars().all(char::is_alphabetic)) {
+        Some((scheme, rest)) if rest.contains([':', '@', '?', '=']) => format!("{scheme}://…"),
+        None if text.contains(['@', '?', '=']) => "…".to_owned(),
+        _ => text.to_owned(),
     }
 }
 
@@ -288,6 +355,30 @@ mod tests {
     }
 
     #[test]
+    fn parameters_mean_the_same_as_in_ioredis() {
+        assert_eq!(address("rediss://broker/3").database, Some(3));
+        for (text, same) in [
+            ("redis://broker:1?db=3&username=ann&password=a@b+%25", "redis://ann:a%40b%20%25@broker:1/3"),
+            ("redis://:a@broker/3?db=4&password=b", "redis://:a@broker/3"),
+            ("redis://broker/?password=", "broker"),
+        ] {
+            assert_eq!(address(text), address(same));
+        }
+    }
+
+    #[test]
+    fn a_comma_in_a_password_does_not_split_a_list() {
+        let texts = ["a:1", "redis://:x,y@z,@b", "c", "redis://d?password=x,y", "unix:///e", "f"];
+        assert_eq!(Address::split(&texts.join(", ")), texts);
+    }
+
+    #[test]
+    fn a_list_has_one_database() {
+        assert_eq!(Address::list("a,redis://b/3"), Ok(vec![address("redis://a/3"), address("redis://b/3")]));
+        assert!(Address::list("redis://a/2,redis://b/3").is_err());
+    }
+
+    #[test]
     fn invalid_addresses_are_rejected_without_printing_the_password() {
         for text in [
             "",
@@ -308,7 +399,13 @@ mod tests {
             "redis://secret@broker",
             "redis://:secret%4@broker",
             "redis://:secret@broker/x",
-            "redis://:secret@broker?db=1",
+            "redis://:secret@broker?db=x",
+            "redis://ann:secret",
+            "redis://broker:x?password=a@secret",
+            "redis://broker?password=a&secret",
+            "redis://broker&password=secret",
+            "unix:///socket?password=secret",
+            "password=secret",
         ] {
             let error = Address::from_str(text).expect_err(text).to_string();
             assert!(!error.contains("secret"), "{error}");

@@ -62,11 +62,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// One of them is not a valid address.
+    /// One of them is not a valid address, or they name different databases.
     pub fn new(addresses: &str) -> Result<Self, AddressError> {
-        let addresses: Result<Vec<Address>, AddressError> =
-            addresses.split(',').map(|one| one.trim().parse()).collect();
-        Ok(Self::with(addresses?, Arc::new(Network::default()), ClientSettings::default()))
+        Ok(Self::with(Address::list(addresses)?, Arc::new(Network::default()), ClientSettings::default()))
     }
 
     /// A client with these settings, and with streams from `transport`. Without addresses, every request

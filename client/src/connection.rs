@@ -48,6 +48,9 @@ const NOT_REQUESTS: [&str; 19] = [
     "select",
 ];
 
+/// These work without the database of the address: a user of pub/sub may have no permission for SELECT.
+const WITHOUT_DATABASE: [&str; 6] = ["publish", "spublish", "pubsub", "ping", "info", "role"];
+
 /// Checks whether the command can be sent as a request.
 pub(crate) fn check_request<A: AsRef<[u8]>>(args: &[A]) -> Result<(), RequestError> {
     let verb = args.first().ok_or(RequestError::Empty)?.as_ref();
@@ -76,6 +79,8 @@ pub(crate) struct Shared {
     pub(crate) endpoint: Endpoint,
     pub(crate) protocol: Protocol,
     pub(crate) settings: ConnectionSettings,
+    /// Why the database of the address is not selected.
+    select_error: Option<String>,
     /// Set once, when the connection is lost.
     pub(crate) lost: OnceLock<ConnectionLost>,
 }
@@ -127,14 +132,15 @@ impl Connection {
             let mut socket = opened.map_err(|error| ConnectError::of_opening(endpoint.clone(), error))?;
             let mut input = BytesMut::new();
             let protocol = handshake::greet(&mut socket, &mut input, address).await?;
-            Ok((socket, input, protocol))
+            let select_error = handshake::select(&mut socket, &mut input, address).await?;
+            Ok((socket, input, protocol, select_error))
         };
         let after = settings.connect_time_max;
-        let (socket, input, protocol) = match time::timeout(after, opening).await {
+        let (socket, input, protocol, select_error) = match time::timeout(after, opening).await {
             Ok(opened) => opened?,
             Err(_) => return Err(ConnectError::TimedOut { endpoint, after }),
         };
-        let shared = Arc::new(Shared { endpoint, protocol, settings, lost: OnceLock::new() });
+        let shared = Arc::new(Shared { endpoint, protocol, settings, select_error, lost: OnceLock::new() });
         let (orders, taken) = mpsc::channel(ORDERS_MAX);
         let driver = Driver::new(socket, input, Arc::clone(&shared), taken);
         Ok((Self { orders, shared }, driver))
@@ -182,8 +188,8 @@ impl Connection {
     ///
     /// # Errors
     ///
-    /// Nothing was sent: the command is [not a request](RequestError::NotARequest), or the connection is
-    /// already [lost](RequestError::Lost).
+    /// Nothing was sent: the command is [not a request](RequestError::NotARequest), the server has
+    /// [refused](RequestError::Refused) its database, or the connection is already [lost](RequestError::Lost).
     pub async fn send<A: AsRef<[u8]>>(
         &self,
         args: impl IntoIterator<Item = A>,
@@ -200,6 +206,11 @@ impl Connection {
         args: &[A],
         publication: Option<Publication>,
     ) -> Result<Reply, RequestError> {
+        if let (Some(reply), Some(verb)) = (&self.shared.select_error, args.first())
+            && !WITHOUT_DATABASE.iter().any(|known| verb.as_ref().eq_ignore_ascii_case(known.as_bytes()))
+        {
+            return Err(RequestError::Refused { endpoint: self.endpoint().clone(), reply: reply.clone() });
+        }
         let (reply, value) = oneshot::channel();
         self.order(Order::Request { bytes: encode(args), reply, publication }).await?;
         Ok(Reply { value, shared: Arc::clone(&self.shared) })

@@ -199,11 +199,8 @@ impl Dialer {
                 Ok(Ok(endpoints)) if endpoints.is_empty() => {
                     unresolved = nowhere(io::Error::other("the name has no address"));
                 }
-                Ok(Ok(endpoints)) => candidates.extend(
-                    endpoints
-                        .into_iter()
-                        .map(|endpoint| Address { endpoint, credentials: address.credentials.clone() }),
-                ),
+                Ok(Ok(endpoints)) => candidates
+                    .extend(endpoints.into_iter().map(|endpoint| Address { endpoint, ..address.clone() })),
                 Ok(Err(error)) => unresolved = nowhere(error),
                 Err(_) => unresolved = nowhere(io::ErrorKind::TimedOut.into()),
             }

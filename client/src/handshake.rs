@@ -24,6 +24,23 @@ pub(crate) async fn greet(
     Ok(Protocol::Resp2)
 }
 
+/// Selects the database of the address. Returns the reason if the server does not allow that.
+pub(crate) async fn select(
+    socket: &mut Socket,
+    input: &mut BytesMut,
+    address: &Address,
+) -> Result<Option<String>, ConnectError> {
+    let Some(database @ 1..) = address.database else { return Ok(None) };
+    let mut greeting = Greeting { socket, input, address };
+    match greeting.ask(&["select", &database.to_string()]).await? {
+        Value::Error(reply) if reply.starts_with("ERR") || reply.starts_with("NOPERM") => {
+            Ok(Some(format!("{reply} (for SELECT {database}; allow it, or change the address)")))
+        }
+        Value::Error(reply) => Err(greeting.refusal(reply)),
+        _ => Ok(None),
+    }
+}
+
 struct Greeting<'a> {
     socket: &'a mut Socket,
     input: &'a mut BytesMut,

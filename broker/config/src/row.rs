@@ -114,6 +114,7 @@ impl Row {
     pub fn show(&self, settings: &Settings) -> String {
         let text = self.kind.show(&self.get(settings));
         match text.rsplit_once('@') {
+            _ if !self.is_of_node() && text.contains("password=") => "…".to_owned(),
             Some((_, host)) if !self.is_of_node() => format!("…@{host}"),
             _ => text,
         }

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use carillon_client::Address;
 use carillon_client_options::{LoginSettings, TrustSettings};
 use carillon_config::{Given, Kind, Value};
 use clap::Args;
@@ -31,13 +32,12 @@ pub struct BenchSettings {
         long,
         env = "CARILLON_SERVER",
         hide_env_values = true,
-        value_delimiter = ',',
         default_value = "127.0.0.1:6379",
         value_name = "ADDR"
     )]
     pub server: Vec<String>,
     /// Servers to compare with. Each round runs both, in alternating order.
-    #[arg(long, value_delimiter = ',', value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR")]
     pub against: Vec<String>,
     /// `--server` and `--against` are Redis Sentinels: ask them for the primary with this name, also at each
     /// reconnect.
@@ -145,7 +145,7 @@ impl BenchSettings {
                 self.channels_per_subscriber, self.channels
             )));
         }
-        let mut servers = self.server.iter().chain(&self.against);
+        let mut servers = self.server.iter().chain(&self.against).flat_map(|list| Address::split(list));
         if (self.patterns || self.shard_channels) && servers.any(|server| server.starts_with(NATS)) {
             let text = "--patterns and --shard-channels do not work with nats:// servers";
             return Err(BenchError::Usage(text.to_owned()));

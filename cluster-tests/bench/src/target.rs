@@ -54,11 +54,13 @@ impl Target {
             pids: pids.to_vec(),
             sentinels: None,
         };
-        let mut servers = servers.to_vec();
+        let mut servers: Vec<_> =
+            servers.iter().flat_map(|list| Address::split(list)).map(str::to_owned).collect();
         if let Some(name) = sentinel.as_deref() {
             let sentinels = Sentinels { addresses: sentinels(&servers)?, name: name.to_owned() };
             let primary = sentinels.primary().ok_or_else(|| {
-                BenchError::Failed(format!("no Sentinel at {} knows the primary '{name}'", servers.join(",")))
+                let asked: Vec<_> = sentinels.addresses.iter().map(ToString::to_string).collect();
+                BenchError::Failed(format!("no Sentinel at {} knows the primary '{name}'", asked.join(",")))
             })?;
             servers = vec![primary.to_string()];
             target.sentinels = Some(sentinels);
@@ -118,7 +120,7 @@ fn sentinels(servers: &[String]) -> Result<Vec<SocketAddr>, BenchError> {
         let address: Address = server.parse().map_err(ClientOptionsError::from)?;
         let (resolved, _) = resolve(&address.endpoint)?;
         let is_plain = !matches!(address.endpoint, Endpoint::Tls { .. });
-        let no_socket = || BenchError::Usage(format!("{server}: use HOST:PORT for a Sentinel, without TLS"));
+        let no_socket = || BenchError::Usage(format!("{address}: use HOST:PORT for a Sentinel, without TLS"));
         resolved.as_socket().filter(|_| is_plain).ok_or_else(no_socket)
     };
     servers.iter().map(address).collect()

@@ -80,6 +80,20 @@ async fn a_wrong_password_fails_immediately() {
     }
 }
 
+#[tokio::test]
+async fn keys_are_in_the_database_of_the_url_or_refused() {
+    let server = Server::carillon(&[]);
+    let [first, third, missing] =
+        [0, 3, 99].map(|number| client(&format!("redis://{}/{number}", server.addr), |_| ()));
+    let count = third.request(["incr", "count"]).await.expect("may");
+    assert_eq!(first.request(["incr", "count"]).await.expect("may"), count, "each has its own key");
+    let error = missing.request(["incr", "count"]).await.expect_err("has no database");
+    assert!(error.to_string().contains("SELECT 99"), "{error}");
+    let mut subscription = missing.subscribe(["news"]).await.expect("needs no database");
+    missing.publish("news", "hello").await.expect("needs no database");
+    assert_eq!(message(&mut subscription).await, "hello");
+}
+
 /// Permitted subscriptions succeed, even if others in the same command are refused. They can still resume: they once lost their message numbers.
 #[tokio::test]
 async fn only_the_forbidden_channel_is_refused() {

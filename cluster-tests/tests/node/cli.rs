@@ -285,6 +285,9 @@ fn wrong_usage_exits_with_64() {
         &["pub", "a", "b", "c"],
         &["pub", "--lines", "a", "b"],
         &["pub", "--server", "redis://:secret@", "a", "b"],
+        &["pub", "--server", "redis://:secret,secret@", "a", "b"],
+        &["bench", "--server", "redis://:secret,secret@"],
+        &["bridge", "--from", "redis://:secret,secret@", "--to", ""],
         &["pub", "--username", "ann", "a", "b"],
     ] {
         let ended = run(args, &[], b"");

@@ -72,7 +72,7 @@ pub async fn bridge(args: BridgeArgs) -> Result<(), CliError> {
 }
 
 fn servers(flag: &str, text: &str) -> Result<Vec<Address>, CliError> {
-    let addresses: Result<Vec<Address>, _> = text.split(',').map(|one| one.trim().parse()).collect();
+    let addresses: Result<Vec<Address>, _> = Address::split(text).into_iter().map(str::parse).collect();
     addresses.map_err(|error| CliError::Usage(format!("{flag}: {error}")))
 }
 

@@ -119,7 +119,7 @@ impl From<ClientError> for CliError {
 
 impl ServerSettings {
     fn addresses(&self) -> Result<Vec<Address>, CliError> {
-        self.server.split(',').map(|server| Ok(self.login.address(server.trim())?)).collect()
+        Address::split(&self.server).into_iter().map(|server| Ok(self.login.address(server)?)).collect()
     }
 
     /// Connects to the first reachable server.

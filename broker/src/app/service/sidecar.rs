@@ -60,14 +60,24 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
 fn sidecar_settings(settings: &Settings) -> Result<SidecarSettings, String> {
     let address =
         |flag, text: &str| text.trim().parse::<Address>().map_err(|error| format!("{flag}: {error}"));
-    let node = |text: &String| match address("--to", text)? {
-        Address { endpoint, credentials: None, .. } => Ok(endpoint),
+    let node = |text: &str| match address("--to", text)? {
+        Address { endpoint, credentials: None, database, .. } => {
+            if let Some(database @ 1..) = database {
+                tracing::warn!(
+                    database,
+                    "the database in --to has no effect; put it into the application's URL"
+                );
+            }
+            Ok(endpoint)
+        }
         node => Err(format!("--to {node} has a password; remove it: the nodes check the application's own")),
     };
     if settings.to.is_empty() {
         return Err("--to is missing; name the nodes, as in --to carillon:6379".to_owned());
     }
-    let to: Vec<_> = settings.to.iter().map(node).collect::<Result<_, _>>()?;
+    // The settings split a list at every comma, also in a password.
+    let to: Vec<_> =
+        Address::split(&settings.to.join(",")).into_iter().map(node).collect::<Result<_, _>>()?;
     let keys_at = settings.keys_at.as_ref().map(|text| address("--keys-at", text)).transpose()?;
     let tls = match (&settings.ca_file, &settings.cert_file, &settings.key_file) {
         (None, None, None) => None,
@@ -83,21 +93,18 @@ fn sidecar_settings(settings: &Settings) -> Result<SidecarSettings, String> {
     }
     Ok(SidecarSettings {
         to,
+        keys_database: keys_at
+            .as_ref()
+            .and_then(|redis| redis.database)
+            .filter(|number| *number != 0)
+            .map(|number| number.to_string()),
         keys_at,
-        keys_database: settings.keys_at.as_deref().and_then(database),
         network: tls.map_or_else(Network::default, Network::with_tls),
         patience: Duration::from_secs(settings.patience_s),
         unread_time_max: (settings.outbox_soft_s > 0).then(|| Duration::from_secs(settings.outbox_soft_s)),
         argument_bytes_max: settings.payload_bytes_max as usize,
         clients_bytes_max: carillon_server::clients_bytes_max(settings.clients_bytes_max) as usize,
     })
-}
-
-/// The number with which a valid URL ends.
-fn database(url: &str) -> Option<String> {
-    let (_, rest) = url.trim().strip_prefix("redis")?.split_once("://")?;
-    let (_, number) = rest.rsplit('@').next()?.split_once('/')?;
-    (!matches!(number, "" | "0")).then(|| number.to_owned())
 }
 
 /// The possible number of clients. Each has a socket of its own and one at a node, and up to two at the Redis.

@@ -100,6 +100,7 @@ fn wrong_settings_are_explained_without_their_passwords() {
     for (variables, words) in [
         (&[][..], "--to is missing"),
         (&[("CARILLON_TO", "redis://:secret@localhost")], "has a password"),
+        (&[("CARILLON_TO", "redis://:secret,secret@localhost")], "has a password"),
         (&[("CARILLON_TO", &to), ("CARILLON_KEYS_AT", "http://:secret@localhost")], "--keys-at"),
         (&[("CARILLON_TO", &to), ("CARILLON_ADMIN_ADDR", "0.0.0.0:0")], "beyond loopback"),
         (
