@@ -1,7 +1,8 @@
 // Makes a client of Socket.IO close its connection and reconnect.
 //
 // If the server closed it, the client's events on the way would be lost. After `socket.disconnect()`, the client would not reconnect, and on
-// a WebSocket it ignores the packet `close`. But at the packet `error` it closes at once, and keeps later events for its next connection.
+// a WebSocket it ignores the packet `close`. But it closes at once at a packet that it cannot read, and keeps later events for its next
+// connection. The type `error` is such a packet: it has no code in the protocol.
 
 import type { EventEmitter } from 'node:events';
 import { resultWithin } from './deadline.js';
@@ -23,6 +24,7 @@ interface Closable extends EventEmitter {
 export interface EngineSocket extends Closable {
   write(data: unknown, ...rest: unknown[]): unknown;
   sendPacket(type: string): void;
+  close(discard?: boolean): void;
 }
 
 /** The used part of Engine.IO's `Transport`. */
@@ -34,29 +36,38 @@ export interface Transport extends Closable {
 export function dismiss(socket: EngineSocket): Promise<void> {
   const write = socket.write.bind(socket);
   socket.write = (data, ...rest) => (isAck(data) ? write(data, ...rest) : socket);
-  return askToClose(socket, (type) => socket.sendPacket(type));
+  // An orderly close would wait 30 seconds for another poll.
+  return askToClose(
+    socket,
+    (type) => socket.sendPacket(type),
+    () => socket.close(true),
+  );
 }
 
 /** For a WebSocket whose session is at another server. */
 export function dismissRelayed(transport: Transport): Promise<void> {
   const send = transport.send.bind(transport);
   transport.send = (packets) => send(packets.filter(({ data }) => isAck(data)));
-  return askToClose(transport, (type) => send([{ type }]));
+  return askToClose(
+    transport,
+    (type) => send([{ type }]),
+    () => transport.close(),
+  );
 }
 
 /**
  * The caller has stopped the events, and the ping waits for the last one. If the client read an event together with the error, it would
  * get that event twice: from its own buffer, and from the recovery.
  */
-async function askToClose(connection: Closable, send: (type: string) => void): Promise<void> {
+async function askToClose(connection: Closable, send: (type: string) => void, abort: () => void): Promise<void> {
   if (connection.readyState !== 'open') return;
   const closed = new Promise((resolve) => connection.once('close', resolve));
   const answered = new Promise((resolve) => connection.on('packet', ({ type }: Packet) => type === 'pong' && resolve(type)));
   send('ping');
-  await resultWithin(ANSWER_MS_MAX, Promise.race([answered, closed]));
+  if ((await resultWithin(ANSWER_MS_MAX, Promise.race([answered, closed]))) !== 'pong') return connection.close();
   if (connection.readyState === 'open') send('error');
   await resultWithin(ANSWER_MS_MAX, closed);
-  connection.close();
+  abort();
 }
 
 /** Recovery does not repeat acknowledgements, so they pass as long as possible. 3 is their type in Socket.IO's default encoding. */
