@@ -76,7 +76,7 @@ export abstract class Client extends EventEmitter {
     return this.#connection?.server;
   }
 
-  /** @internal For the adapter, as are the events `copy` and `position`. */
+  /** @internal For the adapter, as are the events `copy` and `view`. */
   get position(): Position {
     return this.subscriptions.position;
   }
@@ -113,8 +113,8 @@ export abstract class Client extends EventEmitter {
     } while (cursor !== '0');
   }
 
-  /** Subscribes after all earlier commands. `settled` is called once: when a server has confirmed all names or rejected one. */
-  protected subscribeTo(kind: Kind, names: readonly Word[], settled: Settled): void {
+  /** @internal Subscribes after all earlier commands. `settled` is called once: when a server has confirmed all names or rejected one. */
+  subscribeTo(kind: Kind, names: readonly Word[], settled: Settled): void {
     this.requests.inOrder(() => this.subscriptions.add(kind, names, settled));
   }
 
@@ -235,7 +235,7 @@ export abstract class Client extends EventEmitter {
       },
       duplicate: () => (this.stats.duplicates += 1),
       copy: (channel, payload) => this.#notify('copy', channel, payload),
-      positioned: () => this.#notify('position'),
+      viewChanged: () => this.#notify('view'),
       gap: (gap: Gap) => {
         this.stats.gaps += 1;
         this.#notify('gap', gap);

@@ -11,6 +11,8 @@ export class Position {
   #epoch = 0;
   /** The number of the last message of each origin. */
   #last = new Map<string, number>();
+  /** Since the last position from a server. */
+  #hasNewOrigin = false;
 
   /** The origin of the message that is being delivered. */
   origin = '';
@@ -29,21 +31,25 @@ export class Position {
     const last = this.#last.get(name);
     if (last !== undefined && number <= last) return false;
     if (last === undefined && this.#last.size === ORIGINS_MAX) throw tooMany('messages');
+    if (last === undefined) this.#hasNewOrigin = true;
     this.#last.set(name, number);
     this.origin = name;
     return true;
   }
 
-  /** Adopts a position from a server. Origins that it does not contain have ended. */
-  take(epoch: number, seen: Reply[]): void {
+  /** Adopts a position from a server. Origins that it does not contain have ended. Returns whether more than numbers has changed. */
+  take(epoch: number, seen: Reply[]): boolean {
     if (seen.length > 2 * ORIGINS_MAX) throw tooMany('a position');
     const before = this.#last;
+    const isNew = epoch !== this.#epoch || this.#hasNewOrigin;
+    this.#hasNewOrigin = false;
     this.#epoch = epoch;
     this.#last = new Map();
     for (let index = 0; index < seen.length; index += 2) {
       const origin = nameOf(bytesOf(seen[index]));
       this.#last.set(origin, Math.max(numberOf(seen[index + 1]), before.get(origin) ?? 0));
     }
+    return isNew || this.#last.size !== before.size || [...this.#last.keys()].some((origin) => !before.has(origin));
   }
 
   /** Whether the client can resume. */

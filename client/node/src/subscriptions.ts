@@ -55,8 +55,8 @@ export interface Subscriber {
   duplicate(): void;
   /** A duplicate that its publisher has sent again. It has its own place in the position. */
   copy(channel: Buffer, payload: Buffer): void;
-  /** The server has sent its position. */
-  positioned(): void;
+  /** The server has sent a position with another view or other origins. */
+  viewChanged(): void;
   /** Messages may be missing before this point. */
   gap(gap: Gap): void;
   /** All messages that were missed during a disconnect have arrived. */
@@ -464,8 +464,7 @@ export class Subscriptions {
         if (!this.#missed.hasMoreGaps) this.#reportGap('forgotten');
         break;
       case 'carillon-position':
-        this.#position.take(numberOf(items[1]), listOf(items[2]));
-        this.#subscriber.positioned();
+        if (this.#position.take(numberOf(items[1]), listOf(items[2]))) this.#subscriber.viewChanged();
         if (this.#isResuming && this.#missed) {
           if (this.#missed.hasMoreGaps) this.#reportGap('forgotten');
           else if (!this.#missed.isReported) this.#subscriber.resumed();

@@ -7,7 +7,7 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { createAdapter } from '../dist/adapter.js';
 import { LoneRedis } from './judge/lone-redis.mjs';
 import { Proxy } from './lib/proxy.mjs';
-import { Application, leave, returnTo } from './pods/application.mjs';
+import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
 import { LocalServer } from './pods/local-server.mjs';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
 import { until } from './pods/until.mjs';
@@ -15,12 +15,6 @@ import { until } from './pods/until.mjs';
 let broker;
 before(async () => (broker = await Broker.start()));
 after(() => broker?.stop());
-
-/** Sends an event to everybody, and waits until these users have it. */
-async function tell(server, text, ...users) {
-  server.io.emit('news', text);
-  await until(`'${text}' arrives`, () => users.every(({ news }) => news.includes(text)));
-}
 
 // These tests mostly wait for the adapter's timers.
 describe('dynamic servers', { concurrency: 3 }, () => {
@@ -140,10 +134,14 @@ describe('dynamic servers', { concurrency: 3 }, () => {
     const server = application.servers.find((one) => !keepers.includes(one));
     const user = await server.connect('a');
     await tell(server, 'first', user);
+    const complete = await server.connect('b');
+    await hang(user);
+    await tell(server, 'lost', complete);
+    await server.carillon.pub.ping();
     await Promise.all(keepers.map((keeper) => application.kill(keeper)));
     await application.keepers();
-    await leave(user);
-    assert.equal(await returnTo(server, user), false);
+    await leave(complete);
+    assert.deepEqual([await returnTo(server, user), await returnTo(server, complete)], [false, true]);
 
     for (const offset of ['^', '^AAAAAAAA.0.0', `~a.${'z'.repeat(500)}`]) {
       await leave(user);
@@ -156,33 +154,20 @@ describe('dynamic servers', { concurrency: 3 }, () => {
     const application = await Application.start(t, broker.url, 2);
     const [first, second] = application.servers;
     const user = await first.connect('a');
-    const old = await application.add('static');
+    const other = await application.add('static');
     for (const { io } of application.servers) await until('all know each other', async () => (await io.sockets.adapter.serverCount()) === 3);
     await tell(second, 'first', user);
     await leave(user);
     second.io.to('a').emit('news', 'away');
-    assert.ok(await returnTo(old, user));
+    assert.ok(await returnTo(other, user));
     await tell(second, 'there', user);
-    await application.close(old);
+    await application.close(other);
     await leave(user);
     await application.routes();
     second.io.to('a').emit('news', 'away again');
     assert.ok(await returnTo(first, user));
     await tell(second, 'last', user);
     assert.deepEqual(user.news, ['first', 'away', 'there', 'away again', 'last']);
-  });
-
-  test('static servers provide the events from before the first keeper', async (t) => {
-    const application = new Application(t, broker.url);
-    const old = await application.add('static');
-    const user = await old.connect('a');
-    await tell(old, 'first', user);
-    await leave(user);
-    old.io.to('a').emit('news', 'away');
-    await old.carillon.pub.ping();
-    await Promise.all([application.add(), application.add()]);
-    assert.ok(await returnTo((await application.keepers())[0], user));
-    assert.deepEqual(user.news, ['first', 'away']);
   });
 
   test('an unknown mode and recovery at Redis are errors', async (t) => {

@@ -1,204 +1,223 @@
-// Unit tests of the adapter.
+// Recovery in situations that the random programs of model.test.mjs do not create.
 
 import assert from 'node:assert/strict';
-import { EventEmitter } from 'node:events';
-import { test } from 'node:test';
-import { eventually } from '../../../cluster-tests/compat/lib/wait.mjs';
-import { decodeFrame, encodeFrame } from '../dist/adapter/frames.js';
-import { Peers } from '../dist/adapter/peers.js';
-import { RecentEvents, placeOfText, textOfPlace } from '../dist/adapter/recent.js';
-import { Recovery } from '../dist/adapter/recovery.js';
-import { Sessions } from '../dist/adapter/sessions.js';
-import { Wire } from '../dist/adapter/wire.js';
-import { createAdapter } from '../dist/adapter.js';
-import { Publications } from '../dist/publications.js';
+import { once } from 'node:events';
+import { after, before, describe, test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
+import { io as connectUser } from 'socket.io-client';
+import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { synchronize } from '../dist/adapter.js';
+import { connect, drain } from '../dist/index.js';
+import { Proxy } from './lib/proxy.mjs';
+import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
+import { until } from './pods/until.mjs';
 
-const place = (last) => new Map(Object.entries(last));
-const event = (server, number, { at = 0, rooms = [], except = [] } = {}) => ({ server, number, rooms, except, data: [`${server}${number}`], at });
+let broker;
+before(async () => (broker = await Broker.start()));
+after(() => broker?.stop());
 
-test('messages with nested binary data are decoded unchanged', () => {
-  const message = { text: 'ä', list: [1, null, { deep: Buffer.from([0, 255]) }], view: new Uint8Array([1, 2]), empty: Buffer.alloc(0) };
-  const { list, view, empty, text } = decodeFrame(encodeFrame(message));
-  assert.deepEqual([text, list, [...view], empty.length], ['ä', [1, null, { deep: Buffer.from([0, 255]) }], [1, 2], 0]);
-  assert.deepEqual(decodeFrame(encodeFrame({ a: [{}, ''] })), { a: [{}, ''] });
-  for (const bytes of ['', '{', '\0', '\0\0\0\0\x09x', '\0\0\0\0\x01x']) assert.throws(() => decodeFrame(Buffer.from(bytes, 'latin1')), `${JSON.stringify(bytes)}`);
+for (const mode of ['static', 'dynamic']) {
+  /** Two keepers. The first is connected through a proxy. */
+  async function start(t, recovery = {}, more = {}, { url, port } = broker) {
+    const [application, proxy] = [new Application(t, url, recovery), await Proxy.start(t, port)];
+    const first = await application.add(mode, proxy.address, more);
+    await until('there is a keeper', () => first.role?.isReady);
+    const second = await application.add(mode, url, more);
+    await application.keepers();
+    for (const { io } of [first, second]) await synchronize(io);
+    return { application, proxy, first, second };
+  }
+
+  describe(`${mode} servers`, { concurrency: 3 }, () => {
+    test('a user in a quiet room outlasts a flood and a kill', async (t) => {
+      const { first, second } = await start(t);
+      const [quiet, flooded] = [await first.connect('quiet'), await first.connect('busy')];
+      await tell(first, 'first', quiet, flooded);
+      await hang(flooded);
+      await synchronize(first.io);
+      first.cut();
+      for (let index = 0; index < 60; index += 1) {
+        second.io.to('busy').emit('news', Buffer.alloc(1024 * 1024));
+        await second.carillon.sub.ping();
+        await second.carillon.pub.ping();
+      }
+      await leave(quiet);
+      second.io.to('quiet').emit('news', 'away');
+      assert.deepEqual([await returnTo(second, quiet), await returnTo(second, flooded)], [true, false]);
+      assert.deepEqual(quiet.news, ['first', 'away']);
+    });
+
+    test('a blocked keeper delays neither a recovery nor a takeover', async (t) => {
+      const { proxy, first, second } = await start(t);
+      const [away, hanging] = [await second.connect('a'), await first.connect('a')];
+      await Promise.all([leave(away), hang(hanging), synchronize(first.io)]);
+      proxy.holdReplies();
+      second.io.to('a').emit('news', 'away');
+      assert.deepEqual([await returnTo(second, away), await returnTo(second, hanging)], [true, true]);
+      proxy.heal();
+      await until('the old socket has ended', () => hanging.socket.disconnected);
+      await tell(first, 'last', away, hanging);
+      for (const { news } of [away, hanging]) assert.deepEqual(news, ['away', 'last']);
+    });
+
+    test('a kick at a server without a broker counts when it is back', async (t) => {
+      const { proxy, first, second } = await start(t);
+      const user = await first.connect('a');
+      await Promise.all([hang(user), synchronize(first.io)]);
+      proxy.cut();
+      user.socket.disconnect();
+      assert.ok(await returnTo(second, user));
+      proxy.heal();
+      await until('the user is disconnected', () => user.client.disconnected);
+      assert.equal(await returnTo(second, user), false);
+    });
+
+    test('late events of a server without a broker arrive once', async (t) => {
+      const { proxy, first, second } = await start(t);
+      const user = await first.connect();
+      await tell(first, 0, user);
+      await synchronize(first.io);
+      proxy.cut();
+      for (let number = 1; number < 300; number += 1) first.io.emit('news', number);
+      await tell(first, 300, user);
+      await leave(user);
+      assert.ok(await returnTo(second, user));
+      proxy.heal();
+      await tell(first, 301, user);
+      assert.deepEqual(user.news, [...Array(302).keys()]);
+    });
+
+    test('closing the connection of an absent user ends all its sessions', async (t) => {
+      const { first, second } = await start(t);
+      for (const { io } of [first, second]) await synchronize(io.of('/other'));
+      const user = await first.connect('a');
+      const client = user.client.io.socket('/other');
+      t.after(() => client.close());
+      await once(client, 'connect');
+      await Promise.all([once(user.socket, 'disconnect'), leave(user)]);
+      user.client.close();
+      await synchronize(first.io);
+      second.io.in('a').disconnectSockets(true);
+      await synchronize(second.io);
+      assert.equal(await returnTo(second, { client }), false);
+    });
+
+    test('the sessions of a killed server expire', async (t) => {
+      const { application, first, second } = await start(t, { maxDisconnectionDuration: 200 });
+      const user = await first.connect();
+      await synchronize(first.io);
+      await Promise.all([application.kill(first), leave(user)]);
+      // That takes a second.
+      await until('its death is known', async () => (await second.io.sockets.adapter.serverCount()) === 1);
+      assert.equal(await returnTo(second, user), false);
+    });
+
+    test('one private id at two servers at once ends with one holder', async (t) => {
+      const { first, second } = await start(t);
+      const user = await first.connect('a');
+      await leave(user);
+      const holders = () => [first, second].filter(({ io }) => io.sockets.sockets.has(user.socket.id)).length;
+      for (let round = 0; round < 10; round += 1) {
+        const options = { transports: ['websocket'], forceNew: true, reconnection: false, auth: { pid: user.socket.pid } };
+        const clients = [first, second].map(({ url }) => connectUser(url, options));
+        t.after(() => clients.map((client) => client.close()));
+        await Promise.all(clients.map((client) => Promise.race([once(client, 'connect'), once(client, 'disconnect')])));
+        await until('at most one is left', () => holders() <= 1);
+      }
+      assert.ok(await returnTo(first, user));
+      await until('one is left', () => holders() === 1);
+    });
+
+    test('a middleware that ends late does not harm the next socket', async (t) => {
+      const { first } = await start(t, { skipMiddlewares: false });
+      const [user, waiting] = [await first.connect('a'), []];
+      first.io.use((_socket, next) => waiting.push(next) > 1 && next());
+      await leave(user);
+      user.client.connect();
+      await until('the middleware runs', () => waiting.length === 1);
+      await Promise.all([once(user.client, 'disconnect'), user.client.io.engine.close()]);
+      assert.ok(await returnTo(first, user));
+      waiting[0]();
+      await pause(0);
+      await tell(first, 'last', user);
+    });
+
+    test('a user who is kicked in the handler does not recover', async (t) => {
+      const { first, second } = await start(t);
+      const user = await first.connect();
+      await leave(user);
+      second.io.on('connection', (socket) => socket.disconnect());
+      await returnTo(second, user);
+      await until('the user is disconnected', () => user.client.disconnected);
+      assert.equal(await returnTo(first, user), false);
+    });
+
+    test('a drain waits for the only user of a child namespace', async (t) => {
+      const { first, second } = await start(t, {}, { cleanupEmptyChildNamespaces: true });
+      for (const { io } of [first, second]) io.of(/^\/tenant/);
+      const user = await first.connectTo('/tenant', 'a');
+      user.socket.on('disconnect', () => user.socket.nsp.to('a').emit('news', 'away'));
+      const drained = drain(first.io, { overMs: 0, lingerMs: 0 });
+      await until('the server is closing', async () => (await second.io.sockets.adapter.serverCount()) === 1);
+      assert.ok(await returnTo(second, user));
+      assert.deepEqual(user.news, ['away']);
+      await drained;
+    });
+
+    test('a child namespace is removed after its last session', async (t) => {
+      const { first } = await start(t, { maxDisconnectionDuration: 300 }, { cleanupEmptyChildNamespaces: true });
+      const parent = first.io.of(/^\/short/);
+      await leave(await first.connectTo(`/short-${mode}`, 'a'));
+      await until('it is removed', () => parent.children.size === 0);
+      await until('no subscription is left', async () => (await broker.command('PUBSUB', 'CHANNELS', `*/short-${mode}#*`)).length === 0);
+    });
+
+    test('a restart of the broker doubles no event', async (t) => {
+      const own = await Broker.start();
+      t.after(() => own.stop());
+      const { application, proxy, first, second } = await start(t, {}, {}, own);
+      const user = await second.connect();
+      proxy.holdReplies();
+      await tell(first, 'repeated', user);
+      proxy.cut();
+      await Promise.all([once(second.carillon, 'gap'), own.restart()]);
+      await second.carillon.sub.ping();
+      proxy.heal();
+      await once(first.carillon, 'gap');
+      await tell(first, 'back', user);
+      await second.connect();
+      await synchronize(second.io);
+      await application.keepers();
+      await leave(user);
+      second.io.emit('news', 'away');
+      assert.ok(await returnTo(first, user));
+      await tell(second, 'last', user);
+      assert.deepEqual(user.news, ['repeated', 'back', 'away', 'last']);
+    });
+  });
+}
+
+test('many large replays do not fill the queue of a keeper', async (t) => {
+  const application = new Application(t, broker.url);
+  const add = () => application.add('dynamic', broker.url, { carillon: connect(broker.url, { queueBytesMax: 4 * 1024 * 1024 }) });
+  const [keeper] = [await add(), await add(), await application.keepers()];
+  const [server, users] = [await add(), await Promise.all(Array.from({ length: 30 }, () => keeper.connect()))];
+  await Promise.all([synchronize(server.io), ...users.map(leave)]);
+  keeper.io.emit('news', 'x'.repeat(500_000));
+  await synchronize(keeper.io);
+  assert.ok((await Promise.all(users.map((user) => returnTo(server, user)))).every(Boolean));
+  assert.deepEqual(application.servers.map(({ carillon }) => carillon.stats.queueFull), [0, 0, 0]);
 });
 
-test('an object whose toJSON returns itself is sent', () => {
-  const state = { count: 1, toJSON: () => state };
-  assert.deepEqual(decodeFrame(encodeFrame({ state })), { state: { count: 1 } });
-});
-
-test('places are parsed, and other strings are rejected', () => {
-  const where = place({ a1: 12_345, zz: 0 });
-  assert.deepEqual(placeOfText(textOfPlace(where)), where);
-  for (const text of ['', '~', 'hello', 'a.1', '~a', '~a.1.b', '~a..1', `~a.1${'.a.1'.repeat(3_000)}`]) assert.equal(placeOfText(text), undefined, text);
-});
-
-test('a client gets the later events of all servers for its rooms', () => {
-  const recent = new RecentEvents(1_000);
-  recent.introduce('a', 5);
-  for (const each of [event('a', 6), event('b', 1), event('a', 7, { rooms: ['x'] }), event('a', 8, { except: ['x'] })]) assert.ok(recent.add(each));
-  assert.ok(!recent.add(event('a', 7)), 'a duplicate');
-  assert.deepEqual(recent.since(place({ a: 6 }), ['x'], 0).flat(), ['b1', 'a7']);
-  assert.deepEqual(recent.since(place({ a: 6, b: 1 }), [], 0).flat(), ['a8']);
-  assert.equal(recent.since(place({ a: 4 }), [], 0), undefined, 'a5 is unknown here');
-  assert.ok(recent.hasReached(place({ a: 8 })) && !recent.hasReached(place({ a: 9 })));
-  assert.ok(recent.add(event('a', 11)));
-  assert.equal(recent.since(place({ a: 8 }), [], 0), undefined, 'a9 and a10 were lost');
-  assert.deepEqual(recent.since(place({ a: 10, b: 1 }), [], 0).flat(), ['a11']);
-  // After a broker node died, the others deliver its last messages late.
-  assert.ok(recent.add(event('a', 10)) && !recent.add(event('a', 10)));
-});
-
-test('the events of a server that died earlier are known from others', () => {
-  const recent = new RecentEvents(1_000);
-  assert.equal(recent.since(place({ dead: 9 }), [], 0), undefined);
-  recent.notePlace(place({ dead: 9 }), 0);
-  assert.deepEqual(recent.since(place({ dead: 9 }), [], 0), []);
-  assert.equal(recent.since(place({ dead: 8 }), [], 0), undefined, 'the client lacks an event that no server has');
-});
-
-test('places contain idle servers, and dead ones while clients can recover', () => {
-  const recent = new RecentEvents(1_000);
-  recent.introduce('silent', 7);
-  recent.introduce('dead', 3);
-  recent.end('dead', 0);
-  assert.deepEqual(recent.place(1_000_000), place({ silent: 7 }));
-  assert.deepEqual(recent.place(2_000), place({ silent: 7, dead: 3 }));
-  recent.add(event('silent', 8, { at: 1_000_000 }));
-  assert.deepEqual(recent.since(place({ silent: 7 }), [], 1_000_000).flat(), ['silent8']);
-  assert.equal(recent.since(place({ silent: 7 }), [], 2_000), undefined, 'this client may lack events of the dead server');
-  recent.introduce('dead', 3);
-  assert.deepEqual(recent.place(1_000_000), place({ silent: 8, dead: 3 }), 'it was only disconnected');
-});
-
-test('a client that needs deleted events cannot recover', () => {
-  const recent = new RecentEvents(1_000);
-  for (let number = 1; number <= 100; number += 1) recent.add(event('a', number, { at: number * 20 }));
-  assert.equal(recent.since(place({ a: 10 }), [], 0), undefined);
-  assert.equal(recent.since(place({ a: 90 }), [], 0).length, 10);
-});
-
-test('events before an introduction may still arrive', () => {
-  const recent = new RecentEvents(1_000);
-  recent.introduce('a', 5);
-  recent.introduce('a', 8);
-  assert.deepEqual([5, 7, 7, 9].map((number) => recent.add(event('a', number))), [false, true, false, true]);
-});
-
-test('copies of publishes are recognised at any rate', () => {
-  const publications = new Publications();
-  for (let number = 1; number <= 100_000; number += 1) if (number !== 7) assert.ok(publications.note(1, number));
-  assert.deepEqual([7, 7, 8, 3, 100_000, 100_001].map((number) => publications.note(1, number)), [true, false, false, false, false, true]);
-  for (let number = 1; number <= 200_000; number += 2) assert.ok(publications.note(2, number));
-  assert.deepEqual([199_999, 195_001, 195_002].map((number) => publications.note(2, number)), [false, false, true]);
-});
-
-test('copies of an active publisher are recognised after many other publishers', () => {
-  const publications = new Publications();
-  for (let other = 1; other <= 5_000; other += 1) assert.ok(publications.note(0, other) && publications.note(other, 1));
-  assert.equal(publications.note(0, 1), false);
-});
-
-test('requests wait for a server that is reconnecting to the broker', async (t) => {
-  let isConnected = true;
-  const sent = [];
-  const wire = { send: (message) => sent.push(message), listeners: async () => ({ all: 1 + isConnected, of: () => Number(isConnected) }) };
-  const peers = new Peers(wire, () => {});
-  t.after(() => peers.close());
-  peers.note('other');
-  await peers.present();
-  isConnected = false;
-  const asked = peers.ask(7, {});
-  await peers.present();
-  assert.equal(peers.expected.size, 1, 'it counts as a server');
-  isConnected = true;
-  const answer = { uid: 'other', data: { requestId: sent.at(-1).data.requestId } };
-  peers.take(answer);
-  assert.deepEqual(await asked, [answer]);
-  isConnected = false;
-  assert.deepEqual(await peers.ask(7, {}), [], 'it has died');
-});
-
-test('a recovered client that is disconnected at once does not stay connected for other servers', async (t) => {
-  const nsp = Object.assign(new EventEmitter(), { sockets: new Map() });
-  const adapter = { nsp, sids: new Map() };
-  const sent = [];
-  const wire = { uid: '00000001', send: (message) => sent.push(message) };
-  const recovery = new Recovery(adapter, wire, { present: async () => new Set() }, () => {}, 1_000);
-  t.after(() => recovery.close());
-  recovery.own.persist({ sid: 'id', pid: 'private', rooms: ['id'], data: {} });
-  const event = { packet: { type: 2, data: ['news'] }, opts: { rooms: [], except: [] } };
-  recovery.broadcast(event);
-  assert.ok(await recovery.restore('private', event.packet.data.at(-1)));
-  // The order of Socket.IO: the client joins its room and connects; then the application disconnects it.
-  adapter.sids.set('id', new Set(['id']));
-  recovery.own.note('id');
-  nsp.sockets.set('id', { id: 'id', pid: 'private', rooms: new Set(['id']), packet() {} });
-  nsp.emit('connect', nsp.sockets.get('id'));
-  adapter.sids.delete('id');
-  recovery.own.left('id');
-  nsp.sockets.delete('id');
-  await eventually('the others hear of it', () => sent.some(({ data }) => data.gone?.includes('private')));
-});
-
-test('a client that recovers twice in a row gets no event twice', async (t) => {
-  const adapter = { nsp: new EventEmitter(), sids: new Map() };
-  const recovery = new Recovery(adapter, { uid: '00000001', send: () => true }, { present: async () => new Set() }, () => {}, 60_000);
-  t.after(() => recovery.close());
-  const recover = async (offset) => {
-    recovery.own.persist({ sid: 'id', pid: 'private', rooms: ['id'], data: {} });
-    return (await recovery.restore('private', offset)).missedPackets;
-  };
-  for (const server of ['a', 'b']) recovery.receive({ uid: server, number: 1, data: { packet: { type: 2, data: [server] }, opts: { rooms: [], except: [] } } });
-  // At the client's last server, the event of b came first.
-  const [[missed, offset], ...others] = await recover('~b.1');
-  assert.deepEqual([missed, others], ['a', []]);
-  assert.deepEqual(await recover(offset), []);
-});
-
-test('a change applies before the next event of the same server', () => {
-  const [sockets, received] = [new Map(), []];
-  const namespace = { name: '/', sockets, server: { opts: { connectionStateRecovery: {} }, encoder: { encode: (packet) => [packet.data[0]] } }, on() {} };
-  const sub = { on: () => sub, off: () => sub, subscribe: async () => {}, unsubscribe: async () => {}, report() {} };
-  const create = createAdapter({ pub: { publish() {}, ask: async () => [] }, sub });
-  const adapter = new create(namespace);
-  const opts = (room, flags) => ({ rooms: new Set([room]), except: new Set(), flags });
-  const event = (name) => ({ type: 2, data: [name] });
-  sockets.set('one', { join: (rooms) => adapter.addAll('one', new Set(rooms)), notifyOutgoingListeners() {}, client: { writeToEngine: ([name]) => received.push(name) } });
-  adapter.addAll('one', new Set(['one']));
-  adapter.broadcast(event('volatile'), opts('one', { volatile: true }));
-  adapter.broadcast(event('second'), opts('one'));
-  adapter.addSockets(opts('one'), ['room']);
-  adapter.broadcast(event('third'), opts('room'));
-  assert.deepEqual(received, ['volatile', 'second', 'third']);
-  adapter.close();
-});
-
-test('sessions expire after the end of the connection or of the server', () => {
-  const sessions = new Sessions(1_000);
-  sessions.set('s1', { pid: 'live' });
-  sessions.set('s1', { pid: 'ended' }, 500);
-  assert.equal(sessions.get('ended', 1_400).endedAt, 500);
-  assert.equal(sessions.get('ended', 1_600), undefined);
-  sessions.endAllOf('s1', 2_000);
-  assert.equal(sessions.get('live', 2_900).endedAt, 2_000);
-  sessions.forgetOld(3_100);
-  assert.equal(sessions.of('s1').length, 0);
-});
-
-test('messages that JSON cannot express are reported once', () => {
-  const [sent, reported] = [[], []];
-  const clients = { pub: { publish: (channel) => sent.push(channel) }, sub: { report: ({ message }) => reported.push(message) } };
-  const wire = new Wire(clients, 'one', '/', 'app#/#');
-  const cycle = {};
-  cycle.self = cycle;
-  let deep = [];
-  for (let depth = 0; depth < 100_000; depth += 1) deep = [deep];
-  for (const data of [{ big: 10n }, { cycle }, { deep }]) assert.equal(wire.send({ type: 3, data }), false);
-  assert.ok(wire.send({ type: 3, data: { toJSON: () => 'fine', cycle } }, 'two'));
-  assert.deepEqual([sent, reported.length], [['app#/#two'], 1]);
-  for (const payload of ['x', 'null', '{"uid":1}', '{"uid":"a","type":3,"data":null}']) assert.equal(wire.read(Buffer.from(payload)), undefined);
-  assert.equal(reported.length, 2);
+test('a user returns to a static server while no broker runs', async (t) => {
+  const proxy = await Proxy.start(t, broker.port);
+  const server = await new Application(t, proxy.address).add('static');
+  await until('there is a keeper', () => server.role?.isReady);
+  const user = await server.connect('a');
+  user.socket.data.seen = new Set([1]);
+  proxy.cut();
+  await leave(user);
+  server.io.to('a').emit('news', 'away');
+  assert.ok(await returnTo(server, user));
+  assert.deepEqual([user.news, server.io.sockets.sockets.get(user.client.id).data], [['away'], { seen: new Set([1]) }]);
 });

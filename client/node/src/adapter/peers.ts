@@ -2,8 +2,8 @@
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { MessageType } from 'socket.io-adapter';
-import type { Message, Wire } from './wire.js';
+import { type Message, Type } from './messages.js';
+import type { Wire } from './wire.js';
 
 /** Default timeout of a request, as in Socket.IO's adapters. */
 const ANSWER_MS_MAX = 5_000;
@@ -39,35 +39,44 @@ export class LateError extends Error {
 
 export class Peers {
   readonly #wire: Wire;
-  readonly #forgotten: (uid: string) => void;
+  readonly #forgotten: (uid: string, at: number) => void;
   /** The servers for which requests wait: those of the last check, and those that may just be reconnecting to the broker. */
   expected: ReadonlySet<string> = new Set();
   /** The other servers, each with the time at which it lost its connection to the broker. */
   readonly #known = new Map<string, number | undefined>();
   readonly #requests = new Map<string, Request>();
+  readonly #cleaning: NodeJS.Timeout;
   #checking: Promise<Set<string>> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #isFindingDead = false;
 
-  /** `forgotten` is called for each server that has ended. */
-  constructor(wire: Wire, forgotten: (uid: string) => void) {
+  /** `forgotten` is called for each server that has ended, with the time of that. Its users can recover for `keptMs`. */
+  constructor(wire: Wire, forgotten: (uid: string, at: number) => void, keptMs = Infinity) {
+    const intervalMs = Math.min(Math.max(keptMs / 4, CHECK_MS), GONE_MS);
+    // The client reports a failure.
+    this.#cleaning = setInterval(() => this.#known.size > 0 && this.present().catch(() => {}), intervalMs).unref();
     this.#wire = wire;
     this.#forgotten = forgotten;
   }
 
+  get isAsking(): boolean {
+    return this.#requests.size > 0 || this.#checking !== undefined;
+  }
+
   /** Called for each message of a server. */
   note(uid: string): void {
-    if (!this.#known.has(uid)) this.#known.set(uid, undefined);
+    this.#known.set(uid, undefined);
   }
 
   forget(uid: string): void {
+    const at = this.#known.get(uid) ?? Date.now();
     this.#known.delete(uid);
-    this.#forgotten(uid);
+    this.#forgotten(uid, at);
   }
 
-  /** Asks all others to introduce themselves. */
-  greet(data?: object): void {
-    this.#wire.send({ type: MessageType.INITIAL_HEARTBEAT, data });
+  /** For how long a server has been without a connection to the broker. */
+  absentMs(uid: string): number {
+    return Date.now() - (this.#known.get(uid) ?? Date.now());
   }
 
   /** The servers that are connected to the broker. Concurrent calls share one check. */
@@ -79,8 +88,7 @@ export class Peers {
   async #check(): Promise<Set<string>> {
     for (let attempt = 1; ; attempt += 1) {
       const uids = [...this.#known.keys()];
-      const listeners = await this.#wire.listeners(uids);
-      const present = new Set(uids.filter((uid) => listeners.of(uid) > 0));
+      const { present, areAll } = await this.#wire.look(uids);
       const now = Date.now();
       for (const uid of uids) {
         if (!this.#known.has(uid)) continue; // it has closed meanwhile
@@ -89,12 +97,12 @@ export class Peers {
         else this.#known.set(uid, since);
       }
       // A new server may not have introduced itself yet.
-      if (listeners.all <= 1 + present.size || attempt === GREETINGS_MAX) {
+      if (areAll || attempt === GREETINGS_MAX) {
         const isExpected = (uid: string) => now - (this.#known.get(uid) ?? now) < CHECKS_MAX * CHECK_MS;
         this.expected = new Set(uids.filter((uid) => this.#known.has(uid) && isExpected(uid)));
         return present;
       }
-      this.greet();
+      this.#wire.send({ type: Type.Greeting });
       await pause(GREETING_MS);
     }
   }
@@ -103,7 +111,7 @@ export class Peers {
    * Asks all other servers. Resolves when each one has responded or died. With `isEnough`, one response can be sufficient, so it resolves
    * when that accepts one, and does not wait for servers without a connection to the broker.
    */
-  async ask(type: number, question: object, timeoutMs = ANSWER_MS_MAX, isEnough?: (answer: Answer) => boolean): Promise<Answer[]> {
+  async ask(type: Type, question: object, timeoutMs = ANSWER_MS_MAX, isEnough?: (answer: Answer) => boolean): Promise<Answer[]> {
     const present = await this.present();
     const missing = new Map([...(isEnough ? present : this.expected)].map((uid) => [uid, 0]));
     const [expected, answers] = [missing.size, [] as Answer[]];
@@ -144,7 +152,7 @@ export class Peers {
       if (!expected) return void early.push(answer);
       const { uid, type, data } = answer;
       if (!expected.has(uid)) return;
-      if (type === MessageType.BROADCAST_CLIENT_COUNT) counted(data['clientCount'] as number);
+      if (type === Type.ClientCount) counted(data['clientCount'] as number);
       else answered(data['packet']);
     };
     const died = (uid: string) => {
@@ -160,7 +168,7 @@ export class Peers {
       early.forEach(take);
     };
     this.present().then(begin, () => {}); // the caller's own request fails as well
-    this.#wire.send({ type: MessageType.BROADCAST, data: { ...question, requestId } });
+    this.#wire.send({ type: Type.Event, data: { ...question, requestId } });
   }
 
   /** Passes a response to its request, unless that has ended. */
@@ -171,6 +179,7 @@ export class Peers {
   }
 
   close(): void {
+    clearInterval(this.#cleaning);
     clearInterval(this.#timer);
   }
 

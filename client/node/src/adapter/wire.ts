@@ -1,83 +1,125 @@
 // Messages between the servers of a namespace, over channels of the broker.
 
-import type { Carillon } from '../carillon.js';
+import { randomBytes } from 'node:crypto';
 import { CarillonError, textOf } from '../error.js';
 import { toText } from '../words.js';
-import { decodeFrame, encodeFrame } from './frames.js';
+import { Channels, type Hold, type Receiver, escapePattern } from './channels.js';
+import type { Clients } from './clients.js';
+import { type Content, type Header, type Message, commonChannel, decodeMessage, encodeMessage, isOneWay } from './messages.js';
 
-export type Clients = Pick<Carillon, 'pub' | 'sub'>;
-
-/** A message of another server. */
-export interface Message {
-  uid: string;
-  nsp: string;
-  type: number;
-  /** Set by servers that subscribe only to the rooms of their clients. */
-  dynamic?: true;
-  /** The number of an event that clients can recover. */
-  number?: number;
-  data?: Record<string, unknown>;
-}
+/** Messages are lost in bursts. Those within this time count as one loss. */
+const LOSS_MS = 1_000;
 
 export class Wire {
   readonly clients: Clients;
   /** The id of this server. */
   readonly uid: string;
-  readonly #namespace: string;
   /** All servers subscribe to this channel. Each one also has its own channel, with its uid appended. */
   readonly channel: string;
+  /** The number of this server's last event or command. */
+  number = 0;
+  /** Resolves when the broker has all messages that were sent so far, or the client has given up. */
+  sent: Promise<unknown> = Promise.resolve();
+  /** Called after the client has given up messages. */
+  onLoss = () => {};
+  readonly #channels: Channels;
+  readonly #prefix: string;
+  readonly #header: Header;
   readonly #reported = new Set<string>();
-  readonly #dynamic: true | undefined;
+  #isLosing = false;
   #isClosed = false;
 
-  constructor(clients: Clients, uid: string, namespace: string, channel: string, isDynamic = false) {
-    this.#dynamic = isDynamic || undefined;
+  /** The client reports errors. A message that the broker rejects would be rejected again. */
+  readonly #failed = ({ code }: CarillonError) => {
+    if (code === 'REPLY' || code === 'CLOSED' || this.#isLosing) return;
+    this.#isLosing = true;
+    setTimeout(() => {
+      this.#isLosing = false;
+      if (!this.#isClosed) this.onLoss();
+    }, LOSS_MS).unref();
+  };
+
+  constructor(clients: Clients, prefix: string, namespace: string, isDynamic: boolean) {
     this.clients = clients;
-    this.uid = uid;
-    this.#namespace = namespace;
-    this.channel = channel;
+    this.#channels = Channels.of(clients.sub);
+    this.uid = randomBytes(4).toString('hex') + this.#channels.id;
+    this.channel = commonChannel(prefix, namespace);
+    this.#prefix = prefix;
+    this.#header = { uid: this.uid, nsp: namespace, dynamic: isDynamic || undefined };
   }
 
-  get channels(): [string, string] {
-    return [this.channel, this.channel + this.uid];
-  }
-
-  /** Sends to all servers, or to the channel with a suffix. Returns false if JSON cannot express the message, for instance because of a cycle. */
-  send(message: object, to = ''): boolean {
-    let frame: Buffer;
+  /** Sends to all servers, or to the channel with a suffix. Undefined if JSON cannot express it, for instance because of a cycle. */
+  send(content: Content, to = ''): Message | undefined {
+    let message: Message;
     try {
-      frame = encodeFrame({ ...message, uid: this.uid, nsp: this.#namespace, dynamic: this.#dynamic });
+      message = encodeMessage(content, this.#header);
     } catch (error) {
       this.report('unencodable', `a message cannot be sent to other servers: ${textOf(error)}`);
-      return false;
+      return undefined;
     }
-    // The client reports errors.
-    if (!this.#isClosed) void this.clients.pub.publish(this.channel + to, frame);
-    return true;
+    const { pub } = this.clients;
+    if (!this.#isClosed || (pub.status !== 'end' && isOneWay(content)))
+      this.sent = pub.ask(['PUBLISH', this.channel + to, message.frame]).catch(this.#failed);
+    return message;
   }
 
-  /** Decodes a payload; undefined if it is not a message of another server. */
+  sendNumbered({ type, data }: Content, to = ''): Message | undefined {
+    const message = this.send({ type, number: this.number + 1, data }, to);
+    if (message) this.number += 1;
+    return message;
+  }
+
+  /** Sends to the servers of another namespace, as an emitter. */
+  sendToNamespace(nsp: string, content: Content): void {
+    const { frame } = encodeMessage(content, { uid: this.uid, nsp, dynamic: true, emitter: true });
+    void this.clients.pub.publish(commonChannel(this.#prefix, nsp), frame);
+  }
+
+  /** Subscribes to the channel with a suffix. */
+  listen(suffix: string, receive?: (message: Message) => void): Hold {
+    return this.#channels.hold('channel', this.channel + suffix, receive && this.#reader(receive));
+  }
+
+  /** Subscribes to all channels whose suffix begins like this. */
+  listenToAll(start: string, receive: (message: Message) => void): Hold {
+    return this.#channels.hold('pattern', `${escapePattern(this.channel + start)}*`, this.#reader(receive));
+  }
+
+  #reader(receive: (message: Message) => void): Receiver {
+    return (payload) => {
+      const message = this.read(payload);
+      if (message) receive(message);
+    };
+  }
+
+  /** Undefined if the payload is not a message for this namespace. */
   read(payload: Buffer): Message | undefined {
     try {
-      const message = decodeFrame(payload) as Message;
-      const { uid, type, data = {} } = message;
-      if (typeof uid !== 'string' || typeof type !== 'number' || typeof data !== 'object' || data === null)
-        throw new TypeError('not a message of a Socket.IO server');
+      const message = decodeMessage(payload);
       // The name of one namespace can begin with that of another one, and match its pattern.
-      return message.nsp === this.#namespace ? message : undefined;
+      return message.nsp === this.#header.nsp ? message : undefined;
     } catch (error) {
       this.report('foreign', `another application publishes to ${this.channel} (${textOf(error)}); set another prefix in createAdapter`);
       return undefined;
     }
   }
 
-  /** The number of subscribers to the common channel, and to the channel with each suffix, such as the uid of a server. */
-  async listeners(uids: readonly string[]): Promise<{ all: number; of: (uid: string) => number }> {
-    const reply = toText(await this.clients.pub.ask(['PUBSUB', 'NUMSUB', ...['', ...uids].map((uid) => this.channel + uid)])) as (
-      string | number
-    )[];
-    const counts = new Map(['', ...uids].map((uid, index) => [uid, Number(reply[2 * index + 1])]));
-    return { all: counts.get('')!, of: (uid) => counts.get(uid) ?? 0 };
+  /** The number of subscribers to the common channel, and to the channel with each suffix. */
+  async listeners(suffixes: readonly string[]): Promise<{ all: number; of: (suffix: string) => number }> {
+    const names = ['', ...suffixes];
+    const reply = toText(await this.clients.pub.ask(['PUBSUB', 'NUMSUB', ...names.map((name) => this.channel + name)])) as unknown[];
+    const counts = new Map(names.map((name, index) => [name, Number(reply[2 * index + 1])]));
+    return { all: counts.get('')!, of: (name) => counts.get(name) ?? 0 };
+  }
+
+  /** Which of these other servers are connected to the broker, and whether there are no further ones. */
+  async look(uids: readonly string[]): Promise<{ present: Set<string>; areAll: boolean }> {
+    const listeners = await this.listeners(uids);
+    const present = new Set(uids.filter((uid) => listeners.of(uid) > 0));
+    const { id } = this.#channels;
+    const clients = [this.uid, ...present].map((uid) => uid.slice(-id.length));
+    const areAllHere = clients.filter((client) => client === id).length >= this.#channels.holders(this.channel);
+    return { present, areAll: areAllHere && new Set(clients).size >= listeners.all };
   }
 
   /** Reports a problem, once for each kind. */
@@ -87,7 +129,9 @@ export class Wire {
     this.clients.sub.report(new CarillonError('PROTOCOL', problem));
   }
 
+  /** The application can still emit to a namespace that Socket.IO has removed, for instance that its last user has left. */
   close(): void {
+    this.#header.emitter = true;
     this.#isClosed = true;
   }
 }

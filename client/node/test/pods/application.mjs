@@ -1,9 +1,10 @@
-// Dynamic servers of one application in this process, which end with the test.
+// Servers of one application in this process, which end with the test.
 
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { within } from '../../../../cluster-tests/compat/lib/wait.mjs';
 import { LocalServer } from './local-server.mjs';
-import { until } from './until.mjs';
+import { WAIT_MS_MAX, until } from './until.mjs';
 
 export class Application {
   /** With characters that have a meaning in patterns. */
@@ -27,13 +28,13 @@ export class Application {
   }
 
   /** Starts a server, and records its role and the channels of the events that reach it. */
-  async add(subscriptionMode = 'dynamic', address = this.#address) {
-    const server = await LocalServer.start(address, { prefix: this.prefix, subscriptionMode }, this.#recovery);
+  async add(subscriptionMode = 'dynamic', address = this.#address, { adapter, ...more } = {}) {
+    const server = await LocalServer.start(address, { prefix: this.prefix, subscriptionMode, ...adapter }, this.#recovery, more);
     server.channels = [];
     server.carillon.sub.on('message', (channel, text) => {
       const { uid, data } = text.startsWith('{') ? JSON.parse(text) : {};
       if (data?.packet) server.channels.push(channel.split('#/#')[1]);
-      if (data?.role && uid === server.io.sockets.adapter.uid) server.role = data.role;
+      if ((data?.keeper ?? data?.role) && uid === server.io.sockets.adapter.uid) server.role = data.keeper ?? data.role;
     });
     this.#started.push(server);
     this.servers.push(server);
@@ -76,9 +77,23 @@ export async function leave({ client }) {
   if (client.connected) await Promise.all([once(client, 'disconnect'), client.io.engine.close()]);
 }
 
+/** Breaks a client's connection, so that its server does not notice. */
+export async function hang(user) {
+  const { ws } = user.client.io.engine.transport;
+  Object.assign(ws, { onmessage: null, close() {} });
+  user.hanging.push(ws);
+  await leave(user);
+}
+
+/** Sends an event to everybody, and waits until these users have it. */
+export async function tell(server, text, ...users) {
+  server.io.emit('news', text);
+  await until(`'${text}' arrives`, () => users.every(({ news }) => news.includes(text)));
+}
+
 /** Connects a client again. Returns whether it has recovered its state. */
 export async function returnTo(server, { client }) {
   client.io.uri = server.url;
-  await once(client.connect(), 'connect');
+  await within('the client connects', once(client.connect(), 'connect'), WAIT_MS_MAX);
   return client.recovered;
 }

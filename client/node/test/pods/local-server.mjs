@@ -4,31 +4,37 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Server } from 'socket.io';
 import { io as connectUser } from 'socket.io-client';
-import { createAdapter } from '../../dist/adapter.js';
-import { connect } from '../../dist/index.js';
+import { load } from './builds.mjs';
 
 export class LocalServer {
   errors = [];
   #users = [];
+  #hanging = [];
   #stopped;
 
-  static async start(address, options, connectionStateRecovery) {
+  /** `dist` is the folder of another build. `carillon` is the client of another server. Further options are for Socket.IO. */
+  static async start(address, options, connectionStateRecovery, { dist, carillon, ...more } = {}) {
+    const { connect, createAdapter } = await load(dist);
     const [server, http] = [new LocalServer(), createServer()];
-    server.carillon = connect(address).on('error', ({ message }) => server.errors.push(message));
-    server.io = new Server(http, { adapter: createAdapter(server.carillon, options), serveClient: false, connectionStateRecovery });
+    server.carillon = carillon ?? connect(address).on('error', ({ message }) => server.errors.push(message));
+    server.io = new Server(http, { adapter: createAdapter(server.carillon, options), serveClient: false, connectionStateRecovery, ...more });
     await once(http.listen(0, '127.0.0.1'), 'listening');
     server.url = `http://127.0.0.1:${http.address().port}`;
     return server;
   }
 
   /** Connects a client. Returns both ends, and the first arguments of its events `news`. */
-  async connect(...rooms) {
-    const [client, news] = [connectUser(this.url, { transports: ['websocket'], forceNew: true, reconnection: false }), []];
+  connect(...rooms) {
+    return this.connectTo('/', ...rooms);
+  }
+
+  async connectTo(namespace, ...rooms) {
+    const [client, news] = [connectUser(this.url + namespace, { transports: ['websocket'], forceNew: true, reconnection: false }), []];
     this.#users.push(client.on('news', (value) => news.push(value)));
     await once(client, 'connect');
-    const socket = this.io.sockets.sockets.get(client.id);
+    const socket = this.io.of(namespace).sockets.get(client.id);
     await socket.join(rooms);
-    return { client, socket, news };
+    return { client, socket, news, hanging: this.#hanging };
   }
 
   /** Ends the connections to the broker without a last message, as a kill would. */
@@ -44,6 +50,7 @@ export class LocalServer {
 
   async stop() {
     for (const user of this.#users) user.close();
+    for (const ws of this.#hanging) ws.terminate();
     this.cut();
     await this.close();
   }

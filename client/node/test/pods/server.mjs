@@ -4,17 +4,16 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Server } from 'socket.io';
-import { connect, drain } from '../../dist/index.js';
+import { load } from './builds.mjs';
 
-const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining } = JSON.parse(process.argv[2]);
+const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining, dist } = JSON.parse(process.argv[2]);
+const own = await load(dist);
 let messages = 0;
 
 async function openAdapter() {
   if (adapter === 'carillon') {
-    // ADAPTER names dist/adapter.js of an older version, for the servers that are not dynamic.
-    const { createAdapter } = await import((options?.subscriptionMode !== 'dynamic' && process.env.ADAPTER) || '../../dist/adapter.js');
-    const carillon = connect(address);
-    return { adapter: createAdapter(carillon, options), sub: carillon.sub, close: () => carillon.close() };
+    const carillon = own.connect(address);
+    return { adapter: own.createAdapter(carillon, options), sub: carillon.sub, close: () => carillon.close() };
   }
   const { Redis } = await import('ioredis');
   const pub = new Redis(address);
@@ -68,7 +67,7 @@ const operations = {
 process.on('message', async ({ id, operation, args }) => process.send({ id, result: await operations[operation](args) }));
 process.once('disconnect', () => process.exit(1));
 process.once('SIGTERM', async () => {
-  await Promise.all(all.map(({ io, close }) => (draining ? drain(io, draining) : io.close()).then(close)));
+  await Promise.all(all.map(({ io, close }) => (draining ? own.drain(io, draining) : io.close()).then(close)));
   process.exit(0);
 });
 process.send({ urls: all.map(({ url }) => url) });

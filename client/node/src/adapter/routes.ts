@@ -1,9 +1,11 @@
 // The channels of rooms: those to which this server subscribes, and the one that carries an event.
 
 import type { Adapter, Room, SocketId } from 'socket.io-adapter';
-import { nameOfRoom } from '../room-name.js';
-import type { Wire } from '../wire.js';
+import { type Hold, replyTo } from './channels.js';
 import type { Members } from './members.js';
+import type { Message } from './messages.js';
+import { nameOfRoom, textOfRoom } from './room-name.js';
+import type { Wire } from './wire.js';
 
 /** The channels of rooms begin with this, after the common channel's name. */
 export const ROOMS = 'room#';
@@ -16,29 +18,25 @@ const EXPIRE_MS = 250;
 
 interface Subscription {
   holders: number;
-  /** Until the broker has replied. */
-  pending: Promise<void> | undefined;
+  hold: Hold;
 }
-
-type Receiver = (payload: Buffer) => void;
 
 export class Routes {
   readonly #adapter: Adapter;
   readonly #wire: Wire;
   readonly #members: Members;
-  readonly #receivers: Map<string, Receiver>;
-  readonly #receive: Receiver;
+  readonly #receive: (message: Message) => void;
   readonly #subscriptions = new Map<string, Subscription>();
   /** Channels without holders, and rooms of a recent `socketsJoin`, each with its time. The oldest comes first. */
   readonly #idle = new Map<string, number>();
   readonly #joining = new Map<Room, number>();
   #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
-  constructor(adapter: Adapter, wire: Wire, members: Members, receivers: Map<string, Receiver>, receive: Receiver) {
+  constructor(adapter: Adapter, wire: Wire, members: Members, receive: (message: Message) => void) {
     this.#adapter = adapter;
     this.#wire = wire;
     this.#members = members;
-    this.#receivers = receivers;
     this.#receive = receive;
     adapter.on('join-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.hold(room));
     adapter.on('leave-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.release(room));
@@ -49,7 +47,7 @@ export class Routes {
     const room = rooms[0]!;
     if (rooms.length !== 1 || !this.#members.areAllDynamic || this.#joining.has(room)) return '';
     // The server of another socket is unknown here, and has no subscription for it.
-    return SOCKET_ID.test(room) && !this.#adapter.sids.has(room) ? '' : ROOMS + nameOfRoom(room);
+    return SOCKET_ID.test(textOfRoom(room)) && !this.#adapter.sids.has(room) ? '' : channelOf(room);
   }
 
   /** Called for `socketsJoin`. The next events must reach servers that have not subscribed to these rooms yet. */
@@ -59,43 +57,52 @@ export class Routes {
 
   /** Subscribes to a room until each holder has released it. */
   hold(room: Room): void {
-    const channel = this.#channelOf(room);
+    if (this.#isClosed) return;
+    const channel = channelOf(room);
     (this.#subscriptions.get(channel) ?? this.#subscribe(channel)).holders += 1;
     this.#idle.delete(channel);
   }
 
   release(room: Room): void {
-    const channel = this.#channelOf(room);
+    const channel = channelOf(room);
     const subscription = this.#subscriptions.get(channel);
     if (subscription && --subscription.holders === 0) this.#linger(this.#idle, channel);
   }
 
-  /** Resolves when the broker has replied to the subscriptions of these rooms. */
+  /** The subscription of a room, while the broker has not replied to it. */
+  pending(room: Room): Hold | undefined {
+    const hold = this.#subscriptions.get(channelOf(room))?.hold;
+    return hold?.isPending() ? hold : undefined;
+  }
+
+  /** Resolves when the broker has replied for these rooms. Applications do not expect a join to fail, so it never rejects. */
   async confirmed(rooms: Iterable<Room>): Promise<void> {
-    for (const room of rooms) await this.#subscriptions.get(this.#channelOf(room))?.pending;
+    for (const room of rooms) {
+      const hold = this.pending(room);
+      if (hold) await replyTo(hold);
+    }
   }
 
   close(): void {
+    this.#isClosed = true;
     clearTimeout(this.#timer);
     this.#unsubscribe([...this.#subscriptions.keys()]);
   }
 
-  #channelOf(room: Room): string {
-    return this.#wire.channel + ROOMS + nameOfRoom(room);
-  }
-
   #subscribe(channel: string): Subscription {
-    // The client reports errors. Applications do not expect a join to fail, so a rejection would end the process.
-    const replied = () => (subscription.pending = undefined);
-    const subscription: Subscription = { holders: 0, pending: this.#wire.clients.sub.subscribe(channel).then(replied, replied) };
+    // For recovery, the events of a room begin exactly at the reply.
+    const hold: Hold = this.#wire.listen(channel, (message) => hold.isPending() || this.#receive(message));
+    const subscription = { holders: 0, hold };
     this.#subscriptions.set(channel, subscription);
-    this.#receivers.set(channel, this.#receive);
     return subscription;
   }
 
   #unsubscribe(channels: string[]): void {
-    for (const channel of channels) for (const table of [this.#subscriptions, this.#receivers, this.#idle]) table.delete(channel);
-    if (channels.length > 0) void this.#wire.clients.sub.unsubscribe(channels);
+    for (const channel of channels) {
+      this.#subscriptions.get(channel)?.hold.release();
+      this.#subscriptions.delete(channel);
+      this.#idle.delete(channel);
+    }
   }
 
   #linger(times: Map<string, number>, name: string): void {
@@ -109,6 +116,10 @@ export class Routes {
     for (const room of expired(this.#joining)) this.#joining.delete(room);
     this.#timer = this.#idle.size + this.#joining.size > 0 ? this.#timer?.refresh() : undefined;
   }
+}
+
+function channelOf(room: Room): string {
+  return ROOMS + nameOfRoom(room);
 }
 
 function expired(times: Map<string, number>): string[] {

@@ -1,0 +1,308 @@
+// The adapter of one namespace: it turns the calls of Socket.IO into messages, and messages into calls.
+
+import {
+  Adapter,
+  type BroadcastOptions,
+  ClusterAdapter,
+  type ClusterMessage,
+  type Room,
+  type Session,
+  type SocketId,
+} from 'socket.io-adapter';
+import { type Hold, replyTo } from './channels.js';
+import type { Clients } from './clients.js';
+import { CountWatches } from './count-watches.js';
+import { Counts } from './counts.js';
+import { Members } from './members.js';
+import { type Audience, type Broadcast, type Content, type Message, type Packet, Type, isRecoverable } from './messages.js';
+import { type Answer, LateError, Peers } from './peers.js';
+import type { Budget } from './recovery/budget.js';
+import { fillNumber } from './recovery/old-static.js';
+import { Recovery } from './recovery/recovery.js';
+import type { RedisEmitter } from './redis-emitter.js';
+import { isPortable } from './room-name.js';
+import { Routes } from './routes.js';
+import { type Namespace, isOpen, postponeCleanup } from './socket-io.js';
+import { Wire } from './wire.js';
+
+const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck, Type.Restored]);
+
+export interface Settings {
+  clients: Clients;
+  prefix: string;
+  isDynamic: boolean;
+  isCounted: ((room: Room) => boolean) | undefined;
+  redisEmitter: RedisEmitter | undefined;
+  budget: Budget;
+}
+
+export class CarillonAdapter extends ClusterAdapter {
+  protected override readonly uid: string;
+  /** Only with the option `counts`. */
+  readonly counting: { counts: Counts; watches: CountWatches } | undefined;
+  readonly #wire: Wire;
+  readonly #peers: Peers;
+  readonly #members: Members;
+  /** Only in the dynamic mode. */
+  readonly #routes: Routes | undefined;
+  /** Only with `connectionStateRecovery`. */
+  readonly #recovery: Recovery | undefined;
+  readonly #holds: Hold[];
+  readonly #greeted: Promise<unknown>;
+  readonly #endCleanup: () => void;
+  #closed: Promise<void> | undefined;
+
+  /** The other servers may have considered this one dead. */
+  readonly #greet = () => void this.#wire.send({ type: Type.Greeting, data: this.#introduction() });
+  /** Called at the start, and after messages from or to this server were lost. */
+  readonly #restart = () => {
+    if (this.#closed) return;
+    this.#recovery?.restart();
+    this.#greet();
+  };
+
+  constructor(nsp: Namespace, { clients, prefix, isDynamic, isCounted, redisEmitter, budget }: Settings) {
+    super(nsp);
+    // Socket.IO does not close an adapter that it replaces, which would still count as a server.
+    if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
+    const keptMs = nsp.server.opts.connectionStateRecovery?.maxDisconnectionDuration;
+    const wire = (this.#wire = new Wire(clients, prefix, nsp.name, isDynamic));
+    this.uid = wire.uid;
+    if (isCounted) this.counting = this.#startCounting(isCounted);
+    const peers = (this.#peers = new Peers(wire, (uid, at) => this.#serverEnded(uid, at), keptMs));
+    const receive = (message: Message) => this.#receive(message);
+    // The common channel comes last: its subscribers count as servers.
+    this.#holds = [...(redisEmitter?.listen(wire, nsp.name, receive) ?? []), wire.listen(wire.uid, receive), wire.listen('', receive)];
+    this.#greeted = replyTo(this.#holds.at(-1)!).then((error) => error || this.#restart());
+    clients.sub.on('resumed', this.#greet).on('gap', this.#restart);
+    wire.onLoss = this.#restart;
+
+    const members = (this.#members = new Members(wire, isDynamic));
+    if (isDynamic) this.#routes = new Routes(this, wire, members, (message) => message.uid === this.uid || this.#apply(message));
+    if (keptMs !== undefined) this.#recovery = new Recovery({ adapter: this, wire, peers, members, routes: this.#routes, budget, keptMs });
+    const isBusy = () => peers.isAsking || this.#recovery?.isNeeded === true;
+    this.#endCleanup = postponeCleanup(nsp, isBusy, () => this.#recovery?.checkKeepers());
+  }
+
+  #startCounting(isCounted: (room: Room) => boolean): CarillonAdapter['counting'] {
+    const counts = new Counts(this.#wire, isCounted);
+    this.on('join-room', (room: Room, id: SocketId) => room !== id && counts.change(room, 1));
+    this.on('leave-room', (room: Room, id: SocketId) => room !== id && counts.change(room, -1));
+    return { counts, watches: new CountWatches(counts, this.#wire) };
+  }
+
+  #serverEnded(uid: string, at: number): void {
+    this.#members.forget(uid);
+    this.#recovery?.serverEnded(uid, at);
+  }
+
+  #introduction(): object {
+    return this.#recovery?.introduction() ?? { events: this.#wire.number, keeper: null };
+  }
+
+  override close(): Promise<void> {
+    return (this.#closed ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    this.#endCleanup();
+    this.counting?.watches.close();
+    const handover = this.#recovery?.close(this.#mayOpenElsewhere());
+    // Without a handover, all happens at once: the application may close the client without waiting.
+    if (handover) await handover;
+    this.#members.close();
+    this.#routes?.close();
+    this.#wire.send({ type: Type.Close });
+    this.#peers.close();
+    this.#wire.close();
+    for (const hold of this.#holds) hold.release();
+    this.#wire.clients.sub.off('resumed', this.#greet).off('gap', this.#restart);
+  }
+
+  /** After a drain, the users of a child namespace are on their way to other servers, which create it when the first one arrives. */
+  #mayOpenElsewhere(): boolean {
+    const { sockets, engine } = (this.nsp as Namespace).server;
+    const main = sockets?.adapter;
+    if (main === this || !(main instanceof CarillonAdapter) || !main.#recovery?.hasOthers || !this.#recovery?.isNeeded) return false;
+    return !Object.values(engine?.clients ?? {}).some(isOpen);
+  }
+
+  // Messages of others.
+
+  #receive(message: Message): void {
+    const { uid, type, emitter, data } = message;
+    this.#recovery?.keep(message);
+    if (uid === this.uid) return;
+    if (!emitter) {
+      this.#peers.note(uid);
+      const isFirst = this.#members.note(message);
+      this.#recovery?.observe(message, isFirst);
+    }
+    if (ANSWERS.has(type)) this.#peers.take(message as Answer);
+    else if (type === Type.Greeting) this.#wire.send({ type: Type.Introduction, data: this.#introduction() }, uid);
+    else if (type === Type.Close) this.#peers.forget(uid);
+    else if (type === Type.Fetch && data?.['onlyRooms']) this.#sendRooms(uid, data['requestId']);
+    else this.#apply(message);
+  }
+
+  #apply(message: Message): void {
+    const { type, data } = message;
+    const recoverable = this.#recovery && isRecoverable(message) ? message : undefined;
+    if (recoverable && !this.#recovery!.pass(recoverable)) return;
+    if (type === Type.Join) this.#routes?.expectJoins(data!['rooms'] as Room[]);
+    if (type === Type.Event && data!['requestId'] === undefined) this.#deliver(data as Broadcast, recoverable);
+    else this.onMessage(message as unknown as ClusterMessage);
+  }
+
+  /** Sends an event to the users of this server. */
+  #deliver({ packet, opts: { rooms, except, flags } }: Broadcast, recoverable?: Message): void {
+    if (rooms.length > 0 && !rooms.some((room) => this.rooms.has(room))) return;
+    const opts = { rooms: new Set(rooms), except: new Set(except), flags };
+    Adapter.prototype.broadcast.call(this, this.#recovery?.prepare(packet, opts, recoverable) ?? packet, opts);
+  }
+
+  protected override doPublish(message: object): Promise<string> {
+    this.#wire.send(message as Content);
+    return Promise.resolve('');
+  }
+
+  protected override doPublishResponse(uid: string, response: object): Promise<void> {
+    if (!this.#wire.send(response as Answer, uid)) this.#wire.send(withoutData(response as Answer), uid);
+    return Promise.resolve();
+  }
+
+  // Requests.
+
+  override async serverCount(): Promise<number> {
+    // Socket.IO does not handle rejections.
+    await this.#peers.present().catch(() => {});
+    return 1 + this.#peers.expected.size;
+  }
+
+  override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
+    const own = (await Adapter.prototype.fetchSockets.call(this, opts)) as unknown[];
+    return opts.flags?.local ? own : [...own, ...(await this.#fetch({ opts: audienceOf(opts) }, opts.flags?.timeout))];
+  }
+
+  /** The rooms of all servers, as in the classic adapter. */
+  async allRooms(): Promise<Set<Room>> {
+    const others = await this.#fetch({ opts: { rooms: [], except: [] }, onlyRooms: true });
+    return new Set([...this.rooms.keys(), ...others.flatMap(({ rooms }) => rooms)]);
+  }
+
+  /** A server answers after it has applied all earlier messages of this one. */
+  async synchronize(): Promise<void> {
+    await this.#greeted;
+    await this.#recovery?.own.flush();
+    await (this.#closed ? this.#wire.sent : this.#fetch({ opts: { rooms: [this.uid], except: [] } }));
+  }
+
+  async #fetch(question: object, timeoutMs?: number): Promise<{ rooms: Room[] }[]> {
+    const answers = await this.#peers.ask(Type.Fetch, question, timeoutMs);
+    return answers.flatMap(({ data }) => data['sockets'] as { rooms: Room[] }[]);
+  }
+
+  #sendRooms(uid: string, requestId: unknown): void {
+    this.#wire.send({ type: Type.Fetched, data: { requestId, sockets: [{ rooms: [...this.rooms.keys()].filter(isPortable) }] } }, uid);
+  }
+
+  override async serverSideEmit(packet: unknown[]): Promise<void> {
+    if (typeof packet.at(-1) !== 'function') {
+      this.#wire.send({ type: Type.ServerEvent, data: { packet } });
+      return;
+    }
+    const ack = packet.pop() as (error: unknown, responses: unknown[]) => void;
+    const responses = (answers: Answer[]) => answers.map(({ data }) => data['packet']);
+    await this.#peers.ask(Type.ServerEvent, { packet }).then(
+      (answers) => ack(null, responses(answers)),
+      (error: unknown) => ack(error, error instanceof LateError ? responses(error.answers) : []),
+    );
+  }
+
+  override broadcastWithAck(
+    packet: unknown,
+    opts: BroadcastOptions,
+    clientCountCallback: (count: number) => void,
+    ack: (...args: unknown[]) => void,
+  ): void {
+    if (!opts.flags?.local) this.#peers.askUsers({ packet, opts: audienceOf(opts) }, opts.flags?.timeout, clientCountCallback, ack);
+    Adapter.prototype.broadcastWithAck.call(this, packet, opts, clientCountCallback, ack);
+  }
+
+  // Events and commands. The base class waits between sending one and applying it here, so later events would overtake it.
+
+  override broadcast(packet: Packet, opts: BroadcastOptions): Promise<void> {
+    const data = { packet, opts: audienceOf(opts) };
+    this.#deliver(data, opts.flags?.local ? undefined : this.#send({ type: Type.Event, data }, this.#routes?.of(data.opts.rooms)));
+    return Promise.resolve();
+  }
+
+  override addSockets(opts: BroadcastOptions, rooms: Room[]): Promise<void> {
+    if (!opts.flags?.local) this.#routes?.expectJoins(rooms);
+    this.#command(Type.Join, opts, { rooms });
+    Adapter.prototype.addSockets.call(this, opts, rooms);
+    return Promise.resolve();
+  }
+
+  override delSockets(opts: BroadcastOptions, rooms: Room[]): Promise<void> {
+    this.#command(Type.Leave, opts, { rooms });
+    Adapter.prototype.delSockets.call(this, opts, rooms);
+    return Promise.resolve();
+  }
+
+  override disconnectSockets(opts: BroadcastOptions, close: boolean): Promise<void> {
+    this.#command(Type.Disconnect, opts, { close });
+    Adapter.prototype.disconnectSockets.call(this, opts, close);
+    return Promise.resolve();
+  }
+
+  #command(type: Type, opts: BroadcastOptions, details: object): void {
+    const [data, isLocal] = [{ ...details, opts: audienceOf(opts) }, opts.flags?.local];
+    if (isLocal && !this.#recovery) return;
+    const message = isLocal
+      ? this.#send({ type: Type.LocalCommand, data: { ...data, type } }, this.#recovery!.keepersChannel)
+      : this.#send({ type, data });
+    if (message && this.#members.hasOldStatic) fillNumber(this.#wire);
+  }
+
+  /** Returns the message if it is recoverable. A server without recovery numbers it too, for the users of the others. */
+  #send(content: Content, to = ''): Message | undefined {
+    if (!isRecoverable(content)) return void this.#wire.send(content, to);
+    const message = this.#wire.sendNumbered(content, to);
+    if (message) this.#recovery?.passOwn(message);
+    return message;
+  }
+
+  // Sockets.
+
+  override addAll(id: SocketId, rooms: Set<Room>): Promise<void> | void {
+    if (rooms.has(id)) this.#recovery?.welcome(id);
+    void super.addAll(id, rooms);
+    return this.#routes?.confirmed(rooms);
+  }
+
+  override delAll(id: SocketId): void {
+    this.#recovery?.remove(id);
+    super.delAll(id);
+  }
+
+  override persistSession({ sid }: Omit<Session, 'missedPackets'>): void {
+    this.#recovery?.own.persist(sid);
+  }
+
+  override async restoreSession(pid: string, offset: string): Promise<Session> {
+    // Socket.IO expects null if there is no session, but its type does not allow it.
+    return (await this.#recovery?.returns.restore(pid, offset)) ?? (null as unknown as Session);
+  }
+}
+
+/** Removes `socket.data` from the sockets of a response. It contains something that JSON cannot express. */
+function withoutData({ type, data }: Answer): Content {
+  const sockets = data['sockets'] as { id: string; rooms: Room[] }[] | undefined;
+  const bare = sockets?.map(({ id, rooms }) => ({ id, rooms: rooms.filter(isPortable), handshake: {}, data: {} }));
+  return { type, data: { requestId: data['requestId'], sockets: bare } };
+}
+
+function audienceOf({ rooms, except, flags }: BroadcastOptions): Audience {
+  return { rooms: [...rooms], except: [...(except ?? [])], flags };
+}

@@ -1,0 +1,87 @@
+// The subscriptions of all adapters on one client. Several can need the same name: two servers in one process, or a namespace that is
+// closing and its successor. A subscription ends with its last holder.
+
+import { randomBytes } from 'node:crypto';
+import type { IoredisClient } from '../ioredis.js';
+
+export type Receiver = (payload: Buffer) => void;
+type Kind = 'channel' | 'pattern';
+type Replied = (error?: Error) => void;
+
+interface Subscription {
+  holders: Set<{ receive: Receiver | undefined }>;
+  /** Until the broker has replied. */
+  waiting: Replied[] | undefined;
+  error?: Error | undefined;
+}
+
+/** One holder's share of a subscription. */
+export interface Hold {
+  isPending(): boolean;
+  /** Calls back at the broker's reply, before any later message. The client reports a rejection. */
+  onReply(replied: Replied): void;
+  release(): void;
+}
+
+const ofClients = new WeakMap<IoredisClient, Channels>();
+
+export class Channels {
+  /** The ids of all adapters on this client end with it: the broker counts them as one subscriber. */
+  readonly id = randomBytes(4).toString('hex');
+  readonly #sub: IoredisClient;
+  readonly #all = { channel: new Map<string, Subscription>(), pattern: new Map<string, Subscription>() };
+
+  static of(sub: IoredisClient): Channels {
+    if (!ofClients.has(sub)) ofClients.set(sub, new Channels(sub));
+    return ofClients.get(sub)!;
+  }
+
+  private constructor(sub: IoredisClient) {
+    this.#sub = sub;
+    sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => this.#deliver('channel', channel.toString(), payload));
+    sub.on('pmessageBuffer', (pattern: string, _channel: Buffer, payload: Buffer) => this.#deliver('pattern', pattern, payload));
+  }
+
+  hold(kind: Kind, name: string, receive?: Receiver): Hold {
+    const [subscription, holder] = [this.#all[kind].get(name) ?? this.#subscribe(kind, name), { receive }];
+    subscription.holders.add(holder);
+    return {
+      isPending: () => subscription.waiting !== undefined,
+      onReply: (replied) => (subscription.waiting ? subscription.waiting.push(replied) : replied(subscription.error)),
+      release: () => {
+        if (!subscription.holders.delete(holder) || subscription.holders.size > 0) return;
+        this.#all[kind].delete(name);
+        void (kind === 'channel' ? this.#sub.unsubscribe(name) : this.#sub.punsubscribe(name));
+      },
+    };
+  }
+
+  holders(channel: string): number {
+    return this.#all.channel.get(channel)?.holders.size ?? 0;
+  }
+
+  #subscribe(kind: Kind, name: string): Subscription {
+    const waiting: Replied[] = [];
+    const subscription: Subscription = { holders: new Set(), waiting };
+    this.#all[kind].set(name, subscription);
+    this.#sub.subscribeTo(kind, [name], (error) => {
+      Object.assign(subscription, { waiting: undefined, error });
+      for (const replied of waiting.splice(0)) replied(error);
+    });
+    return subscription;
+  }
+
+  #deliver(kind: Kind, name: string, payload: Buffer): void {
+    this.#all[kind].get(name)?.holders.forEach(({ receive }) => receive?.(payload));
+  }
+}
+
+/** Resolves at the broker's reply: with the error, if it has rejected the subscription. */
+export function replyTo(hold: Hold): Promise<Error | undefined> {
+  return new Promise((resolve) => hold.onReply(resolve));
+}
+
+/** The pattern that matches only this text. */
+export function escapePattern(text: string): string {
+  return text.replace(/[\\*?[\]]/g, '\\$&');
+}

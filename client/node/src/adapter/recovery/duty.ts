@@ -1,0 +1,128 @@
+// A server's time as a keeper: it subscribes to all rooms, copies the past from another keeper, and then stores what arrives.
+
+import { type Hold, replyTo } from '../channels.js';
+import { type Message, Type, isRecoverable } from '../messages.js';
+import { ROOMS } from '../routes.js';
+import { entryOf } from './entry.js';
+import type { ExtentData } from './extent.js';
+import { COPY_MS_MAX, Keeper } from './keeper.js';
+import type { Base } from './offsets.js';
+import { type Position, type Stamp, hasOrigins } from './position.js';
+import type { Item } from './protocol.js';
+import type { Context } from './recovery.js';
+import type { SessionNews } from './sessions.js';
+
+/** If this much arrives during the copy, it replaces the past anyway. */
+const BACKLOG_BYTES_MAX = 64 * 1024 * 1024;
+/** Number of failed requests after which the next keeper is asked. */
+const FAILURES_MAX = 3;
+
+/** Old keepers have no floor for senders. */
+type Copy = { extent: Partial<ExtentData>; items: Item[] };
+
+export class Duty {
+  /** Undefined during the copy. */
+  keeper: Keeper | undefined;
+  readonly #context: Context;
+  /** What has arrived during the copy. */
+  readonly #backlog: ((keeper: Keeper) => void)[] = [];
+  #backlogBytes = 0;
+  #rooms: Hold | undefined;
+  #isSubscribed = false;
+  #hasEnded = false;
+
+  /** Another server may have received only the copy of an event. */
+  readonly #onCopy = (channel: Buffer, payload: Buffer) => {
+    const { wire } = this.#context;
+    const message = channel.toString().startsWith(wire.channel) && wire.read(payload);
+    if (message && message.number !== undefined) this.take(message, channel.toString() !== wire.channel);
+  };
+
+  readonly #onView = () => {
+    const { position } = this.#context.progress;
+    this.#apply((keeper) => keeper.archive.extent.notePosition(position));
+  };
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** `donors` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
+  async begin(donors: () => string[]): Promise<boolean> {
+    const { wire, members, progress, routes } = this.#context;
+    wire.clients.sub.on('copy', this.#onCopy).on('view', this.#onView);
+    // Dynamic servers that start after a static one never use the channels of rooms.
+    if (members.hasDynamic) this.#rooms = wire.listenToAll(ROOMS, (message) => this.take(message, true));
+    const [error] = await Promise.all([this.#rooms && replyTo(this.#rooms), progress.refresh()]);
+    if (error) throw error;
+    const [since, senders] = [progress.position, progress.senders.floor(Date.now())];
+    if (routes && !hasOrigins(since)) throw new Error('the broker does not number its messages (CARILLON SUBSCRIBE)');
+    this.#isSubscribed = true;
+    this.#onView();
+
+    let copy: Copy | undefined;
+    for (const uid of donors()) copy ??= await this.#copy(uid, since, donors);
+    if (this.#hasEnded) return false;
+    const extent = { floor: Object.entries(since.last), senderFloor: senders, firstEpochs: [], ...copy?.extent };
+    const keeper = new Keeper(this.#context, extent, copy?.items ?? []);
+    for (const change of this.#backlog.splice(0)) change(keeper);
+    this.keeper = keeper;
+    return copy?.extent.senderFloor !== undefined;
+  }
+
+  /** Called while the client delivers the message. */
+  take(message: Message, isRouted: boolean): void {
+    const { uid, type, data = {}, frame } = message;
+    if (!this.keeper && type !== Type.Result) this.#backlogBytes += frame.length;
+    if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted);
+    else if (type === Type.Base) this.takeBase(data['id'] as string, data['base'] as Base);
+    else if (type === Type.Sessions && uid !== this.#context.wire.uid) this.takeNews(uid, data);
+  }
+
+  /** This server's own messages do not wait for the broker, so its users can return to it during an outage. */
+  takeOwn(message: Message): void {
+    // Before the subscription, it would never get its stamp.
+    if (this.#isSubscribed) this.#add(message, [], false);
+  }
+
+  takeNews(uid: string, news: SessionNews): void {
+    const now = Date.now();
+    this.#apply(({ sessions }) => sessions.update(uid, news, now));
+  }
+
+  takeBase(id: string, base: Base): void {
+    this.#apply((keeper) => keeper.addBase(id, base));
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    this.#context.wire.clients.sub.off('copy', this.#onCopy).off('view', this.#onView);
+    this.#rooms?.release();
+    this.keeper?.archive.close();
+  }
+
+  #add(message: Message, stamps: Stamp[], isRouted: boolean): void {
+    const entry = entryOf(message, stamps, isRouted, Date.now());
+    this.#apply(({ archive }) => archive.add(entry));
+  }
+
+  #apply(change: (keeper: Keeper) => void): void {
+    if (this.keeper) change(this.keeper);
+    else this.#backlog.push(change);
+  }
+
+  async #copy(uid: string, since: Position, donors: () => string[]): Promise<Copy | undefined> {
+    const [items, end] = [[] as Item[], performance.now() + COPY_MS_MAX];
+    const isUseful = () => !this.#hasEnded && donors().includes(uid) && performance.now() < end && this.#backlogBytes < BACKLOG_BYTES_MAX;
+    for (let failures = 0; failures < FAILURES_MAX && isUseful();) {
+      const page = await this.#context.calls.ask(uid, 'page', { since, index: items.length });
+      if (typeof page === 'string') {
+        failures += 1;
+        continue;
+      }
+      for (const item of page.items) items.push(item);
+      if (page.isLast) return { extent: page.extent, items };
+    }
+    return undefined;
+  }
+}

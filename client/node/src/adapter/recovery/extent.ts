@@ -1,0 +1,111 @@
+// Compares positions with entries, and with the beginning of an archive. Pure.
+
+import type { Numbers } from './entry.js';
+import { type Position, type Stamp, hasOrigins } from './position.js';
+import { LISTED_PERIODS } from './senders.js';
+
+/** Each start of a broker node is an origin. A position has at most half as many. */
+const ORIGINS_MAX = 2_048;
+
+export interface ExtentData {
+  /** For each origin and each sender, the last message that may be missing without a trace. */
+  floor: Stamp[];
+  senderFloor: [sender: string, number: number, ageMs: number][];
+  /** The view in which each origin appeared. */
+  firstEpochs: [origin: string, epoch: number][];
+}
+
+/** Whether a position includes an entry. Undefined if they have no number in common. */
+export type Includes = (entry: Numbers) => boolean | undefined;
+
+export class Extent {
+  /** Until this age, the sender of a message is in all later long offsets. */
+  readonly #listedMs: number;
+  readonly #floor: Map<string, number>;
+  readonly #senderFloor: Map<string, { number: number; at: number }>;
+  readonly #firstEpochs: Map<string, number>;
+  /** The next position provides their view. */
+  readonly #newOrigins = new Set<string>();
+
+  constructor(keptMs: number, { floor, senderFloor, firstEpochs }: ExtentData, now: number) {
+    // With a reserve, because a message arrives at servers at different times.
+    this.#listedMs = 0.9 * LISTED_PERIODS * keptMs;
+    this.#floor = new Map(floor);
+    this.#senderFloor = new Map(senderFloor.map(([sender, number, ageMs]) => [sender, { number, at: now - ageMs }]));
+    this.#firstEpochs = new Map(firstEpochs);
+  }
+
+  data(now: number): ExtentData {
+    return {
+      floor: [...this.#floor],
+      senderFloor: [...this.#senderFloor].map(([sender, { number, at }]) => [sender, number, now - at]),
+      firstEpochs: [...this.#firstEpochs],
+    };
+  }
+
+  noteStamps(stamps: readonly Stamp[]): void {
+    for (const [origin] of stamps) if (!this.#firstEpochs.has(origin)) this.#newOrigins.add(origin);
+  }
+
+  /** Called when the broker's position has another view or other origins. */
+  notePosition({ epoch, last }: Position): void {
+    for (const origin of [...this.#newOrigins, ...Object.keys(last)])
+      if (!this.#firstEpochs.has(origin)) this.#firstEpochs.set(origin, epoch);
+    this.#newOrigins.clear();
+    for (const origin of this.#firstEpochs.keys()) {
+      if (this.#firstEpochs.size <= ORIGINS_MAX) break;
+      if (origin in last) continue;
+      this.#firstEpochs.delete(origin);
+      this.#floor.delete(origin);
+    }
+  }
+
+  /** Called when nothing is left of an entry. */
+  exclude({ stamps, server, number = Number.MAX_SAFE_INTEGER, at }: Numbers): void {
+    for (const [origin, last] of stamps) this.#floor.set(origin, Math.max(last, this.#floor.get(origin) ?? 0));
+    if (number >= (this.#senderFloor.get(server)?.number ?? 0)) this.#senderFloor.set(server, { number, at });
+  }
+
+  forgetOld(now: number): void {
+    for (const [sender, { at }] of this.#senderFloor) if (now - at > this.#listedMs) this.#senderFloor.delete(sender);
+  }
+
+  includedIn(position: Position, now: number): Includes {
+    const hasStamp = hasOrigins(position) ? this.#stampsIn(position) : undefined;
+    const senders = new Map(Object.entries(position.senders));
+    return ({ server, number, stamps, at }) => {
+      const last = senders.get(server);
+      if (last !== undefined && number !== undefined) return number <= last;
+      if (hasStamp) return stamps.some(hasStamp);
+      return now - at > this.#listedMs || (number === undefined ? undefined : false);
+    };
+  }
+
+  /** Whether the archive has each message after the position, or a trace of it. */
+  isCompleteAfter(position: Position, now: number): boolean {
+    if (hasOrigins(position)) return this.#knows(position) && [...this.#floor].every(this.#stampsIn(position));
+    this.forgetOld(now);
+    return [...this.#senderFloor].every(([sender, { number }]) => number <= (position.senders[sender] ?? 0));
+  }
+
+  /** Whether `own` includes each message of the broker that `other` includes. */
+  hasReached(own: Position, other: Position): boolean {
+    if (!this.#knows(other)) return true; // waiting would not help
+    return Object.entries(other.last).every(this.#stampsIn(own)) && !Object.keys(own.last).some((origin) => this.#hasEnded(origin, other));
+  }
+
+  #stampsIn(position: Position): (stamp: Stamp) => boolean {
+    const [last, isKnown] = [new Map(Object.entries(position.last)), this.#knows(position)];
+    return (stamp) => stamp[1] <= (last.get(stamp[0]) ?? 0) || (isKnown && this.#hasEnded(stamp[0], position));
+  }
+
+  /** A position without a known origin may be from an earlier cluster, with views of its own. */
+  #knows({ last }: Position): boolean {
+    return Object.keys(last).some((origin) => this.#firstEpochs.has(origin));
+  }
+
+  /** An origin that a position does not list has either ended, with all its messages delivered, or appeared later. */
+  #hasEnded(origin: string, { epoch, last }: Position): boolean {
+    return !(origin in last) && (this.#firstEpochs.get(origin) ?? Infinity) <= epoch;
+  }
+}

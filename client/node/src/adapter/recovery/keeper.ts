@@ -1,0 +1,114 @@
+// The state of a keeper, and its answers: all sessions, the archive, and the bases of offsets.
+
+import { encodeFrame } from '../frames.js';
+import { Archive, TRACE_MS } from './archive.js';
+import { bytesOf } from './entry.js';
+import { Extent, type ExtentData } from './extent.js';
+import { after } from './history.js';
+import { type Base, positionOf } from './offsets.js';
+import type { Position } from './position.js';
+import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
+import type { Context } from './recovery.js';
+import { Replay } from './replay.js';
+import { Sessions, turnOf } from './sessions.js';
+
+/** A server announces about one base a minute. */
+const BASES_MAX = 20_000;
+/** Limits for one message, well below the 8 MiB that may wait for a subscriber. */
+const MISSED_BYTES_MAX = 4 * 1024 * 1024;
+const PAGE_BYTES = 1024 * 1024;
+/** A copy for a new keeper is dropped after this time. */
+export const COPY_MS_MAX = 20_000;
+
+export class Keeper implements KeeperService {
+  readonly archive: Archive;
+  readonly sessions: Sessions;
+  readonly #context: Context;
+  readonly #bases = new Map<string, { base: Base; at: number }>();
+  readonly #copies = new Map<string, { extent: ExtentData; items: Item[]; since: number }>();
+
+  constructor(context: Context, extent: ExtentData, items: readonly Item[]) {
+    const [{ keptMs, budget, calls }, now] = [(this.#context = context), Date.now()];
+    this.archive = new Archive(keptMs, budget, new Extent(keptMs, extent, now));
+    this.sessions = new Sessions(keptMs, ({ owner, session }) =>
+      queueMicrotask(() => void calls.ask(owner, 'release', { pid: session.pid, turn: turnOf(session) })),
+    );
+    for (const item of items.map((relative) => shifted(relative, now))) {
+      if ('event' in item) this.archive.add(item.event);
+      else if ('known' in item) this.sessions.set(item.known, now);
+      else this.addBase(item.id, item.base);
+    }
+  }
+
+  addBase(id: string, base: Base): void {
+    this.#bases.set(id, { base, at: Date.now() });
+    if (this.#bases.size > BASES_MAX) this.#bases.delete(this.#bases.keys().next().value!);
+  }
+
+  forgetOld(now: number): void {
+    const { members, keptMs } = this.#context;
+    // A copy can contain sessions of servers that ended before this one knew them.
+    for (const uid of new Set(this.sessions.all().map(({ owner }) => owner))) if (!members.has(uid)) this.sessions.endAllOf(uid, now);
+    this.sessions.forgetOld(now);
+    this.archive.forgetOld(now);
+    for (const [id, { at }] of this.#bases) if (now - at > keptMs + TRACE_MS) this.#bases.delete(id);
+    for (const [uid, { since }] of this.#copies) if (now - since > COPY_MS_MAX) this.#copies.delete(uid);
+  }
+
+  async claim(request: RequestOf<'claim'>, uid: string): Promise<ResultOf<'claim'>> {
+    const found = this.sessions.claim(request, uid, Date.now());
+    if (typeof found === 'string') return found;
+    const { progress, peers, keptMs } = this.#context;
+    if ('pid' in found) return { session: found, position: progress.position };
+    return peers.absentMs(found.holder) > keptMs ? 'unknown' : found;
+  }
+
+  async replay({ offset, rooms, history, until }: RequestOf<'replay'>, uid: string): Promise<ResultOf<'replay'>> {
+    if (!(await this.#reach(until))) return 'later';
+    const position = positionOf(offset, (id) => this.#bases.get(id)?.base);
+    const rest = after(history, offset, position);
+    if (!rest) return 'unknown';
+    if (!(await this.#reach(position)) || !(await this.#reach(rest.open.from))) return 'later';
+    const missed = new Replay(this.archive, rest, Date.now()).run(rooms, until);
+    if (typeof missed === 'string' || uid === this.#context.wire.uid) return missed;
+    return missed.frames.reduce((bytes, { length }) => bytes + length, 0) > MISSED_BYTES_MAX ? 'unknown' : missed;
+  }
+
+  async page({ since, index }: RequestOf<'page'>, uid: string): Promise<ResultOf<'page'>> {
+    if (index === 0) {
+      if (!(await this.#reach(since))) return 'later';
+      const items = [
+        ...this.archive.all().map((event) => ({ event })),
+        ...this.sessions.all().map((known) => ({ known })),
+        ...[...this.#bases].map(([id, { base }]) => ({ id, base })),
+      ];
+      this.#copies.set(uid, { extent: this.archive.extent.data(Date.now()), items, since: Date.now() });
+    }
+    const copy = this.#copies.get(uid);
+    if (!copy) return 'unknown';
+    let end = index;
+    for (let bytes = 0; bytes < PAGE_BYTES && end < copy.items.length;) {
+      const item = copy.items[end]!;
+      try {
+        bytes += 'event' in item ? bytesOf(item.event) : encodeFrame(item).length;
+        end += 1;
+      } catch {
+        copy.items.splice(end, 1); // a user of this server has data that JSON cannot express
+      }
+    }
+    const isLast = end === copy.items.length;
+    if (isLast) this.#copies.delete(uid);
+    return { extent: copy.extent, items: copy.items.slice(index, end).map((item) => shifted(item, -copy.since)), isLast };
+  }
+
+  /** Waits until all messages up to a position have arrived. */
+  #reach(position: Position | undefined): Promise<boolean> {
+    return this.#context.progress.reach((own) => !position || this.archive.extent.hasReached(own, position));
+  }
+}
+
+function shifted(item: Item, byMs: number): Item {
+  if ('event' in item) return { event: { ...item.event, at: item.event.at + byMs } };
+  if ('known' in item && item.known.endedAt !== undefined) return { known: { ...item.known, endedAt: item.known.endedAt + byMs } };
+  return item;
+}

@@ -1,0 +1,287 @@
+// Connection state recovery for one namespace. ../DESIGN.md explains how the parts work together.
+
+import type { Adapter, BroadcastOptions, SocketId } from 'socket.io-adapter';
+import { Publications } from '../../publications.js';
+import type { Members } from '../members.js';
+import { EVENT_PACKET, type Message, type Packet, Type } from '../messages.js';
+import type { Peers } from '../peers.js';
+import { ROOMS, type Routes } from '../routes.js';
+import { type Connection, type Namespace, type Socket, wrapArrivals } from '../socket-io.js';
+import type { Wire } from '../wire.js';
+import type { Budget } from './budget.js';
+import { Calls } from './calls.js';
+import { StandIn, entryOf } from './entry.js';
+import { Keepers } from './keepers.js';
+import { announceSessions, declineRestore } from './old-static.js';
+import { OwnSessions, SESSIONS_TOGETHER } from './own-sessions.js';
+import { nameOf } from './position.js';
+import { Progress } from './progress.js';
+import type { RequestOf } from './protocol.js';
+import { COPY_MS } from './replay.js';
+import { Returns } from './returns.js';
+import type { SessionNews } from './sessions.js';
+
+/** The first users of a namespace wait at most this long for a valid position. It normally takes some milliseconds. */
+const START_MS_MAX = 1_000;
+
+export interface Parts {
+  adapter: Adapter;
+  wire: Wire;
+  peers: Peers;
+  members: Members;
+  /** Only in the dynamic mode. */
+  routes: Routes | undefined;
+  budget: Budget;
+  keptMs: number;
+}
+
+export interface Context extends Parts {
+  progress: Progress;
+  calls: Calls;
+}
+
+export class Recovery {
+  readonly own: OwnSessions;
+  readonly returns: Returns;
+  readonly #context: Context;
+  readonly #nsp: Namespace;
+  readonly #keepers: Keepers;
+  /** The client drops copies only while the broker numbers its messages. */
+  readonly #passed = new Publications();
+  readonly #cleaning = setInterval(() => this.#forgetOld(), COPY_MS).unref();
+  #start = () => {};
+  readonly #started = new Promise<void>((resolve) => setTimeout((this.#start = resolve), START_MS_MAX).unref());
+  #restarts = 0;
+  /** Clients whose socket is being created. */
+  #arriving = 0;
+  #hadLongOffsets = false;
+  /** It accepts connections until all namespaces have closed. */
+  #closingEngine: object | undefined;
+
+  constructor(parts: Parts) {
+    const { adapter, wire, members, keptMs } = parts;
+    this.#nsp = adapter.nsp;
+    const progress = new Progress(wire, members, keptMs, (id, base) => {
+      wire.send({ type: Type.Base, data: { id, base } }, this.keepersChannel);
+      this.#keepers.duty?.takeBase(id, base);
+    });
+    const calls = new Calls(wire, { keeper: () => this.#keepers.duty?.keeper, release: (request) => this.#release(request) });
+    this.#context = { ...parts, progress, calls };
+    this.#keepers = new Keepers(this.#context, { announce: (needs) => this.#announce(needs), found: () => void this.#validate() });
+    this.own = new OwnSessions(parts, progress, (news) => this.#report(news));
+    this.returns = new Returns(this.#context, this.#keepers, this.own, (pid) => this.#report({ gone: [pid] }));
+    wrapArrivals(adapter, (connection, create) => this.#admit(connection, create));
+  }
+
+  /** The suffix of the channel that reaches all keepers. Their pattern matches `ROOMS`, and no room has an empty name there. */
+  get keepersChannel(): string {
+    return this.#context.members.areAllDynamic ? ROOMS : '';
+  }
+
+  /** Whether the namespace must stay, also without sockets. Events of its parent and local commands reach only one that exists. */
+  get isNeeded(): boolean {
+    return this.#arriving > 0 || this.own.hasAbsent || this.#keepers.isNeeded;
+  }
+
+  get hasOthers(): boolean {
+    return this.#keepers.hasOthers;
+  }
+
+  checkKeepers(): Promise<void> {
+    return this.#keepers.check();
+  }
+
+  /** Called at the start, and after messages from or to this server were lost. */
+  restart(): void {
+    this.#restarts += 1;
+    this.#context.progress.isValid = false;
+    this.#context.progress.senders.doubt();
+    this.returns.abortAll(({ isHolding }) => isHolding);
+    this.#keepers.restart();
+  }
+
+  async #validate(): Promise<void> {
+    const [{ progress }, restarts] = [this.#context, this.#restarts];
+    await progress.refresh();
+    if (restarts !== this.#restarts) return;
+    progress.isValid = true;
+    progress.shortOffsets.reset();
+    this.own.forgetPast();
+    // The report that a session has ended may be lost.
+    this.#report({ isAll: restarts > 1 });
+    void this.own.renew();
+    this.#start();
+  }
+
+  /** Returns a promise if this server must first pass on its state as a keeper. */
+  close(expectsOthers: boolean): Promise<void> | undefined {
+    this.#closingEngine = this.#nsp.server.engine;
+    clearInterval(this.#cleaning);
+    this.returns.abortAll(() => true);
+    this.own.close();
+    this.#context.calls.abandon();
+    return this.#keepers.close(expectsOthers);
+  }
+
+  // Events and commands.
+
+  /** Called for each message on the common channel and on this server's channel, including its own messages. */
+  keep(message: Message): void {
+    this.#keepers.duty?.take(message, false);
+    if (message.type === Type.Disconnect && message.data!['close']) this.#closeConnections(message);
+  }
+
+  /** `disconnectSockets(true)` also ends what users who are away had in other namespaces. Two keepers tell those. */
+  #closeConnections(message: Message): void {
+    const { wire } = this.#context;
+    if (!this.#keepers.ready().slice(0, 2).includes(wire.uid)) return;
+    const command = entryOf(message, [], false, 0);
+    for (const { rooms, siblings } of this.#keepers.duty!.keeper!.sessions.absentWithSiblings()) {
+      if (!new StandIn('', rooms).take(command)) continue;
+      for (const [namespace, pid] of siblings!) wire.sendToNamespace(namespace, { type: Type.Sessions, data: { gone: [pid] } });
+    }
+  }
+
+  /** Called before a recoverable message of another sender is applied. Returns false for a copy. */
+  pass(message: Message): boolean {
+    const { progress, routes } = this.#context;
+    const { uid, number } = message;
+    if (!routes && number !== undefined && !this.#passed.note(Number.parseInt(uid.slice(0, 12), 16), number, performance.now()))
+      return false;
+    progress.note(message);
+    this.returns.hold(message);
+    return true;
+  }
+
+  passOwn(message: Message): void {
+    this.#keepers.duty?.takeOwn(message);
+    this.#context.progress.note(message);
+    this.returns.hold(message);
+  }
+
+  /** Returns the packet with its offset. Adds the users who already have it to `opts.except`. */
+  prepare(packet: Packet, opts: BroadcastOptions, recoverable: Message | undefined): Packet {
+    // A client takes any string at the end of an event for its offset, also of a volatile or local one.
+    if (!recoverable && (packet.type !== EVENT_PACKET || packet.id !== undefined || !mayBeText(packet.data.at(-1)))) return packet;
+    if (recoverable) this.returns.exceptKnown(recoverable, opts);
+    const offset = this.#context.progress.offset();
+    this.own.noteOffset(opts, offset);
+    return { type: packet.type, data: packet.data.concat(offset) };
+  }
+
+  // Users.
+
+  async #admit(connection: Connection, create: () => Promise<Socket>): Promise<Socket> {
+    this.#arriving += 1;
+    try {
+      await this.#started;
+      // The client keeps its session for another server.
+      if (this.#closingEngine && this.#closingEngine === this.#nsp.server.engine) connection.close();
+      return await this.returns.admit(connection, create);
+    } finally {
+      this.#arriving -= 1;
+    }
+  }
+
+  /** Called when a socket joins its own room. An accepted one does that just before its client is told that it is connected. */
+  welcome(id: SocketId): void {
+    const socket = this.#nsp.sockets.get(id);
+    if (socket?.pid && !this.own.has(id) && !this.returns.complete(socket)) this.own.begin(socket);
+  }
+
+  remove(id: SocketId): void {
+    this.own.remove(id);
+    this.returns.remove(id);
+  }
+
+  async #release({ pid, turn }: RequestOf<'release'>): Promise<true> {
+    if (turn === undefined) this.returns.abort(pid);
+    await this.own.release(pid, turn);
+    await this.#context.wire.sent;
+    return true;
+  }
+
+  #report(news: SessionNews): void {
+    this.#keepers.duty?.takeNews(this.#context.wire.uid, news);
+    const { isAll = false, live = [], ended = [], gone = [] } = news;
+    const send = (data: SessionNews) => this.#context.wire.send({ type: Type.Sessions, data }, this.keepersChannel);
+    if (isAll || gone.length > 0) send({ isAll, gone });
+    for (const [kind, sessions] of Object.entries({ live, ended })) {
+      for (let index = 0; index < sessions.length; index += SESSIONS_TOGETHER) {
+        const part = sessions.slice(index, index + SESSIONS_TOGETHER);
+        if (send({ [kind]: part })) continue;
+        // The data of one user cannot be encoded. Their last report must not stay: it may have rooms that they have left.
+        for (const session of part) if (!send({ [kind]: [session] })) send({ gone: [session.pid], isUnencodable: true });
+      }
+    }
+  }
+
+  // Servers.
+
+  introduction(): object {
+    const { wire, progress } = this.#context;
+    return { events: wire.number, keeper: this.#keepers.role, ...(progress.hasLongOffsets && progress.senders.report(Date.now())) };
+  }
+
+  /** Called for each message of another server. */
+  observe(message: Message, isFirst: boolean): void {
+    const { wire, calls } = this.#context;
+    const { uid, type } = message;
+    if (type === Type.Greeting || type === Type.Introduction) this.#introduced(message);
+    else if (type === Type.Call || type === Type.Result) void calls.take(message);
+    else if (type === Type.Restore) declineRestore(wire, message);
+    // The server may have been considered dead, with all its sessions.
+    if (isFirst && this.#keepers.duty) this.#askForSessions(uid);
+  }
+
+  serverEnded(uid: string, at: number): void {
+    this.#context.progress.senders.end(nameOf(uid), Date.now());
+    this.#keepers.duty?.keeper?.sessions.endAllOf(uid, at);
+    this.#keepers.forget(uid);
+  }
+
+  #introduced({ uid, type, dynamic, data }: Message): void {
+    // A greeting without data only asks who is there.
+    if (data || type === Type.Introduction) this.#keepers.introduced(uid, data ?? {});
+    if (!data) return;
+    const { progress, members, wire } = this.#context;
+    if (typeof data['events'] === 'number') progress.senders.note(nameOf(uid), data['events']);
+    progress.senders.adopt(data, Date.now());
+    if (data['isNew'] && !dynamic && !data['keeper']) announceSessions(wire, uid);
+    if (data['isNew']) void this.#renewSessions();
+    // Long offsets need the number of this server's last event, which may have reached only some servers.
+    if (members.hasOldStatic && !this.#hadLongOffsets) this.#announce(false);
+    this.#hadLongOffsets = members.hasOldStatic;
+  }
+
+  #announce(needsSessions: boolean): void {
+    const { wire } = this.#context;
+    if (!needsSessions) return void wire.send({ type: Type.Introduction, data: this.introduction() });
+    this.#askForSessions('');
+    void this.#renewSessions();
+  }
+
+  #askForSessions(to: string): void {
+    this.#context.wire.send({ type: Type.Greeting, data: { ...this.introduction(), isNew: true } }, to);
+  }
+
+  /** For a keeper without the past. It needs a base, too. */
+  async #renewSessions(): Promise<void> {
+    const { progress } = this.#context;
+    progress.shortOffsets.reset();
+    await progress.refresh();
+    await this.own.renew();
+  }
+
+  #forgetOld(): void {
+    this.#context.progress.senders.forgetOld(Date.now());
+    this.returns.forgetOld();
+    this.#keepers.duty?.keeper?.forgetOld(Date.now());
+  }
+}
+
+/** A Date, for instance, arrives as a string. */
+function mayBeText(value: unknown): boolean {
+  const { toJSON } = (value ?? {}) as { toJSON?: unknown };
+  return typeof value === 'string' || value instanceof String || (typeof toJSON === 'function' && !ArrayBuffer.isView(value));
+}

@@ -1,0 +1,63 @@
+// Servers with the adapter of a release beside the present one.
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { synchronize } from '../dist/adapter.js';
+import { Application, leave, returnTo, tell } from './pods/application.mjs';
+import { build, hasCommit } from './pods/builds.mjs';
+import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
+import { until } from './pods/until.mjs';
+
+const RELEASES = { '6584c1d': ['static', 'dynamic'], '1f8025e': ['static'] };
+
+let broker;
+before(async () => (broker = await Broker.start()));
+after(() => broker?.stop());
+
+for (const [commit, modes] of Object.entries(RELEASES)) {
+  describe(`from ${commit}`, { skip: !hasCommit(commit) && 'this checkout lacks the commit' }, () => {
+    let folder, dist;
+    before(() => (dist = build(commit, (folder = mkdtempSync(join(tmpdir(), 'carillon-release-'))))));
+    after(() => rmSync(folder, { recursive: true }));
+
+    for (const oldMode of modes) {
+      for (const mode of ['static', 'dynamic']) {
+        test(`a user moves from ${oldMode} to ${mode}, back, and again`, async (t) => {
+          const application = new Application(t, broker.url);
+          const old = await application.add(oldMode, broker.url, { dist });
+          await until('the old server keeps events', () => oldMode === 'static' || old.role?.isReady);
+          const user = await old.connect('a');
+          await tell(old, 'first', user);
+          await leave(user);
+          old.io.to('a').emit('news', 'before the update');
+          await old.carillon.pub.ping();
+
+          const next = await application.add(mode);
+          assert.ok(await returnTo(next, user));
+          await leave(user);
+          next.io.socketsLeave('b');
+          next.io.to('a').emit('news', 'from the new');
+          await synchronize(next.io);
+          assert.ok(await returnTo(old, user));
+          await tell(old, 'from the old', user);
+          await application.close(old);
+          await leave(user);
+          next.io.to('a').emit('news', 'away');
+          assert.ok(await returnTo(next, user));
+          await tell(next, 'last', user);
+          assert.deepEqual(user.news, ['first', 'before the update', 'from the new', 'from the old', 'away', 'last']);
+        });
+      }
+
+      test(`users miss nothing while ${oldMode} servers are killed and replaced`, async () => {
+        const after = { address: broker.url, options: { subscriptionMode: oldMode, prefix: commit + oldMode } };
+        const { harm } = await rollingUpdate({ before: { ...after, dist }, after, signal: 'SIGKILL', userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
+        assert.deepEqual(harm, NO_HARM);
+      });
+    }
+  });
+}
