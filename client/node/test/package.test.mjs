@@ -50,7 +50,7 @@ test('the package works as ESM and as CommonJS in an empty project', async (t) =
     const { pub, sub } = connect(${JSON.stringify(server.address)});
     const { name } = connectorTo();
     pub.publish('news', '${name}').then(() => { pub.disconnect(); sub.disconnect(); });`;
-  writeFileSync(join(folder, 'esm.mjs'), `import { connect } from 'carillon'; import { connectorTo } from 'carillon/ioredis'; ${body('esm')}`);
+  writeFileSync(join(folder, 'esm.mjs'), `import { createEmitter } from 'carillon/emitter'; import { connect } from 'carillon'; import { connectorTo } from 'carillon/ioredis'; ${body('esm')}`);
   writeFileSync(join(folder, 'cjs.cjs'), `const { connect } = require('carillon'); const { connectorTo } = require('carillon/ioredis'); ${body('cjs')}`);
   for (const file of ['esm.mjs', 'cjs.cjs']) {
     const child = spawn(process.execPath, [file], { cwd: folder, stdio: 'inherit' });

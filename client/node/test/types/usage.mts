@@ -3,7 +3,8 @@
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { Emitter } from '@socket.io/redis-emitter';
 import { Broker, CarillonError, connect, drain, type Gap, type Options } from 'carillon';
-import { countUsers, createAdapter as createOwnAdapter, watchUsers } from 'carillon/adapter';
+import { countUsers, createAdapter as createOwnAdapter, synchronize, watchUsers } from 'carillon/adapter';
+import { createEmitter } from 'carillon/emitter';
 import { Connector, connectorTo } from 'carillon/ioredis';
 import { Redis } from 'ioredis';
 import { Server } from 'socket.io';
@@ -46,6 +47,8 @@ const reason: string | null = broker.whyNotReady;
 const io = new Server({ adapter: createOwnAdapter(carillon, { subscriptionMode: 'dynamic', counts: (room) => room.startsWith('chat:') }) });
 (await countUsers(io, 'chat:1')) satisfies number;
 watchUsers(io.of('/chat'), 'chat:1', (users) => users.toFixed())();
+await synchronize(io);
+await createEmitter(carillon).of('/chat').to(['a', 'b']).volatile.emit('news', 1);
 await drain(io, { overMs: 10_000 });
 
 // @ts-expect-error: a namespace has no connections of its own

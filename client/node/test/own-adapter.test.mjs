@@ -1,0 +1,129 @@
+// What applications pass to Carillon's adapter and its emitter.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { after, before, test } from 'node:test';
+import { Emitter } from '@socket.io/redis-emitter';
+import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { countUsers, createAdapter, synchronize } from '../dist/adapter.js';
+import { createEmitter } from '../dist/emitter.js';
+import { connect } from '../dist/index.js';
+import { Proxy } from './lib/proxy.mjs';
+import { Application, leave, returnTo, tell } from './pods/application.mjs';
+import { until } from './pods/until.mjs';
+
+let broker;
+before(async () => (broker = await Broker.start()));
+after(() => broker?.stop());
+
+async function start(t, mode, more, recovery = {}) {
+  const application = new Application(t, broker.url, recovery);
+  const [first, second] = [await application.add(mode, broker.url, more), await application.add(mode, broker.url, more)];
+  if (recovery) await application.keepers();
+  return { application, first, second };
+}
+
+for (const mode of ['static', 'dynamic']) {
+  test(`${mode}: any value is a room`, async (t) => {
+    const { first, second } = await start(t, mode, { adapter: { counts: (room) => room.startsWith('n') } });
+    const rooms = [null, undefined, 7, NaN, { toString: 1 }, [[{ toString: 1 }]], Object.create(null)];
+    const user = await first.connect(...rooms, 10n, Symbol('room'));
+    for (const room of rooms) first.io.to([room]).emit('news', 'here');
+    await tell(first, 'all', user);
+    await leave(user);
+    for (const room of [7, '7', { toString: 1 }, { toJSON: () => 7 }]) second.io.to(room).emit('news', room);
+    assert.ok(await returnTo(second, user));
+    assert.deepEqual(user.news, [...rooms.map(() => 'here'), 'all', 7, 7]);
+    assert.deepEqual([...first.errors, ...second.errors], []);
+  });
+
+  test(`${mode}: two servers on one client hear and count`, async (t) => {
+    const adapter = { counts: true };
+    const { application, first, second } = await start(t, mode, { adapter }, false);
+    const twin = await application.add(mode, broker.url, { adapter, carillon: first.carillon });
+    const users = [await first.connect('a'), await twin.connect('a')];
+    await tell(second, 'both', ...users);
+    assert.deepEqual([await countUsers(first.io, 'a'), await twin.io.sockets.adapter.serverCount()], [2, 3]);
+    await twin.io.close();
+    await tell(second, 'one', users[0]);
+    assert.equal(await countUsers(first.io, 'a'), 1);
+  });
+
+  test(`${mode}: a reopened namespace keeps its count`, async (t) => {
+    const { first } = await start(t, mode, { adapter: { counts: true }, cleanupEmptyChildNamespaces: true }, false);
+    first.io.of(/^\/doc/).on('connection', (socket) => socket.join('a'));
+    const { client, socket } = await first.connectTo('/doc');
+    assert.equal(await countUsers(socket.nsp, 'a'), 1);
+    await Promise.all([once(socket, 'disconnect'), once(client.disconnect().connect(), 'connect')]);
+    assert.equal(await countUsers(first.io.of('/doc'), 'a'), 1);
+  });
+}
+
+test('dates stay dates, also from emitters', async (t) => {
+  const { application, first, second } = await start(t, 'static', { adapter: { redisEmitter: true } });
+  const [{ socket }, sent] = [await second.connect(), []];
+  socket.onAnyOutgoing((_event, value) => sent.push(value));
+  const value = { at: new Date(5), deep: [[new Date(6)]], text: new Date(7).toJSON(), bytes: Buffer.from([1]) };
+  for (const sender of [first.io, createEmitter(first.carillon, application), new Emitter(first.carillon.pub)]) sender.emit('news', value);
+  await until('all arrive', () => sent.length === 3);
+  assert.deepEqual(sent, [value, value, value]);
+});
+
+test('emitters reach the servers themselves, and do not count as one', async (t) => {
+  const { application, first, second } = await start(t, 'static', { adapter: { redisEmitter: 'key' } });
+  await first.carillon.pub.publish('key#/#', 'not MessagePack');
+  for (const emitter of [createEmitter(first.carillon, application), new Emitter(first.carillon.pub, { key: 'key' })]) {
+    emitter.serverSideEmit('job', 1);
+    assert.deepEqual(await once(second.io, 'job'), [1]);
+  }
+  assert.equal(await second.io.sockets.adapter.serverCount(), 2);
+  assert.match(second.errors.join(), /default parser/);
+});
+
+test('a namespace works for the handlers of its last user', async (t) => {
+  const { first, second } = await start(t, 'dynamic', { cleanupEmptyChildNamespaces: true }, false);
+  const [parent] = [first, second].map(({ io }) => io.of(/^\/doc/));
+  const [last, other] = [await first.connectTo('/doc', 'a'), await second.connectTo('/doc', 'a')];
+  const { nsp } = last.socket.disconnect();
+  assert.equal((await nsp.fetchSockets()).length, 1);
+  await until('it is removed', () => parent.children.size === 0);
+  nsp.to('a').emit('news', 'left');
+  await until('the event arrives', () => other.news.includes('left'));
+});
+
+test('an adapter can be set twice', async (t) => {
+  const { first, second } = await start(t, 'static');
+  const user = await first.connect();
+  await synchronize(second.io.adapter(second.io.adapter()));
+  await leave(user);
+  assert.ok(await returnTo(second, user));
+  await tell(first, 'last', user);
+  assert.equal((await first.io.fetchSockets()).length, 1);
+});
+
+test('allRooms has the rooms of all servers', async (t) => {
+  const { first, second } = await start(t, 'dynamic');
+  const ids = [await first.connect('a'), await second.connect('a', 'b')].map(({ socket }) => socket.id);
+  assert.deepEqual(await first.io.sockets.adapter.allRooms(), new Set([...ids, 'a', 'b']));
+});
+
+test('synchronize waits until a slow server has applied a leave', async (t) => {
+  const [{ application, first, second }, proxy] = [await start(t, 'static'), await Proxy.start(t, broker.port)];
+  const { socket } = await (await application.add('static', proxy.address)).connect('a');
+  proxy.holdReplies();
+  first.io.socketsLeave('a');
+  const isMember = synchronize(first.io).then(() => socket.rooms.has('a'));
+  await tell(first, 'meanwhile', await second.connect());
+  proxy.heal();
+  assert.equal(await isMember, false);
+});
+
+test('wrong arguments say what is right', (t) => {
+  const [carillon, modern] = [connect(broker.url), connect(broker.url, { api: 'node-redis' })];
+  t.after(() => Promise.all([carillon.close(), modern.close()]));
+  assert.throws(() => createAdapter(carillon.pub, carillon.sub), /use createAdapter\(connect\(address\)\)/);
+  assert.throws(() => createAdapter(modern), /cannot use api "node-redis"/);
+  assert.throws(() => createEmitter(), /use createEmitter\(connect\(address\)\)/);
+  assert.throws(() => createEmitter(carillon).emit('news', () => {}), /acknowledgement/);
+  assert.throws(() => createEmitter(carillon).emit('disconnect'), /reserves/);
+});
