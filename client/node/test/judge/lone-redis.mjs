@@ -20,7 +20,7 @@ export class LoneRedis {
   }
 
   start() {
-    this.#process = spawn('redis-server', ['--port', this.clientPort, '--save', '', '--appendonly', 'no'], { stdio: 'ignore' });
+    this.#process = spawn('redis-server', ['--port', this.clientPort, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'], { stdio: 'ignore' });
   }
 
   async kill() {

@@ -1,0 +1,96 @@
+// A user connects or returns, and the model judges the outcome.
+
+import { flow, senderOf } from './actions.mjs';
+import { Fault } from './fault.mjs';
+import { Ledger } from './ledger.mjs';
+
+export async function connect(world, step) {
+  const { fleet, patience } = world;
+  const [user, server] = [world.user(step.user), await fleet.get(step.server)];
+  const sender = step.during && (await senderOf(world, step.during.from));
+  if (user.client.connected) user[step.hang ? 'hang' : 'break']();
+  world.readInbox(user);
+  if (step.lower !== undefined) user.lowerOffset(step.lower);
+  const attempt = prepare(world, user, step);
+  if (user.session) user.session.link = 'moving';
+  user.socket = undefined;
+  user.connect(server.url, attempt);
+
+  const reach = (probe) => patience.until('stuck', `${user.name} gets no answer`, () => attempt.outcome || probe?.());
+  if (attempt.isSlow) await reach(() => attempt.socket);
+  const flowing = sender && flow(world, sender, step.during.actions).catch((error) => patience.fail(error));
+  if (attempt.isSlow) await flowing;
+  if (attempt.breaks !== 'middleware') attempt.release();
+  if (attempt.breaks) {
+    await reach(() => attempt.isSent && ({ request: true, middleware: attempt.socket, reply: attempt.isAccepted || user.session.isEnded })[attempt.breaks]);
+    user[attempt.breaks === 'reply' ? 'hang' : 'break']();
+    if (attempt.breaks === 'middleware') await patience.until('stuck', 'a connection stays open', () => attempt.socket?.conn.readyState !== 'open');
+    attempt.release();
+    // Either server may count as the last one now.
+    user.session.server = undefined;
+  } else {
+    await reach();
+    judge(world, user, server);
+  }
+  await flowing;
+  await fleet.barrier(server);
+}
+
+function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks }) {
+  const isAlive = session && !session.isEnded;
+  const attempt = { number: attempts.length, oldSocket: socket, isAlive, isLowered, reject, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
+  attempt.released = new Promise((resolve) => (attempt.release = resolve));
+  attempts.push(attempt);
+  return attempt;
+}
+
+function judge(world, user, server) {
+  const { name, session, attempt } = user;
+  const { outcome, socket } = attempt;
+  const isKickedMeanwhile = attempt.isAlive && session.isEnded;
+  if (outcome === 'recovered') {
+    if (!attempt.isAlive) throw new Fault('ended session recovered', name);
+    if (attempt.reject && !world.program.skipMiddlewares) throw new Fault('middleware skipped', name);
+    checkData(user);
+    world.counts.recoveries += 1;
+    Object.assign(session, { server, excuse: undefined, wasKilled: false, version: socket.data.version });
+    user.socket = socket;
+    return;
+  }
+  if (outcome !== 'new' && outcome !== 'rejected') {
+    if (isKickedMeanwhile) return user.break();
+    throw new Fault('connection failed', `${name}: ${outcome}`);
+  }
+  if (attempt.isAlive && !isKickedMeanwhile && !socket.recovered) {
+    const excuse = excuseOf(world, user);
+    if (!excuse) throw new Fault(kindOfLoss(user), name);
+    world.counts[`excused (${excuse})`] = (world.counts[`excused (${excuse})`] ?? 0) + 1;
+  }
+  if (session) session.isEnded = true;
+  if (outcome === 'rejected') return;
+  user.session = Object.assign(world.model.open(attempt.id, server), { version: 0, sharedVersion: 0 });
+  user.ledger = new Ledger(name, user.session);
+  user.socket = socket;
+  user.isLowered = false;
+  attempt.missed = [];
+}
+
+function kindOfLoss({ offsets, attempt }) {
+  if (offsets.length === 0) return 'not recovered before the first event';
+  return attempt.oldSocket?.connected ? 'no takeover' : 'not recovered';
+}
+
+/** The only reasons for which a user may lose a session. */
+function excuseOf({ broker, fleet }, { session, ledger, attempt }) {
+  if (attempt.isLowered) return 'lowered offset';
+  if (ledger.isTooFarBehind) return 'many changes of rooms';
+  if (broker.name === 'redis' && fleet.hasRedisEmitter) return 'redis-emitter at Redis';
+  return session.excuse;
+}
+
+/** After a kill, `socket.data` may be as old as the last change of rooms. */
+function checkData({ name, session, attempt: { id, socket } }) {
+  const { owner, version } = socket.data;
+  const isCurrent = version <= session.version && version >= (session.wasKilled ? session.sharedVersion : session.version);
+  if (id !== session.id || owner !== id || !isCurrent) throw new Fault('wrong data', `${name} has ${JSON.stringify(socket.data)}, not version ${session.version} of ${session.id}`);
+}

@@ -1,0 +1,28 @@
+// Shrunk programs that have found a fault, by the behaviour that they hold. Each runs in both modes.
+
+const connect = (server, options) => ({ do: 'connect', user: 'ann', server, ...options });
+const send = (from, ...actions) => ({ do: 'send', from, actions });
+const [away, remount] = ['break', 'remount'].map((name) => ({ do: name, user: 'ann' }));
+const [join, leave] = ['join', 'leave'].map((name) => ({ do: name, room: 'red' }));
+const emit = { do: 'emit' };
+const emitToRoom = { do: 'emit', to: ['red'] };
+
+export const REGRESSIONS = {
+  'a reopened namespace hears other servers': { child: true, steps: [connect(0), send(1, emit), remount] },
+  'two servers on one client both hear events': { twins: true, steps: [connect(0), send(1, emit)] },
+  'a rejection ends the session': { steps: [connect(1), send(1, emit), connect(0, { reject: true })] },
+  'a rejected user gets no event': { steps: [connect(1), send(0, emit), connect(0, { reject: true, during: { from: 1, actions: [emit] } })] },
+  'socketsLeave applies to a user who is away': { steps: [connect(1), send(1, emit, join), away, send(1, leave)] },
+  'disconnectSockets applies to a user who is away': { steps: [connect(1), send(1, emit), away, send(1, { do: 'kick' })] },
+  'events from before a join are not replayed': { steps: [connect(1), send(1, emit), send(2, emitToRoom), send(1, join), connect(0)] },
+  'events from before a session are not replayed': { steps: [connect(0), send(0, emit), { do: 'quit', user: 'ann' }, send(1, emit), connect(0), connect(1)] },
+  'an object is replayed as it was emitted': { steps: [connect(0), send(1, emit), away, send(0, { ...emit, mutate: true })] },
+  'events of a worker are replayed': { steps: [connect(0), send(0, emit), away, send('worker', emit)] },
+  'a return takes over a hanging connection': { steps: [connect(0), send(0, emit), connect(1, { hang: true })] },
+  'a user without an event recovers': { steps: [connect(1), connect(0)] },
+  'the only keeper drains to a new server': { steps: [connect(1), { do: 'drain', server: 1, moveTo: 0, during: { from: 0, actions: Array(6).fill(emit) } }] },
+  'a local command applies in a reopened namespace': {
+    child: true,
+    steps: [connect(0, { user: 'bob' }), connect(2, { user: 'eve' }), connect(1), away, send(1, { ...join, local: true })],
+  },
+};

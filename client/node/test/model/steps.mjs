@@ -1,0 +1,74 @@
+// The steps of a program. A step that does not apply does nothing.
+
+import { flow, send, senderOf } from './actions.mjs';
+import { connect } from './connect.mjs';
+
+export const STEPS = { connect, send, break: sever, hang, quit, remount, start, drain: stop, close: stop, kill: stop, killNode };
+
+async function sever(world, step) {
+  const user = world.user(step.user);
+  hang(world, step);
+  user.break();
+  await disconnected(world, user);
+}
+
+function hang(world, step) {
+  const user = world.user(step.user);
+  user.hang();
+  if (user.session) user.session.link = 'away';
+}
+
+async function quit(world, step) {
+  const user = world.user(step.user);
+  if (!signOut(user)) return;
+  await disconnected(world, user);
+  await world.fleet.barrier(user.session.server);
+}
+
+/** `disconnect().connect()`, as React does at each mount. */
+async function remount(world, step) {
+  const user = world.user(step.user);
+  if (signOut(user)) await connect(world, { user: user.name, server: user.session.server.name });
+}
+
+function signOut({ client, session }) {
+  if (!client.connected) return false;
+  client.disconnect();
+  session.isEnded = true;
+  return true;
+}
+
+function disconnected({ patience }, { name, socket }) {
+  return patience.until('stuck', `the socket of ${name} stays`, () => !socket?.connected);
+}
+
+async function start({ fleet }, step) {
+  await fleet.barrier(await fleet.get(step.server));
+}
+
+/** With `moveTo`, the users return there while their server still stops. */
+async function stop(world, { do: how, server: name, moveTo = name, during }) {
+  const { fleet, model, patience } = world;
+  const server = fleet.find(name);
+  if (!server) return;
+  const sender = during && (await senderOf(world, during.from));
+  if (moveTo !== name) await fleet.get(moveTo);
+  await (how === 'kill' ? fleet.keepersComplete() : fleet.barriers());
+  const isLast = server.current() && fleet.servers.length === 1;
+  for (const session of model.sessions) {
+    if (isLast) session.excuse = 'last server ended';
+    if (how === 'kill' && server.current()?.sockets.has(session.id)) session.wasKilled = true;
+  }
+  const move = async (user) => {
+    user.session.link = 'moving';
+    await patience.until('stuck', `${user.name} stays at a stopped server`, () => !user.client.connected);
+    // A kick that is still in flight would race with this return.
+    if (moveTo !== name && !user.session.isEnded) await connect(world, { user: user.name, server: moveTo });
+  };
+  const users = [...world.users.values()].filter(({ client, session }) => client.connected && session.server === server);
+  await Promise.all([...users.map(move), fleet.stop(server, how), sender && sender !== server && flow(world, sender, during.actions)]);
+}
+
+function killNode({ broker }, step) {
+  broker.killNode?.(step.server);
+}

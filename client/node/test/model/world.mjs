@@ -1,0 +1,112 @@
+// Runs one program against real servers and against the model, and compares them after each step.
+
+import { isDeepStrictEqual } from 'node:util';
+import { WAIT_MS_MAX } from '../pods/until.mjs';
+import { countUsers } from './build.mjs';
+import { Fault } from './fault.mjs';
+import { Fleet } from './fleet.mjs';
+import { ROOMS } from './generate.mjs';
+import { Model } from './model.mjs';
+import { Patience } from './patience.mjs';
+import { STEPS } from './steps.mjs';
+import { User } from './user.mjs';
+
+export class World {
+  model = new Model();
+  users = new Map();
+  /** The socket id of each user at the start of the step. */
+  ids = new Map();
+  attempts = [];
+  actions = 0;
+  counts = { programs: 1, steps: 0, events: 0, recoveries: 0 };
+
+  constructor(program, broker, patienceMs = WAIT_MS_MAX) {
+    [this.program, this.broker, this.patience] = [program, broker, new Patience(patienceMs)];
+    this.fleet = new Fleet(program, broker, this.patience, (namespace) => this.#serve(namespace));
+  }
+
+  /** Resolves with `counts`, and with the first `fault` if there is one. */
+  async run() {
+    try {
+      await this.fleet.watchKeepers();
+      for (const step of this.#steps()) {
+        this.counts.steps += 1;
+        await STEPS[step.do](this, step);
+        this.model.settle();
+        await Promise.all([...this.users.values()].map((user) => this.#check(user)));
+      }
+      await this.#checkCounts();
+      return { counts: this.counts };
+    } catch (fault) {
+      this.patience.fail(fault);
+      return { counts: this.counts, fault };
+    } finally {
+      this.fleet.close();
+      for (const user of this.users.values()) user.break();
+    }
+  }
+
+  user(name) {
+    if (!this.users.has(name)) this.users.set(name, new User(name, this.fleet.namespace));
+    return this.users.get(name);
+  }
+
+  readInbox({ name, inbox, ledger, attempt }) {
+    for (const packet of inbox.splice(0)) {
+      if (attempt.outcome === 'rejected') throw new Fault('event for a rejected user', `${name} got ${JSON.stringify(packet.args)}`);
+      ledger.take(packet, attempt);
+      this.counts.events += 1;
+    }
+  }
+
+  /** At the end all users return, and each server must reach all rooms. */
+  *#steps() {
+    yield* this.program.steps;
+    for (const { name, client, session } of this.users.values()) if (session && !client.connected) yield { do: 'connect', user: name, server: 0 };
+    const actions = [...ROOMS.map((room) => ({ do: 'emit', to: [room] })), { do: 'emit' }];
+    for (const { name } of this.fleet.servers) yield { do: 'send', from: name, actions };
+  }
+
+  #serve(namespace) {
+    const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.auth.attempt], { socket });
+    namespace.use((socket, next) => {
+      const { released, reject } = attemptOf(socket);
+      void released.then(() => next(reject ? new Error('rejected') : undefined));
+    });
+    namespace.on('connection', (socket) => {
+      attemptOf(socket).isAccepted = true;
+      const holders = this.attempts.filter((other) => other.socket?.connected && other.socket.id === socket.id);
+      if (holders.length > 1) this.patience.fail(new Fault('two holders', `session ${socket.id}`));
+      if (!socket.recovered) socket.data = { owner: socket.id, version: 0 };
+      socket.on('flush', (answer) => answer());
+    });
+  }
+
+  async #check(user) {
+    const { name, client, session, socket, ledger } = user;
+    if (!session) return this.readInbox(user);
+    this.ids.set(name, session.id);
+    if (session.isEnded) await this.patience.until('not kicked', name, () => !client.connected && !socket?.connected);
+    if (session.link === 'moving') session.link = socket && !session.isEnded && this.fleet.find(session.server.name) === session.server ? 'online' : 'away';
+    // An acknowledgement follows all earlier packets, and does not change the client's offset.
+    if (client.connected) await this.patience.within(`an answer for ${name}`, client.emitWithAck('flush').catch(() => {}));
+    await this.patience.until('missing event', () => `${name} lacks the events of the actions ${ledger.missing.join()}`, () => {
+      this.readInbox(user);
+      if (session.link === 'away') return true;
+      if (!client.connected && !session.isEnded) throw new Fault('disconnected', name);
+      return ledger.missing.length === 0;
+    });
+    if (!client.connected) return;
+    const details = () => `${name} is in ${[...socket.rooms].join()}, not in ${[...session.rooms].join()}`;
+    await this.patience.until('wrong rooms', details, () => isDeepStrictEqual(socket.rooms, session.rooms));
+  }
+
+  async #checkCounts() {
+    for (const room of ROOMS) {
+      await this.patience.until('wrong count', room, async () => {
+        const [server] = this.fleet.servers;
+        return !server || (await countUsers(server.current(), room)) === this.attempts.filter(({ socket }) => socket?.connected && socket.rooms.has(room)).length;
+      });
+    }
+  }
+}
