@@ -23,8 +23,8 @@ function archiveOf(entries, budget = new Budget(Infinity)) {
 }
 
 /** The frames for a user whose span began at a position, or the refusal. */
-function missed(archive, rooms, from, { until = at(1e9), ...span } = {}) {
-  const result = new Replay(archive, { start: { key: '' }, past: [], open: { server: 't', from, ...span } }, 0).run(rooms, until);
+function missed(archive, rooms, from, { until = at(1e9), offset, ...span } = {}) {
+  const result = new Replay(archive, { start: { key: '', position: offset }, past: [], open: { server: 't', from, ...span } }, 0).run(rooms, until);
   return result.frames ?? result;
 }
 
@@ -78,6 +78,14 @@ test('a dropped command still ends the sessions that it concerns', () => {
   const archive = archiveOf([entry(1, { command: { type: 5, rooms: ['secret'] } })]);
   archive.forgetOld(2 * KEPT_MS);
   assert.deepEqual([missed(archive, ['room', 'secret'], at(0)), missed(archive, ['room'], at(0))], ['unknown', []]);
+});
+
+test('a raised offset skips no command', () => {
+  const archive = archiveOf([entry(1, { command: { type: 6, rooms: [] } })]);
+  const replay = () => missed(archive, ['room'], at(0), { offset: at(1), isAbsence: true });
+  assert.equal(replay(), 'ended');
+  archive.shrinkTo(0);
+  assert.equal(replay(), 'unknown');
 });
 
 test('namespaces share a limit in bytes, and the largest gives way', () => {

@@ -1,6 +1,6 @@
 // What servers and emitters send to each other.
 
-import { type Path, pathsOfDates, restoreDates } from './dates.js';
+import { type Dates, datesIn, restoreDates } from './dates.js';
 import { decodeFrame, encodeFrame } from './frames.js';
 
 /** Types below 100 are those of socket.io-adapter, which an emitter does not load. Servers ignore types that they do not know. */
@@ -76,14 +76,14 @@ export type Broadcast = {
 
 /** Throws if JSON cannot express the content. */
 export function encodeMessage({ type, number, data }: Content, { uid, nsp, dynamic, emitter }: Header): Message {
-  const dates = type === Type.Event ? pathsOfDates((data as Broadcast).packet.data) : undefined;
+  const dates = type === Type.Event ? datesIn((data as Broadcast).packet.data) : undefined;
   const frame = encodeFrame({ type, number, data, uid, nsp, dynamic, emitter, dates });
   return { type, number, data, uid, nsp, emitter, frame } as Message;
 }
 
 /** Throws if the frame is not a message. */
 export function decodeMessage(frame: Buffer): Message {
-  const message = decodeFrame(frame) as Message & { dates?: Path[] };
+  const message = decodeFrame(frame) as Message & { dates?: Dates };
   const { uid, type, data = {}, dates } = message;
   if (typeof uid !== 'string' || typeof type !== 'number' || typeof data !== 'object' || data === null)
     throw new TypeError('not a message of a Socket.IO server');

@@ -17,6 +17,8 @@ export interface Span {
   /** Rooms whose subscription was not confirmed, and the position at which it was, if that is within the span. */
   pending?: Room[];
   confirmedAt?: Position;
+  /** It begins at the end of the connection. */
+  isAbsence?: true;
 }
 
 export interface PastSpan extends Span {

@@ -104,6 +104,7 @@ export class OwnSessions {
     this.#lastEndAt = Date.now();
     stay.endedIn = roomsOf(stay.socket);
     this.#advance(stay);
+    stay.history.open.isAbsence = true;
     if (stay.pending.size === 0) this.#reportEnd(stay);
   }
 

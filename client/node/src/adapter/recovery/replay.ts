@@ -29,6 +29,8 @@ export class Replay {
   /** `rooms` are those of the open span. The user's new server provides all that follows `until`. */
   run(rooms: Room[], until: Position): Missed | Refusal {
     const { start, past, open } = this.#history;
+    // A client could raise its offset beyond a command that is forgotten.
+    if (open.isAbsence && !this.#archive.extent.isCompleteAfter(open.from!, this.#now)) return 'unknown';
     const roomsOfSpans = [rooms];
     for (const { changed } of [...past].reverse()) roomsOfSpans.unshift(difference(roomsOfSpans[0]!, changed));
     const allRooms = new Set(roomsOfSpans.flat());
