@@ -90,9 +90,11 @@ test('clients close with their broker, or move to another one', async (t) => {
   await broker.close();
   await ended;
   await assert.rejects(own.pub.ping(), { code: 'CLOSED' });
-  const heard = once(moving.sub, 'message');
-  await eventually('its subscription has moved', async () => (await moving.pub.publish('news', 'hello')) === 1);
-  assert.deepEqual(await heard, ['news', 'hello']);
+  let heard;
+  moving.sub.once('message', (...message) => (heard = message));
+  // The reply also counts a subscriber whose resume the other broker is about to refuse.
+  await eventually('its subscription has moved', () => moving.pub.publish('news', 'hello').then(() => heard));
+  assert.deepEqual(heard, ['news', 'hello']);
 });
 
 test('a hundred starts and stops leave no thread and no open file', { skip: process.platform !== 'linux' && 'it reads /proc' }, async () => {
