@@ -234,7 +234,7 @@ export abstract class Client extends EventEmitter {
         }
       },
       duplicate: () => (this.stats.duplicates += 1),
-      copy: (channel, payload) => this.#notify('copy', channel, payload),
+      copy: (...message) => this.#notify('copy', ...message),
       viewChanged: () => this.#notify('view'),
       gap: (gap: Gap) => {
         this.stats.gaps += 1;

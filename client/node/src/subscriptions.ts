@@ -54,7 +54,7 @@ export interface Subscriber {
   message(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void;
   duplicate(): void;
   /** A duplicate that its publisher has sent again. It has its own place in the position. */
-  copy(channel: Buffer, payload: Buffer): void;
+  copy(pattern: Buffer | null, channel: Buffer, payload: Buffer): void;
   /** The server has sent a position with another view or other origins. */
   viewChanged(): void;
   /** Messages may be missing before this point. */
@@ -444,10 +444,12 @@ export class Subscriptions {
         const [by, channel, payload] = [listOf(items[3]), bytesOf(items.at(-2)), bytesOf(items.at(-1))];
         this.#followsMessage = true;
         const isNew = this.#position.note(bytesOf(items[1]), numberOf(items[2]));
-        const isCopy = items.length > 6 && !this.#publications.note(numberOf(items[4]), numberOf(items[5]), performance.now());
+        const publisher = (this.#position.publisher = items.length > 6 ? numberOf(items[4]) : undefined);
+        if (publisher !== undefined) this.#position.publication = numberOf(items[5]);
+        const isCopy = publisher !== undefined && !this.#publications.note(publisher, this.#position.publication, performance.now());
         if (!isNew || isCopy) {
           this.#subscriber.duplicate();
-          if (isNew) this.#subscriber.copy(channel, payload);
+          if (isNew) for (const pattern of by) this.#subscriber.copy(pattern === null ? null : bytesOf(pattern), channel, payload);
           break;
         }
         for (const pattern of by) {

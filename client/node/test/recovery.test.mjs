@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
+import { Emitter } from '@socket.io/redis-emitter';
 import { io as connectUser } from 'socket.io-client';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { synchronize } from '../dist/adapter.js';
@@ -85,6 +86,24 @@ for (const mode of ['static', 'dynamic']) {
       proxy.heal();
       await tell(first, 301, user);
       assert.deepEqual(user.news, [...Array(302).keys()]);
+    });
+
+    test('an event that the Redis emitter sends twice arrives once', async (t) => {
+      const more = { adapter: { redisEmitter: `twice-${mode}` } };
+      const [{ application, second }, proxy] = [await start(t, {}, more), await Proxy.start(t, broker.port)];
+      const [user, worker] = [await second.connect(), connect(proxy.address).on('error', () => {})];
+      t.after(() => worker.close());
+      await worker.pub.publish('connected', '');
+      proxy.holdReplies();
+      new Emitter(worker.pub, { key: more.adapter.redisEmitter }).emit('news', 'repeated');
+      await until('the original arrives', () => user.news.length === 1);
+      await leave(user);
+      assert.ok(await returnTo(await application.add(mode, broker.url, more), user));
+      proxy.cut();
+      proxy.heal();
+      await worker.pub.ping();
+      await tell(second, 'last', user);
+      assert.deepEqual(user.news, ['repeated', 'last']);
     });
 
     test('closing the connection of an absent user ends all its sessions', async (t) => {
@@ -180,10 +199,11 @@ for (const mode of ['static', 'dynamic']) {
       proxy.holdReplies();
       await tell(first, 'repeated', user);
       proxy.cut();
-      await Promise.all([once(second.carillon, 'gap'), own.restart()]);
+      await own.restart();
+      await until('one server is back', () => second.carillon.stats.gaps > 0);
       await second.carillon.sub.ping();
       proxy.heal();
-      await once(first.carillon, 'gap');
+      await until('both are back', () => first.carillon.stats.gaps > 0);
       await tell(first, 'back', user);
       await second.connect();
       await synchronize(second.io);

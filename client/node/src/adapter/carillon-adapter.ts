@@ -70,7 +70,7 @@ export class CarillonAdapter extends ClusterAdapter {
     this.uid = wire.uid;
     if (isCounted) this.counting = this.#startCounting(isCounted);
     const peers = (this.#peers = new Peers(wire, (uid, at) => this.#serverEnded(uid, at), keptMs));
-    const receive = (message: Message) => this.#receive(message);
+    const receive = (message: Message, isCopy: boolean) => this.#receive(message, isCopy);
     // The common channel comes last: its subscribers count as servers.
     this.#holds = [...(redisEmitter?.listen(wire, nsp.name, receive) ?? []), wire.listen(wire.uid, receive), wire.listen('', receive)];
     this.#greeted = replyTo(this.#holds.at(-1)!).then((error) => error || this.#restart());
@@ -129,10 +129,10 @@ export class CarillonAdapter extends ClusterAdapter {
 
   // Messages of others.
 
-  #receive(message: Message): void {
+  #receive(message: Message, isCopy: boolean): void {
     const { uid, type, emitter, data } = message;
-    this.#recovery?.keep(message);
-    if (uid === this.uid) return;
+    this.#recovery?.keep(message, isCopy);
+    if (isCopy || uid === this.uid) return;
     if (!emitter) {
       this.#peers.note(uid);
       const isFirst = this.#members.note(message);

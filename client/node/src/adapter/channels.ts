@@ -4,7 +4,8 @@
 import { randomBytes } from 'node:crypto';
 import type { IoredisClient } from '../ioredis.js';
 
-export type Receiver = (payload: Buffer) => void;
+/** `isCopy`: its publisher has sent the message again, and this client has had it before. */
+export type Receiver<What = Buffer> = (what: What, isCopy: boolean) => void;
 type Kind = 'channel' | 'pattern';
 type Replied = (error?: Error) => void;
 
@@ -40,6 +41,7 @@ export class Channels {
     this.#sub = sub;
     sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => this.#deliver('channel', channel.toString(), payload));
     sub.on('pmessageBuffer', (pattern: string, _channel: Buffer, payload: Buffer) => this.#deliver('pattern', pattern, payload));
+    sub.on('copy', (pattern: Buffer | null, channel: Buffer, payload: Buffer) => this.#deliver(pattern ? 'pattern' : 'channel', String(pattern ?? channel), payload, true));
   }
 
   hold(kind: Kind, name: string, receive?: Receiver): Hold {
@@ -71,8 +73,8 @@ export class Channels {
     return subscription;
   }
 
-  #deliver(kind: Kind, name: string, payload: Buffer): void {
-    this.#all[kind].get(name)?.holders.forEach(({ receive }) => receive?.(payload));
+  #deliver(kind: Kind, name: string, payload: Buffer, isCopy = false): void {
+    this.#all[kind].get(name)?.holders.forEach(({ receive }) => receive?.(payload, isCopy));
   }
 }
 

@@ -1,7 +1,7 @@
 // Translates the events and commands of @socket.io/redis-emitter.
 
 import { CarillonError, textOf } from '../error.js';
-import { Channels, type Hold, escapePattern } from './channels.js';
+import { Channels, type Hold, type Receiver, escapePattern } from './channels.js';
 import { type Audience, type Content, type Message, type Packet, Type, encodeMessage } from './messages.js';
 import type { Wire } from './wire.js';
 
@@ -25,17 +25,20 @@ export class RedisEmitter {
     }
   }
 
-  listen(wire: Wire, nsp: string, receive: (message: Message) => void): Hold[] {
+  listen(wire: Wire, nsp: string, receive: Receiver<Message>): Hold[] {
     const hold = (pattern: string, translate: (payload: Buffer) => Content | undefined) =>
-      Channels.of(wire.clients.sub).hold('pattern', pattern, (payload) => {
+      Channels.of(wire.clients.sub).hold('pattern', pattern, (payload, isCopy) => {
         let message: Message | undefined;
         try {
           const content = translate(payload);
-          message = content && encodeMessage(content, { uid: '0', nsp, emitter: true });
+          // The emitter numbers nothing. Carillon's clients do, and only their copies can be recognised.
+          const { publisher, publication } = wire.clients.sub.position;
+          const header = { uid: Math.abs(publisher ?? 0).toString(16), nsp, emitter: true as const };
+          message = content && encodeMessage({ ...content, number: publisher && publication + 1 }, header);
         } catch (error) {
           wire.report('emitter', `a message to ${pattern} cannot be read (${textOf(error)}); use the emitter's default parser`);
         }
-        if (message) receive(message);
+        if (message) receive(message, isCopy);
       });
     return [
       hold(`${escapePattern(`${this.#key}#${nsp}#`)}*`, (payload) => this.#eventIn(payload, nsp)),

@@ -91,7 +91,7 @@ export class Routes {
 
   #subscribe(channel: string): Subscription {
     // For recovery, the events of a room begin exactly at the reply.
-    const hold: Hold = this.#wire.listen(channel, (message) => hold.isPending() || this.#receive(message));
+    const hold: Hold = this.#wire.listen(channel, (message, isCopy) => isCopy || hold.isPending() || this.#receive(message));
     const subscription = { holders: 0, hold };
     this.#subscriptions.set(channel, subscription);
     return subscription;

@@ -76,19 +76,19 @@ export class Wire {
   }
 
   /** Subscribes to the channel with a suffix. */
-  listen(suffix: string, receive?: (message: Message) => void): Hold {
+  listen(suffix: string, receive?: Receiver<Message>): Hold {
     return this.#channels.hold('channel', this.channel + suffix, receive && this.#reader(receive));
   }
 
   /** Subscribes to all channels whose suffix begins like this. */
-  listenToAll(start: string, receive: (message: Message) => void): Hold {
+  listenToAll(start: string, receive: Receiver<Message>): Hold {
     return this.#channels.hold('pattern', `${escapePattern(this.channel + start)}*`, this.#reader(receive));
   }
 
-  #reader(receive: (message: Message) => void): Receiver {
-    return (payload) => {
+  #reader(receive: Receiver<Message>): Receiver {
+    return (payload, isCopy) => {
       const message = this.read(payload);
-      if (message) receive(message);
+      if (message) receive(message, isCopy);
     };
   }
 

@@ -31,13 +31,6 @@ export class Duty {
   #isSubscribed = false;
   #hasEnded = false;
 
-  /** Another server may have received only the copy of an event. */
-  readonly #onCopy = (channel: Buffer, payload: Buffer) => {
-    const { wire } = this.#context;
-    const message = channel.toString().startsWith(wire.channel) && wire.read(payload);
-    if (message && message.number !== undefined) this.take(message, channel.toString() !== wire.channel);
-  };
-
   readonly #onView = () => {
     const { position } = this.#context.progress;
     this.#apply((keeper) => keeper.archive.extent.notePosition(position));
@@ -50,9 +43,9 @@ export class Duty {
   /** `donors` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
   async begin(donors: () => string[]): Promise<boolean> {
     const { wire, members, progress, routes } = this.#context;
-    wire.clients.sub.on('copy', this.#onCopy).on('view', this.#onView);
+    wire.clients.sub.on('view', this.#onView);
     // Dynamic servers that start after a static one never use the channels of rooms.
-    if (members.hasDynamic) this.#rooms = wire.listenToAll(ROOMS, (message) => this.take(message, true));
+    if (members.hasDynamic) this.#rooms = wire.listenToAll(ROOMS, (message, isCopy) => this.take(message, true, isCopy));
     const [error] = await Promise.all([this.#rooms && replyTo(this.#rooms), progress.refresh()]);
     if (error) throw error;
     const [since, senders] = [progress.position, progress.senders.floor(Date.now())];
@@ -71,7 +64,9 @@ export class Duty {
   }
 
   /** Called while the client delivers the message. */
-  take(message: Message, isRouted: boolean): void {
+  take(message: Message, isRouted: boolean, isCopy: boolean): void {
+    // An entry needs the stamp of its copy: another server may have received only that.
+    if (isCopy && message.number === undefined) return;
     const { uid, type, data = {}, frame } = message;
     if (!this.keeper && type !== Type.Result) this.#backlogBytes += frame.length;
     if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted);
@@ -96,7 +91,7 @@ export class Duty {
 
   end(): void {
     this.#hasEnded = true;
-    this.#context.wire.clients.sub.off('copy', this.#onCopy).off('view', this.#onView);
+    this.#context.wire.clients.sub.off('view', this.#onView);
     this.#rooms?.release();
     this.keeper?.archive.close();
   }

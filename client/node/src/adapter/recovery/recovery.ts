@@ -126,9 +126,9 @@ export class Recovery {
   // Events and commands.
 
   /** Called for each message on the common channel and on this server's channel, including its own messages. */
-  keep(message: Message): void {
-    this.#keepers.duty?.take(message, false);
-    if (message.type === Type.Disconnect && message.data!['close']) this.#closeConnections(message);
+  keep(message: Message, isCopy: boolean): void {
+    this.#keepers.duty?.take(message, false, isCopy);
+    if (!isCopy && message.type === Type.Disconnect && message.data!['close']) this.#closeConnections(message);
   }
 
   /** `disconnectSockets(true)` also ends what users who are away had in other namespaces. Two keepers tell those. */
