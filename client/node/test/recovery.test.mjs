@@ -106,6 +106,16 @@ for (const mode of ['static', 'dynamic']) {
       assert.deepEqual(user.news, ['repeated', 'last']);
     });
 
+    test('the first user of a namespace waits for a slow broker', async (t) => {
+      const { proxy, first } = await start(t);
+      first.io.of(/^\/slow/);
+      proxy.holdReplies();
+      setTimeout(() => proxy.heal(), 1_500);
+      const user = await first.connectTo('/slow');
+      await leave(user);
+      assert.ok(await returnTo(first, user));
+    });
+
     test('closing the connection of an absent user ends all its sessions', async (t) => {
       const { first, second } = await start(t);
       for (const { io } of [first, second]) await synchronize(io.of('/other'));

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { synchronize } from '../dist/adapter.js';
-import { Application, leave, returnTo, tell } from './pods/application.mjs';
+import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
 import { build, hasCommit } from './pods/builds.mjs';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
 import { until } from './pods/until.mjs';
@@ -23,6 +23,15 @@ for (const [commit, modes] of Object.entries(RELEASES)) {
     let folder, dist;
     before(() => (dist = build(commit, (folder = mkdtempSync(join(tmpdir(), 'carillon-release-'))))));
     after(() => rmSync(folder, { recursive: true }));
+
+    test('a connection that hangs at an old server is not taken over', async (t) => {
+      const application = new Application(t, broker.url);
+      const [old, next] = [await application.add('static', broker.url, { dist }), await application.add('static')];
+      const user = await old.connect();
+      await tell(old, 'first', user);
+      await hang(user);
+      assert.equal(await returnTo(next, user), false);
+    });
 
     for (const oldMode of modes) {
       for (const mode of ['static', 'dynamic']) {

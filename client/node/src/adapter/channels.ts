@@ -41,7 +41,9 @@ export class Channels {
     this.#sub = sub;
     sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => this.#deliver('channel', channel.toString(), payload));
     sub.on('pmessageBuffer', (pattern: string, _channel: Buffer, payload: Buffer) => this.#deliver('pattern', pattern, payload));
-    sub.on('copy', (pattern: Buffer | null, channel: Buffer, payload: Buffer) => this.#deliver(pattern ? 'pattern' : 'channel', String(pattern ?? channel), payload, true));
+    sub.on('copy', (pattern: Buffer | null, channel: Buffer, payload: Buffer) =>
+      this.#deliver(pattern ? 'pattern' : 'channel', String(pattern ?? channel), payload, true),
+    );
   }
 
   hold(kind: Kind, name: string, receive?: Receiver): Hold {

@@ -48,6 +48,10 @@ export class Wire {
     this.#header = { uid: this.uid, nsp: namespace, dynamic: isDynamic || undefined };
   }
 
+  get isConnected(): boolean {
+    return this.clients.sub.status === 'ready';
+  }
+
   /** Sends to all servers, or to the channel with a suffix. Undefined if JSON cannot express it, for instance because of a cycle. */
   send(content: Content, to = ''): Message | undefined {
     let message: Message;

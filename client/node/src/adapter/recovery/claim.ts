@@ -1,5 +1,6 @@
 // Takes a session for this server. If another connection still holds it, that one ends first.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from '../../deadline.js';
 import type { Keepers } from './keepers.js';
 import { isBehindAtBroker } from './position.js';
@@ -10,18 +11,23 @@ import type { Claim, Holder, Session } from './sessions.js';
 /** A holder counts as silent after this time: without a connection to the broker, and with one. Its host may have died. */
 const ABSENT_MS = 200;
 const SILENT_MS = 2_000;
+/** An old server cannot release a session, but its report of the end may be on its way. */
+const OLD_PAUSE_MS = 50;
 
 /** `request` collects the servers that were asked. While `isWanted`, the client is still waiting. */
 export async function claim(context: Context, keepers: Keepers, request: Claim, isWanted: () => boolean): Promise<Session | Refusal> {
   const { calls, progress } = context;
+  const end = performance.now() + SILENT_MS;
   for (const asked = new Set<string>(); isWanted();) {
     const found = await calls.askAny(keepers.ready(), 'claim', request, () => void keepers.check());
     if (typeof found === 'string') return found;
     if ('session' in found) return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
     if (asked.has(found.holder) || !isWanted()) break;
-    asked.add(found.holder);
+    if (!found.isOld) asked.add(found.holder);
     const outcome = await askToRelease(context, request.pid, found);
     if (outcome) request[outcome].push(found.holder);
+    else if (performance.now() > end) return 'ended';
+    else await pause(OLD_PAUSE_MS);
   }
   return 'later';
 }
@@ -34,7 +40,6 @@ async function askToRelease({ calls, wire }: Context, pid: string, { holder, isO
       ({ present }) => present.size === 0,
       () => false,
     );
-  // An old server cannot release a session.
   if (isOld) return (await resultWithin(SILENT_MS, isAbsent())) ? 'silent' : undefined;
   const answer = calls.ask(holder, 'release', { pid });
   const late = () => Promise.race([answer, isAbsent().then((absent) => (absent ? undefined : answer))]);

@@ -1,5 +1,6 @@
 // Connection state recovery for one namespace. ../DESIGN.md explains how the parts work together.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Adapter, BroadcastOptions, SocketId } from 'socket.io-adapter';
 import { Publications } from '../../publications.js';
 import type { Members } from '../members.js';
@@ -21,8 +22,13 @@ import { COPY_MS } from './replay.js';
 import { Returns } from './returns.js';
 import type { SessionNews } from './sessions.js';
 
-/** The first users of a namespace wait at most this long for a valid position. It normally takes some milliseconds. */
-const START_MS_MAX = 1_000;
+/**
+ * The first users of a namespace wait for a valid position, without which they could not recover. That normally takes some milliseconds.
+ * They wait for at most ten seconds, and for one second without a broker.
+ */
+const START_CHECK_MS = 250;
+const START_CHECKS_MAX = 40;
+const OFFLINE_CHECKS_MAX = 4;
 
 export interface Parts {
   adapter: Adapter;
@@ -50,7 +56,7 @@ export class Recovery {
   readonly #passed = new Publications();
   readonly #cleaning = setInterval(() => this.#forgetOld(), COPY_MS).unref();
   #start = () => {};
-  readonly #started = new Promise<void>((resolve) => setTimeout((this.#start = resolve), START_MS_MAX).unref());
+  readonly #started = new Promise<void>((resolve) => (this.#start = resolve));
   #restarts = 0;
   /** Clients whose socket is being created. */
   #arriving = 0;
@@ -71,6 +77,17 @@ export class Recovery {
     this.own = new OwnSessions(parts, progress, (news) => this.#report(news));
     this.returns = new Returns(this.#context, this.#keepers, this.own, (pid) => this.#report({ gone: [pid] }));
     wrapArrivals(adapter, (connection, create) => this.#admit(connection, create));
+    void this.#limitStart();
+  }
+
+  async #limitStart(): Promise<void> {
+    const { progress, wire } = this.#context;
+    for (let [checks, offline] = [0, 0]; checks < START_CHECKS_MAX && offline < OFFLINE_CHECKS_MAX; checks += 1) {
+      if (progress.isValid || this.#keepers.role.isRetired) break;
+      await pause(START_CHECK_MS, undefined, { ref: false });
+      offline = wire.isConnected ? 0 : offline + 1;
+    }
+    this.#start();
   }
 
   /** The suffix of the channel that reaches all keepers. Their pattern matches `ROOMS`, and no room has an empty name there. */

@@ -17,10 +17,10 @@ import type { Missed, Refusal } from './protocol.js';
 import type { Context } from './recovery.js';
 import { type Claim, type Session, turnOf } from './sessions.js';
 
-/** Limits for the attempts to restore a session. The client waits meanwhile, and then starts a new session. */
-const ATTEMPTS_MAX = 20;
+/** Limits for the attempts to restore a session, with and without a broker. The client waits meanwhile, and then starts a new session. */
 const RESTORE_MS_MAX = 20_000;
-/** The pause grows by this with each attempt, to four seconds in all: the death of a broker node can delay messages for some seconds. */
+const OFFLINE_MS_MAX = 4_000;
+/** The pause grows by this with each attempt. */
 const PAUSE_MS = 20;
 /** Timeout for the subscriptions of the user's rooms. */
 const SUBSCRIBE_MS_MAX = 5_000;
@@ -68,8 +68,9 @@ export class Return {
 
   /** Sets `found` if the user can recover. */
   async find(offset: string): Promise<void> {
-    const [request, end] = [{ pid: this.pid, released: [], silent: [] }, performance.now() + RESTORE_MS_MAX];
-    for (let attempt = 1; attempt <= ATTEMPTS_MAX && performance.now() < end && this.isWanted; attempt += 1) {
+    const [request, startMs] = [{ pid: this.pid, released: [], silent: [] }, performance.now()];
+    const hasTime = () => performance.now() - startMs < (this.#context.wire.isConnected ? RESTORE_MS_MAX : OFFLINE_MS_MAX);
+    for (let attempt = 1; hasTime() && this.isWanted; attempt += 1) {
       if ((await this.#attempt(request, offset)) !== 'later') return;
       await pause(attempt * PAUSE_MS);
     }
