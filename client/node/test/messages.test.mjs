@@ -11,7 +11,7 @@ import { Publications } from '../dist/publications.js';
 /** Clients without a broker. */
 function clientsWith(sent = [], reported = []) {
   const ask = async ([, channel]) => [sent.push(channel)];
-  const client = { on: () => client, off: () => client, ask, scanStream() {}, subscribeTo() {}, unsubscribe() {}, report: (error) => reported.push(error) };
+  const client = { position: {}, on: () => client, once() {}, off: () => client, ask, scanStream() {}, subscribeTo() {}, unsubscribe() {}, report: (error) => reported.push(error) };
   return { pub: client, sub: client };
 }
 

@@ -116,6 +116,19 @@ for (const mode of ['static', 'dynamic']) {
       assert.ok(await returnTo(first, user));
     });
 
+    test('a return waits for a keeper that changes its broker node', async (t) => {
+      const [application, proxies] = [new Application(t), [await Proxy.start(t, broker.port), await Proxy.start(t, broker.port)]];
+      const open = ({ address }) => connect(address, { backoffMsMin: 10, backoffMsMax: 20 }).on('error', () => {});
+      const [first, second] = await Promise.all(proxies.map((proxy) => application.add(mode, '', { carillon: open(proxy) })));
+      for (const { io } of [first, second]) io.of(/^\/tenant/);
+      const user = await first.connectTo('/tenant');
+      await leave(user);
+      for (const proxy of proxies) proxy.cut();
+      proxies[1].heal();
+      second.io.on('new_namespace', () => setTimeout(() => proxies[0].heal(), 300));
+      assert.ok(await returnTo(second, user));
+    });
+
     test('closing the connection of an absent user ends all its sessions', async (t) => {
       const { first, second } = await start(t);
       for (const { io } of [first, second]) await synchronize(io.of('/other'));

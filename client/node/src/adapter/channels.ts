@@ -29,6 +29,8 @@ const ofClients = new WeakMap<IoredisClient, Channels>();
 export class Channels {
   /** The ids of all adapters on this client end with it: the broker counts them as one subscriber. */
   readonly id = randomBytes(4).toString('hex');
+  /** When this client last changed its node, or the broker its nodes. */
+  failoverAt = -Infinity;
   readonly #sub: IoredisClient;
   readonly #all = { channel: new Map<string, Subscription>(), pattern: new Map<string, Subscription>() };
 
@@ -39,6 +41,10 @@ export class Channels {
 
   private constructor(sub: IoredisClient) {
     this.#sub = sub;
+    const noteFailover = () => (this.failoverAt = performance.now());
+    sub.on('resumed', noteFailover);
+    if (sub.position.isKnown) sub.on('view', noteFailover);
+    else sub.once('view', () => sub.on('view', noteFailover));
     sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => this.#deliver('channel', channel.toString(), payload));
     sub.on('pmessageBuffer', (pattern: string, _channel: Buffer, payload: Buffer) => this.#deliver('pattern', pattern, payload));
     sub.on('copy', (pattern: Buffer | null, channel: Buffer, payload: Buffer) =>

@@ -9,6 +9,8 @@ import { type Content, type Header, type Message, commonChannel, decodeMessage, 
 
 /** Messages are lost in bursts. Those within this time count as one loss. */
 const LOSS_MS = 1_000;
+/** Time in which all servers have changed to another node. */
+const FAILOVER_MS = 4_000;
 
 export class Wire {
   readonly clients: Clients;
@@ -46,6 +48,11 @@ export class Wire {
     this.channel = commonChannel(prefix, namespace);
     this.#prefix = prefix;
     this.#header = { uid: this.uid, nsp: namespace, dynamic: isDynamic || undefined };
+  }
+
+  /** Whether living servers may be without a connection to the broker. */
+  get isInFailover(): boolean {
+    return performance.now() - this.#channels.failoverAt < FAILOVER_MS;
   }
 
   get isConnected(): boolean {

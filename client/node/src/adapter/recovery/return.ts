@@ -115,9 +115,11 @@ export class Return {
   }
 
   async #attempt(request: Claim, offset: string): Promise<Refusal | undefined> {
-    const { progress, members, peers } = this.#context;
+    const { progress, members, peers, wire } = this.#context;
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
+    // The keeper that has the session may just be reconnecting.
+    if (session === 'unknown' && wire.isInFailover) return 'later';
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);
     if (refusal !== 'unknown' || !members.hasOldStatic || (session as Session).stay) return refusal;
 
