@@ -5,7 +5,7 @@ import { io } from 'socket.io-client';
 import { STEP_TIMEOUT_MS, eventually, within } from './wait.mjs';
 
 /** Of the Streams adapter, and of Carillon's. */
-const OFFSET = /^(\d+-\d+|~[\w.]+)$/;
+const OFFSET = /^(\d+-\d+|\^[\w.-]+|~[\w.]+)$/;
 
 export class Listener {
   /** Events in the order of arrival: { event, args }. */
@@ -53,7 +53,7 @@ export class Listener {
 
   #note(event, args) {
     const acknowledge = typeof args.at(-1) === 'function' ? args.pop() : undefined;
-    // With connection state recovery, Socket.IO adds the place of the event.
+    // With connection state recovery, Socket.IO adds the offset of the event.
     if (this.socket._pid && OFFSET.test(args.at(-1))) args.pop();
     this.received.push({ event, args });
     if (acknowledge && this.answers) acknowledge(this.name);
