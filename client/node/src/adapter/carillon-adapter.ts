@@ -14,7 +14,7 @@ import type { Clients } from './clients.js';
 import { CountWatches } from './count-watches.js';
 import { Counts } from './counts.js';
 import { Members } from './members.js';
-import { type Audience, type Broadcast, type Content, type Message, type Packet, Type, isRecoverable } from './messages.js';
+import { type Broadcast, type Content, type Message, type Packet, Type, audienceOf, isRecoverable } from './messages.js';
 import { type Answer, LateError, Peers } from './peers.js';
 import type { Budget } from './recovery/budget.js';
 import { fillNumber } from './recovery/old-static.js';
@@ -301,8 +301,4 @@ function withoutData({ type, data }: Answer): Content {
   const sockets = data['sockets'] as { id: string; rooms: Room[] }[] | undefined;
   const bare = sockets?.map(({ id, rooms }) => ({ id, rooms: rooms.filter(isPortable), handshake: {}, data: {} }));
   return { type, data: { requestId: data['requestId'], sockets: bare } };
-}
-
-function audienceOf({ rooms, except, flags }: BroadcastOptions): Audience {
-  return { rooms: [...rooms], except: [...(except ?? [])], flags };
 }

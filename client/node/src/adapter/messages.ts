@@ -66,6 +66,11 @@ export interface Audience {
   flags?: { volatile?: boolean; compress?: boolean; local?: boolean } | undefined;
 }
 
+export function audienceOf(opts: { rooms: Iterable<string>; except?: Iterable<string>; flags?: Audience['flags'] }): Audience {
+  const { rooms, except = [], flags } = opts;
+  return { rooms: [...rooms], except: [...except], flags };
+}
+
 /** The data of an event. */
 export type Broadcast = {
   packet: Packet;

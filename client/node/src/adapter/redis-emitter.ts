@@ -2,7 +2,7 @@
 
 import { CarillonError, textOf } from '../error.js';
 import { Channels, type Hold, type Receiver, escapePattern } from './channels.js';
-import { type Audience, type Content, type Message, type Packet, Type, encodeMessage } from './messages.js';
+import { type Audience, type Content, type Message, type Packet, Type, audienceOf, encodeMessage } from './messages.js';
 import type { Wire } from './wire.js';
 
 /** Servers with the classic adapter use the same channels, with other ids. */
@@ -59,8 +59,4 @@ function requestIn(payload: Buffer): Content | undefined {
   if (uid !== EMITTER) return undefined;
   if (type === SERVER_SIDE_EMIT) return { type: Type.ServerEvent, data: { packet: [...data] } };
   return COMMANDS[type] && { type: COMMANDS[type], data: { opts: audienceOf(opts), rooms: [...rooms], close } };
-}
-
-function audienceOf({ rooms, except = [], flags }: Audience): Audience {
-  return { rooms: [...rooms], except: [...except], flags };
 }

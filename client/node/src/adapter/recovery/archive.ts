@@ -45,10 +45,6 @@ export class Archive {
     return [...this.#byId.values()];
   }
 
-  has(id: string): boolean {
-    return this.#byId.has(id);
-  }
-
   add(entry: Entry): void {
     const { server, number, stamps } = entry;
     this.extent.noteStamps(stamps);
