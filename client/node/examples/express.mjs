@@ -53,6 +53,6 @@ async function stop() {
   await drain(io, { overMs: 5_000 });
   await carillon.close();
   await broker?.close();
-  process.exit(); // a worker of a cluster does not end by itself
+  process.exit(); // a cluster worker would keep running
 }
 process.once('SIGTERM', stop).once('SIGINT', stop); // PM2 sends SIGINT

@@ -34,6 +34,6 @@ http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhos
 async function stop() {
   await drain(io, { overMs: 10_000 });
   await carillon.close();
-  process.exit(); // a worker of a cluster does not end by itself
+  process.exit(); // a cluster worker would keep running
 }
 process.once('SIGTERM', stop).once('SIGINT', stop); // PM2 sends SIGINT

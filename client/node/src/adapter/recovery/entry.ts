@@ -63,7 +63,7 @@ export function bytesOf({ frame, rooms, except, command }: Entry): number {
   return bytes;
 }
 
-/** Does for a user who is away what their server would have done. */
+/** Applies entries to an absent user, as their server would. */
 export class StandIn {
   readonly rooms: Set<Room>;
   readonly events: Entry[] = [];

@@ -58,7 +58,7 @@ export class OwnSessions {
     parts.adapter.on('leave-room', (room: Room, id: SocketId) => this.#change(id, room, false));
   }
 
-  /** Whether a user who has lost the connection to this server may still return. */
+  /** Whether an absent user of this server can still recover. */
   get hasAbsent(): boolean {
     return Date.now() - this.#lastEndAt <= this.#parts.keptMs;
   }

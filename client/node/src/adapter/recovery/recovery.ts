@@ -200,7 +200,7 @@ export class Recovery {
     }
   }
 
-  /** Called when a socket joins its own room. An accepted one does that just before its client is told that it is connected. */
+  /** Called when a socket joins its own room. Socket.IO does that after the middleware, just before the CONNECT packet. */
   welcome(id: SocketId): void {
     const socket = this.#nsp.sockets.get(id);
     if (socket?.pid && !this.own.has(id) && !this.returns.complete(socket)) this.own.begin(socket);
@@ -258,7 +258,7 @@ export class Recovery {
   }
 
   #introduced({ uid, type, dynamic, data }: Message): void {
-    // A greeting without data only asks who is there.
+    // A greeting without data only requests introductions.
     if (data || type === Type.Introduction) this.#keepers.introduced(uid, data ?? {});
     if (!data) return;
     const { progress, members, wire } = this.#context;
