@@ -1,6 +1,9 @@
 //! The versions of what an entry of the log does to the keys.
 
-use carillon_proto::command::{CommandId as Id, CommandSpec};
+use carillon_proto::{
+    command::{CommandId as Id, CommandSpec},
+    peer::{VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES, VERSION_WITH_THIRD_RULES},
+};
 
 use crate::KeyError;
 
@@ -54,11 +57,25 @@ pub enum Rules {
     /// Those of version 8: an eviction removes only the excess, there are counters and the other commands about strings, scripts with keys
     /// can publish, and cursors have 53 bits.
     Second = 1,
+    /// Those of version 10: scripts follow Lua 5.1, all nodes deliver their messages, and the limits for the memory can change.
+    Third = 2,
 }
 
 impl Rules {
     /// The rules of this version.
-    pub const NEWEST: Self = Self::Second;
+    pub const NEWEST: Self = Self::Third;
+
+    /// All rules, from the oldest to the newest.
+    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+
+    /// The first version of the peer protocol that has these rules.
+    pub fn first_version(self) -> u32 {
+        match self {
+            Self::First => VERSION_WITH_KEYS,
+            Self::Second => VERSION_WITH_SECOND_RULES,
+            Self::Third => VERSION_WITH_THIRD_RULES,
+        }
+    }
 
     /// Fails unless these rules have the command.
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
@@ -66,7 +83,7 @@ impl Rules {
             _ if FIRST_COMMANDS.contains(&command.id) => Ok(()),
             _ if !command.is_about_keys() => Err(KeyError::UnknownCommand),
             Self::First => Err(KeyError::NeedsUpgrade(command.name)),
-            Self::Second => Ok(()),
+            Self::Second | Self::Third => Ok(()),
         }
     }
 }
@@ -79,6 +96,6 @@ mod tests {
     fn a_new_command_needs_new_rules() {
         let count =
             |rules: Rules| carillon_proto::command::all().filter(|row| rules.admit(row).is_ok()).count();
-        assert_eq!([Rules::First, Rules::Second].map(count), [37, 57]);
+        assert_eq!(Rules::ALL.map(count), [37, 57, 57]);
     }
 }

@@ -28,7 +28,7 @@ pub use rpc::{
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 9;
+pub const VERSION: u32 = 10;
 
 /// The first version that supports users. Older nodes cannot read log entries about users.
 pub const VERSION_WITH_USERS: u32 = 2;
@@ -39,6 +39,9 @@ pub const VERSION_WITH_KEYS: u32 = 7;
 
 /// The first version with the second rules for keys. Older nodes would apply log entries with these rules differently.
 pub const VERSION_WITH_SECOND_RULES: u32 = 8;
+
+/// The first version with the third rules for keys.
+pub const VERSION_WITH_THIRD_RULES: u32 = 10;
 
 /// The first version in which voters vouch for members. An older leader would evict a member that has such a lease.
 pub const VERSION_WITH_VOUCHING: u32 = 9;

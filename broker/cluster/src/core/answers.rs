@@ -3,7 +3,7 @@
 use carillon_keys::{Batch, Proposal, Rules};
 use carillon_proto::peer::{
     DoneReply, EnterRequest, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply,
-    UsersRequest, VERSION, VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES, VERSION_WITH_USERS, reply, request,
+    UsersRequest, VERSION, VERSION_WITH_KEYS, VERSION_WITH_USERS, reply, request,
 };
 use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_entries};
 use prost::Message as _;
@@ -213,9 +213,10 @@ fn change_keys<A>(
         versions.all_support(VERSION_WITH_KEYS, "keys", cx)?;
     }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    let is_second = keys.rules() == Rules::Second
-        || versions.all_support(VERSION_WITH_SECOND_RULES, "counters", cx).is_ok();
-    let rules = if is_second { Rules::Second } else { Rules::First };
+    let is_supported = |rules: &Rules| {
+        *rules <= keys.rules() || versions.all_support(rules.first_version(), "these rules", cx).is_ok()
+    };
+    let rules = Rules::ALL.into_iter().rfind(is_supported).unwrap_or_default();
     // Protobuf reads two messages in a row as one. Senders leave the time and the rules empty.
     let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: rules.into() }.encode_to_vec();
     Ok(LogChange::State(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into()))))

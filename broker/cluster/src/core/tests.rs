@@ -222,7 +222,8 @@ fn an_entry_has_the_newest_rules_that_all_members_support() {
     for (applied, third, rules) in [
         (None, Some(VERSION_WITH_KEYS), Rules::First),
         (Some(Rules::First), None, Rules::First),
-        (Some(Rules::First), Some(VERSION), Rules::Second),
+        (Some(Rules::First), Some(Rules::Second.first_version()), Rules::Second),
+        (Some(Rules::First), Some(VERSION), Rules::Third),
         (Some(Rules::Second), None, Rules::Second),
     ] {
         let batch = |rules: Rules| Batch { now_ms: 99, proposals: proposals(10), rules: rules.into() };

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::Rules;
 use carillon_mesh::{
     PlaneCommand,
     quic::{
@@ -15,8 +14,8 @@ use carillon_mesh::{
     },
 };
 use carillon_proto::peer::{
-    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES,
-    VERSION_WITH_USERS, query_request, request, stream_head,
+    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION_WITH_KEYS, VERSION_WITH_USERS,
+    query_request, request, stream_head,
 };
 use carillon_system::lock::lock;
 
@@ -195,7 +194,7 @@ impl ClusterNode {
                 "this cluster has keys, and the connecting node's version does not support them; upgrade it",
             ));
         }
-        if version < VERSION_WITH_SECOND_RULES && self.clients.keys().rules() >= Rules::Second {
+        if version < self.clients.keys().rules().first_version() && !self.clients.keys().is_new() {
             return Err(Refusal::lasting(
                 "a newer version has changed the keys of this cluster, and the connecting node's version would change them differently; upgrade it",
             ));

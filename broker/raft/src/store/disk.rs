@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use carillon_keys::Rules;
 use carillon_system::lock::lock;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{oneshot, watch};
@@ -16,8 +17,8 @@ use tokio::sync::{oneshot, watch};
 use super::{
     journal::{JOURNAL_BYTES, Journal},
     layout::{
-        ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_WITH_RULES, FORMAT_WITHOUT_JOURNAL, JOURNAL_FILE,
-        LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, write_format,
+        ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_NEWEST, FORMAT_WITHOUT_JOURNAL, JOURNAL_FILE,
+        LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, write_format,
     },
     private,
     segments::{SegmentError, Segments, StoredValues},
@@ -43,7 +44,7 @@ pub enum DiskError {
     InUse(PathBuf),
     /// It has an unknown format.
     #[error(
-        "the data folder {} has format {found:?}; this version supports formats up to {FORMAT_WITH_RULES}",
+        "the data folder {} has format {found:?}; this version supports formats up to {FORMAT_NEWEST}",
         path.display()
     )]
     Format {
@@ -179,9 +180,9 @@ impl Disk {
         })
     }
 
-    /// Makes versions that only have the first rules for keys reject this folder. Blocks until that is on disk.
-    pub(super) fn exclude_older_versions(&self) -> io::Result<()> {
-        write_format(&self.path, FORMAT_WITH_RULES).inspect_err(|error| self.writer.fail(error))
+    /// Makes versions without these rules for keys reject this folder. Blocks until that is on disk.
+    pub(super) fn exclude_older_versions(&self, rules: Rules) -> io::Result<()> {
+        write_format(&self.path, format_with(rules)).inspect_err(|error| self.writer.fail(error))
     }
 
     /// The folder.
@@ -334,7 +335,7 @@ fn check_format(path: &Path) -> Result<u32, DiskError> {
     let io_error = |source| DiskError::Io { path: path.to_owned(), source };
     match fs::read_to_string(path.join(FORMAT_FILE)) {
         Ok(text) => match text.trim().parse() {
-            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT_WITH_RULES).contains(&format) => Ok(format),
+            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT_NEWEST).contains(&format) => Ok(format),
             _ => Err(DiskError::Format { path: path.to_owned(), found: text.trim().to_owned() }),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

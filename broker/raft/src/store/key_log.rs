@@ -107,8 +107,8 @@ impl KeyLog {
             }
             let batch = KeyBatch::new(unix_ms(), proposals);
             if batch.rules() > self.keys.rules() {
-                let disk = self.disk.clone();
-                long_work::run(move || disk.exclude_older_versions()).await?;
+                let (disk, rules) = (self.disk.clone(), batch.rules());
+                long_work::run(move || disk.exclude_older_versions(rules)).await?;
             }
             let entry = batch.encode_to_vec();
             let entry_bytes = entry.len();
@@ -205,7 +205,7 @@ mod tests {
     #[tokio::test]
     async fn older_versions_reject_a_folder_with_newer_rules() {
         let folder = tempfile::tempdir().unwrap();
-        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "5\n"), (3, false, "5\n")] {
+        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "6\n"), (3, false, "6\n")] {
             let mut log =
                 KeyLog::open(&Disk::open(folder.path()).unwrap(), &NodeKeys::default(), incarnation).unwrap();
             if changes {

@@ -6,13 +6,15 @@ use std::{
     path::Path,
 };
 
+use carillon_keys::Rules;
+
 use super::private;
 
 /// The format while a node is running: the journal may contain batches that the store lacks, and log entries are in files of their own.
 /// Older versions reject it. Format 2 had a journal only, and format 3 stored changes of keys as base64.
 pub(super) const FORMAT: u32 = 4;
-/// The same with keys that follow the second [rules](carillon_keys::Rules). A folder keeps it: older versions would replay its log wrongly.
-pub(super) const FORMAT_WITH_RULES: u32 = 5;
+/// The newest format that this version opens.
+pub(super) const FORMAT_NEWEST: u32 = format_with(Rules::NEWEST);
 /// The format after a graceful stop: the store is complete, as in versions without a journal.
 pub(super) const FORMAT_WITHOUT_JOURNAL: u32 = 1;
 
@@ -30,10 +32,19 @@ pub(super) const STORE_FILE: &str = "db";
 /// The files of log entries, in the folder of the store.
 pub(super) const ENTRIES_FOLDER: &str = "entries";
 
+/// The format of a folder whose keys follow these rules. A folder keeps one above [`FORMAT`]: older versions would replay its log wrongly.
+pub(super) const fn format_with(rules: Rules) -> u32 {
+    match rules {
+        Rules::First => FORMAT,
+        Rules::Second => 5,
+        Rules::Third => 6,
+    }
+}
+
 /// Writes the format of a folder atomically: an empty file would be an unknown format.
 pub(super) fn write_format(folder: &Path, format: u32) -> io::Result<()> {
     if fs::read_to_string(folder.join(FORMAT_FILE))
-        .is_ok_and(|text| text.trim().parse() == Ok(FORMAT_WITH_RULES))
+        .is_ok_and(|text| text.trim().parse().is_ok_and(|found: u32| found > FORMAT && found >= format))
     {
         return Ok(());
     }

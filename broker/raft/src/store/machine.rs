@@ -82,8 +82,8 @@ impl Snapshots {
         if self.on_disk.last_log_id.is_some() && self.on_disk.last_log_id >= meta.last_log_id {
             return Ok(());
         }
-        if copy.keys.as_ref().is_some_and(|keys| keys.rules() > Rules::First) {
-            self.disk.exclude_older_versions()?;
+        if let Some(rules) = copy.keys.as_ref().map(Replica::rules).filter(|rules| *rules > Rules::First) {
+            self.disk.exclude_older_versions(rules)?;
         }
         let mut batch = Batch::default();
         // Usually in small parts: log entries and votes wait while one is written.
@@ -154,8 +154,8 @@ impl StateMachine {
 
     async fn apply_keys(&self, batch: KeyBatch) -> io::Result<()> {
         if batch.rules() > self.keys.rules() {
-            let snapshots = Arc::clone(&self.snapshots);
-            long_work::run(move || lock(&snapshots).disk.exclude_older_versions()).await?;
+            let (snapshots, rules) = (Arc::clone(&self.snapshots), batch.rules());
+            long_work::run(move || lock(&snapshots).disk.exclude_older_versions(rules)).await?;
         }
         let state = Arc::clone(&self.state.borrow());
         if batch.may_take_long() {
