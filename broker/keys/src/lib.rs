@@ -26,7 +26,7 @@ pub use commands::{Reading, View};
 pub use error::KeyError;
 pub use id::StreamId;
 pub use keyspace::{Evicted, KeyCounts, KeyLimits, Keyspace};
-pub use node::{NodeKeys, OnApplied, WaitingReader};
+pub use node::{NodeKeys, OnApplied, ReadAuthority, WaitingReader};
 pub use replica::{Applied, Batch, Proposal, Proposer, Replica, Watched};
 pub use rules::Rules;
 pub use snapshot::{Restoration, SnapshotError};

@@ -23,6 +23,15 @@ pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
 /// A client that waits for the newest keys. It gets the time of the leader.
 pub type WaitingReader = oneshot::Sender<u64>;
 
+/// The leader's knowledge that no other node has newer keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadAuthority {
+    /// Its end, on the clock of leases.
+    pub until_ns: u64,
+    /// Another node has the same keys when it has applied the log up to this index.
+    pub index: u64,
+}
+
 /// A proposal of this run that is not applied yet.
 struct Waiting {
     proposal: Proposal,
@@ -40,8 +49,10 @@ struct WaitingClients {
     waiting: VecDeque<Waiting>,
     /// The number of the last proposal.
     last: u64,
-    /// Clients that want to read the newest state.
+    /// Clients that want to read, and share the next question of the proposals to the leader.
     readers: Vec<WaitingReader>,
+    /// Those that need a question of their own.
+    lone_readers: Vec<WaitingReader>,
 }
 
 /// What only the log uses.
@@ -59,6 +70,8 @@ struct Shared {
     clients: Mutex<WaitingClients>,
     /// Signals that proposals or readers wait for the log.
     asked: Notify,
+    has_lone_readers: Notify,
+    authority: Mutex<Option<ReadAuthority>>,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
 }
@@ -80,6 +93,8 @@ impl Default for NodeKeys {
             readable: Mutex::new(Arc::new(Replica::new(LIMITS))),
             clients: Mutex::default(),
             asked: Notify::new(),
+            has_lone_readers: Notify::new(),
+            authority: Mutex::default(),
             grown: watch::Sender::new(0),
         }))
     }
@@ -125,12 +140,46 @@ impl NodeKeys {
     pub fn newest(&self, generation: u64) -> oneshot::Receiver<u64> {
         let (reader, wait) = oneshot::channel();
         let mut clients = lock(&self.0.clients);
-        if clients.served == Some(generation) {
-            clients.readers.push(reader);
+        if clients.served != Some(generation) {
+            return wait;
         }
-        drop(clients);
-        self.0.asked.notify_one();
+        if clients.waiting.is_empty() {
+            clients.lone_readers.push(reader);
+            self.0.has_lone_readers.notify_one();
+        } else {
+            drop(clients);
+            self.queue_readers(vec![reader]);
+        }
         wait
+    }
+
+    /// Waits for clients of [`newest`](Self::newest) that have arrived while no proposal waited.
+    pub async fn next_readers(&self) -> Vec<WaitingReader> {
+        loop {
+            self.0.has_lone_readers.notified().await;
+            let readers = std::mem::take(&mut lock(&self.0.clients).lone_readers);
+            if !readers.is_empty() {
+                return readers;
+            }
+        }
+    }
+
+    /// Leaves readers to the task that writes to the log.
+    pub fn queue_readers(&self, mut readers: Vec<WaitingReader>) {
+        lock(&self.0.clients).readers.append(&mut readers);
+        self.0.asked.notify_one();
+    }
+
+    /// Sets what [`newest_index`](Self::newest_index) returns.
+    pub fn set_authority(&self, authority: Option<ReadAuthority>) {
+        *lock(&self.0.authority) = authority;
+    }
+
+    /// The index of [`ReadAuthority`], if this node certainly has the newest keys at this time.
+    pub fn newest_index(&self, now_ns: u64) -> Option<u64> {
+        lock(&self.0.authority)
+            .filter(|authority| now_ns < authority.until_ns)
+            .map(|authority| authority.index)
     }
 
     /// Waits for proposals or readers. Only the task that writes to the log calls it.
@@ -138,7 +187,7 @@ impl NodeKeys {
         self.0.asked.notified().await;
     }
 
-    /// The clients of [`newest`](Self::newest).
+    /// The [queued](Self::queue_readers) readers.
     pub fn take_readers(&self) -> Vec<WaitingReader> {
         std::mem::take(&mut lock(&self.0.clients).readers)
     }

@@ -137,9 +137,15 @@ impl Batch {
     }
 }
 
+/// About what RESP adds to an argument.
+const HEADER_BYTES: usize = 12;
+
 fn encoded<'a>(requests: impl IntoIterator<Item = Request<'a>>) -> Bytes {
     let mut bytes = Vec::new();
-    requests.into_iter().for_each(|request| request.encode(&mut bytes));
+    for request in requests {
+        bytes.reserve(request.args(0).map(|arg| arg.len() + HEADER_BYTES).sum());
+        request.encode(&mut bytes);
+    }
     bytes.into()
 }
 

@@ -74,6 +74,11 @@ pub trait Peers: Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Bytes, Unanswered>>;
 
+    /// Sends a Raft RPC that gets no answer. Returns false if that is not possible.
+    fn notify(&self, _node: NodeId, _request: RaftRequest) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
+
     /// Whether there is a link to this node.
     fn is_reachable(&self, node: NodeId) -> bool;
 
@@ -336,7 +341,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
             // openraft retries without a pause. The stream of a replaced leader ends at once, and must not be read again.
             let mut input = input.fuse();
             let first = input.next().await;
-            let input = futures_util::stream::iter(first).chain(input);
+            let (peers, target) = (Arc::clone(&self.network.peers), self.target);
+            let later = input.filter_map(move |request| unless_notified(Arc::clone(&peers), target, request));
+            let input = futures_util::stream::iter(first).chain(Box::pin(later));
             stream_append_sequential(self, input, option).await
         }
         .boxed()
@@ -404,6 +411,22 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call("transfer_leader", &request, option.hard_ttl()).await
     }
+}
+
+/// Sends a request without entries as a notice, and returns any other. After the first request of a stream, it only says what is committed.
+/// The answer would contain nothing new, and the next heartbeat repeats a lost notice.
+async fn unless_notified(
+    peers: Arc<dyn Peers>,
+    target: NodeId,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Option<AppendEntriesRequest<TypeConfig>> {
+    if request.entries.is_empty()
+        && let Ok(body) = serde_json::to_vec(&request)
+    {
+        let notice = RaftRequest { method: "append".to_owned(), body: body.into(), batches: Vec::new() };
+        return (!peers.notify(target, notice).await).then_some(request);
+    }
+    Some(request)
 }
 
 fn candidate_of(vote: &Vote) -> Candidate {

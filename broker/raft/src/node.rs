@@ -28,6 +28,7 @@ use super::{
     network::{Network, ReceivedKeys},
     runtime::Scope,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
+    types::StoredMembership,
 };
 
 pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -104,6 +105,22 @@ pub struct Role {
 }
 
 impl Role {
+    fn is_changing_members(&self) -> bool {
+        self.is_leader && (self.voters.is_joint() || self.replicated_to != *self.voters.all())
+    }
+
+    fn set_positions(&mut self, metrics: &Metrics) {
+        self.last_applied = metrics.last_applied.as_ref().map_or(0, LogId::index);
+        self.committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
+        self.last_log_index = metrics.last_log_index.unwrap_or_default();
+        for (node, matched) in metrics.replication.iter().flatten() {
+            match matched {
+                Some(matched) => self.matched.insert(*node, matched.index()),
+                None => self.matched.remove(node),
+            };
+        }
+    }
+
     /// Whether it differs in more than positions in the log. While the leader changes the members, its next step also depends on these.
     fn is_change_from(&self, before: &Self) -> bool {
         let Self {
@@ -121,8 +138,7 @@ impl Role {
             reachable,
             has_failed,
         } = self;
-        let members_change = *is_leader && (voters.is_joint() || replicated_to != voters.all());
-        (members_change && self != before)
+        (self.is_changing_members() && self != before)
             || (term, leader, is_leader, voters)
                 != (&before.term, &before.leader, &before.is_leader, &before.voters)
             || (voters_index, voters_term) != (&before.voters_index, &before.voters_term)
@@ -307,7 +323,9 @@ impl RaftNode {
 
     /// Waits until this node has applied the log up to an index. Returns whether it did in this time.
     pub async fn has_applied(&self, index: u64, time_max: Duration) -> bool {
-        self.raft.wait(Some(time_max)).applied_index_at_least(Some(index), "keys").await.is_ok()
+        let mut applied = self.raft.watch_apply_progress();
+        let reached = applied.wait_until(|last| last.as_ref().is_some_and(|last| last.index() >= index));
+        matches!(tokio::time::timeout(time_max, reached).await, Ok(Ok(_)))
     }
 
     /// Replicates the log to another node, which gets no vote.
@@ -347,10 +365,32 @@ impl RaftNode {
     fn role_in(&self, metrics: &Metrics) -> Role {
         let mut role = role(self.id, metrics, *self.disk_has_failed.borrow());
         if role.is_leader {
-            let is_reachable = |node: &NodeId| *node == self.id || self.network.peers().is_reachable(*node);
-            role.reachable = role.replicated_to.iter().copied().filter(is_reachable).collect();
+            role.reachable = self.reachable(&role).collect();
         }
         role
+    }
+
+    fn reachable(&self, role: &Role) -> impl Iterator<Item = NodeId> {
+        let nodes = role.replicated_to.iter().copied();
+        nodes.filter(|node| *node == self.id || self.network.peers().is_reachable(*node))
+    }
+
+    /// Updates a role with these members, and returns whether that is [a change](Role::is_change_from).
+    /// openraft reports several times for each entry, and usually only positions differ.
+    fn update(&self, role: &mut Role, members: &mut Arc<StoredMembership>, metrics: &Metrics) -> bool {
+        let is_settled = Arc::ptr_eq(members, &metrics.membership_config)
+            && !role.is_changing_members()
+            && (role.term, role.leader) == (metrics.current_term, metrics.current_leader)
+            && role.is_leader == (metrics.state == ServerState::Leader)
+            && role.has_failed == (*self.disk_has_failed.borrow() || metrics.running_state.is_err())
+            && (!role.is_leader || self.reachable(role).eq(role.reachable.iter().copied()));
+        if is_settled {
+            role.set_positions(metrics);
+            return false;
+        }
+        *members = Arc::clone(&metrics.membership_config);
+        let before = std::mem::replace(role, self.role_in(metrics));
+        role.is_change_from(&before)
     }
 
     /// The election times.
@@ -415,13 +455,12 @@ impl RaftNode {
         let node = self.clone();
         let watching = self.tasks.spawn_endless("Raft", async move {
             let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
+            let mut members = Arc::default();
             loop {
                 disk_has_failed.borrow_and_update();
-                let now = node.role_in(&metrics.borrow_watched());
-                lock(&node.commit_wait).note(&now, Instant::now());
                 sender.send_if_modified(|role| {
-                    let is_change = now.is_change_from(role);
-                    *role = now;
+                    let is_change = node.update(role, &mut members, &metrics.borrow_watched());
+                    lock(&node.commit_wait).note(role, Instant::now());
                     is_change
                 });
                 let is_over = tokio::select! {
@@ -461,7 +500,7 @@ impl RaftNode {
 fn role(id: NodeId, metrics: &Metrics, disk_has_failed: bool) -> Role {
     let membership = metrics.membership_config.membership();
     let voters_log_id = metrics.membership_config.log_id().as_ref();
-    Role {
+    let mut role = Role {
         term: metrics.current_term,
         leader: metrics.current_leader,
         is_leader: metrics.state == ServerState::Leader && metrics.current_leader == Some(id),
@@ -470,18 +509,11 @@ fn role(id: NodeId, metrics: &Metrics, disk_has_failed: bool) -> Role {
         voters_index: voters_log_id.map_or(0, LogId::index),
         voters_term: voters_log_id.map_or(0, |log_id| log_id.committed_leader_id().term),
         replicated_to: membership.nodes().map(|(node, _)| *node).collect(),
-        last_applied: metrics.last_applied.as_ref().map_or(0, LogId::index),
-        committed: metrics.cluster_committed.as_ref().map_or(0, LogId::index),
-        last_log_index: metrics.last_log_index.unwrap_or_default(),
-        matched: metrics
-            .replication
-            .iter()
-            .flatten()
-            .filter_map(|(node, log_id)| Some((*node, log_id.as_ref()?.index())))
-            .collect(),
-        reachable: BTreeSet::new(),
         has_failed: disk_has_failed || metrics.running_state.is_err(),
-    }
+        ..Role::default()
+    };
+    role.set_positions(metrics);
+    role
 }
 
 fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> WriteError {

@@ -43,6 +43,9 @@ pub const VERSION_WITH_SECOND_RULES: u32 = 8;
 /// The first version with the third rules for keys.
 pub const VERSION_WITH_THIRD_RULES: u32 = 10;
 
+/// The first version with streams for notices and for the questions before reads.
+pub const VERSION_WITH_NOTICES: u32 = 10;
+
 /// The first version in which voters vouch for members. An older leader would evict a member that has such a lease.
 pub const VERSION_WITH_VOUCHING: u32 = 9;
 

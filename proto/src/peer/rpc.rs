@@ -6,7 +6,7 @@ use bytes::Bytes;
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StreamHead {
     /// The content of the stream.
-    #[prost(oneof = "stream_head::Kind", tags = "1, 2, 3")]
+    #[prost(oneof = "stream_head::Kind", tags = "1, 2, 3, 4, 5")]
     pub kind: Option<stream_head::Kind>,
 }
 
@@ -24,6 +24,12 @@ pub mod stream_head {
         /// A client inside the other process. `ClientBytes` follow in both directions. Older nodes end the stream.
         #[prost(message, tag = "3")]
         Client(super::ClientOpen),
+        /// A request of Raft that gets no answer. Others can follow. Since version 10.
+        #[prost(message, tag = "4")]
+        Notice(super::RaftRequest),
+        /// Asks the same as a `KeysRequest` without changes. Only such questions can follow. Since version 10.
+        #[prost(message, tag = "5")]
+        Read(()),
     }
 }
 

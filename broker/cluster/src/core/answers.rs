@@ -9,13 +9,14 @@ use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_ent
 use prost::Message as _;
 
 use super::{
-    Admission, Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, Views, majority,
+    Admission, Authority, Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, Views,
+    authority::FIRST_CHANGE_AFTER, majority,
 };
 
 /// Answers a request, or starts the write that it needs.
 pub(super) fn answer<A>(
     leader: Option<&mut Leader>,
-    (versions, views, admission): (&Versions, &Views, &mut Admission),
+    (versions, views, admission, authority): (&Versions, &Views, &mut Admission, &mut Authority),
     asker: A,
     request: request::Kind,
     cx: &mut Context<'_, A>,
@@ -52,10 +53,14 @@ pub(super) fn answer<A>(
                 Err(refusal) => refuse(asker, refusal),
             }
         }
+        request::Kind::Keys(request) if request.batch.is_empty() => read(asker, authority, cx.facts),
+        request::Kind::Keys(_) if cx.facts.now < leader.leases().started() + FIRST_CHANGE_AFTER => {
+            refuse(asker, Refusal::temporary("the previous leader may still answer reads"))
+        }
         request::Kind::Keys(request) => match change_keys(&request, versions, admission, cx) {
-            Ok(change) => {
-                let bytes = (change != LogChange::Nothing).then_some(request.batch.len());
-                Output::Write(change, PendingWrite(Purpose::Keys { asker, now_ms: cx.facts.unix_ms, bytes }))
+            Ok(command) => {
+                authority.begin_change();
+                write(command, Purpose::Keys { asker, now_ms: cx.facts.unix_ms, bytes: request.batch.len() })
             }
             Err(why) => refuse(asker, Refusal::temporary(why)),
         },
@@ -71,7 +76,7 @@ pub(super) fn answer<A>(
 /// Continues after a write. This node may no longer be the leader.
 pub(super) fn finish<A>(
     leader: Option<&mut Leader>,
-    admission: &mut Admission,
+    (admission, authority): (&mut Admission, &mut Authority),
     purpose: Purpose<A>,
     result: Result<Outcome, WriteError>,
     cx: &mut Context<'_, A>,
@@ -108,14 +113,14 @@ pub(super) fn finish<A>(
         Purpose::Reject { asker, node, reason } => refuse(asker, older_disk(node, reason)),
         Purpose::Leave(asker) => view_changed(asker, result, cx.facts),
         Purpose::Keys { asker, now_ms, bytes } => {
-            let (index, output) = match result {
-                Ok(Outcome::At(index)) => {
-                    (index, Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })))
-                }
-                Ok(outcome) => (0, refuse(asker, Refusal::temporary(outcome.to_string()))),
-                Err(error) => (0, refuse(asker, Refusal::temporary(error.to_string()))),
-            };
-            bytes.into_iter().for_each(|bytes| admission.end(bytes, index));
+            let (index, output) = tell_index(asker, result, now_ms);
+            admission.end(bytes, index.unwrap_or_default());
+            authority.end_change(index, cx.facts.now);
+            output
+        }
+        Purpose::Read { asker, now_ms, began } => {
+            let (index, output) = tell_index(asker, result, now_ms);
+            index.into_iter().for_each(|index| authority.confirm(began, index));
             output
         }
         Purpose::Users(asker) => match result {
@@ -194,17 +199,39 @@ fn enter<A>(leader: &mut Leader, request: EnterRequest, cx: &Context<'_, A>) -> 
     Ok(Command::Enter { node, incarnation, addr, durable, version })
 }
 
+/// Says how far a node must have applied the log before its clients read.
+fn read<A>(asker: A, authority: &Authority, facts: &Facts<'_>) -> Output<A> {
+    let now_ms = facts.unix_ms;
+    match authority.get(facts) {
+        Some(known) => Output::Reply(asker, reply::Kind::Keys(KeysReply { index: known.index, now_ms })),
+        None => {
+            Output::Write(LogChange::Nothing, PendingWrite(Purpose::Read { asker, now_ms, began: facts.now }))
+        }
+    }
+}
+
+/// The index of a successful request about keys, and the answer.
+fn tell_index<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) -> (Option<u64>, Output<A>) {
+    match result {
+        Ok(Outcome::At(index)) => {
+            (Some(index), Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })))
+        }
+        Ok(outcome) => (None, refuse(asker, Refusal::temporary(outcome.to_string()))),
+        Err(error) => (None, refuse(asker, Refusal::temporary(error.to_string()))),
+    }
+}
+
 /// The requests of a node about keys, with the leader's time and the newest rules that all members support.
 fn change_keys<A>(
     request: &KeysRequest,
     versions: &Versions,
     admission: &mut Admission,
     cx: &Context<'_, A>,
-) -> Result<LogChange, String> {
+) -> Result<Command, String> {
     let Facts { state, keys, unix_ms, .. } = *cx.facts;
     // This copies no request. An entry that cannot be decoded would stop every node.
     let proposals = Batch::decode(request.batch.clone()).map_err(|error| error.to_string())?.proposals;
-    let Some(Proposal { proposer, .. }) = proposals.first() else { return Ok(LogChange::Nothing) };
+    let Proposal { proposer, .. } = proposals.first().ok_or("the batch has no requests")?;
     if !state.view.has(proposer.node, proposer.incarnation) {
         // Every node would ignore them, and the sender would repeat them without a pause.
         return Err("the sender is not in the view".to_owned());
@@ -219,7 +246,7 @@ fn change_keys<A>(
     let rules = Rules::ALL.into_iter().rfind(is_supported).unwrap_or_default();
     // Protobuf reads two messages in a row as one. Senders leave the time and the rules empty.
     let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: rules.into() }.encode_to_vec();
-    Ok(LogChange::State(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into()))))
+    Ok(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into())))
 }
 
 fn change_users<A>(

@@ -40,11 +40,17 @@ pub(super) enum Purpose<A> {
         reason: String,
     },
     Leave(A),
-    /// `now_ms` is the time of the entry, and `bytes` what it was charged, unless it only reads.
+    /// `now_ms` is the time of the entry, and `bytes` what it was charged.
     Keys {
         asker: A,
         now_ms: u64,
-        bytes: Option<usize>,
+        bytes: usize,
+    },
+    /// A round to the voters.
+    Read {
+        asker: A,
+        now_ms: u64,
+        began: Nanos,
     },
     Users(A),
     Round {

@@ -112,6 +112,11 @@ impl LeaderLeases {
         }
     }
 
+    /// When this node learned of its election.
+    pub(super) fn started(&self) -> Nanos {
+        self.started
+    }
+
     /// The leader's term.
     pub(super) fn term(&self) -> u64 {
         self.term

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use carillon_keys::ReadAuthority;
 use carillon_mesh::{Nanos, View, quic::PeerError};
 use carillon_proto::peer::{
     CommittedView, DoneReply, LastVouchReply, LeaseReply, LeaseRequest, reply, request,
@@ -9,8 +10,8 @@ use carillon_proto::peer::{
 use carillon_raft::lost_entries;
 
 use super::{
-    Admission, ChangeTimes, Context, CoreSettings, Event, Facts, Input, Leader, LeaderTerm, Output,
-    PendingQuestion, PendingWrite, Question, SlowLeader, Versions, Views, answers,
+    Admission, Authority, ChangeTimes, Context, CoreSettings, Event, Facts, Input, Leader, LeaderTerm,
+    Output, PendingQuestion, PendingWrite, Question, SlowLeader, Versions, Views, answers,
     departure::Departure,
     forwarding::Forwarding,
     lifecycle::{Action, LeaseQuestion, Lifecycle},
@@ -35,9 +36,10 @@ pub struct Core {
     change_times: ChangeTimes,
     /// `None` while another node leads.
     leader: Option<Leader>,
-    /// These two outlast a term.
+    /// These three outlast a term.
     slowness: SlowLeader,
     admission: Admission,
+    authority: Authority,
     departure: Departure,
     forwarding: Forwarding,
     versions: Versions,
@@ -58,6 +60,7 @@ impl Core {
             leader: None,
             slowness: SlowLeader::default(),
             admission: Admission::default(),
+            authority: Authority::default(),
             departure: Departure::default(),
             forwarding: Forwarding::default(),
             versions: Versions::default(),
@@ -131,7 +134,13 @@ impl Core {
                 self.forwarding.applied(index, own_delay, &mut self.change_times, cx);
             }
             Input::Written(PendingWrite(purpose), result) => {
-                answers::finish(self.leader.as_mut(), &mut self.admission, purpose, result, cx);
+                answers::finish(
+                    self.leader.as_mut(),
+                    (&mut self.admission, &mut self.authority),
+                    purpose,
+                    result,
+                    cx,
+                );
             }
             Input::Drain => {
                 self.leader.iter().for_each(|leader| leader.hand_over(cx));
@@ -177,7 +186,7 @@ impl Core {
                 reply::Kind::Done(DoneReply::default())
             }
             request => {
-                let shared = (&self.versions, &self.views, &mut self.admission);
+                let shared = (&self.versions, &self.views, &mut self.admission, &mut self.authority);
                 return answers::answer(self.leader.as_mut(), shared, asker, request, cx);
             }
         };
@@ -312,6 +321,11 @@ impl Core {
     /// Whether to pass [`Input::Wake`] when a client has a request about keys. Otherwise it goes with the next question.
     pub fn wants_keys(&self) -> bool {
         self.forwarding.is_idle()
+    }
+
+    /// How long clients may read at this node without a question. It must take effect before the outputs of the same input.
+    pub fn read_authority(&self, facts: &Facts<'_>) -> Option<ReadAuthority> {
+        self.authority.get(facts)
     }
 
     /// The current incarnation; 0 for none.

@@ -6,6 +6,7 @@
 mod absences;
 mod admission;
 mod answers;
+mod authority;
 mod autopilot;
 pub(crate) mod bootstrap;
 mod departure;
@@ -40,6 +41,7 @@ use carillon_raft::{Command, Outcome, WriteError};
 pub(crate) use self::reports::heirs;
 use self::{
     admission::Admission,
+    authority::Authority,
     leader::{Leader, Purpose},
     lease::{LeaderTerm, MemberLease},
     lifecycle::Event,

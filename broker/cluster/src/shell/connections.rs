@@ -17,12 +17,13 @@ use carillon_proto::peer::{
     PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION_WITH_KEYS, VERSION_WITH_USERS,
     query_request, request, stream_head,
 };
+use carillon_raft::serve_rpc;
 use carillon_system::lock::lock;
 
 use super::{
     ClusterNode,
     census::{DirectoryCursor, kind_of},
-    remote_clients,
+    reads, remote_clients,
 };
 use crate::{Input, discovery, is_removed};
 
@@ -267,6 +268,16 @@ impl ClusterNode {
                         Some(end) => remote_clients::serve(end, open, channel).await,
                         None => Ok(()),
                     };
+                }
+                Some(stream_head::Kind::Notice(notice)) if self.is_member(&link.peer) => {
+                    if let Some(raft) = self.raft.get() {
+                        raft.unless_stopped(serve_rpc(raft, notice)).await;
+                    }
+                }
+                Some(stream_head::Kind::Read(())) if self.is_member(&link.peer) => {
+                    let answers = reads::answer(self.clients.keys().clone(), self.inputs.clone(), channel);
+                    self.endpoint.on_its_thread(|| drop(self.tasks().spawn("reads of a peer", answers)));
+                    return Ok(());
                 }
                 _ => return Err(Violation::Unknown("stream").into()),
             }

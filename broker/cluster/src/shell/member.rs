@@ -38,17 +38,22 @@ impl ClusterNode {
         let (mut views, mut role) = (membership.raft.views(), membership.role.clone());
         let (mut progress, mut links) = (self.progress.clone(), self.links.subscribe());
         let (mut input, mut outputs) = (Input::Links, Vec::new());
+        let (mut timer, mut timer_at) = (pin!(tokio::time::sleep(FAR)), None);
         role.mark_changed();
         loop {
             let (wake, wants_keys) = self.with_facts(membership, |facts| {
                 let mut core = lock(&membership.core);
                 core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
+                facts.keys.set_authority(core.read_authority(facts));
                 (core.next_wake(facts), core.wants_keys())
             });
             if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
                 return ended;
             }
-            let wait = wake.map_or(FAR, |at| Duration::from_nanos(at.saturating_sub(clock::now_ns())));
+            if std::mem::replace(&mut timer_at, wake) != wake || timer.is_elapsed() {
+                let wait = wake.map_or(FAR, |at| Duration::from_nanos(at.saturating_sub(clock::now_ns())));
+                timer.as_mut().reset(tokio::time::Instant::now() + wait);
+            }
             input = tokio::select! {
                 Some(view) = views.recv() => Input::View(view),
                 Ok(()) = role.changed() => Input::Role,
@@ -57,7 +62,7 @@ impl ClusterNode {
                 Ok(()) = progress.changed() => Input::Progress(*progress.borrow_and_update()),
                 Some(input) = inbox.recv() => input,
                 () = self.clients.keys().asked(), if wants_keys => Input::Wake,
-                () = tokio::time::sleep(wait) => Input::Wake,
+                () = &mut timer => Input::Wake,
             };
         }
     }
@@ -70,7 +75,7 @@ impl ClusterNode {
     pub(super) fn with_facts<T>(&self, membership: &Membership, decide: impl FnOnce(&Facts<'_>) -> T) -> T {
         let raft = &membership.raft;
         // In this order: the state must be at least as new as the positions in the role.
-        let (role, state) = (self.role(), self.state().unwrap_or_default());
+        let (role, state) = (membership.role.borrow(), self.state().unwrap_or_default());
         let (links, slow_links) = (self.links.versions(), lock(&self.slow_links).clone());
         let holdings = Arc::clone(&self.holdings.borrow());
         let log = LogPositions { end: raft.log_end(), durable: raft.durable(), applied: raft.applied() };

@@ -13,6 +13,7 @@ mod hosts;
 mod local_node;
 mod majority;
 mod member;
+mod reads;
 mod remote_clients;
 mod rpc_server;
 mod slow_links;

@@ -44,10 +44,12 @@ impl ClusterNode {
             }
             _ if !is_member => refuse(Refusal::lasting("only members of the cluster may send this request")),
             request::Kind::Raft(request) => {
-                let raft = &membership.raft;
+                let (raft, has_changes) = (&membership.raft, !request.batches.is_empty());
                 let answer = raft.unless_stopped(serve_rpc(raft, request)).await;
-                // A request for a lease that is due shares this wake-up.
-                self.input(Input::Wake);
+                // A request for a lease that is due shares the wake-up of a heartbeat.
+                if !has_changes {
+                    self.input(Input::Wake);
+                }
                 match answer.unwrap_or_else(|| Err("this node is stopping".to_owned())) {
                     Ok(body) => reply::Kind::Raft(RaftPayload { body }),
                     Err(error) => refuse(Refusal::temporary(error)),

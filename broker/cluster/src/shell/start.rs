@@ -7,16 +7,17 @@ use std::{
 
 use bytes::Bytes;
 use carillon_mesh::{Links, PlaneEvent, Voters};
-use carillon_proto::peer::{RaftRequest, reply, request};
+use carillon_proto::peer::{RaftRequest, VERSION_WITH_NOTICES, reply, request};
 use carillon_raft::{
-    Command, Member, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered, WriteError,
+    APPEND_TIME_MAX, Command, Member, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered,
+    WriteError,
     store::{Disk, DiskError},
 };
 use carillon_system::lock::lock;
 use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, task::JoinHandle};
 
-use super::{ClusterNode, Membership};
+use super::{ClusterNode, Membership, reads};
 use crate::{Condition, Core, CoreSettings, Ended, Identity};
 
 /// Timeout for the answer of another node's system. Later ones are useless: an election is about to begin.
@@ -59,6 +60,15 @@ impl Peers for RaftOverLinks {
                 Ok(reply::Kind::Raft(answer)) => Ok(answer.body),
                 Ok(_) => Err(Unanswered { node, reason: "unexpected answer".to_owned() }),
                 Err(error) => Err(Unanswered { node, reason: error.to_string() }),
+            }
+        })
+    }
+
+    fn notify(&self, node: u64, request: RaftRequest) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            match self.0.get(node).filter(|link| link.peer.version >= VERSION_WITH_NOTICES) {
+                Some(link) => link.notify(request, APPEND_TIME_MAX).await.is_ok(),
+                None => false,
             }
         })
     }
@@ -132,7 +142,10 @@ impl ClusterNode {
             if forms {
                 self.form(&raft, cluster_id).await.map_err(StartError::Form)?;
             }
+            let reads =
+                reads::ask(keys.clone(), Arc::clone(&self.links), raft.clone(), membership.role.clone());
             running.0.extend([
+                self.endpoint.on_its_thread(|| tasks.spawn_endless("reads", reads)),
                 tasks.spawn_endless("links to peers", Arc::clone(self).keep_links()),
                 tasks.spawn_endless("foreign clusters", Arc::clone(self).look_for_foreign_clusters()),
                 tasks.spawn("majority", Arc::clone(self).watch_majority()),

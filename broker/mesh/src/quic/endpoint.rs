@@ -12,6 +12,7 @@ use quinn::{
     AckFrequencyConfig, EndpointConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
+use tokio::runtime::Handle;
 
 use super::{
     Credentials, CredentialsError, handshakes::Handshakes, runtime::OnOneRuntime, socket::PeerSocket,
@@ -91,6 +92,7 @@ pub struct PeerEndpoint {
     pub(super) name: String,
     pub(super) handshakes: Arc<Handshakes>,
     settings: EndpointSettings,
+    runtime: Handle,
     /// The configuration for outgoing connections.
     client: Mutex<quinn::ClientConfig>,
 }
@@ -115,7 +117,7 @@ impl PeerEndpoint {
         config.cid_generator(move || {
             Box::new(quinn_proto::HashedConnectionIdGenerator::from_key(connection_id))
         });
-        let runtime = Arc::new(OnOneRuntime(tokio::runtime::Handle::current(), tasks.clone()));
+        let runtime = Arc::new(OnOneRuntime(Handle::current(), tasks.clone()));
         let socket = Arc::new(PeerSocket::new(socket).map_err(bind_error)?);
         let endpoint = quinn::Endpoint::new_with_abstract_socket(
             config,
@@ -130,6 +132,7 @@ impl PeerEndpoint {
             name: credentials.name.clone(),
             handshakes: Arc::default(),
             settings,
+            runtime: Handle::current(),
             client: Mutex::new(client),
         })
     }
@@ -146,6 +149,12 @@ impl PeerEndpoint {
     pub(super) fn connect(&self, addr: SocketAddr) -> Result<quinn::Connecting, quinn::ConnectError> {
         let config = lock(&self.client).clone();
         self.endpoint.connect_with(config, addr, &self.name)
+    }
+
+    /// Calls `spawn` so that its tasks run on the thread of quinn's tasks. They use streams without waking another thread.
+    pub fn on_its_thread<T>(&self, spawn: impl FnOnce() -> T) -> T {
+        let _guard = self.runtime.enter();
+        spawn()
     }
 
     /// The address, with the assigned port if the configuration has port 0.

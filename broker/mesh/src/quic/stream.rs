@@ -10,8 +10,9 @@ use bytes::Bytes;
 use carillon_proto::{
     limits::{HANDSHAKE_BYTES_MAX, PEER_FRAME_BYTES_MAX},
     peer::{
-        FrameError, FrameReader, Hello, PeerRequest, Refusal, Reply, StreamHead, VERSION, VERSION_OLDEST,
-        VERSION_WITH_REUSED_STREAMS, Verdict, Welcome, encode_frame, reply, request, stream_head, verdict,
+        FrameError, FrameReader, Hello, PeerRequest, RaftRequest, Refusal, Reply, StreamHead, VERSION,
+        VERSION_OLDEST, VERSION_WITH_REUSED_STREAMS, Verdict, Welcome, encode_frame, reply, request,
+        stream_head, verdict,
     },
 };
 use carillon_system::lock::lock;
@@ -64,6 +65,8 @@ pub struct Link {
     pub peer: Arc<PeerIdentity>,
     /// Streams whose requests are answered. The next request uses one of them: opening and closing a stream costs a datagram each.
     idle: Arc<Mutex<Vec<Channel>>>,
+    /// The stream for notices, while none is being written.
+    notices: Arc<Mutex<Option<Channel>>>,
     socket: Weak<PeerSocket>,
     /// The end of the handshake. Earlier rejections belong to another process.
     since: Instant,
@@ -176,7 +179,14 @@ impl Incoming {
 
 impl Link {
     fn new(connection: quinn::Connection, peer: PeerIdentity, socket: Weak<PeerSocket>) -> Self {
-        Self { connection, peer: Arc::new(peer), idle: Arc::default(), socket, since: Instant::now() }
+        Self {
+            connection,
+            peer: Arc::new(peer),
+            idle: Arc::default(),
+            notices: Arc::default(),
+            socket,
+            since: Instant::now(),
+        }
     }
 
     /// Sends a request and waits for its answer.
@@ -193,6 +203,21 @@ impl Link {
             content(reply)
         };
         timeout(time, answered).await
+    }
+
+    /// Sends a request of Raft that gets no answer.
+    pub async fn notify(&self, notice: RaftRequest, time: Duration) -> Result<(), PeerError> {
+        let sent = async {
+            let kept = lock(&self.notices).take();
+            let mut channel = match kept {
+                Some(channel) => channel,
+                None => self.open().await?,
+            };
+            channel.send(&StreamHead { kind: Some(stream_head::Kind::Notice(notice)) }).await?;
+            *lock(&self.notices) = Some(channel);
+            Ok(())
+        };
+        timeout(time, sent).await
     }
 
     /// Keeps a stream whose last request is answered. Older versions answer one request on each.

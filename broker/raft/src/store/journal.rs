@@ -13,6 +13,8 @@ use std::{
     path::Path,
 };
 
+use rustix::fs::{Advice, fadvise};
+
 use super::private;
 
 /// The start of a record.
@@ -66,6 +68,8 @@ impl Journal {
                 File::open(folder)?.sync_all()?;
             }
         }
+        // The kernel caches a file that is read or written at once in large pieces, and walks a whole piece for each block that it syncs.
+        let _ = fadvise(&file, 0, None, Advice::DontNeed);
         Ok((Self { file, half: 0, next_block: 0 }, records(&bytes)))
     }
 
@@ -112,9 +116,11 @@ fn blocks(payload: &[u8]) -> usize {
 
 /// Adds or removes a mask.
 fn combine(payload: &mut [u8], mask: Mask) {
-    for part in payload.chunks_mut(mask.len()) {
-        part.iter_mut().zip(mask).for_each(|(byte, of_mask)| *byte ^= of_mask);
+    let (words, rest) = payload.as_chunks_mut();
+    for word in words {
+        *word = (u64::from_ne_bytes(*word) ^ u64::from_ne_bytes(mask)).to_ne_bytes();
     }
+    rest.iter_mut().zip(mask).for_each(|(byte, of_mask)| *byte ^= of_mask);
 }
 
 fn checksum(number: u64, payload: &[u8]) -> u32 {
@@ -153,7 +159,8 @@ fn record(bytes: &[u8]) -> Option<(u64, Vec<Change>)> {
 
 /// Encodes changes for a record.
 pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
-    let mut payload = Vec::new();
+    let len = |(key, value): &Change| 4 + key.len() + 4 + value.as_ref().map_or(0, Vec::len);
+    let mut payload = Vec::with_capacity(changes.iter().map(len).sum());
     for (key, value) in changes {
         payload.extend_from_slice(&(key.len() as u32).to_be_bytes());
         payload.extend_from_slice(key);

@@ -112,6 +112,8 @@ pub(super) struct Opened {
 pub(super) struct Writer {
     queue: Option<Sender<(Batch, Option<Done>)>>,
     failure: Failure,
+    /// Changes for the next batch, one for each key. In the queue they would wake the thread.
+    postponed: Mutex<Vec<Change>>,
     /// Closed when the thread has ended.
     end: Mutex<Receiver<()>>,
 }
@@ -136,7 +138,6 @@ impl Writer {
             last_batch,
             times,
             failure: failure.clone(),
-            postponed: Vec::new(),
             pending: Pending::default(),
             store_writer: Some((settle, store_writer)),
             settled,
@@ -147,7 +148,7 @@ impl Writer {
             writing.run(&waiting);
             drop(running);
         })?;
-        Ok(Self { queue: Some(queue), failure, end: Mutex::new(end) })
+        Ok(Self { queue: Some(queue), failure, postponed: Mutex::default(), end: Mutex::new(end) })
     }
 
     /// Becomes true when writing has failed, even if nobody waits for the failed write.
@@ -161,14 +162,21 @@ impl Writer {
     }
 
     /// Writes a batch. Calls `done` when it is on disk.
-    pub(super) fn write(&self, batch: Batch, done: Done) {
+    pub(super) fn write(&self, mut batch: Batch, done: Done) {
+        // Locked until the batch is queued: that of another thread must not overtake these changes.
+        let mut postponed = lock(&self.postponed);
+        batch.changes.splice(..0, postponed.drain(..));
         self.send(batch, Some(done));
     }
 
     /// Writes a batch together with the next one for which somebody waits, and before it. If the process is
     /// killed earlier, the batch is lost.
     pub(super) fn write_with_next(&self, batch: Batch) {
-        self.send(batch, None);
+        let mut postponed = lock(&self.postponed);
+        for change in batch.changes {
+            postponed.retain(|(key, _)| *key != change.0);
+            postponed.push(change);
+        }
     }
 
     /// Syncs a few bytes, to measure the disk.
@@ -196,6 +204,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
+        self.write(Batch::default(), Box::new(drop));
         // The thread ends with its queue, and then releases the folder.
         self.queue = None;
         if lock(&self.end).recv_timeout(CLOSE_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
@@ -223,8 +232,6 @@ struct Writing {
     last_batch: u64,
     times: SyncTimes,
     failure: Failure,
-    /// Changes for the next batch, one for each key.
-    postponed: Vec<Change>,
     pending: Pending,
     /// The thread of the store returns whether older versions can read the store.
     store_writer: Option<(Sender<Settle>, JoinHandle<bool>)>,
@@ -239,14 +246,8 @@ impl Writing {
             let (mut changes, mut done, mut is_probe) = (Vec::new(), Vec::new(), false);
             for (batch, tell) in group {
                 is_probe |= batch.is_probe;
-                match tell {
-                    Some(tell) => {
-                        changes.append(&mut self.postponed);
-                        changes.extend(batch.changes);
-                        done.push(tell);
-                    }
-                    None => self.postpone(batch.changes),
-                }
+                changes.extend(batch.changes);
+                done.extend(tell);
             }
             let times = self.times.clone();
             if !changes.is_empty() {
@@ -301,13 +302,6 @@ impl Writing {
             Err(error) => {
                 tracing::warn!(%error, "a probe of the disk has failed; check the volume of the data folder");
             }
-        }
-    }
-
-    fn postpone(&mut self, changes: Vec<Change>) {
-        for change in changes {
-            self.postponed.retain(|(key, _)| *key != change.0);
-            self.postponed.push(change);
         }
     }
 
@@ -367,11 +361,7 @@ impl Writing {
 
     /// Empties the journal, so that older versions can open the folder.
     fn close(mut self) {
-        let postponed = std::mem::take(&mut self.postponed);
         self.try_to(|writing| {
-            if !postponed.is_empty() {
-                writing.commit(postponed)?;
-            }
             writing.wait_until_settled()?;
             writing.switch_halves()?;
             writing.wait_until_settled()

@@ -16,7 +16,7 @@ use carillon_proto::{
     resp::{Encoder, OwnedRequest, Request},
 };
 use carillon_script::Script;
-use carillon_system::clock::unix_ms;
+use carillon_system::clock::{now_ns, unix_ms};
 
 use crate::{
     Shard,
@@ -99,7 +99,7 @@ fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<
         node.keys.read(|keys| read(&keys.at(database, now_ms).with_seed(seed), request, encoder));
         reply
     };
-    if !call.shard.node.is_member {
+    if !call.shard.node.is_member || call.shard.node.keys.newest_index(now_ns()).is_some() {
         let reply = encode(call.request, unix_ms());
         return call.reply_encoded(reply);
     }
