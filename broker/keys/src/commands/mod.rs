@@ -197,6 +197,11 @@ impl<'a> View<'a> {
         self.item(key).map(|item| item.string_bytes() + item.stream_bytes())
     }
 
+    /// Approximate memory of a key that has a string; 0 for any other.
+    pub fn string_bytes_of(&self, key: &[u8]) -> usize {
+        self.item(key).map_or(0, Item::string_bytes)
+    }
+
     fn item(&self, key: &[u8]) -> Option<&'a Item> {
         self.keys.get_from(self.database, key, self.now_ms)
     }

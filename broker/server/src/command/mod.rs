@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 pub(crate) mod dispatch;
 pub(crate) mod handlers;
 pub(crate) mod oversized;
+pub(crate) mod pipeline;
 pub(crate) mod precheck;
 pub(crate) mod script;
 pub(crate) mod script_cache;

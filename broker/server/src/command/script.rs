@@ -43,7 +43,11 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
     let Wanted { source, keys, args, is_read_only } = wanted;
     let script = match source {
         Source::Known(script) => Some(script),
-        Source::Unknown(digest) => shard.node.scripts.fetch(&shard.node, digest).await,
+        Source::Unknown(digest) => {
+            // Another shard may have flushed the script since it joined the requests in flight.
+            wait_until_answered(reader).await;
+            shard.node.scripts.fetch(&shard.node, digest).await
+        }
     };
     let Some(script) = script else {
         connection.reply_error(shard, NOSCRIPT);

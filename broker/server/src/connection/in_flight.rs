@@ -9,12 +9,11 @@ const IN_FLIGHT_MAX: usize = 1024;
 /// before their shard applies backpressure.
 const BYTES_IN_FLIGHT_MAX: usize = 4 * 1024 * 1024;
 
-/// A publish or a change of keys that waits for other shards or nodes.
+/// A request that waits for other shards or nodes.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) parts_left: u32,
-    /// It is a change of keys, or an error between such changes.
-    pub(super) changes_keys: bool,
+    pub(super) kind: Kind,
     pub(super) result: PendingResult,
     pub(super) wants_reply: bool,
     pub(super) bytes: usize,
@@ -22,23 +21,44 @@ pub(super) struct Pending {
     pub(super) began: Option<Instant>,
 }
 
+/// What a request in flight does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Publish,
+    /// A command, a script or a transaction that can change keys.
+    Change,
+    /// A read that has a place in the log, between the changes of its connection.
+    Read,
+    /// Nothing more: only its reply waits.
+    Done,
+}
+
 /// The result of a request in flight, as far as it is known.
 #[derive(Debug)]
 pub(super) enum PendingResult {
     /// The receivers of a publish.
     Receivers(u64),
+    /// None yet: requests of this size wait for the log.
+    Proposed(usize),
     /// The encoded reply.
     Reply(Vec<u8>),
 }
 
-/// Either publishes or changes of keys: a client that has read a message must find the keys that were changed before it.
+/// The requests of a connection without a reply.
 #[derive(Debug, Default)]
-pub(super) struct InFlight {
+pub(crate) struct InFlight {
     requests: VecDeque<Pending>,
     /// The number of the first one.
     first: u64,
     /// Size of their payloads or changes.
     bytes: usize,
+    /// The numbers of the requests in the log, from the first incomplete one on.
+    in_log: VecDeque<u64>,
+    /// The numbers after those of the last change and the last publish.
+    changes_end: u64,
+    publishes_end: u64,
+    /// Size of the largest change since the last moment without any.
+    largest_change: usize,
 }
 
 impl InFlight {
@@ -46,9 +66,22 @@ impl InFlight {
         self.requests.len()
     }
 
-    /// Whether the requests change keys; `None` without requests.
-    pub(super) fn changes_keys(&self) -> Option<bool> {
-        self.requests.front().map(|first| first.changes_keys)
+    pub(crate) fn has_change(&self) -> bool {
+        self.changes_end > self.first
+    }
+
+    pub(crate) fn has_publish(&self) -> bool {
+        self.publishes_end > self.first
+    }
+
+    /// At least the size of each change in flight.
+    pub(crate) fn largest_change(&self) -> usize {
+        self.largest_change
+    }
+
+    /// Whether a request before this number waits for the log.
+    pub(super) fn waits_for_log_before(&self, number: u64) -> bool {
+        self.in_log.front().is_some_and(|first| *first < number)
     }
 
     /// Whether another request must wait for earlier ones.
@@ -67,6 +100,17 @@ impl InFlight {
     }
 
     pub(super) fn push(&mut self, request: Pending) {
+        let number = self.next_number();
+        match request.kind {
+            Kind::Publish => self.publishes_end = number + 1,
+            Kind::Change => {
+                let earlier = if self.has_change() { self.largest_change } else { 0 };
+                (self.changes_end, self.largest_change) = (number + 1, earlier.max(request.bytes));
+                self.in_log.push_back(number);
+            }
+            Kind::Read => self.in_log.push_back(number),
+            Kind::Done => {}
+        }
         self.bytes += request.bytes;
         self.requests.push_back(request);
     }
@@ -78,6 +122,13 @@ impl InFlight {
         {
             request.parts_left -= 1;
             add(request);
+        }
+        while self
+            .in_log
+            .front()
+            .is_some_and(|next| self.requests[(next - self.first) as usize].parts_left == 0)
+        {
+            self.in_log.pop_front();
         }
     }
 
@@ -96,7 +147,7 @@ mod tests {
     fn publish(parts_left: u32, bytes: usize) -> Pending {
         Pending {
             parts_left,
-            changes_keys: false,
+            kind: Kind::Publish,
             result: PendingResult::Receivers(0),
             wants_reply: true,
             bytes,
@@ -118,7 +169,19 @@ mod tests {
         assert!(complete(&mut queue, 0).is_empty());
         assert!(!queue.is_answered_before(1));
         assert_eq!(complete(&mut queue, 0), [10, 20]);
-        assert_eq!((queue.next_number(), queue.changes_keys()), (2, None));
+        assert_eq!((queue.next_number(), queue.has_publish()), (2, false));
+    }
+
+    #[test]
+    fn a_publish_waits_for_all_earlier_changes_and_no_later_one() {
+        let mut queue = InFlight::default();
+        for kind in [Kind::Change, Kind::Change, Kind::Publish, Kind::Change] {
+            queue.push(Pending { kind, ..publish(1, 0) });
+        }
+        complete(&mut queue, 1);
+        assert!(queue.waits_for_log_before(2));
+        complete(&mut queue, 0);
+        assert!(!queue.waits_for_log_before(2) && queue.waits_for_log_before(4));
     }
 
     #[test]

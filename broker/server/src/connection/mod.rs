@@ -2,14 +2,15 @@
 
 pub(crate) mod entries;
 pub(crate) mod error_loop;
-mod in_flight;
+mod held;
+pub(crate) mod in_flight;
 mod patience;
 pub(crate) mod reader;
 pub(crate) mod session;
 pub(crate) mod task;
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, Ref, RefCell},
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -22,12 +23,13 @@ use carillon_acl::User;
 use carillon_hub::{Message, SHARED_BYTES_MIN, Seat};
 use carillon_keys::{Proposal, Proposer};
 use carillon_mesh::PublishOptions;
-use carillon_proto::{command::CommandSpec, limits::CHANGE_BYTES_MAX, position::Publication, resp::Encoder};
+use carillon_proto::{limits::CHANGE_BYTES_MAX, position::Publication, resp::Encoder};
 
 use crate::{
     CloseReason, Shard,
     connection::{
-        in_flight::{InFlight, Pending, PendingResult},
+        held::HeldPublishes,
+        in_flight::{InFlight, Kind, Pending, PendingResult},
         patience::{Patience, TRIAL_TIME},
         session::{Queued, Session},
     },
@@ -112,8 +114,11 @@ pub(crate) struct Connection {
     /// Bytes that it sent before it authenticated.
     pub(crate) unauthenticated_bytes: Cell<usize>,
     in_flight: RefCell<InFlight>,
+    held: RefCell<HeldPublishes>,
+    /// Set while the node's keys are new enough for all input that has arrived: by how many milliseconds the leader's clock is ahead.
+    pub(crate) reads_at_once: Cell<Option<i64>>,
     patience: RefCell<Patience>,
-    /// Size of the changes in flight, which wait in this node's memory.
+    /// Size of the changes in flight and of their replies, which wait in this node's memory.
     changes: AccountedBytes,
     /// Receivers of the last completed publish, for a script.
     pub(crate) last_receivers: Cell<u64>,
@@ -163,6 +168,8 @@ impl Connection {
             unread_input: memory_account.part(),
             unauthenticated_bytes: Cell::new(0),
             in_flight: RefCell::default(),
+            held: RefCell::default(),
+            reads_at_once: Cell::new(None),
             patience: RefCell::default(),
             changes: memory_account.part(),
             last_receivers: Cell::new(0),
@@ -198,15 +205,16 @@ impl Connection {
             return;
         }
         let mut in_flight = self.in_flight.borrow_mut();
-        let Some(changes_keys) = in_flight.changes_keys() else {
+        if in_flight.len() == 0 {
             drop((in_flight, session));
             return self.push(shard, write);
-        };
+        }
         let mut reply = Vec::new();
         write(&mut Encoder::new(&mut reply, session.protocol));
+        self.changes.set(self.changes.get() + reply.len());
         in_flight.push(Pending {
             parts_left: 0,
-            changes_keys,
+            kind: Kind::Done,
             result: PendingResult::Reply(reply),
             wants_reply: true,
             bytes: 0,
@@ -252,6 +260,9 @@ impl Connection {
     /// As in Redis 7.2, a client that publishes to itself gets the reply before the message, if the reply is
     /// known at once.
     pub(crate) fn publish(&self, shard: &Shard, message: Message<'_>, publication: Option<Publication>) {
+        if self.has_held_publishes() || self.in_flight.borrow().waits_for_log_before(u64::MAX) {
+            return self.hold_publish(shard, message, publication);
+        }
         let is_held = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
         self.start_publish(shard, message, publication, true);
         if is_held {
@@ -299,7 +310,7 @@ impl Connection {
         let began = number.is_multiple_of(CALLS_PER_TIMED).then_some(came);
         in_flight.push(Pending {
             parts_left,
-            changes_keys: false,
+            kind: Kind::Publish,
             result: PendingResult::Receivers(receivers),
             wants_reply,
             bytes: message.payload.len(),
@@ -312,27 +323,29 @@ impl Connection {
         self.patience.borrow_mut().written(self.requests_in_flight());
     }
 
-    /// Proposes a change of keys of this size. Its reply follows those of earlier ones.
-    pub(crate) fn change_keys(
+    /// Proposes requests about keys, with their size and the expected size of their results. The reply follows those of earlier ones.
+    pub(crate) fn propose(
         &self,
         shard: &Shard,
-        bytes: usize,
+        kind: Kind,
+        (bytes, result_bytes): (usize, usize),
         proposal: impl FnOnce(Proposer, u64) -> Proposal,
     ) {
         if bytes > CHANGE_BYTES_MAX {
             let text = format!("ERR a change of {bytes} bytes; the limit is {CHANGE_BYTES_MAX}");
             return self.reply_error(shard, text);
         }
+        self.reads_at_once.set(None);
         let mut in_flight = self.in_flight.borrow_mut();
         let number = in_flight.next_number();
         let session = self.session.borrow();
         in_flight.push(Pending {
             parts_left: 1,
-            changes_keys: true,
-            result: PendingResult::Reply(Vec::new()),
+            kind,
+            result: PendingResult::Proposed(bytes),
             wants_reply: session.wants_reply(),
-            bytes,
-            began: Some(session.last_active),
+            bytes: bytes + result_bytes,
+            began: (kind == Kind::Change).then_some(session.last_active),
         });
         self.changes.set(self.changes.get() + bytes);
         let (node, index, seat, client) = (Arc::clone(&shard.node), shard.index, self.seat, self.id);
@@ -364,7 +377,12 @@ impl Connection {
     pub(crate) fn changed(&self, shard: &Shard, number: u64, reply: Vec<u8>, parts: u32) {
         shard.stats().count_reply(&reply);
         self.complete(shard, number, |request| {
-            request.result = PendingResult::Reply(reply);
+            self.changes.set(self.changes.get() + reply.len());
+            if let PendingResult::Proposed(bytes) =
+                std::mem::replace(&mut request.result, PendingResult::Reply(reply))
+            {
+                self.changes.set(self.changes.get().saturating_sub(bytes));
+            }
             request.parts_left += parts;
         });
     }
@@ -376,7 +394,8 @@ impl Connection {
         while let Some(request) = next() {
             if let Some(began) = request.began {
                 let stats = shard.stats();
-                let time = if request.changes_keys { &stats.change_time } else { &stats.publish_time };
+                let time =
+                    if request.kind == Kind::Change { &stats.change_time } else { &stats.publish_time };
                 time.record(began.elapsed(), 1);
             }
             match request.result {
@@ -386,8 +405,9 @@ impl Connection {
                         self.push(shard, |reply| reply.integer(receivers));
                     }
                 }
+                PendingResult::Proposed(_) => {}
                 PendingResult::Reply(encoded) => {
-                    self.changes.set(self.changes.get().saturating_sub(request.bytes));
+                    self.changes.set(self.changes.get().saturating_sub(encoded.len()));
                     if request.wants_reply {
                         self.push_encoded(shard, encoded.into());
                     }
@@ -398,6 +418,12 @@ impl Connection {
             self.release_if_answered(shard);
         }
         self.wake();
+    }
+
+    /// Messages must not interrupt the array of EXEC, also when an earlier transaction gets its last reply.
+    pub(crate) fn hold_messages(&self, shard: &Shard) {
+        self.held_until.set(None);
+        shard.hub.borrow_mut().hold_messages(self.seat);
     }
 
     /// The next command of EXEC. After the last one, messages can follow the array.
@@ -426,13 +452,15 @@ impl Connection {
         let session = self.session.borrow();
         let queued = session.transaction.as_ref().map_or(0, |transaction| transaction.held.get());
         let executing = session.executing.as_ref().map_or(0, |executing| executing.held.get());
-        self.unread_input.get() + self.changes.get() + queued + executing
+        let held: usize = self.held.borrow().iter().map(|held| held.bytes.get()).sum();
+        self.unread_input.get() + self.changes.get() + held + queued + executing
     }
 
     /// Drops what it has not executed, and stops counting the rest: the connection is closed.
     pub(crate) fn drop_requests(&self) {
         self.unread_input.set(0);
         self.changes.set(0);
+        self.drop_held_publishes();
         // The command that needs the memory may be its own.
         if let Ok(mut session) = self.session.try_borrow_mut() {
             (session.transaction, session.executing) = (None, None);
@@ -456,15 +484,8 @@ impl Connection {
         self.in_flight.borrow().len()
     }
 
-    /// Whether a request with this command can join those in flight.
-    pub(crate) fn can_join(&self, command: Option<&CommandSpec>) -> bool {
-        let in_flight = self.in_flight.borrow();
-        let is_same_kind = match in_flight.changes_keys() {
-            None => return true,
-            Some(true) => command.is_some_and(CommandSpec::changes_keys),
-            Some(false) => command.is_some_and(CommandSpec::publishes),
-        };
-        is_same_kind && !in_flight.is_full()
+    pub(crate) fn in_flight(&self) -> Ref<'_, InFlight> {
+        self.in_flight.borrow()
     }
 
     /// Whether another publish or change must wait for earlier ones.

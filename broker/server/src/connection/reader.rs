@@ -18,7 +18,7 @@ use crate::{
     CloseReason, Shard, access,
     command::{
         dispatch::{self, Call, Flow, Received},
-        oversized,
+        oversized, pipeline,
         script::{self, Wanted},
     },
     connection::{Connection, Deferred, DeferredReply, entries, error_loop::ErrorLoop},
@@ -362,6 +362,7 @@ impl<'a> Reader<'a> {
             return Ok((None, false));
         }
         self.connection.was_heard.set(true);
+        self.connection.reads_at_once.set(None);
         shard.stats().reads.add(1);
         shard.stats().input_bytes.add(count as u64);
         shard.note_read(count);
@@ -452,15 +453,9 @@ impl<'a> Reader<'a> {
                 return (used, Stop::SubscribersAreBehind(until));
             }
             let in_flight = self.connection.requests_in_flight();
-            // Only publishes can be in flight together, or changes of keys. They keep their order with all other commands.
-            let is_plane_full = self.shard.node.plane_is_full.load(Ordering::Relaxed);
-            let must_wait = |command: Option<&CommandSpec>| {
-                is_plane_full && command.is_some_and(CommandSpec::publishes)
-                    || !self.connection.can_join(command)
-            };
             let queued = self.connection.next_executing(self.shard);
             let flow = if let Some(queued) = queued {
-                if must_wait(Some(queued.spec)) {
+                if pipeline::must_wait(&Call::queued(self.shard, self.connection, &queued)) {
                     let mut session = self.connection.session.borrow_mut();
                     if let Some(executing) = &mut session.executing {
                         executing.left.push_front(queued);
@@ -497,7 +492,8 @@ impl<'a> Reader<'a> {
                     continue;
                 }
                 let received = Received::new(self.shard, self.connection, request);
-                let must_wait = must_wait(received.spec);
+                let must_wait =
+                    received.spec.map_or(in_flight > 0, |spec| pipeline::must_wait(&received.of(spec)));
                 if must_wait || !received.spec.is_some_and(CommandSpec::publishes) {
                     self.shard.note_awaited();
                 }
@@ -557,6 +553,7 @@ impl<'a> Reader<'a> {
             if let Err(error) = self.wait(For::Input).await {
                 return Some(CloseReason::from_io(&error));
             }
+            self.connection.reads_at_once.set(None);
             self.input.reserve(BEHIND_BYTES);
             match self.connection.stream.try_read(&mut self.input) {
                 Ok(0) => return Some(CloseReason::ClientClosed),
@@ -600,7 +597,7 @@ impl<'a> Reader<'a> {
         let _ = self.wait(For::Room).await;
     }
 
-    /// Waits for `wanted` or a wake-up. Meanwhile writes a blocked outbox.
+    /// Waits for `wanted` or a wake-up. Meanwhile starts held publishes, and writes a blocked outbox.
     async fn wait(&self, wanted: For) -> io::Result<bool> {
         let (shard, connection) = (self.shard, self.connection);
         let mut is_first = true;
@@ -613,6 +610,9 @@ impl<'a> Reader<'a> {
             if wanted == For::Room {
                 // Set before writing: a write that empties the outbox wakes this task only if this is set.
                 connection.waits_for_room.set(std::mem::take(&mut is_first));
+            }
+            if connection.has_held_publishes() {
+                connection.start_held_publishes(shard);
             }
             // A write that blocks again clears the socket's readiness, so this loop ends by waiting for it.
             while connection.is_write_blocked.get() && connection.stream.poll_write_ready(context).is_ready()

@@ -33,6 +33,10 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     shard.hub.borrow_mut().silence(connection.seat);
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
+    // Its changes are stored even if the client has left, and others may wait for the messages between them.
+    while connection.has_held_publishes() {
+        reader.wait_for_room().await;
+    }
     if reason.answers_first() {
         finish(&reader, reason).await;
     }

@@ -221,6 +221,11 @@ impl Shard {
         self.node.release();
     }
 
+    /// Whether the node has not been fenced since a connection began.
+    pub(crate) fn serves(&self, connection: &Connection) -> bool {
+        connection.generation == self.node.gate.fences()
+    }
+
     /// Closes every connection if the lease has expired. Returns whether it is valid.
     fn check_gate(&self) -> bool {
         let gate = &self.node.gate;

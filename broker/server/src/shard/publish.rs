@@ -47,6 +47,7 @@ impl Shard {
         let Some(Applied { reply, mut published }) = applied else {
             // The client would wait for ever. If the cause is a fence, that closes it first.
             self.check_gate();
+            connection.iter().for_each(|connection| connection.drop_held_publishes());
             return connection.iter().for_each(|connection| connection.close(CloseReason::ReplyLost));
         };
         published.retain(|message| oversized::admits(self, connection.as_deref(), message.as_message()));

@@ -22,9 +22,10 @@ use crate::{
     Shard,
     command::{
         dispatch::{Call, Flow},
+        pipeline::reply_bytes,
         precheck::denial,
     },
-    connection::{Connection, session::Queued},
+    connection::{Connection, in_flight::Kind, session::Queued},
     observe::{monitor, shown::Shown},
 };
 
@@ -34,6 +35,9 @@ const ARGUMENT_BYTES: usize = 16;
 /// Longer arguments of a value that is too long are left out.
 const KEPT_BYTES_MAX: usize = 1024;
 
+/// What a script is expected to publish. It limits such scripts in flight, whose messages cannot wait for slow subscribers.
+const PUBLISHED_BYTES: usize = 32 * 1024;
+
 /// Limits for the keys that a connection watches. They are a part of its next transaction.
 const WATCHED_MAX: usize = 1024;
 const WATCHED_BYTES_MAX: usize = 128 * 1024;
@@ -41,14 +45,17 @@ const WATCHED_BYTES_MAX: usize = 128 * 1024;
 /// Runs a command that is about keys.
 pub(super) fn run(call: &Call<'_>) -> Flow {
     let Call { spec, request, .. } = *call;
-    if spec.changes_keys() {
+    // A read among requests in flight must see the earlier changes, and none of the later ones.
+    if spec.changes_keys() || call.connection.requests_in_flight() > 0 {
+        let kind = if spec.changes_keys() { Kind::Change } else { Kind::Read };
         let bytes = request.args(0).map(|arg| arg.len() + ARGUMENT_BYTES).sum();
         if bytes > CHANGE_BYTES_MAX && spec.writes_value {
             run_without_value(call.shard, call.connection, request, bytes);
             return Flow::Continue;
         }
-        call.connection
-            .change_keys(call.shard, bytes, |me, number| Proposal::of_command(me, number, spec, request));
+        call.connection.propose(call.shard, kind, (bytes, reply_bytes(call)), |me, number| {
+            Proposal::of_command(me, number, spec, request)
+        });
         return Flow::Continue;
     }
     if spec.id == CommandId::Xread
@@ -79,7 +86,7 @@ pub(crate) fn run_without_value(shard: &Shard, connection: &Connection, request:
     };
     let args: Vec<_> = request.args(0).enumerate().map(shorten).collect();
     let request = OwnedRequest::from_args(&args);
-    connection.change_keys(shard, request.bytes(), |me, number| Proposal {
+    connection.propose(shard, Kind::Change, (request.bytes(), 0), |me, number| Proposal {
         lacks_value: true,
         ..Proposal::new(me, number, request.as_request())
     });
@@ -99,8 +106,9 @@ fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<
         node.keys.read(|keys| read(&keys.at(database, now_ms).with_seed(seed), request, encoder));
         reply
     };
-    if !call.shard.node.is_member || call.shard.node.keys.newest_index(now_ns()).is_some() {
-        let reply = encode(call.request, unix_ms());
+    let is_newest = !call.shard.node.is_member || call.shard.node.keys.newest_index(now_ns()).is_some();
+    if let Some(ahead_ms) = if is_newest { Some(0) } else { call.connection.reads_at_once.get() } {
+        let reply = encode(call.request, unix_ms().wrapping_add_signed(ahead_ms));
         return call.reply_encoded(reply);
     }
     let (mut newest, request) =
@@ -115,7 +123,9 @@ fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<
                 Pin::new(&mut newest).poll(context).map(Result::ok)
             }
         });
-        now_ms.await.map(|now_ms| encode(request.as_request(), now_ms)).unwrap_or_default()
+        let Some(now_ms) = now_ms.await else { return Vec::new() };
+        connection.reads_at_once.set(Some(now_ms.wrapping_sub(unix_ms()) as i64));
+        encode(request.as_request(), now_ms)
     })
 }
 
@@ -165,7 +175,8 @@ pub(super) fn run_together(call: &Call<'_>, queued: &[Queued], watched: &[Watche
             monitor::show(&call);
         }
     }
-    call.connection.change_keys(call.shard, bytes, |me, number| {
+    let result_bytes = calls().map(|call| reply_bytes(&call)).sum();
+    call.connection.propose(call.shard, Kind::Change, (bytes, result_bytes), |me, number| {
         Proposal::transaction(me, number, calls().map(|call| call.request), watched.to_vec())
     });
     Some(Flow::Continue)
@@ -189,8 +200,14 @@ pub(crate) fn run_script(
     if is_denied {
         return connection.reply_error(shard, denied);
     }
-    connection
-        .change_keys(shard, request.bytes(), |me, number| Proposal::new(me, number, request.as_request()));
+    // It may return or publish its strings.
+    let database = connection.session.borrow().database;
+    let strings: usize =
+        shard.node.keys.read(|all| keys.iter().map(|key| all.at(database, 0).string_bytes_of(key)).sum());
+    let result_bytes = strings + if script.publishes() { PUBLISHED_BYTES } else { 0 };
+    connection.propose(shard, Kind::Change, (request.bytes(), result_bytes), |me, number| {
+        Proposal::new(me, number, request.as_request())
+    });
 }
 
 /// Whether no key of WATCH has changed, as far as this node knows. For transactions with other commands, such as PUBLISH.

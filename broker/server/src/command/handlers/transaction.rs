@@ -37,8 +37,7 @@ pub(super) fn exec(call: &Call<'_>) -> Flow {
         });
     }
     let flow = call.reply(|reply| reply.array(transaction.queued.len()));
-    // Messages must not interrupt the array.
-    call.shard.hub.borrow_mut().hold_messages(call.connection.seat);
+    call.connection.hold_messages(call.shard);
     let Transaction { queued, held, .. } = transaction;
     call.connection.session.borrow_mut().executing = Some(Executing { left: queued.into(), held });
     flow

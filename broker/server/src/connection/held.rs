@@ -1,0 +1,86 @@
+//! Publishes that wait for earlier requests about keys: a subscriber that gets a message must find the keys that were changed before it.
+//! The connection reads on meanwhile.
+
+use std::{collections::VecDeque, sync::atomic::Ordering};
+
+use carillon_hub::{Message, OwnedMessage};
+use carillon_mesh::PublishOptions;
+use carillon_proto::position::Publication;
+
+use super::{
+    Connection,
+    in_flight::{Kind, Pending, PendingResult},
+};
+use crate::{
+    Shard,
+    shard::{inbox::Ticket, memory_account::AccountedBytes},
+};
+
+/// In the order of their numbers. The limits for requests in flight include them.
+pub(super) type HeldPublishes = VecDeque<HeldPublish>;
+
+#[derive(Debug)]
+pub(super) struct HeldPublish {
+    /// Its number among the requests in flight.
+    number: u64,
+    message: OwnedMessage,
+    publication: Option<Publication>,
+    pub(super) bytes: AccountedBytes,
+}
+
+impl Connection {
+    pub(super) fn has_held_publishes(&self) -> bool {
+        !self.held.borrow().is_empty()
+    }
+
+    #[cold]
+    pub(super) fn hold_publish(&self, shard: &Shard, message: Message<'_>, publication: Option<Publication>) {
+        let (mut in_flight, bytes) = (self.in_flight.borrow_mut(), shard.memory_account.part());
+        let number = in_flight.next_number();
+        bytes.set(message.channel.len() + message.payload.len());
+        in_flight.push(Pending {
+            parts_left: 1,
+            kind: Kind::Publish,
+            result: PendingResult::Receivers(0),
+            wants_reply: self.session.borrow().wants_reply(),
+            bytes: bytes.get(),
+            began: None,
+        });
+        self.held.borrow_mut().push_back(HeldPublish { number, message: message.into(), publication, bytes });
+    }
+
+    /// Starts those whose earlier requests are applied. The connection's task is woken when more can follow.
+    pub(super) fn start_held_publishes(&self, shard: &Shard) {
+        if !shard.serves(self) {
+            self.drop_held_publishes();
+        }
+        let is_due = |held: &HeldPublish| !self.in_flight.borrow().waits_for_log_before(held.number);
+        while self.held.borrow().front().is_some_and(is_due)
+            && !shard.node.plane_is_full.load(Ordering::Relaxed)
+        {
+            if shard.turn.get().is_over() {
+                shard.schedule_flush();
+                return self.wake();
+            }
+            let next = self.held.borrow_mut().pop_front();
+            let Some(HeldPublish { number, message, publication, .. }) = next else { return };
+            let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
+            let is_subscriber = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
+            let options = PublishOptions { publication, is_patient: false };
+            let (receivers, parts) = shard.publish(message.as_message(), options, ticket);
+            self.wait_for_subscribers(shard.backpressure.take());
+            self.complete(shard, number, |request| {
+                (request.result, request.parts_left) = (PendingResult::Receivers(receivers), parts);
+            });
+            if is_subscriber {
+                shard.hub.borrow_mut().release_messages(self.seat);
+            }
+        }
+    }
+
+    /// The connection is being closed, and they get no replies.
+    pub(crate) fn drop_held_publishes(&self) {
+        self.held.take();
+        self.wake();
+    }
+}
