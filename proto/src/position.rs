@@ -16,6 +16,18 @@ pub struct Origin {
     pub incarnation: u64,
 }
 
+impl Origin {
+    /// The log of a cluster, which numbers the messages of scripts. `id` distinguishes it from that of another cluster. No node has its number.
+    pub fn of_log(id: u64) -> Self {
+        Self { node: u64::MAX, incarnation: id & !OF_LOG }
+    }
+
+    /// Whether it is a log.
+    pub fn is_log(self) -> bool {
+        self == Self::of_log(self.incarnation)
+    }
+}
+
 /// The number of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Stamp {
@@ -35,6 +47,22 @@ pub struct Publication {
     pub number: u64,
 }
 
+/// The bit of a publisher that is a log. Clients have 53 bits.
+const OF_LOG: u64 = 1 << 63;
+
+impl Publication {
+    /// How a node marks its copy of a message of the log.
+    pub fn of_log(Stamp { origin, number }: Stamp) -> Self {
+        Self { publisher: OF_LOG | origin.incarnation, number }
+    }
+
+    /// The opposite of [`of_log`](Self::of_log); `None` for the message of a client.
+    pub fn in_log(self) -> Option<Stamp> {
+        (self.publisher & OF_LOG != 0)
+            .then(|| Stamp { origin: Origin::of_log(self.publisher), number: self.number })
+    }
+}
+
 /// What identifies a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Label {
@@ -42,6 +70,16 @@ pub struct Label {
     pub stamp: Stamp,
     /// The publisher's number, if it has one.
     pub publication: Option<Publication>,
+}
+
+impl Label {
+    /// For one of the [`Recent`] messages; `None` for a node's copy of a message of the log.
+    pub fn of_recent(stamp: Stamp, publication: Option<Publication>) -> Option<Self> {
+        match publication.and_then(Publication::in_log) {
+            None => Some(Self { stamp, publication }),
+            Some(in_log) => (in_log == stamp).then(|| stamp.into()),
+        }
+    }
 }
 
 /// A message without a publisher's number.

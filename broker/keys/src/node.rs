@@ -6,12 +6,14 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use carillon_proto::resp::Protocol;
+use carillon_proto::{position::Stamp, resp::Protocol};
 use carillon_system::lock::lock;
 use prost::Message as _;
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::{Applied, Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration, Rules};
+use crate::{
+    Applied, Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration, Rules, ScriptMessage,
+};
 
 /// Limits for the memory of keys. All nodes must remove the same, so a version with other limits needs new [`Rules`].
 const LIMITS: KeyLimits =
@@ -22,6 +24,17 @@ pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
 
 /// A client that waits for the newest keys. It gets the time of the leader.
 pub type WaitingReader = oneshot::Sender<u64>;
+
+/// What the log has for the subscribers of a serving node, beside the messages in the results of its own proposals.
+#[derive(Debug)]
+pub enum LogEvent {
+    /// The node begins to serve. Its log continues after this message.
+    Serving(Option<Stamp>),
+    /// The next messages.
+    Published(Vec<ScriptMessage>),
+    /// A snapshot has replaced the messages up to this one.
+    Snapshot(Option<Stamp>),
+}
 
 /// The leader's knowledge that no other node has newer keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +87,8 @@ struct Shared {
     authority: Mutex<Option<ReadAuthority>>,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
+    /// Called while `clients` is locked, so that events keep their order.
+    on_event: Box<dyn Fn(LogEvent) + Send + Sync>,
 }
 
 /// The keys of this node. A log changes them, on one node or on all nodes of a cluster.
@@ -88,6 +103,13 @@ impl fmt::Debug for NodeKeys {
 
 impl Default for NodeKeys {
     fn default() -> Self {
+        Self::new(drop)
+    }
+}
+
+impl NodeKeys {
+    /// Without keys. `on_event` must not use them.
+    pub fn new(on_event: impl Fn(LogEvent) + Send + Sync + 'static) -> Self {
         Self(Arc::new(Shared {
             writer: Mutex::new(Writer { replica: Replica::new(LIMITS), retired: Vec::new() }),
             readable: Mutex::new(Arc::new(Replica::new(LIMITS))),
@@ -96,11 +118,10 @@ impl Default for NodeKeys {
             has_lone_readers: Notify::new(),
             authority: Mutex::default(),
             grown: watch::Sender::new(0),
+            on_event: Box::new(on_event),
         }))
     }
-}
 
-impl NodeKeys {
     /// Starts a new incarnation of this node. The clients of the previous one are disconnected, and get no replies. Nobody may propose before
     /// [`serve`](Self::serve).
     pub fn begin(&self, node: u64, incarnation: u64) {
@@ -111,7 +132,9 @@ impl NodeKeys {
 
     /// Lets the clients of this generation propose: those that have connected since the node was fenced this many times.
     pub fn serve(&self, generation: u64) {
-        lock(&self.0.clients).served = Some(generation);
+        let mut clients = lock(&self.0.clients);
+        clients.served = Some(generation);
+        (self.0.on_event)(LogEvent::Serving(self.readable().last_message));
     }
 
     /// Numbers requests of a client. The reply comes when this node has applied them. A client of another generation is about to be
@@ -247,15 +270,17 @@ impl NodeKeys {
             let index = proposal.number.checked_sub(first).filter(|_| proposal.proposer == me)?;
             protocols.get(index as usize).copied()
         };
-        let has_grown = self.change(|replica| {
-            replica.apply(batch, is_present, protocol, &mut replies);
-            replica.take_grown()
+        let (published, has_grown) = self.change(|replica| {
+            (replica.apply(batch, is_present, protocol, &mut replies), replica.take_grown())
         });
         // Readers first: clients of the node that added an entry get it with the reply.
         if has_grown {
             self.0.grown.send_modify(|batches| *batches += 1);
         }
         let mut clients = lock(&self.0.clients);
+        if clients.served.is_some() && !published.is_empty() {
+            (self.0.on_event)(LogEvent::Published(published));
+        }
         if clients.me != me {
             return;
         }
@@ -304,8 +329,11 @@ impl NodeKeys {
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
         self.change(|present| *present = replica);
-        // These requests ran, but their replies are unknown here.
         let mut clients = lock(&self.0.clients);
+        if clients.served.is_some() {
+            (self.0.on_event)(LogEvent::Snapshot(self.readable().last_message));
+        }
+        // These requests ran, but their replies are unknown here.
         let unknown = clients.waiting.iter().take_while(|waiting| waiting.proposal.number <= applied).count();
         let unknown: Vec<_> = clients.waiting.drain(..unknown).collect();
         drop(clients);

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use carillon_proto::{
     command::CommandSpec,
     limits::SKIPPED_BYTES_MAX,
+    position::{Origin, Stamp},
     resp::{Encoder, Protocol, Request, RequestDecoder},
 };
 use carillon_script::Publish;
@@ -50,6 +51,9 @@ pub struct Proposal {
     /// The request causes no more work than its length shows. Older versions never set it.
     #[prost(bool, tag = "8")]
     pub is_short: bool,
+    /// A message of its script with a longer channel or payload reaches nobody.
+    #[prost(uint64, optional, tag = "9")]
+    pub message_bytes_max: Option<u64>,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -57,8 +61,17 @@ pub struct Proposal {
 pub struct Applied {
     /// The encoded reply.
     pub reply: Vec<u8>,
-    /// The messages of a script. This node must publish them before it replies; the others drop them.
-    pub published: Vec<Publish>,
+    /// The messages of a script. This node must publish them before it replies.
+    pub published: Vec<ScriptMessage>,
+}
+
+/// A message of a script that uses keys.
+#[derive(Debug)]
+pub struct ScriptMessage {
+    /// What the script has called.
+    pub publish: Publish,
+    /// Its number in the log. Without one, it is too long, or the rules are older and only the client's node publishes it.
+    pub stamp: Option<Stamp>,
 }
 
 /// A key of WATCH.
@@ -162,6 +175,7 @@ pub struct Replica {
     keys: Keyspace,
     /// The last number of each run.
     applied: BTreeMap<Proposer, u64>,
+    pub(crate) last_message: Option<Stamp>,
 }
 
 impl From<Keyspace> for Replica {
@@ -181,7 +195,7 @@ impl Replica {
 
     /// With these keys, which contain the proposals up to these numbers.
     pub(crate) fn restored(keys: Keyspace, applied: impl IntoIterator<Item = (Proposer, u64)>) -> Self {
-        Self { keys, applied: applied.into_iter().collect() }
+        Self { keys, applied: applied.into_iter().collect(), last_message: None }
     }
 
     /// Whether nothing was ever applied.
@@ -224,38 +238,54 @@ impl Replica {
     }
 
     /// Applies a batch. `is_present` tells the runs that may propose: it must depend on the same log only. Appends the reply of each
-    /// proposal for which `protocol` returns the version of a waiting client.
+    /// proposal for which `protocol` returns the version of a waiting client. Returns the numbered messages of the others.
     pub fn apply(
         &mut self,
         batch: &Batch,
         is_present: impl Fn(Proposer) -> bool,
         protocol: impl Fn(&Proposal) -> Option<Protocol>,
         replies: &mut Vec<(u64, Applied)>,
-    ) {
+    ) -> Vec<ScriptMessage> {
         self.keys.rules = self.keys.rules.max(batch.rules());
         self.keys.advance(batch.now_ms);
-        let (mut unread, mut read) = (Vec::new(), 0);
+        let (mut unread, mut of_others, mut read) = (Vec::new(), Vec::new(), 0);
         for proposal in &batch.proposals {
             if !is_present(proposal.proposer) || proposal.number != self.last_of(proposal.proposer) + 1 {
                 continue;
             }
             // The node proposes the others again.
             if read > BATCH_READ_MAX {
-                return;
+                break;
             }
             self.applied.insert(proposal.proposer, proposal.number);
             if let Some(protocol) = protocol(proposal) {
                 let mut reply = Vec::new();
                 self.run(proposal, &mut Encoder::new(&mut reply, protocol));
-                let published = std::mem::take(&mut self.keys.published);
+                let published = self.take_published(proposal).collect();
                 replies.push((proposal.number, Applied { reply, published }));
             } else {
                 unread.clear();
                 self.run(proposal, &mut Encoder::new(&mut unread, Protocol::Resp2));
-                self.keys.published.clear();
+                of_others.extend(self.take_published(proposal).filter(|message| message.stamp.is_some()));
             }
             read += self.keys.take_read();
         }
+        of_others
+    }
+
+    /// Numbers the messages of a proposal. The time of the very first one identifies the log.
+    fn take_published(&mut self, proposal: &Proposal) -> impl Iterator<Item = ScriptMessage> {
+        std::mem::take(&mut self.keys.published).into_iter().map(|publish| {
+            let bytes = publish.channel.len().max(publish.payload.len()) as u64;
+            let fits = proposal.message_bytes_max.is_none_or(|max| bytes <= max);
+            let stamp = (fits && self.keys.rules >= Rules::Third).then(|| {
+                let origin = Origin::of_log(self.keys.now_ms());
+                let last = self.last_message.get_or_insert(Stamp { origin, number: 0 });
+                last.number += 1;
+                *last
+            });
+            ScriptMessage { publish, stamp }
+        })
     }
 
     fn run(&mut self, proposal: &Proposal, reply: &mut Encoder<'_>) {

@@ -4,6 +4,7 @@
 use std::iter;
 
 use bytes::Bytes;
+use carillon_proto::position::{Origin, Stamp};
 use prost::Message as _;
 
 use crate::{
@@ -29,6 +30,14 @@ struct Part {
     keys: Vec<StoredKey>,
 }
 
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct StoredStamp {
+    #[prost(uint64, tag = "1")]
+    log: u64,
+    #[prost(uint64, tag = "2")]
+    number: u64,
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 struct Head {
     #[prost(uint64, tag = "1")]
@@ -43,6 +52,8 @@ struct Head {
     created: Vec<u64>,
     #[prost(enumeration = "Rules", tag = "6")]
     rules: i32,
+    #[prost(message, optional, tag = "20")]
+    last_message: Option<StoredStamp>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -161,6 +172,9 @@ impl Replica {
             unused_id: self.keys().unused_id().into(),
             created: self.keys().created.clone(),
             rules: self.keys().rules.into(),
+            last_message: self
+                .last_message
+                .map(|Stamp { origin, number }| StoredStamp { log: origin.incarnation, number }),
         });
         let mut pieces = self.keys().items().flat_map(pieces);
         iter::from_fn(move || {
@@ -244,7 +258,13 @@ impl Restoration {
         }
         // Expired keys stay until the next batch, as on the other nodes: they count for the limits.
         self.keys.set_time(self.head.now_ms, self.head.unused_id.into());
-        Replica::restored(self.keys, self.head.applied.into_iter().map(|run| (run.proposer, run.last)))
+        let mut replica =
+            Replica::restored(self.keys, self.head.applied.into_iter().map(|run| (run.proposer, run.last)));
+        replica.last_message = self
+            .head
+            .last_message
+            .map(|StoredStamp { log, number }| Stamp { origin: Origin::of_log(log), number });
+        replica
     }
 }
 

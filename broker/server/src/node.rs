@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     rc::Rc,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     thread::JoinHandle,
@@ -135,7 +135,7 @@ impl Node {
     /// A node without threads. [`start`](Self::start) adds them.
     pub fn new(settings: NodeSettings, is_member: bool, hasher: RandomState, run_id: String) -> Arc<Self> {
         let shards = settings.shards;
-        Arc::new(Self {
+        Arc::new_cyclic(|node: &Weak<Self>| Self {
             directory: Directory::new(shards, &hasher),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             started: Instant::now(),
@@ -151,7 +151,7 @@ impl Node {
             gate: if is_member { Gate::of_member() } else { Gate::of_single_node() },
             census: OnceLock::new(),
             lists: WaitingLists::default(),
-            keys: NodeKeys::default(),
+            keys: Self::keys(node.clone()),
             access: Access::default(),
             scripts: Scripts::default(),
             without_effect: SettingsWithoutEffect::default(),
@@ -170,6 +170,14 @@ impl Node {
             stop: watch::Sender::new(false),
             settings,
             tasks: Tasks::default(),
+        })
+    }
+
+    fn keys(node: Weak<Self>) -> NodeKeys {
+        NodeKeys::new(move |event| {
+            if let Some(node) = node.upgrade() {
+                node.on_shard(0, |first| first.follow_log(event));
+            }
         })
     }
 

@@ -55,6 +55,7 @@ impl<T> Exchange<T> {
 
     pub(super) fn note_holdings(&mut self, now: Nanos) {
         let mut position = self.position();
+        position.seen.retain(|stamp| !stamp.origin.is_log());
         for own in position.seen.iter_mut().filter(|stamp| stamp.origin == origin(self.me())) {
             own.number = self.outbound.first_unanswered() - 1;
         }

@@ -4,6 +4,7 @@
 mod completion;
 mod events;
 mod frames;
+mod from_log;
 mod holdings;
 mod recent;
 mod streams;
@@ -20,6 +21,7 @@ use completion::Departed;
 pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
 pub use events::{PlaneEvent, PlaneProgress};
 use frames::Frames;
+use from_log::FromLog;
 pub use holdings::Holdings;
 pub use recent::{NO_NODE, origin};
 pub use streams::PublishOptions;
@@ -169,6 +171,8 @@ pub struct Exchange<T> {
     held_before: VecDeque<(Nanos, Position)>,
     origins: BTreeMap<NodeIncarnation, Origin>,
     departed: BTreeMap<NodeIncarnation, Departed>,
+    /// `None` before the first message of a script.
+    from_log: Option<FromLog>,
 }
 
 impl<T> Exchange<T> {
@@ -196,6 +200,7 @@ impl<T> Exchange<T> {
             held_before: VecDeque::new(),
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
+            from_log: None,
         }
     }
 
@@ -235,6 +240,7 @@ impl<T> Exchange<T> {
         (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
         self.outbound = Outbound::new(node, self.settings);
         self.held_before.clear();
+        self.from_log = None;
         for (key, origin) in std::mem::take(&mut self.origins) {
             self.depart(key, origin, now);
         }

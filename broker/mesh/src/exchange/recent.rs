@@ -10,7 +10,7 @@ use bytes::Bytes;
 use carillon_proto::position::{Cursor, Gap, Origin, Position, Recent, Stamp};
 
 use super::{
-    Exchange, NodeIncarnation,
+    Exchange, FromLog, NodeIncarnation,
     completion::{Departed, End},
 };
 use crate::{Inbound, Nanos, Ring, ring::held_bytes};
@@ -44,7 +44,10 @@ impl<T> Exchange<T> {
         let own = (origin(self.me()), self.outbound.last());
         let last: BTreeMap<Origin, u64> = others.chain([own]).collect();
         let seen = last.into_iter().map(|(origin, number)| Stamp { origin, number });
-        Position { epoch: self.view.epoch, seen: seen.collect() }
+        Position {
+            epoch: self.view.epoch,
+            seen: seen.chain(self.from_log.as_ref().map(FromLog::last)).collect(),
+        }
     }
 
     /// The next recent messages after `cursor`, which is advanced. Repeat the call until the result has an
@@ -64,10 +67,12 @@ impl<T> Exchange<T> {
         let mut recent = Recent::default();
         cursor.next.retain(|origin, next| {
             let is_known = rings.contains_key(origin);
-            if !is_known {
+            // The very first message of the log may not have arrived here yet.
+            let is_on_its_way = origin.is_log() && has_any;
+            if !is_known && !is_on_its_way {
                 recent.gaps.push(Gap { origin: *origin, first: *next, last: None });
             }
-            is_known
+            is_known || is_on_its_way
         });
         for (origin, (ring, seen_since)) in &rings {
             if cursor.epoch < *seen_since {
@@ -134,7 +139,8 @@ impl<T> Exchange<T> {
     fn rings_mut(&mut self) -> impl Iterator<Item = &mut Ring> {
         let departed = self.departed.values_mut().filter_map(|departed| departed.inbound.as_mut());
         let present = self.origins.values_mut().filter_map(|origin| origin.inbound.as_mut());
-        departed.chain(present).map(Inbound::ring_mut).chain([self.outbound.ring_mut()])
+        let from_log = self.from_log.as_mut().map(|log| &mut log.ring);
+        departed.chain(present).map(Inbound::ring_mut).chain([self.outbound.ring_mut()]).chain(from_log)
     }
 
     /// Whether the client must wait until this node has the client's view: messages that arrive here
@@ -165,7 +171,9 @@ impl<T> Exchange<T> {
         let held = others
             .filter_map(|(key, inbound, since)| Some((origin(*key), (inbound.as_ref()?.ring(), since))));
         let own = (origin(self.me()), (self.outbound.ring(), self.in_since));
-        held.chain([own]).collect()
+        // The log never ends: a client that does not list it has seen nothing of it.
+        let from_log = self.from_log.as_ref().map(|log| (log.origin, (&log.ring, u64::MAX)));
+        held.chain([own]).chain(from_log).collect()
     }
 }
 

@@ -17,10 +17,12 @@ use carillon_proto::{
         Ack, CompletionFetchReply, CompletionFetchRequest, CompletionQueryReply, CompletionQueryRequest,
         DataOpen, DataPosition, DataStart, PublishRef, reply, request,
     },
-    position::Publication,
+    position::{Label, Publication, Stamp},
 };
 
-use super::{Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport, completion::Departed};
+use super::{
+    Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport, completion::Departed, origin,
+};
 use crate::{
     Arrival, Inbound, Nanos,
     quic::{PeerError, StreamEnd, Violation},
@@ -110,14 +112,14 @@ impl<T> Exchange<T> {
     }
 
     /// Delivers and stores message `number` of an origin, unless it is a duplicate. `deliver` returns the number of subscribers so far, and
-    /// the number of shards that will [`count`](Self::count) theirs.
+    /// the number of shards that will [`count`](Self::count) theirs. Without a label, the message is [a copy](super::from_log) that nobody gets.
     pub fn receive(
         &mut self,
         from: NodeIncarnation,
         number: u64,
         frame: Bytes,
         has_lease: bool,
-        deliver: impl FnOnce(&PublishRef<'_>) -> (u64, u32),
+        deliver: impl FnOnce(&PublishRef<'_>, Option<Label>) -> (u64, u32),
     ) -> Result<(), PeerError> {
         // Checked here, not only by a timer: the process may have just continued after a pause.
         if !has_lease {
@@ -130,7 +132,8 @@ impl<T> Exchange<T> {
             Some(Arrival::Next) => {}
         }
         let message = PublishRef::of_frame(&frame)?;
-        let (receivers, shards_left) = deliver(&message);
+        let label = self.label(Stamp { origin: origin(from), number }, &message, &frame);
+        let (receivers, shards_left) = deliver(&message, label);
         self.note_report(from, OriginReport { voters: message.voters, stable: message.stable });
         let origin = self.origins.get_mut(&from).ok_or(StreamEnd::NotInView)?;
         if !message.is_patient {
@@ -191,14 +194,14 @@ impl<T> Exchange<T> {
         CompletionFetchReply { first: request.first, frames: frames.unwrap_or_default() }
     }
 
-    /// Processes the reply to a question about a departed node, or its absence. `deliver` gets each missing message with its number.
+    /// Processes the reply to a question about a departed node, or its absence. `deliver` gets each missing message with its number and label.
     pub fn take_reply(
         &mut self,
         ask: &Ask,
         reply: Option<reply::Kind>,
         has_lease: bool,
         now: Nanos,
-        mut deliver: impl FnMut(u64, &PublishRef<'_>),
+        mut deliver: impl FnMut(u64, Message<'_>, Option<Label>),
     ) {
         match reply {
             Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last, .. })) => {
@@ -213,7 +216,8 @@ impl<T> Exchange<T> {
                         let Ok(message) = PublishRef::of_frame(&frame) else {
                             return self.unanswered(ask, now);
                         };
-                        deliver(number, &message);
+                        let stamp = Stamp { origin: origin(ask.about), number };
+                        deliver(number, message.message, self.label(stamp, &message, &frame));
                         self.keep_missing(ask.about, frame);
                     }
                 }

@@ -506,11 +506,11 @@ fn send(exchange: &mut Exchange<u32>, is_patient: bool) -> Bytes {
 fn acknowledgements_wait_only_if_nobody_waits_and_a_message_is_likely() {
     let (mut exchange, from) = (one_of_three([1, 2, 3].into(), 0), (2, 20));
     let (patient, awaited) = (send(&mut exchange, true), send(&mut exchange, false));
-    exchange.receive(from, 1, patient, true, |_| (1, 0)).expect("it is in the view");
+    exchange.receive(from, 1, patient, true, |_, _| (1, 0)).expect("it is in the view");
     assert_eq!(exchange.holds_acks_until(ACK_DELAY / 2), Some(ACK_DELAY));
     assert_eq!(exchange.holds_acks_until(ACK_DELAY), None, "this node has stopped publishing");
 
-    exchange.receive(from, 2, awaited, true, |_| (1, 1)).expect("it is in the view");
+    exchange.receive(from, 2, awaited, true, |_, _| (1, 1)).expect("it is in the view");
     assert!(exchange.next_ack(from, &mut Ack::default()));
     assert_eq!(exchange.holds_acks_until(0), None, "another shard still counts the awaited message");
     exchange.count(from, 2, 1);
@@ -553,7 +553,7 @@ fn origins_do_not_share_chunks() {
     for number in [1, 2] {
         let frame = send(&mut exchange, true);
         for from in [(2, 20), (3, 30)] {
-            exchange.receive(from, number, frame.clone(), true, |_| (1, 0)).expect("it is in the view");
+            exchange.receive(from, number, frame.clone(), true, |_, _| (1, 0)).expect("it is in the view");
         }
     }
     let ring = exchange.inbound((2, 20)).expect("it is in the view").ring();

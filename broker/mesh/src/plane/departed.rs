@@ -70,9 +70,20 @@ impl<S: FirstShard> Plane<S> {
     fn take_reply(&self, ask: &Ask, reply: Option<reply::Kind>) {
         let mut state = self.state.borrow_mut();
         let left = state.left.get(&ask.about).copied().unwrap_or_else(Instant::now);
-        state.exchange.take_reply(ask, reply, self.shard.has_lease(), clock::now_ns(), |number, publish| {
-            self.shard.deliver_missing(publish.message, left);
-            self.deliver_numbered(ask.about, number, publish);
-        });
+        state.exchange.take_reply(
+            ask,
+            reply,
+            self.shard.has_lease(),
+            clock::now_ns(),
+            |_, message, label| {
+                let Some(label) = label else { return };
+                // The log has not left. Later subscribers need its message, too: all other copies will be dropped.
+                self.shard.deliver_missing(
+                    message,
+                    if label.stamp.origin.is_log() { Instant::now() } else { left },
+                );
+                self.deliver_numbered(label, message);
+            },
+        );
     }
 }

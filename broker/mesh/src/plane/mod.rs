@@ -15,7 +15,7 @@ mod timers;
 mod views;
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, RefCell, RefMut},
     collections::HashMap,
     fmt::Debug,
     rc::Rc,
@@ -25,7 +25,6 @@ use std::{
 
 use carillon_proto::{
     message::Message,
-    peer::PublishRef,
     position::{Cursor, Label, Position, Recent, Stamp},
 };
 use carillon_system::{Tasks, clock};
@@ -180,26 +179,44 @@ impl<S: FirstShard> Plane<S> {
             // The connection is from before the fence, and is being closed.
             return;
         };
+        let stamp = Stamp { origin: origin(state.exchange.me()), number };
+        self.note_published(state);
+        self.deliver_numbered(Label { stamp, publication: options.publication }, message);
+    }
+
+    /// Accepts a message of this node's log. Returns whether subscribers still need it.
+    pub fn publish_from_log(&self, message: Message<'_>, stamp: Stamp, ticket: S::Ticket) -> bool {
+        let mut state = self.state.borrow_mut();
+        let Some(is_first) = state.exchange.send_from_log(message, stamp, ticket, clock::now_ns()) else {
+            return false;
+        };
+        self.note_published(state);
+        if is_first {
+            self.deliver_numbered(stamp.into(), message);
+        }
+        is_first
+    }
+
+    /// See [`Exchange::continue_log_after`].
+    pub fn continue_log_after(&self, last: Stamp) -> bool {
+        self.state.borrow_mut().exchange.continue_log_after(last)
+    }
+
+    #[inline]
+    fn note_published(&self, mut state: RefMut<'_, State<S::Ticket>>) {
         state.has_published = true;
-        let me = state.exchange.me();
         let is_full = state.exchange.outbound().is_full();
         drop(state);
         if !self.is_full.get() && is_full {
             self.is_full.set(true);
             self.shard.set_full(true);
         }
-        self.deliver_numbered(
-            me,
-            number,
-            &PublishRef { message, publication: options.publication, ..PublishRef::default() },
-        );
     }
 
-    /// Delivers message `number` of an origin to the clients that want numbers.
-    fn deliver_numbered(&self, key: NodeIncarnation, number: u64, publish: &PublishRef<'_>) {
+    /// Delivers a message to the clients that want numbers.
+    fn deliver_numbered(&self, label: Label, message: Message<'_>) {
         if self.shard.wants_numbers() {
-            let stamp = Stamp { origin: origin(key), number };
-            self.shard.deliver_numbered(Label { stamp, publication: publish.publication }, publish.message);
+            self.shard.deliver_numbered(label, message);
         }
     }
 

@@ -64,12 +64,13 @@ impl<S: FirstShard> Plane<S> {
             let has_lease = self.shard.has_lease();
             while let Some((frame, _)) = receiver.next_raw()? {
                 let exchange = &mut self.state.borrow_mut().exchange;
-                exchange.receive(key, number, frame, has_lease, |publish| {
+                exchange.receive(key, number, frame, has_lease, |publish, label| {
                     if !publish.is_patient {
                         self.shard.note_awaited();
                     }
+                    let Some(label) = label else { return (0, 0) };
                     let counted = self.shard.deliver(publish.message, slot, number);
-                    self.deliver_numbered(key, number, publish);
+                    self.deliver_numbered(label, publish.message);
                     counted
                 })?;
                 number += 1;

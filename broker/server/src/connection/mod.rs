@@ -37,7 +37,7 @@ use crate::{
     observe::stats::CALLS_PER_TIMED,
     resume::relay::{self, Relay},
     shard::{
-        inbox::{Envelope, Ticket},
+        inbox::Ticket,
         memory_account::{AccountedBytes, MemoryAccount},
     },
     transport::{Caller, Ends, Stream},
@@ -348,9 +348,9 @@ impl Connection {
             began: (kind == Kind::Change).then_some(session.last_active),
         });
         self.changes.set(self.changes.get() + bytes);
-        let (node, index, seat, client) = (Arc::clone(&shard.node), shard.index, self.seat, self.id);
-        let answer =
-            move |applied| node.inboxes[index].push(Envelope::Changed { seat, client, number, applied });
+        let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
+        let node = Arc::clone(&shard.node);
+        let answer = move |applied| node.answer_proposal(ticket, applied);
         let database = session.database.into();
         let proposal = |me, number| Proposal { database, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, session.protocol, Box::new(answer), proposal);

@@ -151,7 +151,9 @@ impl Shard {
                 hub.tell_gap(place.seat, &gap);
                 continue;
             };
-            hub.replay(place.seat, message, &Label { stamp, publication });
+            if let Some(label) = Label::of_recent(stamp, publication) {
+                hub.replay(place.seat, message, &label);
+            }
         }
         let step = match recent.end {
             None => ReplayProgress::More(cursor),

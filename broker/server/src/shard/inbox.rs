@@ -33,6 +33,8 @@ pub enum Ticket {
         /// The number of the message.
         number: u64,
     },
+    /// A message of a script whose client is at another node. Nobody waits.
+    Log,
 }
 
 impl Ticket {
@@ -40,7 +42,7 @@ impl Ticket {
     pub(crate) fn shard(self) -> usize {
         match self {
             Self::Client { shard, .. } => shard,
-            Self::Peer { .. } => 0,
+            Self::Peer { .. } | Self::Log => 0,
         }
     }
 }
@@ -61,17 +63,8 @@ pub(crate) enum Envelope {
     /// The result: a part of a publish is complete, with this number of receivers. Its publisher waits until
     /// the given time for subscribers that are far behind.
     Delivered(Ticket, u64, Option<Instant>),
-    /// The reply to a change of keys; `None` if nobody knows it.
-    Changed {
-        /// The connection's seat.
-        seat: Seat,
-        /// The client's id, because seats are reused.
-        client: u64,
-        /// The number of the change on that connection.
-        number: u64,
-        /// The reply, and what must be published before it.
-        applied: Option<Applied>,
-    },
+    /// The result of a proposal, or `None` if nobody knows it, and the number of parts of its messages.
+    Changed(Ticket, Option<Applied>, u32),
     /// A new connection for the shard.
     Adopt(Socket),
     /// A line for connections in MONITOR mode.
@@ -88,7 +81,7 @@ impl std::fmt::Debug for Envelope {
             Self::DeliverNumbered(..) => "DeliverNumbered",
             Self::ToPeers(..) => "ToPeers",
             Self::Delivered(..) => "Delivered",
-            Self::Changed { .. } => "Changed",
+            Self::Changed(..) => "Changed",
             Self::Adopt(_) => "Adopt",
             Self::Monitor(_) => "Monitor",
             Self::Run(_) => "Run",

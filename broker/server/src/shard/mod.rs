@@ -4,6 +4,7 @@ pub(crate) mod backpressure;
 pub(crate) mod client_limits;
 mod connections;
 pub(crate) mod drain;
+mod from_log;
 pub(crate) mod gate;
 mod gathering;
 pub(crate) mod hosts;
@@ -365,9 +366,7 @@ impl Shard {
                 }
             }
             Envelope::Delivered(ticket, receivers, until) => self.complete_part(ticket, receivers, until),
-            Envelope::Changed { seat, client, number, applied } => {
-                self.changed(seat, client, number, applied);
-            }
+            Envelope::Changed(ticket, applied, parts) => self.changed(ticket, applied, parts),
             Envelope::Adopt(socket) => self.adopt(socket),
             Envelope::Monitor(line) => monitor::append(self, &line),
             Envelope::Run(action) => action(self),

@@ -7,15 +7,13 @@ use std::{
 };
 
 use carillon_hub::{Message, OwnedMessage, Seat};
-use carillon_keys::Applied;
 use carillon_mesh::{ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions};
 use carillon_proto::position::{Label, Position, Stamp};
 use carillon_system::Tasks;
 use tokio::sync::mpsc;
 
 use crate::{
-    CloseReason, Node, Shard,
-    command::{oversized, script},
+    Node, Shard,
     shard::inbox::{Envelope, Ticket},
 };
 
@@ -39,29 +37,6 @@ impl Shard {
             self.hand_to_nodes(message, options, ticket);
         }
         (receivers, parts)
-    }
-
-    /// A change of keys is committed. The messages of its script are published even if its client has left: others may wait for them.
-    pub(crate) fn changed(&self, seat: Seat, client: u64, number: u64, applied: Option<Applied>) {
-        let connection = self.connections.of_client(seat, client);
-        let Some(Applied { reply, mut published }) = applied else {
-            // The client would wait for ever. If the cause is a fence, that closes it first.
-            self.check_gate();
-            connection.iter().for_each(|connection| connection.drop_held_publishes());
-            return connection.iter().for_each(|connection| connection.close(CloseReason::ReplyLost));
-        };
-        published.retain(|message| oversized::admits(self, connection.as_deref(), message.as_message()));
-        let (ticket, mut parts, mut until) =
-            (Ticket::Client { shard: self.index, seat, client, number }, 0, None);
-        for message in &published {
-            parts += self.publish(message.as_message(), PublishOptions::default(), ticket).1;
-            until = until.max(self.backpressure.take());
-        }
-        if let Some(connection) = connection {
-            published.iter().for_each(|message| script::note_published(self, &connection, message));
-            connection.wait_for_subscribers(until);
-            connection.changed(self, number, reply, parts);
-        }
     }
 
     /// Delivers a message to this shard's subscribers and returns their number.
@@ -94,6 +69,8 @@ impl Shard {
                     connection.delivered(self, number, receivers);
                 }
             }
+            // The next acknowledgement tells the node of its client.
+            Ticket::Log => until.into_iter().for_each(|until| self.backpressure.add_until(until)),
             Ticket::Peer { slot, number } => {
                 until.into_iter().for_each(|until| self.backpressure.add_until(until));
                 if let Some(plane) = &*self.plane.borrow() {
@@ -118,7 +95,7 @@ impl Shard {
         &self.node
     }
 
-    fn hand_to_shards(&self, message: Message<'_>, ticket: Ticket) -> u32 {
+    pub(super) fn hand_to_shards(&self, message: Message<'_>, ticket: Ticket) -> u32 {
         if self.node.settings.shards == 1 {
             return 0;
         }
@@ -293,7 +270,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        NodeSettings,
+        CloseReason, NodeSettings,
         transport::{Ends, SocketKind},
     };
 

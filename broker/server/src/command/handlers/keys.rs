@@ -206,7 +206,8 @@ pub(crate) fn run_script(
         shard.node.keys.read(|all| keys.iter().map(|key| all.at(database, 0).string_bytes_of(key)).sum());
     let result_bytes = strings + if script.publishes() { PUBLISHED_BYTES } else { 0 };
     connection.propose(shard, Kind::Change, (request.bytes(), result_bytes), |me, number| {
-        Proposal::new(me, number, request.as_request())
+        let message_bytes_max = Some(shard.node.settings.argument_bytes_max as u64);
+        Proposal { message_bytes_max, ..Proposal::new(me, number, request.as_request()) }
     });
 }
 

@@ -1,0 +1,84 @@
+//! The messages of scripts that use keys. The log numbers them, and every serving node sends all of them among its own messages. A node
+//! delivers the first copy of each number.
+//!
+//! They therefore have one order everywhere, and outlive the node of their client. A later PUBLISH of that client cannot overtake them, and a
+//! node with a slow disk need not wait for its own log. For resuming clients, the log is one more origin.
+
+use bytes::Bytes;
+use carillon_proto::{
+    message::Message,
+    peer::PublishRef,
+    position::{Label, Origin, Publication, Stamp},
+};
+
+use super::{Exchange, Frames, PublishOptions};
+use crate::{Nanos, Ring};
+
+/// The delivered messages of the log.
+#[derive(Debug)]
+pub(super) struct FromLog {
+    pub(super) origin: Origin,
+    pub(super) ring: Ring,
+    frames: Frames,
+}
+
+impl FromLog {
+    fn starting_at(Stamp { origin, number }: Stamp) -> Self {
+        Self { origin, ring: Ring::new(number), frames: Frames::default() }
+    }
+
+    pub(super) fn last(&self) -> Stamp {
+        Stamp { origin: self.origin, number: self.ring.next() - 1 }
+    }
+}
+
+impl<T> Exchange<T> {
+    /// Sends a message of this node's own log. Returns whether to deliver it; `None` outside of a view.
+    pub fn send_from_log(
+        &mut self,
+        message: Message<'_>,
+        stamp: Stamp,
+        ticket: T,
+        now: Nanos,
+    ) -> Option<bool> {
+        let options = PublishOptions { publication: Some(Publication::of_log(stamp)), is_patient: false };
+        let number = self.send(message, options, ticket, now)?;
+        let frame = self.outbound.frame(number)?.clone();
+        Some(self.keep_if_next(stamp, frame))
+    }
+
+    /// This node's own log continues after a message. Returns whether some up to there were not delivered.
+    pub fn continue_log_after(&mut self, last: Stamp) -> bool {
+        let lacks_some = self.next_from_log(last.origin) <= last.number;
+        if lacks_some {
+            self.from_log = Some(FromLog::starting_at(Stamp { number: last.number + 1, ..last }));
+        }
+        lacks_some
+    }
+
+    /// The label with which to deliver a message of another node; `None` for a copy.
+    pub(super) fn label(&mut self, stamp: Stamp, publish: &PublishRef<'_>, frame: &Bytes) -> Option<Label> {
+        match publish.publication.and_then(Publication::in_log) {
+            None => Some(Label { stamp, publication: publish.publication }),
+            Some(stamp) => self.keep_if_next(stamp, frame.clone()).then(|| stamp.into()),
+        }
+    }
+
+    fn next_from_log(&self, origin: Origin) -> u64 {
+        self.from_log.as_ref().filter(|log| log.origin == origin).map_or(1, |log| log.ring.next())
+    }
+
+    /// A copy can also come too early, from a node that has just begun to serve. The own log then has another one.
+    #[cold]
+    fn keep_if_next(&mut self, stamp: Stamp, frame: Bytes) -> bool {
+        if stamp.number != self.next_from_log(stamp.origin) {
+            return false;
+        }
+        let arrival = self.next_arrival(&frame);
+        self.from_log.take_if(|log| log.origin != stamp.origin);
+        let log = self.from_log.get_or_insert_with(|| FromLog::starting_at(stamp));
+        log.ring.push(log.frames.compact(frame), arrival);
+        log.ring.release_before(stamp.number + 1);
+        true
+    }
+}

@@ -1,0 +1,90 @@
+//! What the log has for clients: replies, and the messages of scripts. All such messages pass the first shard, which keeps their order.
+
+use std::rc::Rc;
+
+use carillon_keys::{Applied, LogEvent, ScriptMessage};
+use carillon_mesh::PublishOptions;
+
+use crate::{
+    CloseReason, Node, Shard,
+    command::{oversized, script},
+    shard::inbox::{Envelope, Ticket},
+};
+
+impl Node {
+    /// Passes the result of a proposal to its connection. Messages are published even if that has ended: others may wait for them.
+    pub(crate) fn answer_proposal(&self, ticket: Ticket, applied: Option<Applied>) {
+        match applied {
+            Some(applied) if !applied.published.is_empty() => self.on_shard(0, move |first| {
+                let parts = first.publish_from_log(&applied.published, ticket);
+                // Not at the end of the turn: it must arrive before the results of these parts.
+                match ticket.shard() {
+                    0 => first.changed(ticket, Some(applied), parts),
+                    other => first.node.inboxes[other].push(Envelope::Changed(ticket, Some(applied), parts)),
+                }
+            }),
+            applied => self.inboxes[ticket.shard()].push(Envelope::Changed(ticket, applied, 0)),
+        }
+    }
+}
+
+impl Shard {
+    /// A proposal is applied. Its reply waits for this many parts of its messages.
+    pub(super) fn changed(&self, ticket: Ticket, applied: Option<Applied>, parts: u32) {
+        let Ticket::Client { seat, client, number, .. } = ticket else { return };
+        let Some(connection) = self.connections.of_client(seat, client) else { return };
+        let Some(Applied { reply, published }) = applied else {
+            // The client would wait for ever. If the cause is a fence, that closes it first.
+            self.check_gate();
+            connection.drop_held_publishes();
+            return connection.close(CloseReason::ReplyLost);
+        };
+        published.iter().for_each(|message| script::note_published(self, &connection, &message.publish));
+        connection.changed(self, number, reply, parts);
+    }
+
+    /// Only on the first shard.
+    pub(crate) fn follow_log(self: &Rc<Self>, event: LogEvent) {
+        let plane = self.plane.borrow().clone().filter(|_| self.node.is_member);
+        let lacks_some =
+            |last| plane.as_ref().zip(last).is_some_and(|(plane, last)| plane.continue_log_after(last));
+        match event {
+            LogEvent::Published(messages) => _ = self.publish_from_log(&messages, Ticket::Log),
+            LogEvent::Serving(last) => _ = lacks_some(last),
+            LogEvent::Snapshot(last) if lacks_some(last) => {
+                tracing::warn!("a snapshot has replaced messages of scripts; disconnecting all subscribers");
+                for shard in 0..self.node.settings.shards {
+                    self.run_on(shard, |shard| shard.cut_off_subscribers());
+                }
+            }
+            LogEvent::Snapshot(_) => {}
+        }
+    }
+
+    fn cut_off_subscribers(&self) {
+        let mut subscribers = self.connections.all();
+        subscribers.retain(|connection| self.hub.borrow().counts(connection.seat).any());
+        subscribers.iter().for_each(|connection| self.cut_off(connection, CloseReason::Fenced));
+    }
+
+    /// Returns the number of parts that will answer `ticket`.
+    fn publish_from_log(&self, messages: &[ScriptMessage], ticket: Ticket) -> u32 {
+        let (plane, mut parts) = (self.plane.borrow().clone().filter(|_| self.node.is_member), 0);
+        for ScriptMessage { publish, stamp } in messages {
+            let message = publish.as_message();
+            if let (Some(plane), Some(stamp)) = (&plane, stamp) {
+                self.stats().published.add(matches!(ticket, Ticket::Client { .. }).into());
+                parts += 1;
+                if plane.publish_from_log(message, *stamp, ticket) {
+                    self.deliver_here(message);
+                    parts += self.hand_to_shards(message, ticket);
+                }
+            } else if oversized::admits(self, None, message) {
+                parts += self.publish(message, PublishOptions::default(), ticket).1;
+            }
+        }
+        self.note_awaited();
+        self.send(ticket.shard(), Envelope::Delivered(ticket, 0, self.backpressure.take()));
+        parts + 1
+    }
+}
