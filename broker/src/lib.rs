@@ -73,4 +73,4 @@ pub use carillon_client as client;
 pub use carillon_config as config;
 pub use carillon_server::Log;
 pub use carillon_system::Contents;
-pub use config::{LogFormat, Settings, SettingsError, TlsClientAuth};
+pub use config::{LogFormat, Settings, SettingsError, StringsWhenFull, TlsClientAuth};

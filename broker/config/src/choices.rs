@@ -61,3 +61,27 @@ impl Typed for TlsClientAuth {
         Value::Text(word.to_owned())
     }
 }
+
+/// What happens when the strings exceed their limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StringsWhenFull {
+    /// Those that did not change for the longest time are removed.
+    Evict,
+    /// Commands that can add to them get an error.
+    Refuse,
+}
+
+impl Typed for StringsWhenFull {
+    fn from_value(value: Value) -> Option<Self> {
+        match String::from_value(value)?.as_str() {
+            "evict" => Some(Self::Evict),
+            "refuse" => Some(Self::Refuse),
+            _ => None,
+        }
+    }
+
+    fn to_value(&self) -> Value {
+        Value::Text(if *self == Self::Evict { "evict" } else { "refuse" }.to_owned())
+    }
+}

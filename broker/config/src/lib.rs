@@ -23,7 +23,7 @@ mod typed;
 mod value;
 
 pub use bytes::parse_redis as parse_redis_bytes;
-pub use choices::{LogFormat, TlsClientAuth};
+pub use choices::{LogFormat, StringsWhenFull, TlsClientAuth};
 pub use error::ConfigError;
 pub use forms::host_and_port;
 pub use log_filter::{LogFilter, LogFilterError};

@@ -10,7 +10,7 @@ use carillon_proto::limits::{ARGUMENT_BYTES_MAX_CEILING, ARGUMENT_BYTES_MAX_DEFA
 use carillon_system::Contents;
 
 use super::{
-    Group, Kind, LogFormat, TlsClientAuth,
+    Group, Kind, LogFormat, StringsWhenFull, TlsClientAuth,
     bytes::{MIB, TIB},
     forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PEERS, SERVER, UNIX_MODE},
     row::{self, Row, UsedBy, settings},
@@ -249,6 +249,26 @@ settings! {
         why: Some("the other half is for the node and the messages of other nodes"),
         is_live: true,
         redis: Some("maxmemory-clients"),
+    }
+    /// Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps
+    /// its last value: at first 32 MiB.
+    strings_bytes_max: Option<u64> = None, {
+        group: Group::Limits,
+        kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
+        redis: Some("maxmemory"),
+    }
+    /// Above `--strings-bytes-max`, `evict` removes the strings that did not change for the longest time, and `refuse` answers new ones
+    /// with an error. It also holds for the whole cluster: at first `evict`.
+    strings_when_full: Option<StringsWhenFull> = None, {
+        group: Group::Limits,
+        kind: Kind::Choice(&["evict", "refuse"]),
+        redis: Some("maxmemory-policy"),
+    }
+    /// Memory for all streams, in bytes. Above it, the longest lose their oldest entries. It also holds for the whole cluster: at first 32 MiB.
+    streams_bytes_max: Option<u64> = None, {
+        group: Group::Limits,
+        kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
+        redis: Some("maxmemory-streams"),
     }
     /// Bytes of commands that one client may queue after MULTI.
     transaction_bytes_max: u64 = 33 * MIB, {

@@ -7,7 +7,7 @@ use std::{
 
 use carillon_system::Contents;
 
-use super::{LogFormat, TlsClientAuth, Value};
+use super::{LogFormat, StringsWhenFull, TlsClientAuth, Value};
 
 /// An address that only this machine can reach.
 pub(super) fn loopback(port: u16) -> SocketAddr {
@@ -42,7 +42,7 @@ macro_rules! as_they_are {
     };
 }
 
-as_they_are!(u8, u16, u32, u64, usize, bool, LogFormat, TlsClientAuth);
+as_they_are!(u8, u16, u32, u64, usize, bool, LogFormat, StringsWhenFull, TlsClientAuth);
 
 /// Anything that converts to this type.
 macro_rules! as_others {

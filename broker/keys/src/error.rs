@@ -6,6 +6,14 @@ pub enum KeyError {
     /// The key has a value of another type.
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
+    /// The strings exceed this limit, and none may be evicted.
+    #[error(
+        "OOM command not allowed when used memory > 'maxmemory'. Delete strings, or raise the limit of {0} bytes"
+    )]
+    StringsAreFull(usize),
+    /// A string would have to be evicted at once.
+    #[error("ERR the value is too long to be stored; shorten it")]
+    ValueIsLeftOut,
     /// No command about keys.
     #[error("ERR unknown command")]
     UnknownCommand,

@@ -5,18 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use carillon_hub::digest;
 use carillon_script::Publish;
 
-use crate::{Rules, StreamId, orders::Orders, stream::Stream, tree::Tree};
-
-/// Limits for the memory of keys.
-#[derive(Clone, Copy, Debug)]
-pub struct KeyLimits {
-    /// Bytes of all streams. Above it, the longest streams lose their oldest entries.
-    pub stream_bytes_max: usize,
-    /// Bytes of all strings. Above it, those that did not change for the longest time go first, except for short ones.
-    pub string_bytes_max: usize,
-    /// Number of streams. Above it, the one that did not change for the longest time goes first.
-    pub streams_max: usize,
-}
+use crate::{ChosenLimits, KeyLimits, Rules, StreamId, orders::Orders, stream::Stream, tree::Tree};
 
 /// Numbers about the keys, for operators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,7 +115,7 @@ impl Item {
 }
 
 /// What the requests of a transaction or a script may read together, in bytes. All nodes run them, and the changes of others wait
-/// meanwhile. It is more than all keys have.
+/// meanwhile.
 pub(crate) const READ_BYTES_MAX: usize = 48 * 1024 * 1024;
 
 /// Number of groups of keys for which the last creation is known. It can abort a transaction that watches a missing key of the same group; its
@@ -192,6 +181,10 @@ pub struct Keyspace {
     /// The database of the present request.
     database: u8,
     pub(crate) limits: KeyLimits,
+    /// Those of them that differ from the defaults.
+    pub(crate) chosen: ChosenLimits,
+    /// The present proposal may not add to the strings.
+    pub(crate) is_full: bool,
     pub(crate) evicted: Evicted,
     /// A stream got entries since the last call of [`take_grown`](Self::take_grown).
     has_grown: bool,
@@ -229,6 +222,8 @@ impl Keyspace {
             unused_id: StreamId::MIN,
             database: 0,
             limits,
+            chosen: ChosenLimits::default(),
+            is_full: false,
             evicted: Evicted::default(),
             has_grown: false,
             read_bytes: 0,
@@ -366,6 +361,14 @@ impl Keyspace {
     /// A key, also if it has expired.
     fn find(&self, database: u8, key: &[u8]) -> Option<&Item> {
         self.items.get(place(database, key), |item| item.is(database, key)).map(Arc::as_ref)
+    }
+
+    /// Sorts the streams again. The order of the strings does not depend on the limits.
+    pub(crate) fn fit_orders_to_limits(&mut self) {
+        let streams = Orders::new(self.limits, self.streams().map(|(_, item)| item)).streams;
+        if let Some(orders) = &mut self.orders {
+            (orders.streams, orders.strings.bytes_max) = (streams, self.limits.string_bytes_max);
+        }
     }
 
     /// The orders of the keys. The first call sorts all of them.

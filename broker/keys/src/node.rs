@@ -15,7 +15,7 @@ use crate::{
     Applied, Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration, Rules, ScriptMessage,
 };
 
-/// Limits for the memory of keys. All nodes must remove the same, so a version with other limits needs new [`Rules`].
+/// The limits until an operator chooses others. All nodes must remove the same, so other defaults need new [`Rules`].
 const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 32 * 1024 * 1024, string_bytes_max: 32 * 1024 * 1024, streams_max: 10_000 };
 
@@ -328,6 +328,7 @@ impl NodeKeys {
         replica.keys_mut().orders();
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
+        replica.keys_mut().evicted = self.readable().keys().evicted;
         self.change(|present| *present = replica);
         let mut clients = lock(&self.0.clients);
         if clients.served.is_some() {

@@ -11,7 +11,7 @@ use carillon_proto::{
 };
 use carillon_script::Publish;
 
-use crate::{KeyLimits, Keyspace, Rules, StreamId};
+use crate::{ChosenLimits, KeyLimits, Keyspace, Rules, StreamId};
 
 /// A run of a node that proposes requests.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd, prost::Message)]
@@ -54,6 +54,9 @@ pub struct Proposal {
     /// A message of its script with a longer channel or payload reaches nobody.
     #[prost(uint64, optional, tag = "9")]
     pub message_bytes_max: Option<u64>,
+    /// Other limits, instead of requests.
+    #[prost(message, optional, tag = "10")]
+    pub limits: Option<ChosenLimits>,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -129,6 +132,15 @@ impl Proposal {
     ) -> Self {
         let in_transaction = requests.len() as u32;
         Self { proposer, number, requests: encoded(requests), in_transaction, watched, ..Self::default() }
+    }
+
+    fn for_each_request(&self, mut visit: impl FnMut(Request<'_>)) {
+        let (mut decoder, mut rest) = (RequestDecoder::new(SKIPPED_BYTES_MAX), &self.requests[..]);
+        // The node that wrote the entry has encoded the requests, so they are complete.
+        while let Ok(Some((request, len))) = decoder.decode(rest) {
+            visit(request);
+            rest = &rest[len..];
+        }
     }
 }
 
@@ -289,24 +301,37 @@ impl Replica {
     }
 
     fn run(&mut self, proposal: &Proposal, reply: &mut Encoder<'_>) {
+        if let Some(limits) = proposal.limits {
+            return match self.keys.change_limits(limits) {
+                Ok(()) => reply.simple("OK"),
+                Err(error) => reply.error(error.to_string()),
+            };
+        }
         let now_ms = self.keys.now_ms();
         if !proposal.watched.iter().all(|watched| watched.is_unchanged(&self.keys, now_ms)) {
             return reply.null_array();
         }
         self.keys.select(proposal.database as u8);
+        self.keys.note_room();
         if proposal.in_transaction > 0 {
+            let mut refusal = None;
+            if self.keys.is_full {
+                proposal.for_each_request(|request| {
+                    refusal = self.keys.check_room(request).err().or(refusal.take());
+                });
+            }
+            if let Some(error) = refusal {
+                return reply.error(format!("EXECABORT Transaction discarded because of: {error}"));
+            }
             reply.array(proposal.in_transaction as usize);
         }
-        let (mut decoder, mut rest) = (RequestDecoder::new(SKIPPED_BYTES_MAX), &proposal.requests[..]);
-        // The node that wrote the entry has encoded the requests, so they are complete.
-        while let Ok(Some((request, len))) = decoder.decode(rest) {
+        proposal.for_each_request(|request| {
             if proposal.lacks_value {
                 self.keys.run_and_evict(request, reply);
             } else {
                 self.keys.run(request, reply);
             }
-            rest = &rest[len..];
-        }
+        });
     }
 }
 

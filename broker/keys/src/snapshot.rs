@@ -8,7 +8,7 @@ use carillon_proto::position::{Origin, Stamp};
 use prost::Message as _;
 
 use crate::{
-    KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
+    ChosenLimits, KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
     keyspace::{Item, Value},
     stream::{ENTRY_BYTES, Stream},
 };
@@ -54,6 +54,8 @@ struct Head {
     rules: i32,
     #[prost(message, optional, tag = "20")]
     last_message: Option<StoredStamp>,
+    #[prost(message, optional, tag = "21")]
+    limits: Option<ChosenLimits>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -172,6 +174,7 @@ impl Replica {
             unused_id: self.keys().unused_id().into(),
             created: self.keys().created.clone(),
             rules: self.keys().rules.into(),
+            limits: Some(self.keys().chosen).filter(|chosen| *chosen != ChosenLimits::default()),
             last_message: self
                 .last_message
                 .map(|Stamp { origin, number }| StoredStamp { log: origin.incarnation, number }),
@@ -250,6 +253,7 @@ impl Restoration {
     /// The keys, after the last part.
     pub fn finish(mut self) -> Replica {
         self.put_last();
+        self.keys.choose(self.head.limits.unwrap_or_default());
         self.keys.revision = self.head.revision;
         self.keys.rules = self.head.rules();
         if !self.head.created.is_empty() {

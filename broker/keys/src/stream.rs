@@ -1,10 +1,10 @@
 //! A stream: entries in the order of their ids.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
 use carillon_proto::resp::{Encoder, Protocol};
 
-use crate::StreamId;
+use crate::{StreamId, shared_queue::SharedQueue};
 
 /// A block gets no more entries once it has this size. A copy for readers shares the blocks, so a change copies this much at most,
 /// or a single larger entry.
@@ -93,7 +93,7 @@ impl Block {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stream {
     /// None is empty.
-    blocks: VecDeque<Arc<Block>>,
+    blocks: SharedQueue<Arc<Block>>,
     len: u64,
     bytes: usize,
     /// The highest id so far, also of removed entries.
@@ -175,15 +175,15 @@ impl Stream {
 
     /// The entries from `from` to `to`, the oldest first.
     pub(crate) fn range(&self, from: StreamId, to: StreamId) -> impl Iterator<Item = Entry<'_>> {
-        let first = self.blocks.partition_point(|block| block.last() < from);
-        let entries = self.blocks.range(first..).flat_map(|block| block.entries());
+        let first = self.blocks.find(|block| block.last() < from);
+        let entries = self.blocks.forth_from(first).flat_map(|block| block.entries());
         entries.skip_while(move |(id, _)| *id < from).take_while(move |(id, _)| *id <= to)
     }
 
     /// The same entries, the newest first.
     pub(crate) fn range_back(&self, from: StreamId, to: StreamId) -> impl Iterator<Item = Entry<'_>> {
-        let end = (self.blocks.partition_point(|block| block.last() < to) + 1).min(self.blocks.len());
-        let entries = self.blocks.range(..end).rev().flat_map(|block| block.entries().rev());
+        let end = self.blocks.find(|block| block.last() < to);
+        let entries = self.blocks.back_from(end).flat_map(|block| block.entries().rev());
         entries.skip_while(move |(id, _)| *id > to).take_while(move |(id, _)| *id >= from)
     }
 
@@ -197,7 +197,7 @@ impl Stream {
 
     /// Removes an entry. Returns whether it existed.
     pub(crate) fn delete(&mut self, id: StreamId) -> bool {
-        let at = self.blocks.partition_point(|block| block.last() < id);
+        let at = self.blocks.find(|block| block.last() < id);
         let Some(block) = self.blocks.get_mut(at) else { return false };
         let Ok(index) = block.slots.binary_search_by_key(&id, |slot| slot.id) else { return false };
         if index < block.gone {
@@ -227,10 +227,10 @@ impl Stream {
 
     /// Removes the oldest entry.
     pub(crate) fn drop_oldest(&mut self) {
-        let Some(block) = self.blocks.front_mut() else { return };
+        let Some(block) = self.blocks.get_mut((0, 0)) else { return };
         let size = if block.len() == 1 {
             let size = block.entry(block.gone).1.len();
-            self.blocks.pop_front();
+            self.blocks.remove((0, 0));
             size
         } else {
             let block = Arc::make_mut(block);
@@ -300,7 +300,7 @@ mod tests {
             stream.trim(u64::MAX, |len, _| len > 1);
             let taken: usize = stream
                 .blocks
-                .iter()
+                .forth_from((0, 0))
                 .map(|block| block.fields.capacity() + block.slots.capacity() * ENTRY_BYTES)
                 .sum();
             assert!(taken < 512, "{taken} bytes");
@@ -309,7 +309,7 @@ mod tests {
         stream.push(id(1000), [&[b'x'; 7000][..]].into_iter());
         stream.push(id(1001), std::iter::empty());
         stream.trim(u64::MAX, |len, _| len > 1);
-        assert!(stream.blocks[0].fields.capacity() < 512);
+        assert!(stream.blocks.front().unwrap().fields.capacity() < 512);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use carillon_keys::{Keyspace, NodeKeys};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::{
@@ -16,7 +17,10 @@ use super::{
 
 const MIB: u64 = 1024 * 1024;
 
-/// A snapshot is due after this many bytes of entries. The keys can be twice as large, so this limits what is written for each entry.
+/// A shorter entry counts as this size, because each takes memory, and time at the start of a node. A snapshot is then due after 10,000.
+pub(crate) const ENTRY_BYTES_MIN: u64 = SNAPSHOT_AFTER / 10_000;
+
+/// A snapshot is due after this many bytes of entries, or after half of the size of the keys. That limits what is written for each entry.
 const SNAPSHOT_AFTER: u64 = 24 * MIB;
 
 /// Size of the latest entries, which stay for nodes that were away briefly.
@@ -25,8 +29,8 @@ const KEPT: u64 = 8 * MIB;
 /// Entries are removed when they exceed what stays by this size, because each removal is a write.
 const REMOVED_MIN: u64 = 4 * MIB;
 
-/// Size of the latest entries that stay for a connected member that lacks them. A snapshot has about the same size: a member that is fast
-/// enough for the load gets it, and then still finds the entries that follow.
+/// Size of the latest entries that stay for a connected member that lacks them, or the size of the keys. A member that is fast
+/// enough for the load gets a snapshot, and then still finds the entries that follow.
 const KEPT_FOR_MEMBERS: u64 = 48 * MIB;
 
 /// How long to wait for openraft to take a step.
@@ -50,6 +54,8 @@ pub struct Positions {
     pub removed: u64,
     /// The last entry that all connected members have, as far as the log can still help them. `None` if this node is not the leader.
     pub with_members: Option<u64>,
+    /// Size of the keys at the last applied entry.
+    pub key_bytes: u64,
 }
 
 /// A step that keeps the log short.
@@ -65,13 +71,15 @@ pub enum Compaction {
 
 /// Decides the next step. There is no new snapshot before the entries in the last one are removed.
 pub fn next_step(log: &impl LogSizes, at: Positions) -> Compaction {
-    let Positions { in_snapshot, removed, with_members } = at;
+    let Positions { in_snapshot, removed, with_members, key_bytes } = at;
     let is_long = log.bytes_after(0) > KEPT + REMOVED_MIN;
     let unneeded = if is_long { log.excess(KEPT).min(with_members.unwrap_or(u64::MAX)) } else { 0 };
-    let unwanted = unneeded.max(log.excess(KEPT_FOR_MEMBERS)).min(in_snapshot);
-    if unwanted > removed {
+    let unwanted = unneeded.max(log.excess(KEPT_FOR_MEMBERS.max(key_bytes))).min(in_snapshot);
+    let is_worth_a_write = unwanted == in_snapshot
+        || log.bytes_after(removed) - log.bytes_after(unwanted.max(removed)) >= REMOVED_MIN;
+    if unwanted > removed && is_worth_a_write {
         Compaction::Remove(unwanted)
-    } else if log.bytes_after(in_snapshot) > SNAPSHOT_AFTER {
+    } else if log.bytes_after(in_snapshot) > SNAPSHOT_AFTER.max(key_bytes / 2) {
         Compaction::Snapshot
     } else {
         Compaction::Wait
@@ -83,7 +91,7 @@ fn index(id: Option<&LogId>) -> u64 {
 }
 
 /// Keeps the log short as long as Raft runs.
-pub(super) async fn run(raft: Raft, log: LogReach, network: Network) {
+pub(super) async fn run(raft: Raft, log: LogReach, network: Network, keys: NodeKeys) {
     loop {
         let at = {
             let metrics = raft.metrics();
@@ -94,7 +102,7 @@ pub(super) async fn run(raft: Raft, log: LogReach, network: Network) {
                     members.iter().filter_map(|(node, has)| network.reached(*node, index(has.as_ref())));
                 has.filter(|has| *has >= removed).min().unwrap_or(u64::MAX)
             });
-            Positions { in_snapshot, removed, with_members }
+            Positions { in_snapshot, removed, with_members, key_bytes: keys.read(Keyspace::bytes) as u64 }
         };
         let asked = match log.next_step(at) {
             Compaction::Wait => {
@@ -140,7 +148,7 @@ mod tests {
     }
 
     fn at(in_snapshot: u64, removed: u64, with_members: Option<u64>) -> Positions {
-        Positions { in_snapshot, removed, with_members }
+        Positions { in_snapshot, removed, with_members, key_bytes: 0 }
     }
 
     #[test]
@@ -150,6 +158,14 @@ mod tests {
         assert_eq!(next_step(&log(1..=26), at(25, 0, None)), Compaction::Remove(18));
         assert_eq!(next_step(&log(19..=26), at(25, 18, None)), Compaction::Wait);
         assert_eq!(next_step(&log(19..=30), at(25, 18, None)), Compaction::Wait, "each removal is a write");
+    }
+
+    #[test]
+    fn many_keys_get_fewer_snapshots_and_a_longer_log() {
+        let at = Positions { key_bytes: 300 * MIB, ..at(100, 10, Some(10)) };
+        assert_eq!(next_step(&log(11..=250), at), Compaction::Wait);
+        assert_eq!(next_step(&log(11..=251), at), Compaction::Snapshot);
+        assert_eq!(next_step(&log(11..=320), at), Compaction::Remove(20));
     }
 
     #[test]

@@ -201,6 +201,7 @@ impl ReceivedKeys {
     fn add(received: &mut Option<Self>, part: KeysPart) -> Result<(), String> {
         let KeysPart { transfer, number, part } = part;
         if number == 0 {
+            long_work::free(received.take());
             *received = Some(Self { sent: SentKeys { transfer, parts: 0 }, keys: NodeKeys::restoration() });
         }
         let before = SentKeys { transfer, parts: number };
@@ -381,17 +382,17 @@ impl RaftNetworkV2<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let openraft::Snapshot { meta, snapshot: StateCopy { state, keys } } = snapshot;
+        let openraft::Snapshot { meta, mut snapshot } = snapshot;
         lock(&self.network.in_snapshots)
             .insert(self.target, meta.last_log_id.as_ref().map_or(0, LogId::index));
         let time = option.hard_ttl().max(SNAPSHOT_TIME_MAX);
         let transfer = async {
             self.network.ballot.stored().await;
-            let keys = match keys {
+            let keys = match snapshot.keys.take() {
                 Some(keys) => Some(self.send_keys(keys, time).await?),
                 None => None,
             };
-            let data = serde_json::to_vec(&state).map_err(network_error)?;
+            let data = serde_json::to_vec(&snapshot.state).map_err(network_error)?;
             self.call("snapshot", &SnapshotTransfer { vote, meta, data, keys }, INSTALL_TIME_MAX).await
         };
         tokio::select! {

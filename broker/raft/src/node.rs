@@ -34,14 +34,6 @@ use super::{
 pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// After this many log entries openraft writes a snapshot and removes older entries. A snapshot can have 40 MiB of keys, and a node
-/// reads as many entries in a tenth of a second when it starts.
-const SNAPSHOT_AFTER: u64 = 10_000;
-
-/// Entries that are kept before a snapshot, so that a node that was away briefly does not need it. A node that installs one needs those that
-/// follow it, which can be a minute later.
-const KEPT_BEHIND_SNAPSHOT: u64 = 10_000;
-
 /// Why a change failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum WriteError {
@@ -208,8 +200,9 @@ impl RaftNode {
                 // A restarted leader must be elected again. With an older disk it could otherwise continue in a
                 // term of which it has lost entries, and replace them.
                 enable_leader_restore: Some(false),
-                snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_AFTER),
-                max_in_snapshot_log_to_keep: KEPT_BEHIND_SNAPSHOT,
+                // `compaction.rs` decides both.
+                snapshot_policy: SnapshotPolicy::Never,
+                max_in_snapshot_log_to_keep: u64::MAX,
                 max_payload_entries: 1000,
                 ..Config::default()
             };
@@ -228,7 +221,7 @@ impl RaftNode {
             let raft = scope.run(Raft::new(id, Arc::new(config), network.clone(), log, machine)).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
-            let compaction = compaction::run(raft.clone(), reach.clone(), network.clone());
+            let compaction = compaction::run(raft.clone(), reach.clone(), network.clone(), keys.clone());
             let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
             let heard = watch::Sender::new(());
             let heartbeats = heartbeats::run(raft.clone(), times, heard.subscribe());

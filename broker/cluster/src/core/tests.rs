@@ -10,7 +10,7 @@ use carillon_proto::peer::{
 use carillon_raft::{ClusterState, DurableLogs, Member, Role};
 use prost::Message as _;
 
-use super::*;
+use super::{authority::FIRST_CHANGE_AFTER, *};
 
 fn settings() -> CoreSettings {
     CoreSettings {
@@ -32,6 +32,7 @@ struct TestLeader {
     state: ClusterState,
     links: BTreeMap<u64, u32>,
     keys: NodeKeys,
+    now: u64,
 }
 
 impl TestLeader {
@@ -43,15 +44,34 @@ impl TestLeader {
         let role =
             Role { term: 1, leader: Some(1), is_leader: true, voters, replicated_to, ..Role::default() };
         let core = Core::new(settings());
-        Self { core, role, state, links: [(2, VERSION), (3, VERSION)].into(), keys: NodeKeys::default() }
+        Self {
+            core,
+            role,
+            state,
+            links: [(2, VERSION), (3, VERSION)].into(),
+            keys: NodeKeys::default(),
+            now: 1,
+        }
+    }
+
+    /// One that has led for long enough to change keys.
+    fn established() -> Self {
+        let mut leader = Self::new();
+        leader.handle(Input::Wake);
+        leader.now += FIRST_CHANGE_AFTER;
+        leader
+    }
+
+    fn add_reader(&self) {
+        self.keys.queue_readers(vec![tokio::sync::oneshot::channel().0]);
     }
 
     /// Calls `run` with the core and its present facts.
     fn with_facts<T>(&mut self, run: impl FnOnce(&mut Core, Facts<'_>) -> T) -> T {
-        let Self { core, role, state, links, keys } = self;
+        let Self { core, role, state, links, keys, now } = self;
         let (log, logs) = (LogPositions::default(), &DurableLogs::default());
         let facts = Facts {
-            now: 1,
+            now: *now,
             unix_ms: 99,
             renewal_slack: 0,
             role,
@@ -227,7 +247,7 @@ fn an_entry_has_the_newest_rules_that_all_members_support() {
         (Some(Rules::Second), None, Rules::Second),
     ] {
         let batch = |rules: Rules| Batch { now_ms: 99, proposals: proposals(10), rules: rules.into() };
-        let mut leader = TestLeader::new();
+        let mut leader = TestLeader::established();
         leader.links.remove(&3);
         leader.links.extend(third.map(|version| (3, version)));
         applied.into_iter().for_each(|applied| leader.keys.apply(&batch(applied), |_| true));
@@ -240,7 +260,7 @@ fn an_entry_has_the_newest_rules_that_all_members_support() {
 
 #[test]
 fn the_first_key_waits_for_a_member_of_unknown_version() {
-    let mut leader = TestLeader::new();
+    let mut leader = TestLeader::established();
     leader.links.remove(&3);
     assert!(leader.refuses(change(proposals(10))).text.contains("that of '3' is older"));
     assert_eq!(leader.writes(change(Vec::new())).0, LogChange::Nothing, "reads do not");
@@ -253,7 +273,36 @@ fn the_first_key_waits_for_a_member_of_unknown_version() {
 
 #[test]
 fn requests_of_an_earlier_incarnation_are_rejected() {
-    assert_eq!(TestLeader::new().refuses(change(proposals(9))).text, "the sender is not in the view");
+    assert_eq!(TestLeader::established().refuses(change(proposals(9))).text, "the sender is not in the view");
+}
+
+#[test]
+fn a_new_leader_changes_no_key_while_the_old_one_may_read() {
+    assert!(TestLeader::new().refuses(change(proposals(10))).text.contains("may still answer reads"));
+}
+
+#[test]
+fn a_round_covers_later_reads_unless_a_change_is_open() {
+    let mut leader = TestLeader::established();
+    let index = |leader: &mut TestLeader| {
+        leader.with_facts(|core, facts| core.read_authority(&facts)).map(|known| known.index)
+    };
+    let (_, round) = leader.writes(change(Vec::new()));
+    leader.handle(Input::Written(round, Ok(Outcome::At(0))));
+    assert_eq!(index(&mut leader), None, "an older version can become the leader");
+    leader.keys.apply(&Batch::new(1, proposals(10)), |_| true);
+    assert!(matches!(leader.handle(change(Vec::new())), Some(Output::Reply((), reply::Kind::Keys(_)))));
+    for (result, expected) in [(Ok(Outcome::At(7)), Some(7)), (Err(WriteError::NotLeader(None)), None)] {
+        let (_, open) = leader.writes(change(proposals(10)));
+        assert_eq!(index(&mut leader), None);
+        leader.handle(Input::Written(open, result));
+        assert_eq!(index(&mut leader), expected);
+    }
+    leader.now += 1;
+    let (_, round) = leader.writes(change(Vec::new()));
+    leader.now += FIRST_CHANGE_AFTER;
+    leader.handle(Input::Written(round, Ok(Outcome::At(0))));
+    assert_eq!(index(&mut leader), None, "the process was paused during the round");
 }
 
 fn written(pending: PendingQuestion, index: u64) -> Input<()> {
@@ -263,10 +312,9 @@ fn written(pending: PendingQuestion, index: u64) -> Input<()> {
 #[test]
 fn a_reader_waits_for_the_answer_to_a_question_that_follows_its_request() {
     let mut node = TestLeader::new();
-    node.keys.serve(0);
-    let _first = node.keys.newest(0);
+    node.add_reader();
     let (_, question) = node.forwards(Input::Wake).expect("it asks");
-    let _second = node.keys.newest(0);
+    node.add_reader();
     assert!(node.forwards(written(question, 7)).is_none(), "one question at a time");
     assert_eq!([6, 7].map(|index| node.readers_at(index)), [0, 1]);
     assert!(!node.core.wants_keys(), "it has asked for the second reader");
@@ -275,8 +323,7 @@ fn a_reader_waits_for_the_answer_to_a_question_that_follows_its_request() {
 #[test]
 fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
     let mut node = TestLeader::new();
-    node.keys.serve(0);
-    let _reader = node.keys.newest(0);
+    node.add_reader();
     let (_, old) = node.forwards(Input::Wake).expect("it asks");
     (node.role.leader, node.role.is_leader) = (Some(2), false);
     let (leader, new) = node.forwards(Input::Role).expect("it asks");

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use carillon_keys::Keyspace;
 use carillon_mesh::{Links, PlaneEvent, Voters};
 use carillon_proto::peer::{RaftRequest, VERSION_WITH_NOTICES, reply, request};
 use carillon_raft::{
@@ -193,7 +194,7 @@ impl ClusterNode {
             .chain(state.durable.keys())
             .chain(&state.left)
             .any(|node| *node != raft.id());
-        !has_shrunk && !has_others && state.users.is_none() && self.clients.keys().is_new()
+        !has_shrunk && !has_others && state.users.is_none() && self.clients.keys().read(Keyspace::is_empty)
     }
 
     async fn form(&self, raft: &RaftNode, cluster_id: String) -> Result<(), WriteError> {

@@ -22,6 +22,7 @@ pub use self::read::Reading;
 use crate::{
     KeyError, Keyspace, Rules, StreamId,
     keyspace::{Item, KEY_BYTES, Value},
+    limits::adds_to_strings,
     stream::{ENTRY_BYTES, Entry, Stream},
 };
 
@@ -48,6 +49,9 @@ impl Keyspace {
 
     /// The same for a value or an entry that is removed at once.
     pub(crate) fn run_and_evict(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) {
+        if self.refuses_strings() && adds_to_strings(request) {
+            return reply.error(KeyError::ValueIsLeftOut.to_string());
+        }
         let key = request.arg(1);
         let before = self.view().revision_of(key);
         self.run(request, reply);
@@ -70,6 +74,7 @@ impl Keyspace {
     }
 
     fn try_run(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+        self.check_room(request)?;
         match command(request, self.rules)? {
             Id::Xadd => add::xadd(self, request, reply),
             Id::Xtrim => add::xtrim(self, request, reply),

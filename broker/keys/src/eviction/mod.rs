@@ -35,6 +35,7 @@ impl Keyspace {
         }
         let limits = self.limits;
         while self.sizes.string_bytes > limits.string_bytes_max
+            && !self.refuses_strings()
             && let Some(next) = self.orders().strings.next()
         {
             self.evicted.strings += self.remove_all(&[next]);

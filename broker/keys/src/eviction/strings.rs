@@ -14,7 +14,7 @@ const SPARED_PART: usize = 16;
 /// All strings, by their length and their last change.
 #[derive(Debug)]
 pub(crate) struct StringOrder {
-    bytes_max: usize,
+    pub(crate) bytes_max: usize,
     lasting: Group,
     with_deadline: Group,
 }

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use carillon_keys::{Batch as KeyBatch, NodeKeys};
+use carillon_keys::{Batch as KeyBatch, Keyspace, NodeKeys};
 use carillon_system::{clock::unix_ms, lock::lock};
 use prost::{DecodeError, Message as _};
 use serde::{Deserialize, Serialize};
@@ -25,11 +25,11 @@ const ENTRY_PREFIX: &[u8] = b"keys/log/";
 /// Limit for the requests in one entry, in bytes.
 const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
-/// Size of the log at which a snapshot replaces it.
+/// Size of the log at which a snapshot replaces it, or half of the size of the keys.
 const LOG_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Number of entries at which a snapshot replaces the log.
-const ENTRIES_MAX: u64 = 4096;
+/// A shorter entry counts as this size.
+const ENTRY_BYTES_MIN: usize = 4096;
 
 /// All keys, up to an entry of the log.
 #[derive(Serialize, Deserialize)]
@@ -77,7 +77,7 @@ impl KeyLog {
         let (mut next, mut bytes) = (first, 0);
         for key in disk.keys(ENTRY_PREFIX) {
             let Some(entry) = disk.take_bytes(&key)? else { continue };
-            bytes += entry.len();
+            bytes += entry.len().max(ENTRY_BYTES_MIN);
             let batch = decode(entry).map_err(|error| corrupt(format!("an entry about keys: {error}")))?;
             keys.apply(&batch, |_| true);
             next += 1;
@@ -111,7 +111,7 @@ impl KeyLog {
                 long_work::run(move || disk.exclude_older_versions(rules)).await?;
             }
             let entry = batch.encode_to_vec();
-            let entry_bytes = entry.len();
+            let entry_bytes = entry.len().max(ENTRY_BYTES_MIN);
             let mut changes = Batch::default();
             changes.put_encoded(&entry_key(self.next), entry);
             self.disk.write_and_wait(changes).await?;
@@ -121,7 +121,7 @@ impl KeyLog {
             if let Some(written) = self.shortening.take_if(|shortening| shortening.task.is_finished()) {
                 self.shorten(written).await?;
             } else if self.shortening.is_none()
-                && (self.bytes > LOG_BYTES_MAX || self.next - self.first > ENTRIES_MAX)
+                && self.bytes > LOG_BYTES_MAX.max(self.keys.read(Keyspace::bytes) / 2)
             {
                 self.shortening = Some(self.write_snapshot());
             }

@@ -11,7 +11,7 @@ use openraft::entry::RaftEntry as _;
 
 use super::segments::{StoredValue, ValueDigest};
 use crate::{
-    compaction::LogSizes,
+    compaction::{ENTRY_BYTES_MIN, LogSizes},
     keys, long_work,
     types::{Entry, LogId},
 };
@@ -36,7 +36,7 @@ pub(super) struct Slot {
     pub(super) log_id: LogId,
     /// Size of the change of keys, or 0. Other entries are small.
     pub(super) bytes: usize,
-    /// Size of all changes of keys up to this one.
+    /// Counted size of all entries up to this one.
     through: u64,
     content: Content,
 }
@@ -49,6 +49,11 @@ enum Content {
 }
 
 impl Slot {
+    /// Counted size of all earlier entries.
+    fn start(&self) -> u64 {
+        self.through - ENTRY_BYTES_MIN.max(self.bytes as u64)
+    }
+
     fn cached_bytes(&self) -> usize {
         if matches!(self.content, Content::Cached(_, Some(_))) { self.bytes } else { 0 }
     }
@@ -85,9 +90,9 @@ impl LogEntries {
         self.slots.back().map(|slot| slot.log_id)
     }
 
-    /// Size of the changes of keys that were in the log before the first entry.
+    /// Counted size of the entries before the first one.
     fn start(&self) -> u64 {
-        self.slots.front().map_or(0, |first| first.through - first.bytes as u64)
+        self.slots.front().map_or(0, Slot::start)
     }
 
     /// The place of an index, or the nearest one.
@@ -122,7 +127,7 @@ impl LogEntries {
             return false;
         }
         let bytes = keys::batch_of(&entry).map_or(0, Bytes::len);
-        let through = self.slots.back().map_or(0, |last| last.through) + bytes as u64;
+        let through = self.slots.back().map_or(0, |last| last.through) + ENTRY_BYTES_MIN.max(bytes as u64);
         let slot = Slot { log_id, bytes, through, content: Content::Cached(entry, digest) };
         self.cached_bytes += slot.cached_bytes();
         self.slots.push_back(slot);
@@ -172,7 +177,6 @@ impl LogEntries {
     }
 }
 
-/// Only changes of keys count: other entries are small.
 impl LogSizes for LogEntries {
     fn bytes_after(&self, index: u64) -> u64 {
         let through = |slot: Option<&Slot>| slot.map_or(0, |slot| slot.through);
@@ -183,8 +187,7 @@ impl LogSizes for LogEntries {
 
     fn excess(&self, bytes: u64) -> u64 {
         let end = self.slots.back().map_or(0, |last| last.through);
-        let start = |slot: &Slot| slot.through - slot.bytes as u64;
-        let gone = self.slots.partition_point(|slot| end - start(slot) > bytes);
+        let gone = self.slots.partition_point(|slot| end - slot.start() > bytes);
         let gone = gone.min(self.slots.len().saturating_sub(1));
         gone.checked_sub(1).map_or(0, |last| self.slots[last].log_id.index())
     }

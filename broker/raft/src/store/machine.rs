@@ -65,6 +65,12 @@ pub struct StateCopy {
     pub(crate) keys: Option<Replica>,
 }
 
+impl Drop for StateCopy {
+    fn drop(&mut self) {
+        long_work::free(self.keys.take());
+    }
+}
+
 /// The snapshots of a data folder.
 #[derive(Debug)]
 struct Snapshots {
@@ -264,14 +270,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMetaOf<TypeConfig>,
-        copy: StateCopy,
+        mut copy: StateCopy,
     ) -> Result<(), io::Error> {
         let (snapshots, own, of_copy) = (Arc::clone(&self.snapshots), self.keys.clone(), meta.clone());
         self.is_installing.store(true, Ordering::Relaxed);
         let state = long_work::run(move || {
             lock(&snapshots).write(&of_copy, &copy)?;
-            own.replace(copy.keys);
-            Ok(copy.state)
+            own.replace(copy.keys.take());
+            Ok(copy.state.clone())
         })
         .await?;
         self.is_installing.store(false, Ordering::Relaxed);

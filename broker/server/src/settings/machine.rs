@@ -46,7 +46,12 @@ pub fn clients_bytes_max(set: u64) -> u64 {
     if set > 0 {
         return set;
     }
-    (memory_bytes(|path| fs::read_to_string(path).ok()) / CLIENTS_MEMORY_PART).max(CLIENTS_BYTES_MIN)
+    (memory() / CLIENTS_MEMORY_PART).max(CLIENTS_BYTES_MIN)
+}
+
+/// The memory that this process may use, in bytes.
+pub(super) fn memory() -> u64 {
+    memory_bytes(|path| fs::read_to_string(path).ok())
 }
 
 /// Memory of the machine in bytes, or the lower limit of a control group. It does not read /proc/meminfo,

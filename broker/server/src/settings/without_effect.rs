@@ -10,7 +10,6 @@ use carillon_system::lock::lock;
 pub(crate) enum Form {
     YesNo,
     Number(i64),
-    Bytes,
     Words(&'static [&'static str]),
     /// Pairs of seconds and changes.
     Save,
@@ -18,19 +17,8 @@ pub(crate) enum Form {
     Events,
 }
 
-const POLICIES: &[&str] = &[
-    "volatile-lru",
-    "volatile-lfu",
-    "volatile-random",
-    "volatile-ttl",
-    "allkeys-lru",
-    "allkeys-lfu",
-    "allkeys-random",
-    "noeviction",
-];
-
 /// Settings with the default values of Redis, except that nothing is saved.
-const SETTINGS: [(&str, &str, Form); 18] = [
+const SETTINGS: [(&str, &str, Form); 16] = [
     ("activedefrag", "no", Form::YesNo),
     ("appendfsync", "everysec", Form::Words(&["everysec", "always", "no"])),
     ("appendonly", "no", Form::YesNo),
@@ -42,8 +30,6 @@ const SETTINGS: [(&str, &str, Form); 18] = [
     ("lazyfree-lazy-user-del", "no", Form::YesNo),
     ("lazyfree-lazy-user-flush", "no", Form::YesNo),
     ("lua-time-limit", "5000", Form::Number(0)),
-    ("maxmemory", "0", Form::Bytes),
-    ("maxmemory-policy", "noeviction", Form::Words(POLICIES)),
     ("notify-keyspace-events", "", Form::Events),
     ("save", "", Form::Save),
     ("slowlog-log-slower-than", "10000", Form::Number(-1)),
@@ -84,12 +70,7 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Form)> {
 
 impl Form {
     /// Converts a value to the form that CONFIG GET returns. Errors have the texts of Redis's config.c.
-    /// `parse_bytes` parses sizes.
-    pub(crate) fn read(
-        self,
-        value: &str,
-        parse_bytes: impl Fn(&str) -> Option<u64>,
-    ) -> Result<String, String> {
+    pub(crate) fn read(self, value: &str) -> Result<String, String> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(format!("argument of more than {VALUE_BYTES_MAX} bytes"));
         }
@@ -101,10 +82,6 @@ impl Form {
                 Ok(number) if number >= min => Ok(number.to_string()),
                 Ok(_) => Err(format!("argument must be between {min} and {} inclusive", i64::MAX)),
                 Err(_) => Err("argument couldn't be parsed into an integer".to_owned()),
-            },
-            Self::Bytes => match parse_bytes(value) {
-                Some(bytes) => Ok(bytes.to_string()),
-                None => Err("argument must be a memory value".to_owned()),
             },
             Self::Words(words) if words.contains(&&*lower) => Ok(lower),
             Self::Words(words) => {

@@ -1,6 +1,6 @@
 //! What the log has for clients: replies, and the messages of scripts. All such messages pass the first shard, which keeps their order.
 
-use std::rc::Rc;
+use std::{rc::Rc, sync::Arc};
 
 use carillon_keys::{Applied, LogEvent, ScriptMessage};
 use carillon_mesh::PublishOptions;
@@ -8,6 +8,7 @@ use carillon_mesh::PublishOptions;
 use crate::{
     CloseReason, Node, Shard,
     command::{oversized, script},
+    settings::key_limits,
     shard::inbox::{Envelope, Ticket},
 };
 
@@ -50,7 +51,15 @@ impl Shard {
             |last| plane.as_ref().zip(last).is_some_and(|(plane, last)| plane.continue_log_after(last));
         match event {
             LogEvent::Published(messages) => _ = self.publish_from_log(&messages, Ticket::Log),
-            LogEvent::Serving(last) => _ = lacks_some(last),
+            LogEvent::Serving(last) => {
+                lacks_some(last);
+                if !self.has_served.replace(true) {
+                    self.node
+                        .tasks
+                        .spawn_local_endless("evictions", key_limits::report(Arc::clone(&self.node)));
+                    key_limits::propose_settings(&self.node);
+                }
+            }
             LogEvent::Snapshot(last) if lacks_some(last) => {
                 tracing::warn!("a snapshot has replaced messages of scripts; disconnecting all subscribers");
                 for shard in 0..self.node.settings.shards {

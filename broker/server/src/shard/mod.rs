@@ -68,6 +68,8 @@ pub struct Shard {
     pub(crate) scratch: RefCell<Vec<u8>>,
     is_draining: Cell<bool>,
     has_ended: Cell<bool>,
+    /// Only on the first shard: the node has accepted clients since its start.
+    has_served: Cell<bool>,
     pub(crate) connections: Connections,
     pub(crate) monitors: Monitors,
     /// Memory of connections outside of the hub.
@@ -126,6 +128,7 @@ impl Shard {
             users: RefCell::new(node.access.users()),
             is_draining: Cell::new(false),
             has_ended: Cell::new(false),
+            has_served: Cell::new(false),
             connections: Connections::default(),
             monitors: Monitors::default(),
             memory_account: MemoryAccount::default(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use carillon_acl::DEFAULT;
 use carillon_config::{Given, Kind, OUTBOX_LIMIT, Row, Settings, TABLE, Value, parse_redis_bytes};
 use carillon_hub::Glob;
+use carillon_keys::ChosenLimits;
 use carillon_proto::resp::{Encoder, parse_integer};
 use tracing::level_filters::LevelFilter;
 
@@ -15,7 +16,11 @@ use crate::{
         dispatch::{Call, Flow},
         handlers::client::{encoded, on_every_shard},
     },
-    settings::{LiveSettings, OUTBOX_CLASSES, without_effect},
+    settings::{
+        LiveSettings, OUTBOX_CLASSES,
+        key_limits::{self, EVICT, REFUSE},
+        without_effect,
+    },
 };
 
 /// Redis's names for the node's settings, with their current values.
@@ -28,6 +33,9 @@ fn settings(node: &Node) -> Vec<(&'static str, String)> {
         let value = match row.redis? {
             "maxclients" => live.clients_max.get().to_string(),
             "maxmemory-clients" => live.limits.clients_bytes.get().to_string(),
+            "maxmemory" => node.keys.read(|keys| keys.limits().string_bytes_max.to_string()),
+            "maxmemory-streams" => node.keys.read(|keys| keys.limits().stream_bytes_max.to_string()),
+            "maxmemory-policy" => node.keys.read(key_limits::policy).to_owned(),
             _ => redis_value(row, &current),
         };
         Some((row.redis?, value))
@@ -69,6 +77,9 @@ fn requirepass(node: &Node) -> String {
 
 /// The result of CONFIG GET instead of a password.
 const PASSWORD_SET: &str = "(set; only its hash is known)";
+
+/// Settings that all nodes share.
+const OF_CLUSTER: [&str; 3] = ["maxmemory", "maxmemory-policy", "maxmemory-streams"];
 
 /// Settings that even Redis cannot change at run time.
 const IMMUTABLE: [&str; 3] = ["databases", "io-threads", "unixsocket"];
@@ -136,28 +147,37 @@ pub(super) fn set(call: &Call<'_>) -> Flow {
         }
     }
     let (client, addr) = (call.connection.id, call.connection.peer.clone());
-    let Some(password) = password else {
+    let limits = key_limits::chosen_by(&wanted.of_cluster);
+    if password.is_none() && limits == ChosenLimits::default() {
         wanted.apply_and_tell(node, client, &addr);
         return call.ok();
-    };
+    }
     let (node, protocol) = (Arc::clone(node), call.connection.session.borrow().protocol);
     Flow::defer(async move {
-        let set = set_password(&node, &password).await;
-        encoded(protocol, |reply| match set {
-            Ok(()) => {
-                tracing::info!(client, addr, name = "requirepass", "CONFIG SET");
-                wanted.apply_and_tell(&node, client, &addr);
-                reply.simple("OK");
+        let set = async {
+            key_limits::change(&node, limits).await.map_err(|reason| failure("maxmemory", &reason))?;
+            if let Some(password) = password {
+                set_password(&node, &password).await.map_err(|reason| failure("requirepass", &reason))?;
             }
-            Err(reason) => reply.error(failure("requirepass", &reason)),
-        })
+            for name in
+                names.iter().filter(|name| *name == "requirepass" || OF_CLUSTER.contains(&name.as_str()))
+            {
+                tracing::info!(client, addr, name, "CONFIG SET");
+            }
+            wanted.apply_and_tell(&node, client, &addr);
+            Ok::<_, String>(())
+        };
+        match set.await {
+            Ok(()) => encoded(protocol, |reply| reply.simple("OK")),
+            Err(text) => encoded(protocol, |reply| reply.error(text)),
+        }
     })
 }
 
 /// How to change a setting without a name in Redis.
 fn how_it_changes(row: &Row) -> String {
     match row.redis {
-        Some(redis) if row.is_live => format!("set '{redis}' instead"),
+        Some(redis) if row.is_live || OF_CLUSTER.contains(&redis) => format!("set '{redis}' instead"),
         _ if row.is_live => {
             "change it in the configuration file, which the node reloads at SIGHUP".to_owned()
         }
@@ -188,6 +208,8 @@ fn failure(name: &str, reason: &str) -> String {
 struct NewSettings {
     settings: Settings,
     rows: Vec<&'static Row>,
+    /// Has only the new limits for keys.
+    of_cluster: Settings,
     /// Index in `OUTBOX_CLASSES`, hard limit, soft limit, seconds.
     outbox_limits: Vec<(usize, [u64; 3])>,
     /// Settings without effect.
@@ -199,6 +221,7 @@ impl NewSettings {
         Self {
             settings: node.settings.live.current(),
             rows: Vec::new(),
+            of_cluster: Settings::default(),
             outbox_limits: Vec::new(),
             without_effect: Vec::new(),
         }
@@ -218,8 +241,15 @@ impl NewSettings {
             self.rows.extend(rows);
             return Ok(true);
         }
+        if let Some(row) = TABLE.iter().find(|row| row.redis == Some(name) && OF_CLUSTER.contains(&name)) {
+            let (value, configured) = (parse(row, value)?, row.get(&self.settings));
+            if configured != Value::Unset && configured != value {
+                return Err(format!("the next start of a node would undo it; change --{} instead", row.name));
+            }
+            return Ok(row.set(&mut self.of_cluster, value));
+        }
         if let Some((name, form)) = without_effect::find(name) {
-            let value = form.read(&String::from_utf8_lossy(value), parse_redis_bytes)?;
+            let value = form.read(&String::from_utf8_lossy(value))?;
             self.without_effect.push((name, value));
             return Ok(true);
         }
@@ -257,6 +287,13 @@ fn parse(row: &Row, value: &[u8]) -> Result<Value, String> {
         return Ok(Value::Text(parse_level(value)?.to_string()));
     }
     match row.kind {
+        _ if row.redis == Some("maxmemory-policy") => {
+            match &*String::from_utf8_lossy(value).to_ascii_lowercase() {
+                EVICT => Ok(Value::Text("evict".to_owned())),
+                REFUSE => Ok(Value::Text("refuse".to_owned())),
+                _ => Err(format!("argument(s) must be one of the following: {EVICT}, {REFUSE}")),
+            }
+        }
         Kind::Number { min, max } => parse_number(value, min, max).map(Value::Number),
         Kind::Bytes { min, max } => {
             let bytes = parse_bytes(value).ok_or("argument must be a memory value")?;

@@ -13,6 +13,7 @@ use crate::{
         dispatch::{Call, Flow},
         handlers::{process, session::REDIS_VERSION},
     },
+    settings::key_limits,
 };
 
 type WriteFields = fn(&Node, &mut String);
@@ -83,10 +84,16 @@ fn clients(node: &Node, text: &mut String) {
     field(text, "tracking_clients", 0);
 }
 
-fn memory(_: &Node, text: &mut String) {
+fn memory(node: &Node, text: &mut String) {
     process::memory(text);
-    field(text, "maxmemory", 0);
-    field(text, "maxmemory_policy", "noeviction");
+    node.keys.read(|keys| {
+        let (strings, streams) = keys.bytes_by_type();
+        field(text, "used_memory_strings", strings);
+        field(text, "used_memory_streams", streams);
+        field(text, "maxmemory", keys.limits().string_bytes_max);
+        field(text, "maxmemory_streams", keys.limits().stream_bytes_max);
+        field(text, "maxmemory_policy", key_limits::policy(keys));
+    });
 }
 
 fn persistence(_: &Node, text: &mut String) {

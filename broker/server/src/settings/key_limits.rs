@@ -1,0 +1,120 @@
+//! The limits for the memory of keys. They belong to the cluster: a node's settings and CONFIG SET only propose a change.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use carillon_config::{Settings, StringsWhenFull};
+use carillon_keys::{Applied, ChosenLimits, Evicted, Keyspace, Proposal};
+use carillon_proto::resp::Protocol;
+use carillon_system::chores;
+use tokio::sync::oneshot;
+
+use super::machine;
+use crate::Node;
+
+/// Redis's names for evicting the keys that did not change for the longest time, and for refusing.
+pub(crate) const EVICT: &str = "allkeys-lrm";
+pub(crate) const REFUSE: &str = "noeviction";
+
+/// Pause between the attempts while a member has an older version.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Shortest time between two reports of evictions.
+const REPORT_PAUSE: Duration = Duration::from_secs(60);
+
+/// A node needs this many times the size of its keys: a snapshot keeps the earlier values while it is written or replaced.
+const MEMORY_FACTOR: usize = 3;
+
+/// The value of `maxmemory-policy`.
+pub(crate) fn policy(keys: &Keyspace) -> &'static str {
+    if keys.refuses_strings() { REFUSE } else { EVICT }
+}
+
+/// The limits that are set.
+pub(crate) fn chosen_by(settings: &Settings) -> ChosenLimits {
+    ChosenLimits {
+        string_bytes_max: settings.strings_bytes_max,
+        stream_bytes_max: settings.streams_bytes_max,
+        refuses_strings: settings.strings_when_full.map(|choice| choice == StringsWhenFull::Refuse),
+    }
+}
+
+/// Changes the limits of all nodes. The proposal precedes all that follow this call.
+pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = Result<(), String>> + use<> {
+    let (answer, answered) = oneshot::channel();
+    if limits != ChosenLimits::default() {
+        let proposal =
+            |proposer, number| Proposal { proposer, number, limits: Some(limits), ..Proposal::default() };
+        let answer = Box::new(move |applied| drop(answer.send(applied)));
+        node.keys.propose(node.gate.fences(), Protocol::Resp2, answer, proposal);
+    }
+    async move {
+        match answered.await {
+            // Nothing was proposed.
+            Err(_) => Ok(()),
+            Ok(None) => Err("this node does not serve; try again".to_owned()),
+            Ok(Some(Applied { reply, .. })) => match reply.strip_prefix(b"-ERR ") {
+                Some(error) => Err(String::from_utf8_lossy(error).trim_end().to_owned()),
+                None => Ok(()),
+            },
+        }
+    }
+}
+
+/// Proposes the node's settings until the cluster has taken them. Call it when the node begins to serve for the first time.
+pub(crate) fn propose_settings(node: &Arc<Node>) {
+    let limits = chosen_by(&node.settings.live.current());
+    let (first, own) = (change(node, limits), Arc::clone(node));
+    node.tasks.spawn_local("limits for keys", async move {
+        let Err(reason) = first.await else { return };
+        tracing::warn!(reason, "the settings for the memory of keys do not hold yet");
+        while change(&own, limits).await.is_err() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    });
+}
+
+/// Logs changes of the limits, and evictions. Call it when the node has applied the log of earlier runs.
+pub(crate) fn report(node: Arc<Node>) -> impl Future<Output = ()> {
+    let look = move || node.keys.read(|keys| ((keys.limits(), policy(keys)), keys.counts().evicted));
+    let ((mut known, mut reported), mut next_report) = (look(), Instant::now());
+    let mut ticks = chores::every(chores::SECOND);
+    async move {
+        loop {
+            ticks.tick().await;
+            let (present @ (limits, policy), evicted) = look();
+            let (strings_bytes_max, streams_bytes_max) = (limits.string_bytes_max, limits.stream_bytes_max);
+            if std::mem::replace(&mut known, present) != present {
+                tracing::info!(
+                    strings_bytes_max,
+                    streams_bytes_max,
+                    policy,
+                    "the limits for keys have changed"
+                );
+                let (needed, available) =
+                    (MEMORY_FACTOR * (strings_bytes_max + streams_bytes_max), machine::memory());
+                if needed as u64 > available {
+                    tracing::warn!(
+                        needed,
+                        available,
+                        "full keys may need more memory than this node has; lower their limits, or add memory"
+                    );
+                }
+            }
+            if evicted != reported && Instant::now() >= next_report {
+                let Evicted { strings, streams, entries } = std::mem::replace(&mut reported, evicted);
+                next_report = Instant::now() + REPORT_PAUSE;
+                tracing::warn!(
+                    strings = evicted.strings - strings,
+                    streams = evicted.streams - streams,
+                    entries = evicted.entries - entries,
+                    strings_bytes_max,
+                    streams_bytes_max,
+                    "evicted keys or entries of streams; raise --strings-bytes-max or --streams-bytes-max to keep more"
+                );
+            }
+        }
+    }
+}
