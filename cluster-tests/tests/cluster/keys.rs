@@ -190,6 +190,32 @@ fn answered_entries_survive_a_leader_that_stands_still() {
     });
 }
 
+/// Its lease outlasts the election, so it still has its clients.
+#[test]
+fn a_paused_leader_answers_no_read_with_an_old_value() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let [mut reader, mut writer] =
+        [leader, (leader + 1) % 3].map(|index| Wire::connect(cluster.nodes[index].client));
+    assert_eq!([reader.say("set k old"), reader.say("get k")], ["OK", "old"]);
+    cluster.stop(leader);
+    assert_eq!(writer.say("set k new"), "OK");
+    reader.tell("get k");
+    cluster.go_on(leader);
+    // After a slow election, the node is fenced instead.
+    assert!(reader.try_receive().ok().is_none_or(|value| bulk(&value) == "new"));
+}
+
+#[test]
+fn a_read_finds_the_change_that_another_node_has_answered() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut wires: Vec<Wire> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    for round in 0..270 {
+        let number = wires[round % 3].say("incr n");
+        assert_eq!(wires[round / 3 % 3].say("get n;get n"), format!("{number};{number}"));
+    }
+}
+
 /// An election takes at least 0.8 s with these timeouts.
 #[test]
 fn changes_hardly_wait_when_the_leader_is_killed() {

@@ -164,3 +164,24 @@ fn without_resuming_clients_recent_messages_are_dropped_early() {
     let refusal = client.receive();
     assert!(matches!(&refusal, Value::Error(text) if text.starts_with("GAP")), "{refusal:?}");
 }
+
+/// Every node has stored a copy of each from every other node.
+#[test]
+fn a_client_that_changes_nodes_gets_messages_of_scripts_once() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut publisher = Wire::connect(cluster.nodes[0].client);
+    let mut count = || publisher.say("eval redis.call('publish','news',redis.call('incr','n')) 0");
+    let (mut kept, mut subscriber) = (Kept::default(), connect(&cluster, 0));
+    subscriber.tell("carillon subscribe channels 1 news");
+    kept.take(&subscriber.receive());
+    for round in 1..=6 {
+        count();
+        subscriber = connect(&cluster, round % 3);
+        subscriber.send(&command(&kept.resume()));
+        count();
+        while !kept.received.contains_key(&(2 * round).to_string()) {
+            kept.take(&subscriber.receive());
+        }
+    }
+    assert_eq!(kept.received, (1..=12).map(|number| (number.to_string(), 1)).collect());
+}

@@ -1,7 +1,7 @@
 //! Scripts on several nodes. Some clients, such as redis-py, load a script over one connection and run it
 //! over another one, and treat a second NOSCRIPT as an error.
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, command};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Wire, command};
 use carillon_proto::resp::Value;
 
 #[test]
@@ -68,4 +68,39 @@ fn a_script_releases_a_lock_and_wakes_each_waiter_once() {
     cluster.wait_until_serving(&[0, 1, 2]);
     Wire::connect(addrs[follower]).ask(&["publish", "free", "end"]);
     assert_eq!(waiters[(follower + 1) % 3].receive(), message("end"));
+}
+
+const COUNT: &str = "eval redis.call('publish','c',redis.call('incr',KEYS[1])) 1 n";
+
+/// A sixth of the numbers came after a higher one.
+#[test]
+fn messages_of_scripts_have_the_order_of_their_changes() {
+    let cluster = Cluster::form(ClusterSettings { shards: 2, ..ClusterSettings::with_default_times(3) });
+    let addrs = cluster.client_addrs().repeat(2);
+    let mut subscribers: Vec<Wire> = addrs.iter().copied().map(Wire::connect).collect();
+    subscribers.iter_mut().for_each(|subscriber| drop(subscriber.say("subscribe c")));
+    std::thread::scope(|scope| {
+        for mut wire in addrs.iter().copied().map(Wire::connect) {
+            scope.spawn(move || (0..50).for_each(|_| drop(wire.say(&[COUNT; 3].join(";")))));
+        }
+    });
+    for subscriber in &mut subscribers {
+        (1..=900).for_each(|number| assert_eq!(subscriber.hear(1), format!("message c {number}")));
+    }
+}
+
+#[test]
+fn a_stored_change_keeps_its_message_when_its_node_dies() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let (dying, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let [mut client, mut subscriber, mut reader] =
+        [dying, other, leader].map(|index| Wire::connect(cluster.nodes[index].client));
+    subscriber.say("subscribe c");
+    // The node can propose the script, but never applies it.
+    cluster.network.set(leader, dying, Path::CUT);
+    client.tell(COUNT);
+    cluster.wait("the change", || (reader.say("get n") == "1").then_some(()));
+    cluster.nodes[dying].kill();
+    assert_eq!(subscriber.hear(1), "message c 1");
 }

@@ -71,6 +71,8 @@ pub struct Tally {
     pub completions: u64,
     /// Entries of the stream with a reply.
     pub entries: u64,
+    /// Messages of scripts delivered to the subscribers of nodes.
+    pub from_scripts: u64,
 }
 
 /// Checks all invariants. Stops with the first violation.

@@ -40,7 +40,8 @@ impl<C> Raft<C> {
                 let has = connected.map(|progress| progress.matched.unwrap_or_default());
                 has.filter(|has| *has >= of.removed).min().unwrap_or(u64::MAX)
             });
-            let at = Positions { in_snapshot: of.in_snapshot, removed: of.removed, with_members };
+            let at =
+                Positions { in_snapshot: of.in_snapshot, removed: of.removed, with_members, key_bytes: 0 };
             match next_step(&self.applied_log(node), at) {
                 Compaction::Wait => return,
                 Compaction::Snapshot => self.nodes[node].in_snapshot = self.nodes[node].applied,

@@ -58,6 +58,7 @@ impl World {
         };
         let mut outputs = Vec::new();
         process.core.handle(&facts, input, &mut fresh, &mut outputs);
+        process.keys.set_authority(process.core.read_authority(&facts));
         let wake = process.core.next_wake(&facts);
         self.set_timer(host, NodeEvent::Wake, wake);
         outputs.into_iter().for_each(|output| self.execute(host, output));
@@ -95,6 +96,7 @@ impl World {
                 (process.is_open, process.open_since) = (true, now);
                 process.keys.serve(now);
                 self.judge.opened(now, host, id);
+                self.follow_log(host);
             }
             Output::Fence(reason) => {
                 trace_line!(self.trace, now, id, "fenced: {reason}");
@@ -121,7 +123,6 @@ impl World {
                 process.awaited_index = Some(index);
                 self.tell_applied(host);
             }
-            Output::Read(..) => unreachable!("simulated clients read without the leader"),
             Output::Transfer(heir) => {
                 trace_line!(self.trace, now, id, "hands over leadership to {heir}");
                 self.raft.transfer(now, id, heir);
@@ -133,7 +134,7 @@ impl World {
                 self.judge.took_office(now, process.role.term, id);
                 self.moment(Moment::Elected);
             }
-            Output::Open | Output::Evicted => {}
+            Output::Open | Output::Evicted | Output::Read(..) => {}
             Output::Left { is_confirmed } => self.stop(host, is_confirmed),
             Output::End(Ended::Removed) => {
                 trace_line!(self.trace, now, id, "is no longer a member");

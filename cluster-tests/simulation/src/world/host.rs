@@ -12,6 +12,7 @@ use fastrand::Rng;
 use super::{
     Happening, NodeEvent, WorldSettings,
     calls::{Asker, Call},
+    counter::Subscriber,
     streams::{StreamId, StreamSide},
 };
 use crate::{Clock, Nanos, Pause, SECOND, network::Path, raft::DiskTimes};
@@ -134,6 +135,7 @@ pub(super) struct Process {
     pub(super) early: Vec<(StreamId, DataOpen)>,
     pub(super) queries: Vec<(Asker, CompletionQueryRequest)>,
     pub(super) keys: NodeKeys,
+    pub(super) subscriber: Subscriber,
     /// The entry for which the core waits.
     pub(super) awaited_index: Option<u64>,
 }
@@ -153,6 +155,7 @@ impl Process {
             dead_after,
             batch_bytes_max: BATCH_BYTES_MAX,
         };
+        let (subscriber, keys) = Subscriber::new();
         Self {
             core: Core::new(core),
             inbox: VecDeque::new(),
@@ -181,7 +184,8 @@ impl Process {
             streams: 0,
             early: Vec::new(),
             queries: Vec::new(),
-            keys: NodeKeys::default(),
+            keys,
+            subscriber,
             awaited_index: None,
         }
     }

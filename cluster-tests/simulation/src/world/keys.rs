@@ -26,7 +26,7 @@ pub(super) struct Entries {
     read: String,
 }
 
-fn request(args: &[&str]) -> OwnedRequest {
+pub(super) fn request(args: &[&str]) -> OwnedRequest {
     let args: Vec<Bytes> = args.iter().map(|arg| Bytes::copy_from_slice(arg.as_bytes())).collect();
     OwnedRequest::from_args(&args)
 }

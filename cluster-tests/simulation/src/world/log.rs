@@ -19,7 +19,10 @@ impl World {
         }
         let proposed = match change {
             LogChange::State(command) => self.raft.propose(now, id, command),
-            LogChange::Nothing => unreachable!("simulated clients read without the leader"),
+            LogChange::Nothing => {
+                let result = self.confirm_leader(host);
+                return self.input(host, Input::Written(pending, result));
+            }
             LogChange::Replicate(node) => {
                 let name = self.hosts[host].running().state.name_of(node);
                 if let (Ok(of), false) = (name.parse(), self.host_of.contains_key(&node)) {
@@ -120,6 +123,15 @@ impl World {
         }
         process.inbox.extend(views.into_iter().map(Input::View));
         self.tell_applied(host);
+        self.follow_log(host);
+        let change = self
+            .raft
+            .entries(from, to)
+            .iter()
+            .rfind(|entry| matches!(entry.payload, Payload::Command(Command::Keys(_))));
+        if let Some(index) = change.map(|entry| entry.index) {
+            self.check_reads(index);
+        }
     }
 
     pub(super) fn role_changed(&mut self, node: u64) {

@@ -59,6 +59,9 @@ impl World {
 
     /// A client of this node publishes.
     pub(super) fn publish(&mut self, host: usize) {
+        if self.settings.has_counter {
+            return self.use_counter(host);
+        }
         let local = self.local(host);
         let size = if self.rng.u32(..8) == 0 { self.rng.usize(..4096) } else { 64 };
         let is_quiet = self.hosts[host].is_quiet;
@@ -76,7 +79,12 @@ impl World {
         let message = Message::new(b"", &CONTENT[..size]);
         let options = PublishOptions { publication: None, is_patient: size == 64 };
         let Some(number) = process.exchange.send(message, options, self.now, local) else { return };
-        let origin = process.exchange.me();
+        self.published(host, number);
+    }
+
+    /// The exchange has given a message of this node its number.
+    pub(super) fn published(&mut self, host: usize, number: u64) {
+        let origin = self.hosts[host].running().exchange.me();
         self.judge.published(self.now, host, origin, number);
         self.deliver(host, origin, number);
         self.acknowledge_all(host);
@@ -249,10 +257,13 @@ impl World {
     /// Processes the reply about a departed node, or its absence.
     pub(super) fn take_missing(&mut self, host: usize, ask: &Ask, reply: Option<reply::Kind>) {
         let (local, process, mut numbers) = (self.local(host), self.hosts[host].running(), Vec::new());
-        process
-            .exchange
-            .take_reply(ask, reply, local < process.lease_until, local, |number, _| numbers.push(number));
-        numbers.into_iter().for_each(|number| self.deliver(host, ask.about, number));
+        process.exchange.take_reply(ask, reply, local < process.lease_until, local, |number, _, label| {
+            numbers.push((number, label))
+        });
+        for (number, label) in numbers {
+            self.deliver(host, ask.about, number);
+            self.hear(host, label);
+        }
         self.advance(host);
     }
 }

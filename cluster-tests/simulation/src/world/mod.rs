@@ -4,6 +4,7 @@
 mod body;
 mod calls;
 mod clients;
+mod counter;
 mod faults;
 mod host;
 mod keys;
@@ -65,6 +66,8 @@ pub struct WorldSettings {
     pub delay: Nanos,
     /// Whether clients also add entries to a stream.
     pub has_streams: bool,
+    /// Whether clients use a counter, with scripts and reads, instead of publishing.
+    pub has_counter: bool,
     /// One bit for each host that must serve all the time.
     pub spared: u64,
 }
@@ -136,6 +139,7 @@ impl WorldSettings {
             disk: DiskTimes::default(),
             delay: Path::default().delay,
             has_streams: true,
+            has_counter: false,
             spared: 0,
         }
     }

@@ -126,13 +126,20 @@ impl World {
                 self.tell_progress(host);
             }
             (Frame::Publish(frame), Some(side)) => {
-                let (number, mut is_new) = (side.next.expect("the handshake comes first"), false);
+                let (number, mut new) = (side.next.expect("the handshake comes first"), None);
                 side.next = Some(number + 1);
-                process.exchange.receive(id.origin, number, frame, local < process.lease_until, |_| {
-                    is_new = true;
-                    (1, 0)
-                })?;
-                if is_new {
+                process.exchange.receive(
+                    id.origin,
+                    number,
+                    frame,
+                    local < process.lease_until,
+                    |_, label| {
+                        new = Some(label);
+                        (1, 0)
+                    },
+                )?;
+                if let Some(label) = new {
+                    self.hear(host, label);
                     self.deliver(host, id.origin, number);
                     if let Some(until) = self.hosts[host].running().exchange.holds_acks_until(local) {
                         self.set_timer(host, NodeEvent::ReleaseAcks, Some(until));
