@@ -137,7 +137,8 @@ impl NodeKeys {
         (self.0.on_event)(LogEvent::Serving(self.readable().last_message));
     }
 
-    /// Numbers requests of a client. The reply comes when this node has applied them. A client of another generation is about to be
+    /// Numbers requests of a client; [`submit`](Self::submit) must follow.
+    /// The reply comes when this node has applied them. A client of another generation is about to be
     /// disconnected: its requests must not run in a later incarnation.
     pub fn propose(
         &self,
@@ -154,7 +155,10 @@ impl NodeKeys {
         clients.last += 1;
         let proposal = proposal(clients.me, clients.last);
         clients.waiting.push_back(Waiting { proposal, protocol, answer });
-        drop(clients);
+    }
+
+    /// Wakes the task that writes proposals to the log. After the first of several, it would give that one an entry of its own.
+    pub fn submit(&self) {
         self.0.asked.notify_one();
     }
 

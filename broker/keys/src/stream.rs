@@ -156,7 +156,10 @@ impl Stream {
             if let Some(last) = self.blocks.back_mut().filter(|last| last.fields.len() < BLOCK_BYTES) {
                 Arc::make_mut(last).shrink();
             }
-            self.blocks.push_back(Arc::default());
+            // A stream that has filled two blocks is likely to fill the next one.
+            let room =
+                if self.bytes > 2 * BLOCK_BYTES && len < BLOCK_BYTES / 8 { BLOCK_BYTES + 2 * len } else { 0 };
+            self.blocks.push_back(Arc::new(Block { fields: Vec::with_capacity(room), ..Block::default() }));
         }
         let Some(block) = self.blocks.back_mut().map(Arc::make_mut) else { return };
         let start = block.fields.len();

@@ -141,7 +141,9 @@ pub(super) fn xadd(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
         return Err(KeyError::LowestId);
     }
     let key = request.arg(1);
-    let (last, next) = match keys.view().stream(key)? {
+    let stream = keys.view().stream(key)?;
+    let is_new = stream.is_none();
+    let (last, next) = match stream {
         Some(stream) => (stream.last, stream.next_id(keys.first_id())),
         None if options.only_existing => {
             reply.null();
@@ -151,7 +153,7 @@ pub(super) fn xadd(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
     };
     let id = wanted.resolve(last, next)?;
     keys.note_id(id);
-    if keys.get(key).is_none() {
+    if is_new {
         keys.put(key, Value::Stream(Stream::default().into()), None);
     }
     keys.change_stream(key, |stream| {

@@ -39,6 +39,9 @@ const ENTRY_PREFIX: &[u8] = b"raft/log/";
 /// Size of the changes of keys that are sent to another node at once. A longer one is sent alone.
 const REPLICATED_BYTES_MAX: usize = 1024 * 1024;
 
+/// The compaction looks at the log after this many bytes of new entries.
+const REPORTED_BYTES: usize = 64 * 1024;
+
 #[derive(Debug, Default)]
 struct Memory {
     entries: LogEntries,
@@ -67,6 +70,7 @@ pub struct LogStore {
     synced: Arc<AtomicU64>,
     /// Signals new entries.
     appended: Arc<Notify>,
+    unreported_bytes: usize,
     ballot: Ballot,
 }
 
@@ -93,7 +97,14 @@ impl LogStore {
         }
         let synced = Arc::new(AtomicU64::new(memory.end()));
         let (memory, appended) = (Arc::new(Mutex::new(memory)), Arc::default());
-        Ok(Self { disk: disk.clone(), memory, synced, appended, ballot: Ballot::default() })
+        Ok(Self {
+            disk: disk.clone(),
+            memory,
+            synced,
+            appended,
+            unreported_bytes: 0,
+            ballot: Ballot::default(),
+        })
     }
 
     /// Reports to `ballot` when votes are on disk.
@@ -258,11 +269,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (mut batch, mut last) = (Batch::default(), 0);
+        let (mut batch, mut last, mut bytes) = (Batch::default(), 0, 0);
         {
             let mut memory = self.memory();
             for entry in entries {
                 let encoded = keys::encode(&entry)?;
+                bytes += encoded.len();
                 let digest = ValueDigest::of(&encoded);
                 batch.put_encoded(&entry_key(entry.index()), encoded);
                 last = entry.index();
@@ -271,7 +283,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 }
             }
         }
-        self.appended.notify_one();
+        self.unreported_bytes += bytes;
+        if self.unreported_bytes >= REPORTED_BYTES {
+            self.unreported_bytes = 0;
+            self.appended.notify_one();
+        }
         let synced = Arc::clone(&self.synced);
         self.disk.write(batch, move |result| {
             if result.is_ok() {

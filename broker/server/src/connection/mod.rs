@@ -354,6 +354,7 @@ impl Connection {
         let database = session.database.into();
         let proposal = |me, number| Proposal { database, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, session.protocol, Box::new(answer), proposal);
+        shard.submit_soon();
     }
 
     /// Delays its next commands until then, if a time is given.

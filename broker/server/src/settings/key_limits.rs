@@ -49,6 +49,7 @@ pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = 
             |proposer, number| Proposal { proposer, number, limits: Some(limits), ..Proposal::default() };
         let answer = Box::new(move |applied| drop(answer.send(applied)));
         node.keys.propose(node.gate.fences(), Protocol::Resp2, answer, proposal);
+        node.keys.submit();
     }
     async move {
         match answered.await {

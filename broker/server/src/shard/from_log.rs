@@ -30,6 +30,16 @@ impl Node {
 }
 
 impl Shard {
+    /// Submits the proposals when the connections that are ready have added theirs.
+    pub(crate) fn submit_soon(&self) {
+        if !self.has_proposed.replace(true) {
+            self.node.on_shard(self.index, |shard| {
+                shard.has_proposed.set(false);
+                shard.node.keys.submit();
+            });
+        }
+    }
+
     /// A proposal is applied. Its reply waits for this many parts of its messages.
     pub(super) fn changed(&self, ticket: Ticket, applied: Option<Applied>, parts: u32) {
         let Ticket::Client { seat, client, number, .. } = ticket else { return };

@@ -70,6 +70,8 @@ pub struct Shard {
     has_ended: Cell<bool>,
     /// Only on the first shard: the node has accepted clients since its start.
     has_served: Cell<bool>,
+    /// Some proposals are not submitted yet.
+    has_proposed: Cell<bool>,
     pub(crate) connections: Connections,
     pub(crate) monitors: Monitors,
     /// Memory of connections outside of the hub.
@@ -129,6 +131,7 @@ impl Shard {
             is_draining: Cell::new(false),
             has_ended: Cell::new(false),
             has_served: Cell::new(false),
+            has_proposed: Cell::new(false),
             connections: Connections::default(),
             monitors: Monitors::default(),
             memory_account: MemoryAccount::default(),
