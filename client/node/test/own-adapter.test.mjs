@@ -127,3 +127,13 @@ test('wrong arguments say what is right', (t) => {
   assert.throws(() => createEmitter(carillon).emit('news', () => {}), /acknowledgement/);
   assert.throws(() => createEmitter(carillon).emit('disconnect'), /reserves/);
 });
+
+test('users recover if maxDisconnectionDuration is undefined', async (t) => {
+  const { first, second } = await start(t, 'static', {}, { maxDisconnectionDuration: undefined });
+  const user = await first.connect();
+  await tell(first, 'seen', user);
+  await leave(user);
+  second.io.emit('news', 'missed');
+  assert.ok(await returnTo(second, user));
+  assert.deepEqual(user.news, ['seen', 'missed']);
+});

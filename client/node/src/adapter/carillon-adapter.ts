@@ -27,6 +27,9 @@ import { Wire } from './wire.js';
 
 const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck, Type.Restored]);
 
+/** Socket.IO's default for `maxDisconnectionDuration`. An explicit `undefined` overwrites it there. */
+const KEPT_MS_DEFAULT = 120_000;
+
 export interface Settings {
   clients: Clients;
   prefix: string;
@@ -65,7 +68,8 @@ export class CarillonAdapter extends ClusterAdapter {
     super(nsp);
     // Socket.IO does not close an adapter that it replaces, which would still count as a server.
     if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
-    const keptMs = nsp.server.opts.connectionStateRecovery?.maxDisconnectionDuration;
+    const recovery = nsp.server.opts.connectionStateRecovery;
+    const keptMs = recovery ? (recovery.maxDisconnectionDuration ?? KEPT_MS_DEFAULT) : undefined;
     const wire = (this.#wire = new Wire(clients, prefix, nsp.name, isDynamic));
     this.uid = wire.uid;
     if (isCounted) this.counting = this.#startCounting(isCounted);

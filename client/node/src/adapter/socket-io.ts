@@ -33,7 +33,7 @@ export interface Namespace {
   adapter?: Adapter;
   sockets: Map<SocketId, Socket>;
   server: {
-    opts: { connectionStateRecovery?: { maxDisconnectionDuration: number } };
+    opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number } };
     sockets?: { adapter: Adapter };
     engine?: { clients: Record<string, Connection> };
   };
