@@ -49,7 +49,7 @@ const NOT_REQUESTS: [&str; 19] = [
 ];
 
 /// These work without the database of the address: a user of pub/sub may have no permission for SELECT.
-const WITHOUT_DATABASE: [&str; 6] = ["publish", "spublish", "pubsub", "ping", "info", "role"];
+const WITHOUT_DATABASE: [&str; 7] = ["publish", "spublish", "pubsub", "ping", "info", "role", "hello"];
 
 /// Checks whether the command can be sent as a request.
 pub(crate) fn check_request<A: AsRef<[u8]>>(args: &[A]) -> Result<(), RequestError> {
@@ -214,6 +214,26 @@ impl Connection {
         let (reply, value) = oneshot::channel();
         self.order(Order::Request { bytes: encode(args), reply, publication }).await?;
         Ok(Reply { value, shared: Arc::clone(&self.shared) })
+    }
+
+    /// Asks whether the server is a replica, where a message reaches only its own subscribers. Uses HELLO, which needs no
+    /// rights, and ROLE without it. Returns `None` if the server does not tell.
+    ///
+    /// # Errors
+    ///
+    /// The connection is [lost](RequestError::Lost).
+    pub async fn is_replica(&self) -> Result<Option<bool>, RequestError> {
+        let words: &[&str] = if self.protocol() == Protocol::Resp3 { &["hello", "3"] } else { &["role"] };
+        let is = |value: &Value, word: &str| matches!(value, Value::Bulk(bytes) if bytes == word.as_bytes());
+        let role = match self.send_words(words, None).await?.value().await {
+            Ok(Value::Map(fields)) => {
+                fields.into_iter().find(|(name, _)| is(name, "role")).map(|(_, role)| role)
+            }
+            Ok(Value::Array(items)) => items.into_iter().next(),
+            Ok(_) | Err(RequestError::Refused { .. }) => None,
+            Err(error) => return Err(error),
+        };
+        Ok(role.map(|role| is(&role, "replica") || is(&role, "slave")))
     }
 
     /// Waits until the connection is lost, and returns the reason. Cancellation is safe.

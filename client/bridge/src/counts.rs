@@ -13,9 +13,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_client::{SubscriptionKind, Value};
+use carillon_client::{Connection, SubscriptionKind, Value};
 
 use crate::{
+    primary::connect,
     shared::Shared,
     side::{Each, Side},
     stand_in::{Name, StandIn},
@@ -39,6 +40,7 @@ type Counts = HashMap<Name, usize>;
 /// Repeats for as long as the bridge runs.
 pub(crate) async fn balance(shared: &Arc<Shared>) {
     let mut stand_ins: Each<Vec<StandIn>> = Each::default();
+    let mut primaries: Each<Option<Connection>> = Each::default();
     loop {
         let _ = tokio::time::timeout(INTERVAL, shared.subscribe_now.notified()).await;
         if !shared.is_active() {
@@ -46,6 +48,13 @@ pub(crate) async fn balance(shared: &Arc<Shared>) {
             continue;
         }
         for side in Side::BOTH {
+            if std::mem::take(&mut shared.state().links[side].is_demoted) {
+                primaries[side] = None;
+                stand_ins[side].clear();
+            }
+            if primaries[side].as_ref().is_none_or(Connection::is_lost) {
+                primaries[side] = connect(shared, side).await.ok();
+            }
             // The first one passes on the messages of shard channels. Without it, all start anew.
             if stand_ins[side].first().is_some_and(StandIn::has_ended) {
                 stand_ins[side].clear();
@@ -56,9 +65,10 @@ pub(crate) async fn balance(shared: &Arc<Shared>) {
         if Side::BOTH.into_iter().any(|side| stand_ins[side].iter().any(|one| !one.is_settled())) {
             continue;
         }
+        let (Some(from), Some(to)) = (&primaries[Side::From], &primaries[Side::To]) else { continue };
         let (from, to) = tokio::join!(
-            clients(shared, Side::From, &stand_ins[Side::From]),
-            clients(shared, Side::To, &stand_ins[Side::To])
+            clients(shared, from, &stand_ins[Side::From]),
+            clients(shared, to, &stand_ins[Side::To])
         );
         let (Some(from), Some(to)) = (from, to) else { continue };
         follow(shared, Side::From, &mut stand_ins[Side::From], to).await;
@@ -76,17 +86,16 @@ pub(crate) fn counts_servers(name: &[u8]) -> bool {
 const RESPONSE: &[u8] = b"-response#";
 
 /// The subscribers of a broker without the bridge's own connections. `None` if it does not answer.
-async fn clients(shared: &Shared, side: Side, own: &[StandIn]) -> Option<Counts> {
+async fn clients(shared: &Shared, primary: &Connection, own: &[StandIn]) -> Option<Counts> {
     let asking = async {
         let pattern = shared.settings.pattern.as_bytes();
         // Without a pattern, there may be many other channels.
-        let channels =
-            names(shared, side, "channels", if pattern == b"*" { b"*#/*#" } else { pattern }).await?;
+        let channels = names(primary, "channels", if pattern == b"*" { b"*#/*#" } else { pattern }).await?;
         let channels = channels.into_iter().filter(|name| counts_servers(name)).collect();
-        let mut counts = numbers(shared, side, "numsub", SubscriptionKind::Channel, channels).await?;
+        let mut counts = numbers(primary, "numsub", SubscriptionKind::Channel, channels).await?;
         // Redis has shard channels since 7.0.
-        if let Some(channels) = names(shared, side, "shardchannels", pattern).await {
-            counts.extend(numbers(shared, side, "shardnumsub", SubscriptionKind::Shard, channels).await?);
+        if let Some(channels) = names(primary, "shardchannels", pattern).await {
+            counts.extend(numbers(primary, "shardnumsub", SubscriptionKind::Shard, channels).await?);
         }
         Some(counts)
     };
@@ -100,15 +109,14 @@ async fn clients(shared: &Shared, side: Side, own: &[StandIn]) -> Option<Counts>
     Some(counts)
 }
 
-async fn names(shared: &Shared, side: Side, what: &str, pattern: &[u8]) -> Option<Vec<Bytes>> {
+async fn names(primary: &Connection, what: &str, pattern: &[u8]) -> Option<Vec<Bytes>> {
     let request = [b"pubsub", what.as_bytes(), pattern];
-    let Value::Array(names) = shared.clients[side].request(request).await.ok()? else { return None };
+    let Value::Array(names) = primary.request(request).await.ok()? else { return None };
     Some(names.into_iter().filter_map(text).collect())
 }
 
 async fn numbers(
-    shared: &Shared,
-    side: Side,
+    primary: &Connection,
     what: &str,
     kind: SubscriptionKind,
     names: Vec<Bytes>,
@@ -116,7 +124,7 @@ async fn numbers(
     let mut counts = Counts::new();
     for names in names.chunks(NAMES_MAX) {
         let request = [b"pubsub", what.as_bytes()].into_iter().chain(names.iter().map(Bytes::as_ref));
-        let Value::Array(reply) = shared.clients[side].request(request).await.ok()? else { return None };
+        let Value::Array(reply) = primary.request(request).await.ok()? else { return None };
         let mut reply = reply.into_iter();
         while let (Some(name), Some(Value::Integer(count))) = (reply.next().and_then(text), reply.next()) {
             counts.insert((kind, name), usize::try_from(count).unwrap_or_default());

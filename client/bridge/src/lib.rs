@@ -24,6 +24,7 @@ mod listener;
 mod metrics;
 mod mirror;
 mod presence;
+mod primary;
 mod shared;
 mod side;
 mod stand_in;

@@ -54,6 +54,8 @@ pub(crate) struct Link {
     pub(crate) is_confirmed: bool,
     /// The subscription has missed messages since the last confirmation.
     pub(crate) has_gap: bool,
+    /// Its last server has become a replica, and the connections that count subscribers are still there.
+    pub(crate) is_demoted: bool,
     /// The shard channels that the bridge is subscribed to at this broker.
     pub(crate) shard_channels: HashSet<Bytes>,
     pub(crate) answers: Answers,

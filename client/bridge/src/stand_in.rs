@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carillon_client::{RequestError, Subscriber, SubscriptionKind, Via};
 use tokio::{sync::watch, task::JoinHandle};
 
-use crate::{listener::BEATS, shared::Shared, side::Side, writer::connect};
+use crate::{listener::BEATS, primary::connect, shared::Shared, side::Side};
 
 /// The name of a subscription.
 pub(crate) type Name = (SubscriptionKind, Bytes);

@@ -1,16 +1,17 @@
 //! Publishes at a broker what it lacks.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
-use carillon_client::{ConnectError, Connection, ConnectionSettings, Reply, RequestError, Value};
+use carillon_client::{Connection, Reply, RequestError};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
     listener::BEATS,
     presence::{BEAT, Beat, Role},
+    primary::{self, PrimaryError, connect, pass_over},
     shared::{Shared, State},
     side::Side,
 };
@@ -35,10 +36,13 @@ pub(crate) async fn write(shared: &Shared, side: Side) {
                 let (sent, replies) = mpsc::channel(REPLIES_MAX);
                 let reading = tokio::spawn(read_replies(replies, shared.metrics.clone(), side));
                 let at = shared.next_server[side].load(Ordering::Relaxed);
-                let Err(error) = write_on(shared, side, &connection, &sent).await;
+                let error = tokio::select! {
+                    Err(error) = write_on(shared, side, &connection, &sent) => PrimaryError::from(error),
+                    error = primary::watch(shared, side, &connection) => error,
+                };
                 pass_over(&shared.next_server[side], at);
                 tracing::warn!(broker = side.name(), %error, "publishes on a new connection");
-                drop(sent);
+                drop((sent, connection));
                 // It ends with the connection.
                 let _ = reading.await;
             }
@@ -55,42 +59,6 @@ pub(crate) async fn write(shared: &Shared, side: Side) {
         forget_old(shared, side);
         tokio::time::sleep(RETRY).await;
     }
-}
-
-/// A connection to the next server that accepts one.
-pub(crate) async fn connect(shared: &Shared, side: Side) -> Result<Connection, ConnectError> {
-    let (addresses, next) = (&shared.addresses[side], &shared.next_server[side]);
-    let mut last = ConnectError::NoAddress;
-    for _ in addresses {
-        let at = next.load(Ordering::Relaxed);
-        let mut settings = ConnectionSettings::default();
-        settings.silence_time_max = SILENCE_TIME_MAX;
-        let address = &addresses[at % addresses.len()];
-        match Connection::open_over(&shared.settings.network, address, settings).await {
-            // What is published at a replica reaches only its own subscribers.
-            Ok(connection) if is_replica(&connection).await => {
-                tracing::debug!(broker = side.name(), %address, "skips a replica");
-                pass_over(next, at);
-            }
-            Ok(connection) => return Ok(connection),
-            Err(error) => {
-                pass_over(next, at);
-                last = error;
-            }
-        }
-    }
-    Err(last)
-}
-
-/// Whether a server says so. A user without the right to ask counts as one of a primary.
-async fn is_replica(connection: &Connection) -> bool {
-    let role = connection.request(["role"]).await;
-    matches!(role, Ok(Value::Array(items)) if items.first() == Some(&Value::Bulk(b"slave".to_vec())))
-}
-
-/// The next connection is to the server after that at this position, unless another task has passed it over already.
-fn pass_over(next: &AtomicUsize, at: usize) {
-    let _ = next.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
 }
 
 async fn write_on(

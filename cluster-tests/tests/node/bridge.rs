@@ -18,11 +18,14 @@ struct Bridge {
 
 impl Bridge {
     fn start(from: &Server, to: &Server) -> Self {
+        Self::between(&from.addr.to_string(), &to.addr.to_string())
+    }
+
+    fn between(from: &str, to: &str) -> Self {
         let mut ports = Ports::take();
         let metrics = ports.next_addr();
-        let [from, to] = [from, to].map(|server| server.addr.to_string());
         let process =
-            Running::start(&["bridge", "--from", &from, "--to", &to, "--metrics-addr", &metrics.to_string()]);
+            Running::start(&["bridge", "--from", from, "--to", to, "--metrics-addr", &metrics.to_string()]);
         Self { process, metrics, _ports: ports }
     }
 
@@ -261,4 +264,58 @@ fn a_bridge_without_access_says_so_and_ends() {
     let log = bridge.process.errors_until(&["--from", "requires a password"]);
     assert!(!log.contains("secret"));
     assert_eq!(bridge.process.code(), Some(1));
+}
+
+/// A Redis with a user that has only the documented rights, and the URL of that user.
+fn redis_for_bridge(more: &[&str]) -> (Server, String) {
+    let user = ["--user", "bridge", "on", ">secret", "+@pubsub", "&*"];
+    let in_memory = ["--repl-diskless-sync-delay", "0", "--repl-diskless-load", "swapdb"];
+    let redis = Server::redis_with(&[&user[..], &in_memory, more].concat());
+    let url = format!("redis://bridge:secret@{}", redis.addr);
+    (redis, url)
+}
+
+fn replicate(primary: &Server, replica: &Server) {
+    let mut wire = Wire::connect(primary.addr);
+    wire.say("replicaof no one");
+    Wire::connect(replica.addr).say(&format!("replicaof 127.0.0.1 {}", primary.addr.port()));
+    wire.say("incr writes");
+    assert_eq!(wire.ask(&["wait", "1", "0"]), Value::Integer(1));
+}
+
+#[tokio::test]
+async fn the_bridge_follows_the_primary_with_only_its_rights() {
+    let [(first, first_url), (second, second_url)] = [(); 2].map(|()| redis_for_bridge(&[]));
+    let (carillon, channel) = (Server::carillon(&[]), "socket.io-request#/#");
+    replicate(&second, &first);
+    let mut bridge = Bridge::between(&format!("{first_url},{second_url}"), &carillon.addr.to_string());
+    let crosses_at = async |primary: &Server, name: &str| {
+        let channel = format!("{name}.{channel}");
+        let mut server = Wire::connect(primary.addr);
+        server.ask(&["subscribe", &channel]);
+        let is_counted = || (subscribers(&carillon, "numsub", &channel) == 1).then_some(());
+        eventually(PATIENCE, is_counted).expect("the bridge counts at the primary");
+        let at_primary = client(primary).psubscribe(["news.*"]).await.expect("may");
+        tokio::join!(publish(&carillon, name, 0..100, Duration::ZERO), hear_all(at_primary, 1, 100));
+    };
+    crosses_at(&second, "before").await;
+
+    // The former primary keeps its connections.
+    replicate(&first, &second);
+    bridge.process.errors_until(&["has become a replica"]);
+    crosses_at(&first, "after").await;
+}
+
+#[test]
+fn a_bridge_reports_a_replica_and_an_unknown_role() {
+    let (carillon, mut ports) = (Server::carillon(&[]), Ports::take());
+    let nobody = ports.next_addr().port().to_string();
+    for (flags, words) in [
+        (["--replicaof", "127.0.0.1", &nobody], "is a replica; list a reachable primary in --from"),
+        (["--rename-command", "hello", ""], "cannot know whether the server is a replica"),
+    ] {
+        let (_redis, url) = redis_for_bridge(&flags);
+        let log = Bridge::between(&url, &carillon.addr.to_string()).process.errors_until(&[words]);
+        assert!(!log.contains("secret"), "{log}");
+    }
 }
