@@ -30,6 +30,23 @@ pub fn pem(file: &[u8]) -> Vec<u8> {
     lines.flat_map(|line| [without_mark(line).trim_ascii(), b"\n"]).flatten().copied().collect()
 }
 
+/// Names the first character of an invalid line that looks like a space or like nothing, with the cure. Text from web pages has them.
+pub fn invisible(line: &str) -> Option<String> {
+    line.chars().zip(1..).find_map(|(letter, column)| {
+        let (name, cure) = match letter {
+            '\u{a0}' | '\u{202f}' => ("a no-break space", "replace it with a plain space"),
+            '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+                ("an invisible character", "delete it")
+            }
+            _ if letter.is_whitespace() && !letter.is_ascii() => {
+                ("a special space", "replace it with a plain one")
+            }
+            _ => return None,
+        };
+        Some(format!("column {column} has {name} (U+{:04X}); {cure}", u32::from(letter)))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

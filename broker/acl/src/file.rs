@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use carillon_proto::text::invisible;
+
 use super::{
     User, merge_selectors,
     rule::{Known, RuleError},
@@ -33,6 +35,9 @@ pub enum LineError {
     /// A selector without a closing parenthesis.
     #[error("Unmatched parenthesis in selector definition.")]
     Parenthesis,
+    /// An invalid line has a character that joins its words, of which one may be a password.
+    #[error("{0}")]
+    Invisible(String),
     /// An invalid rule.
     #[error("'{rule}': {error}")]
     Rule {
@@ -46,12 +51,13 @@ pub enum LineError {
 /// Parses the users of a file. Ignores empty lines and those that start with `#`.
 pub fn parse_file(text: &[u8]) -> Result<Vec<User>, FileError> {
     let (mut users, mut names) = (Vec::new(), BTreeSet::new());
-    for (at, line) in text.split(|byte| *byte == b'\n').enumerate() {
-        let line = line.trim_ascii();
+    for (at, saved) in text.split(|byte| *byte == b'\n').enumerate() {
+        let line = saved.trim_ascii();
         if line.is_empty() || line.starts_with(b"#") {
             continue;
         }
         let user = parse_line(line)
+            .map_err(|what| invisible(&String::from_utf8_lossy(saved)).map_or(what, LineError::Invisible))
             .and_then(|user| names.insert(user.name.clone()).then_some(user).ok_or(LineError::Duplicate))
             .map_err(|what| FileError { line: at + 1, what })?;
         users.push(user);

@@ -21,6 +21,11 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads a file.
 pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ConfigError> {
+    parse(path, &read_text(path)?)
+}
+
+/// The text of a file with settings.
+pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let file = fs::File::open(path).map_err(unreadable)?;
     let mut saved = Vec::new();
@@ -35,7 +40,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ConfigError> {
         line: line_of(&String::from_utf8_lossy(&decoded), error.valid_up_to()),
         what: "this line is not UTF-8, perhaps Windows-1252; save the file as UTF-8".to_owned(),
     })?;
-    parse(path, text)
+    Ok(text.to_owned())
 }
 
 /// Parses the text of a file. `path` is for errors.
@@ -43,7 +48,10 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> 
     let table = DeTable::parse(text).map_err(|error| {
         let line = line_of(text, error.span().map_or(0, |span| span.start));
         let mut what = told_again(error.message());
-        if text.lines().nth(line - 1).is_some_and(is_of_redis_conf) {
+        let content = text.lines().nth(line - 1).unwrap_or_default();
+        if let Some(cause) = carillon_proto::text::invisible(content) {
+            what = format!("{what}; {cause}");
+        } else if is_of_redis_conf(content) {
             what += "; this looks like a redis.conf, but the file must be TOML: name = value";
         }
         ConfigError::Syntax { path: path.to_owned(), line, what }

@@ -125,6 +125,22 @@ fn a_file_that_cannot_be_used_is_refused_with_the_cause() {
 }
 
 #[test]
+fn an_invisible_character_is_named_with_its_place() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (flag, text, cause) in [
+        ("--config", "shards\u{a0}= 1", "column 7 has a no-break space (U+00A0); replace"),
+        ("--config", "shards =\u{a0}1", "column 9 has a no-break space"),
+        ("--config", "name = 'a'\n\u{a0}\n", "column 1 has a no-break space"),
+        ("--config", "shards = 1\u{200b}", "column 11 has an invisible character"),
+        ("--acl-file", " user ann on\u{a0}>secret", "line 1: column 13 has a no-break space"),
+    ] {
+        let file = save(&folder.path().join("file"), text, MARKED);
+        let errors = run(&["check", flag, &file], &[], b"").errors;
+        assert!(errors.contains(&file) && errors.contains(cause) && !errors.contains("secret"), "{errors}");
+    }
+}
+
+#[test]
 fn a_secret_whose_bytes_differ_from_its_text_is_reported() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("file");
