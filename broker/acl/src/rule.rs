@@ -44,6 +44,11 @@ pub enum RuleError {
     /// `+client|id|x`.
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgOfSubcommand,
+    /// Valkey's `db=` and `resetdbs`. Ignoring them would give the user more rights.
+    #[error(
+        "Carillon cannot limit a user to some databases; remove the rule, and limit its keys with ~pattern"
+    )]
+    Databases,
 }
 
 /// C's `isspace` and the zero byte, which names and patterns must not contain.
@@ -78,4 +83,15 @@ pub fn without_plain_passwords(rule: Vec<u8>) -> Vec<u8> {
         Some((b'<', password)) => format!("!{}", PasswordHash::of(password)).into_bytes(),
         _ => rule,
     }
+}
+
+/// Valkey's rule that allows all databases, which every user has here.
+pub(super) const ALL_DATABASES: &[u8] = b"alldbs";
+
+/// Removes `alldbs` from a valid rule, because nodes of older versions would reject the change that the others apply.
+pub fn without_all_databases(rule: Vec<u8>) -> Option<Vec<u8>> {
+    let has_effect = |word: &[u8]| !word.eq_ignore_ascii_case(ALL_DATABASES);
+    let [b'(', selector @ .., b')'] = &*rule else { return has_effect(&rule).then_some(rule) };
+    let words: Vec<_> = selector.split(u8::is_ascii_whitespace).filter(|word| has_effect(word)).collect();
+    Some([b"(", &*words.join(&b' '), b")"].concat())
 }

@@ -7,7 +7,7 @@ use carillon_proto::command::{self, Categories, CommandId, CommandSpec};
 
 use super::{
     command_set::CommandSet,
-    rule::{Known, RuleError, has_spaces},
+    rule::{ALL_DATABASES, Known, RuleError, has_spaces},
 };
 
 /// A channel pattern, as text and compiled.
@@ -117,6 +117,8 @@ impl Selector {
             }
             b"allcommands" | b"+@all" => self.begin_with(true),
             b"nocommands" | b"-@all" => self.begin_with(false),
+            ALL_DATABASES => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(RuleError::Databases),
             _ => return self.apply_pattern_or_command(rule, known),
         }
         Ok(())

@@ -38,6 +38,15 @@ fn a_new_user_may_only_authenticate() {
 }
 
 #[test]
+fn alldbs_does_not_reach_older_nodes() {
+    for (rule, sent) in
+        [("ALLDBS", None), ("(~a alldbs +get)", Some("(~a +get)")), (">a alldbs", Some(">a alldbs"))]
+    {
+        assert_eq!(without_all_databases(rule.into()), sent.map(Vec::from));
+    }
+}
+
+#[test]
 fn the_last_rule_about_a_command_wins() {
     let bob = user("on nopass +@all -@dangerous +info -client|kill &*");
     assert_eq!(check(&bob, "info"), Ok(()));

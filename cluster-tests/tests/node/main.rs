@@ -28,4 +28,5 @@ mod settings;
 mod sidecar;
 mod tls;
 mod transcripts;
+mod valkey_users;
 mod workload;
