@@ -94,6 +94,7 @@ mod subscriber;
 mod subscription;
 mod tls;
 mod transport;
+mod trusted_file;
 
 /// Runs the example of the README.
 #[cfg(doctest)]

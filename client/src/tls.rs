@@ -6,12 +6,15 @@ use std::{
     sync::Arc,
 };
 
-use carillon_proto::text;
+use carillon_proto::{certificate::check_version, text};
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
+
+use crate::trusted_file::TrustedFile;
 
 /// The trusted authorities, and the certificate for servers that require one. Clones share it.
 ///
@@ -59,10 +62,12 @@ impl Tls {
             let reason = found.errors.first().map_or_else(String::new, |error| format!(": {error}"));
             return Err(io::Error::other(format!("the system has no trusted authorities{reason}; set one")));
         }
-        Self::new(roots, None).map_err(io::Error::other)
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+        Self::new(verifier.build().map_err(io::Error::other)?, None).map_err(io::Error::other)
     }
 
-    /// Trusts only the authorities in a PEM file, and has no certificate.
+    /// Trusts only the authorities and self-signed certificates in a PEM file, and has no certificate.
     ///
     /// # Errors
     ///
@@ -78,6 +83,7 @@ impl Tls {
     /// A file cannot be read or has other content, or the key does not belong to the certificate.
     pub fn with_certificate(ca_file: &Path, cert_file: &Path, key_file: &Path) -> Result<Self, TlsFileError> {
         let chain = certificates(cert_file)?;
+        check_version(&chain[0]).map_err(|problem| wrong(cert_file, &problem))?;
         let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?).map_err(|error| wrong(key_file, &error))?;
         Self::new(authorities(ca_file)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
     }
@@ -90,13 +96,14 @@ impl Tls {
     }
 
     fn new(
-        roots: RootCertStore,
+        verifier: Arc<dyn ServerCertVerifier>,
         own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
     ) -> Result<Self, tokio_rustls::rustls::Error> {
         // Explicit, not the process's default: a library must not depend on what the program has installed.
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         let config = match own {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
@@ -105,12 +112,8 @@ impl Tls {
     }
 }
 
-fn authorities(path: &Path) -> Result<RootCertStore, TlsFileError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|error| wrong(path, &error))?;
-    }
-    Ok(roots)
+fn authorities(path: &Path) -> Result<Arc<dyn ServerCertVerifier>, TlsFileError> {
+    Ok(Arc::new(TrustedFile::new(path, certificates(path)?).map_err(|error| wrong(path, &error))?))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {

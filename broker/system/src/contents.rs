@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use carillon_proto::text;
+use carillon_proto::{certificate, text};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -25,20 +25,25 @@ pub struct Contents(Source);
 #[derive(Clone, PartialEq, Eq)]
 enum Source {
     File(PathBuf),
-    Memory(Arc<[u8]>),
+    Memory { bytes: Arc<[u8]>, given_by: Arc<str> },
 }
 
 impl Contents {
     /// Contents in memory.
     pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
-        Self(Source::Memory(bytes.into().into()))
+        Self::given_by("the program", bytes)
+    }
+
+    /// Contents in memory. Errors name their `source`, such as an environment variable.
+    pub fn given_by(source: &str, bytes: impl Into<Vec<u8>>) -> Self {
+        Self(Source::Memory { bytes: bytes.into().into(), given_by: source.into() })
     }
 
     /// The path of the file; `None` for contents in memory.
     pub fn path(&self) -> Option<&Path> {
         match &self.0 {
             Source::File(path) => Some(path),
-            Source::Memory(_) => None,
+            Source::Memory { .. } => None,
         }
     }
 
@@ -50,7 +55,7 @@ impl Contents {
     pub fn read(&self) -> io::Result<Cow<'_, [u8]>> {
         match &self.0 {
             Source::File(path) => fs::read(path).map(Cow::Owned),
-            Source::Memory(bytes) => Ok(Cow::Borrowed(bytes)),
+            Source::Memory { bytes, .. } => Ok(Cow::Borrowed(bytes)),
         }
     }
 
@@ -69,6 +74,13 @@ impl Contents {
         let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
         let found = read.map_err(|error| error.to_string())?;
         if found.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(found) }
+    }
+
+    /// The own certificate and its intermediate ones in the PEM data, or the error.
+    pub fn chain(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let chain = self.certificates()?;
+        certificate::check_version(&chain[0])?;
+        Ok(chain)
     }
 
     /// The certificates in the PEM data as authorities, or the error.
@@ -98,7 +110,7 @@ impl fmt::Display for Contents {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Source::File(path) => path.display().fmt(formatter),
-            Source::Memory(_) => formatter.write_str("(given by the program)"),
+            Source::Memory { given_by, .. } => write!(formatter, "(given by {given_by})"),
         }
     }
 }

@@ -130,7 +130,7 @@ impl Credentials {
         name: String,
     ) -> Result<Self, CredentialsError> {
         let roots = ca.authorities().map_err(|what| wrong("--peer-ca-file", ca, what))?;
-        let chain = cert.certificates().map_err(|what| wrong("--peer-cert-file", cert, what))?;
+        let chain = cert.chain().map_err(|what| wrong("--peer-cert-file", cert, what))?;
         let key = key.private_key().map_err(|what| wrong("--peer-key-file", key, what))?;
         // Checks now what other nodes would otherwise reject later.
         check_name(&chain, &name).map_err(|what| wrong("--peer-cert-file", cert, what))?;

@@ -83,7 +83,7 @@ impl Tls {
 fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let wrong = |setting, file: &Contents, what: String| TlsError::File { setting, file: file.clone(), what };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let chain = files.cert.certificates().map_err(|what| wrong("--tls-cert-file", &files.cert, what))?;
+    let chain = files.cert.chain().map_err(|what| wrong("--tls-cert-file", &files.cert, what))?;
     let wrong_key = |what| wrong("--tls-key-file", &files.key, what);
     let key = files.key.private_key().map_err(wrong_key)?;
     let verifier = match (files.client_auth, &files.ca) {

@@ -1,0 +1,106 @@
+//! Checks the certificate of a server against a file of trusted certificates.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use carillon_proto::certificate::check_version;
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+    client::{
+        WebPkiServerVerifier,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
+    crypto::ring,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::ParsedCertificate,
+};
+
+/// Accepts a certificate that one in the file has signed, or that is in the file itself.
+///
+/// `openssl req -x509` marks a self-signed certificate as an authority, and rustls alone rejects that for a server.
+#[derive(Debug)]
+pub(crate) struct TrustedFile {
+    path: PathBuf,
+    certificates: Vec<CertificateDer<'static>>,
+    authorities: Arc<WebPkiServerVerifier>,
+}
+
+impl TrustedFile {
+    pub(crate) fn new(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        for certificate in &certificates {
+            roots.add(certificate.clone())?;
+        }
+        let builder =
+            WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+        let authorities = builder.build().map_err(|error| rejection(&error.to_string()))?;
+        Ok(Self { path: path.to_owned(), certificates, authorities })
+    }
+
+    fn verify_authority(&self, own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        let path = self.path.display();
+        if !self.certificates.iter().any(|trusted| trusted == own) {
+            return Err(rejection(&format!(
+                "the server's certificate is self-signed or that of an authority, and is not in {path}; add it if you trust it"
+            )));
+        }
+        verify_server_name(&ParsedCertificate::try_from(own)?, name).map_err(|_| {
+            let (kind, name) = (if matches!(name, ServerName::IpAddress(_)) { "IP" } else { "DNS" }, name.to_str());
+            rejection(&format!(
+                "the server's certificate is in {path}, but is not valid for '{name}' (its CN does not count); \
+                 create it again with -addext subjectAltName={kind}:{name}"
+            ))
+        })
+    }
+}
+
+fn rejection(text: &str) -> Error {
+    Error::Other(OtherError(Arc::new(std::io::Error::other(text))))
+}
+
+impl ServerCertVerifier for TrustedFile {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        check_version(own).map_err(rejection)?;
+        match self.authorities.verify_server_cert(own, intermediates, name, ocsp, now) {
+            // webpki checks the dates first. A test with an expired certificate holds that.
+            Err(Error::InvalidCertificate(CertificateError::Other(OtherError(error))))
+                if matches!(error.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
+            {
+                self.verify_authority(own, name).map(|()| ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.authorities.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.authorities.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.authorities.supported_verify_schemes()
+    }
+}
