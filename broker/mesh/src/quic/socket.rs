@@ -12,7 +12,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
     time::{Duration, Instant},
@@ -50,6 +50,9 @@ const SEND_ATTEMPTS: usize = 3;
 /// Pause when the send buffer is full. After the first error, tokio would report the socket as writable for ever.
 const FULL_PAUSE: Duration = Duration::from_millis(1);
 
+/// QUIC's 1200 bytes (RFC 9000, section 14) and the headers of UDP and IPv4. Every network with IPv6 carries enough.
+const MTU_MIN: u32 = 1228;
+
 /// A node's socket for all its links.
 #[derive(Debug)]
 pub(super) struct PeerSocket {
@@ -57,6 +60,8 @@ pub(super) struct PeerSocket {
     state: UdpSocketState,
     /// The last datagram did not fit into the send buffer.
     is_full: AtomicBool,
+    /// The last MTU that the log has called too small, or 0.
+    reported_mtu: AtomicU32,
     /// When each address last rejected a datagram, the latest one first.
     rejections: Mutex<VecDeque<(SocketAddr, Instant)>>,
 }
@@ -78,6 +83,7 @@ impl PeerSocket {
             #[allow(deprecated, reason = "sound for an owned socket; its successor needs unsafe code")]
             socket: AsyncFd::with_interest(socket, Interest::READABLE)?,
             is_full: AtomicBool::new(false),
+            reported_mtu: AtomicU32::new(0),
             rejections: Mutex::default(),
         })
     }
@@ -100,6 +106,17 @@ impl PeerSocket {
         lock(&self.rejections).iter().find_map(|(by, at)| (*by == addr).then_some(*at))
     }
 
+    /// Logs an MTU with which no link can work. Larger ones only answer the probes of QUIC.
+    fn report_mtu(&self, mtu: u32, peer: Option<SocketAddr>) {
+        if (1..MTU_MIN).contains(&mtu) && self.reported_mtu.swap(mtu, Relaxed) != mtu {
+            tracing::error!(
+                peer = peer.map(|addr| tracing::field::display(addr.ip())),
+                "the network to a peer has an MTU of {mtu} bytes, and links need {MTU_MIN}; \
+                 raise the MTU of the interface or tunnel, or use another network for --peers"
+            );
+        }
+    }
+
     /// Empties the queue of errors, which shares its memory with received datagrams.
     fn read_errors(&self) {
         let mut control = vec![0; CONTROL_BYTES];
@@ -108,11 +125,17 @@ impl PeerSocket {
             let Ok(error) = recvmsg::<SockaddrStorage>(socket, &mut [], Some(&mut control), flags) else {
                 return;
             };
-            let is_rejection = error.cmsgs().into_iter().flatten().any(|message| match message {
-                Ipv4RecvErr(error, _) | Ipv6RecvErr(error, _) => error.ee_errno == Errno::ECONNREFUSED as u32,
-                _ => false,
+            let cause = error.cmsgs().into_iter().flatten().find_map(|message| match message {
+                Ipv4RecvErr(cause, _) | Ipv6RecvErr(cause, _) => Some(cause),
+                _ => None,
             });
-            if is_rejection && let Some(addr) = error.address.as_ref().and_then(destination) {
+            let Some(cause) = cause else { continue };
+            let addr = error.address.as_ref().and_then(destination);
+            if cause.ee_errno == Errno::EMSGSIZE as u32 {
+                self.report_mtu(cause.ee_info, addr);
+            } else if cause.ee_errno == Errno::ECONNREFUSED as u32
+                && let Some(addr) = addr
+            {
                 let mut rejections = lock(&self.rejections);
                 rejections.retain(|(by, _)| *by != addr);
                 rejections.push_front((addr, Instant::now()));
