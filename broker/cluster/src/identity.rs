@@ -5,6 +5,7 @@ use carillon_raft::store::{Disk, DiskError};
 use serde::{Deserialize, Serialize};
 
 const IDENTITY_KEY: &[u8] = b"identity";
+const NAME_KEY: &[u8] = b"name";
 const ENDPOINT_KEY: &[u8] = b"endpoint";
 
 /// A node's identity in its cluster. It is not the pod's ordinal: a node that returned with the same id and
@@ -27,6 +28,18 @@ impl Identity {
     pub async fn store(&self, disk: &Disk) -> Result<(), DiskError> {
         put(disk, IDENTITY_KEY, self).await
     }
+}
+
+/// The name with which the node of a data folder has joined its cluster; `None` if it has not joined. Older versions stored no
+/// name: their folders give `older_default`.
+pub fn joined_name(disk: &Disk, older_default: &str) -> Result<Option<String>, DiskError> {
+    let name = disk.found(NAME_KEY)?.unwrap_or_else(|| older_default.to_owned());
+    Ok(Identity::load(disk)?.map(|_| name))
+}
+
+/// Stores the name, before the node joins with it.
+pub(crate) async fn store_name(disk: &Disk, name: &str) -> Result<(), DiskError> {
+    put(disk, NAME_KEY, &name).await
 }
 
 /// Loads the endpoint's keys from a data folder, or creates them.

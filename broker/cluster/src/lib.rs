@@ -5,6 +5,7 @@
 mod core;
 mod discovery;
 mod identity;
+mod own_addr;
 mod shell;
 mod status;
 
@@ -13,7 +14,8 @@ pub use self::{
         Condition, Core, CoreSettings, Ended, Facts, Input, LeaseTimes, LogChange, LogPositions, Output,
         PendingQuestion, PendingWrite, is_removed,
     },
-    identity::{Identity, endpoint_keys},
+    identity::{Identity, endpoint_keys, joined_name},
+    own_addr::own_addr,
     shell::{
         ClientPort, ClusterNode, ClusterSettings, Counters, Delays, LocalNode, StartError, Subscriptions,
         UsersError, number_of,

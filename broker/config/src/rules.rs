@@ -26,6 +26,18 @@ fn is_service(peer: &str) -> bool {
     peer.starts_with('_')
 }
 
+fn is_name(peer: &str) -> bool {
+    peer.parse::<SocketAddr>().is_err()
+}
+
+fn needs_expect(name: &str) -> String {
+    format!(
+        "--peers '{}' is a name and may stand for several nodes: set --expect to the \
+         number of nodes that form the cluster (--expect 3, the same on each)",
+        told_again(name)
+    )
+}
+
 fn wrong<T>(settings: &'static [&'static str], text: String) -> Result<T, SettingsError> {
     Err(SettingsError { text, settings })
 }
@@ -36,7 +48,13 @@ impl Settings {
         (self.lease_ms / 17).clamp(20, 150)
     }
 
-    /// The address for other nodes.
+    /// `--peer-addr`, if it stands for all addresses and the route to a peer must select the one for other nodes.
+    pub fn advertises_by_route(&self) -> Option<SocketAddr> {
+        let is_open = self.advertise_addr.is_none() && !self.peers.is_empty();
+        self.peer_addr.filter(|addr| is_open && addr.ip().is_unspecified() && addr.port() != 0)
+    }
+
+    /// The address for other nodes, if the settings contain it.
     pub fn advertise(&self) -> Result<String, SettingsError> {
         if let Some(addr) = &self.advertise_addr {
             return Ok(addr.clone());
@@ -63,16 +81,13 @@ impl Settings {
             return Ok(expect);
         }
         let advertise = self.advertise()?;
-        let is_name = |peer: &String| peer.parse::<SocketAddr>().is_err();
         let is_listed = is_name(&advertise)
             && self.peers.contains(&advertise)
             && !self.peers.iter().any(|peer| is_service(peer));
         if let Some(name) = self.peers.iter().find(|peer| !is_listed && is_name(peer)) {
             let text = format!(
-                "--peers '{}' is a name and may stand for several nodes: set --expect to the \
-                 number of nodes that form the cluster (--expect 3, the same on each), or list \
-                 every node in --peers, with this node's own --advertise-addr '{}' among them",
-                told_again(name),
+                "{}, or list every node in --peers, with this node's own --advertise-addr '{}' among them",
+                needs_expect(name),
                 told_again(&advertise)
             );
             return wrong(&["peers", "expect"], text);
@@ -107,7 +122,13 @@ impl Settings {
             return wrong(&["peer-addr"], text.to_owned());
         }
         self.check_times()?;
-        self.advertise().and_then(|_| self.expected()).map(drop)
+        if self.advertises_by_route().is_none() {
+            return self.advertise().and_then(|_| self.expected()).map(drop);
+        }
+        let Some(name) = self.peers.iter().find(|peer| self.expect.is_none() && is_name(peer)) else {
+            return Ok(());
+        };
+        wrong(&["peers", "expect"], needs_expect(name))
     }
 
     fn check_certificates(&self) -> Result<(), SettingsError> {
@@ -252,6 +273,10 @@ mod tests {
     fn advertised_addresses_must_be_reachable() {
         let any = |settings: &mut Settings| settings.peer_addr = Some(([0, 0, 0, 0], 7379).into());
         assert!(check(any).unwrap_err().contains("--advertise-addr"));
+        let replica = Settings::default().peer_addr(([0, 0, 0, 0], 7379)).cluster_secret_file("secret");
+        let replica = replica.peers(["nodes:7379"]);
+        assert!(replica.check().unwrap_err().to_string().contains("--expect 3"));
+        assert_eq!(replica.expect(3).check(), Ok(()));
         assert_eq!(
             check(|settings| {
                 any(settings);

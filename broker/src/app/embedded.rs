@@ -120,7 +120,7 @@ impl Broker {
     ///
     /// Those of [`start`](Self::start), and its panics.
     pub async fn start_with(settings: Settings, log: Log) -> Result<Self, RunError> {
-        let prepared = Prepared::new(settings, log).await?;
+        let prepared = Prepared::new(settings, None, log).await?;
         let admin_api = Arc::clone(&prepared.admin_api);
         let (client_addrs, admin_addr) = (prepared.client_addrs.clone(), prepared.admin.addr);
         #[expect(clippy::disallowed_methods, reason = "`ended` returns its panic")]

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use carillon_cluster::{ClusterNode, ClusterSettings, Ended, LeaseTimes, endpoint_keys};
+use carillon_cluster::{ClusterNode, ClusterSettings, Ended, LeaseTimes, endpoint_keys, own_addr};
 use carillon_config::Settings;
 use carillon_mesh::{
     ExchangeSettings, Links, PlaneOutlet, RecentBounds,
@@ -91,6 +91,7 @@ impl MemberNode {
 
     /// Runs as the member that has this data folder.
     async fn run_once(&self, settings: &Settings, disk: &Disk, is_again: bool) -> Result<Ended, RunError> {
+        let of_cluster = cluster_settings(settings.clone()).await?;
         let keys = endpoint_keys(disk).await?;
         let links = Arc::new(Links::default());
         let endpoint = self.bind(settings, keys, is_again).await?;
@@ -99,7 +100,7 @@ impl MemberNode {
         let (of_plane, exchange) = (Arc::clone(&links), exchange_settings(settings));
         self.node.on_shard(0, move |shard| shard.start_plane(of_plane, exchange, receiver, outlet));
         let cluster = ClusterNode::new(
-            cluster_settings(settings)?,
+            of_cluster,
             rand::random(),
             endpoint,
             links,
@@ -277,7 +278,10 @@ pub(super) fn credentials(settings: &Settings) -> Result<Credentials, RunError> 
     }
 }
 
-fn cluster_settings(settings: &Settings) -> Result<ClusterSettings, RunError> {
+async fn cluster_settings(mut settings: Settings) -> Result<ClusterSettings, RunError> {
+    if let Some(listening) = settings.advertises_by_route() {
+        settings.advertise_addr = Some(own_addr(listening, &settings.peers).await.to_string());
+    }
     Ok(ClusterSettings {
         name: settings.name.clone(),
         machine: settings.machine.clone().unwrap_or_default(),

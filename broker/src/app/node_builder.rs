@@ -3,6 +3,7 @@
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
 use ahash::RandomState;
+use carillon_cluster::joined_name;
 use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
 use carillon_raft::store::{Disk, DiskError, KeyLog, replace_folder};
@@ -69,8 +70,13 @@ async fn credentials(settings: &Settings) -> Result<Credentials, RunError> {
 }
 
 impl Prepared {
-    /// Sets up a node. Checks all settings before it writes anything.
-    pub(crate) fn new(settings: Settings, log: Log) -> BoxFuture<'static, Result<Self, RunError>> {
+    /// Sets up a node. Checks all settings before it writes anything. A new member takes `default_name`, if there is one,
+    /// instead of the name in the settings.
+    pub(crate) fn new(
+        mut settings: Settings,
+        default_name: Option<String>,
+        log: Log,
+    ) -> BoxFuture<'static, Result<Self, RunError>> {
         Box::pin(async move {
             settings.check()?;
             let (default, tls) = (users::checked_default(&settings)?, ports::load_tls(&settings)?);
@@ -88,6 +94,11 @@ impl Prepared {
             let credentials = if is_member { Some(credentials(&settings).await?) } else { None };
             let disk = open_disk(&settings, is_member)?;
             let node_settings = node_settings(&settings, &client_addrs, log);
+            // After `node_settings`: a reload compares those with the sources, and would report a changed name.
+            if is_member && let Some(name) = default_name {
+                // A member with an unreadable identity joins as a new node.
+                settings.name = joined_name(&disk, &settings.name).ok().flatten().unwrap_or(name);
+            }
             let node = Node::new(node_settings, is_member, RandomState::new(), random_hex()?);
             let users = users::start(&settings, &node, &disk, default).await?;
             if let Some(tls) = tls {

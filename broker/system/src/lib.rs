@@ -4,6 +4,7 @@ pub mod bind;
 pub mod chores;
 pub mod clock;
 mod contents;
+pub mod host;
 pub mod lock;
 pub mod open_files;
 mod tasks;

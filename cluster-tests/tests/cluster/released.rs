@@ -126,3 +126,11 @@ fn the_first_key_waits_until_the_versions_of_all_nodes_are_known() {
     let answer = eventually(PATIENCE, || client.try_receive().ok());
     assert_eq!(answer, Some(Value::Simple("OK".into())));
 }
+
+#[test]
+fn an_older_member_does_not_take_the_name_of_its_host() {
+    let mut cluster = prepare(&SECOND);
+    cluster.nodes[0].remove_flag("--name");
+    cluster.nodes[0].start();
+    assert_eq!(cluster.wait("it answers", || cluster.status(0)).name, "carillon");
+}

@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{ClusterNode, Membership};
-use crate::{Condition, Core, CoreSettings, Ended, Identity};
+use crate::{Condition, Core, CoreSettings, Ended, Identity, identity::store_name};
 
 /// Timeout for the answer of another node's system. Later ones are useless: an election is about to begin.
 const PROBE_TIME_MAX: Duration = Duration::from_millis(100);
@@ -104,6 +104,7 @@ impl ClusterNode {
             let (identity, is_restart) = if let Some(identity) = Identity::load(disk)? {
                 (identity, true)
             } else {
+                store_name(disk, &self.settings.name).await?;
                 let identity = self.find_cluster().await;
                 identity.store(disk).await?;
                 (identity, false)

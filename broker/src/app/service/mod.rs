@@ -51,8 +51,9 @@ pub(crate) async fn serve(
 ) -> Result<(), RunError> {
     // Several nodes in one process are not a systemd service.
     let is_service = sources.is_some();
+    let default_name = sources.as_ref().and_then(|sources| default_name(sources, settings));
     let watched = sources.map(|sources| reload::Watched::begin(sources, settings));
-    let prepared = Prepared::new(settings.clone(), log).await?;
+    let prepared = Prepared::new(settings.clone(), default_name, log).await?;
     let tasks = &prepared.node.tasks;
     tasks.spawn("signals", stop_on_signal(Arc::clone(&prepared.node))?);
     if let Some(watched) = watched {
@@ -71,6 +72,13 @@ pub(crate) async fn serve(
     let client = clients.plain.first().copied().or(clients.tls);
     // In this order, the node logs its start first.
     tokio::join!(biased; prepared.run(), async { started(client, admin) }).0
+}
+
+/// The name of the host, if it is valid and nobody has named the node.
+fn default_name(sources: &Sources, settings: &Settings) -> Option<String> {
+    let loaded = sources.load().ok()?;
+    let is_named = loaded.is_given("name") || loaded.settings.name != settings.name;
+    carillon_system::host::name().filter(|name| !is_named && Settings::default().name(name).check().is_ok())
 }
 
 /// Notifies systemd of the node's state, if systemd has started it.
