@@ -63,6 +63,8 @@ announce_installations() {
 need_for_cluster() {
   need redis-server redis-server
   need faketime faketime
+  need ip iproute2
+  need openssl openssl
   need prometheus prometheus
   # Here, so that no test waits for a download.
   has_tool redis || true

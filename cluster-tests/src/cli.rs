@@ -5,7 +5,10 @@ use std::{
     process::{Child, ChildStderr, ChildStdout, Command, Stdio},
 };
 
-use crate::server::{carillon_binary, signal};
+use crate::{
+    not_checked,
+    server::{carillon_binary, signal},
+};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -38,7 +41,10 @@ pub fn run(args: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Ended {
 }
 
 fn command(args: &[&str]) -> Command {
-    let mut command = Command::new(carillon_binary());
+    with_pipes(Command::new(carillon_binary()), args)
+}
+
+fn with_pipes(mut command: Command, args: &[&str]) -> Command {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("CARILLON_") {
             command.env_remove(name);
@@ -51,7 +57,35 @@ fn command(args: &[&str]) -> Command {
 impl Running {
     /// Starts `carillon` with `args`.
     pub fn start(args: &[&str]) -> Self {
-        let mut process = command(args).spawn().expect("the binary can be run");
+        Self::start_with(args, &[])
+    }
+
+    /// The same with environment variables.
+    pub fn start_with(args: &[&str], variables: &[(&str, &str)]) -> Self {
+        Self::spawn(command(args).envs(variables.iter().copied()))
+    }
+
+    /// The same as the first process of a container with its own host name and network, after the shell command `setup` has run
+    /// there. Records a skip without root.
+    pub fn in_container(setup: &str, args: &[&str], variables: &[(&str, &str)]) -> Option<Self> {
+        let namespaces = ["--net", "--uts", "--pid", "--kill-child"];
+        if !Command::new("unshare")
+            .args(namespaces)
+            .args(["ip", "-V"])
+            .output()
+            .is_ok_and(|ended| ended.status.success())
+        {
+            not_checked("namespaces", "a node with its own network needs root and iproute2");
+            return None;
+        }
+        let mut unshare = Command::new("unshare");
+        let script = format!("ip link set lo up && {setup} && exec \"$0\" \"$@\"");
+        unshare.args(namespaces).args(["sh", "-c", &script]).arg(carillon_binary());
+        Some(Self::spawn(with_pipes(unshare, args).envs(variables.iter().copied())))
+    }
+
+    fn spawn(command: &mut Command) -> Self {
+        let mut process = command.spawn().expect("the binary can be run");
         let output = process.stdout.take().map(BufReader::new);
         let errors = BufReader::new(process.stderr.take().expect("is a pipe"));
         Self { process, output, errors }

@@ -44,6 +44,8 @@ fn main() -> ExitCode {
         Some(Command::Sub(settings)) => cli::run("sub", cli::subscribe(*settings)),
         Some(Command::Bridge(args)) => bridge(*args),
         Some(Command::Bench(settings)) => cli::run("bench", bench(*settings)),
+        Some(Command::RedisServer { args }) => redis_server(command_line.serve.sources, &args),
+        Some(Command::RedisCli(args)) => cli::run("redis-cli", cli::redis_cli(*args)),
         Some(Command::Completions { shell }) => print(&cli::completions(shell)),
         Some(Command::Man) => print(&cli::man()),
         Some(Command::SetAside { data_dir, force }) => cli::set_aside(&data_dir, force),
@@ -53,6 +55,12 @@ fn main() -> ExitCode {
 
 fn serve(sources: Sources) -> ExitCode {
     run(&sources.clone(), |settings, log, _| carillon_broker::serve_here(settings, Some(sources), log))
+}
+
+fn redis_server(sources: Sources, args: &[String]) -> ExitCode {
+    sources
+        .with_redis_server(args, |name| std::env::var(name).ok())
+        .map_or_else(|error| refuse(&error), serve)
 }
 
 fn serve_and_greet(sources: Sources) -> ExitCode {
@@ -109,8 +117,21 @@ fn sidecar(sources: &Sources) -> ExitCode {
 fn run(sources: &Sources, node: impl FnOnce(&Settings, Log, Greeting) -> Result<(), RunError>) -> ExitCode {
     run_with_log(sources, |configuration, log, greeting| {
         configuration.warnings().for_each(|warning| tracing::warn!("{warning}"));
+        warn_if_unreachable(&configuration.settings);
         node(&configuration.settings, log, greeting)
     })
+}
+
+/// The health check of a container passes on loopback. Only containers that share its network can connect there.
+fn warn_if_unreachable(settings: &Settings) {
+    let is_container = std::process::id() == 1;
+    let is_local = settings.client_addr.iter().chain(&settings.tls_addr).all(|addr| addr.ip().is_loopback());
+    if is_container && is_local {
+        tracing::warn!(
+            "the node listens only on loopback, which other containers and published ports do not reach; \
+             use --client-addr 0.0.0.0:6379, or --bind 0.0.0.0 with redis-server"
+        );
+    }
 }
 
 /// Starts the log, and runs `program` with the settings.

@@ -47,6 +47,14 @@ pub enum ConfigError {
         /// The valid values.
         allowed: String,
     },
+    /// A setting of Redis that a node cannot follow.
+    #[error("{place}: {what}")]
+    Redis {
+        /// The setting and its source, without the value, which may be secret.
+        place: String,
+        /// The reason, and what to use instead.
+        what: String,
+    },
     /// Contradictory settings.
     #[error("{error}{}", listed(origins))]
     Together {

@@ -14,6 +14,7 @@ mod log_filter;
 mod node_types;
 mod origin;
 mod print;
+mod redis;
 mod retired;
 mod row;
 mod rules;

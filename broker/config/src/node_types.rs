@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-use carillon_system::Contents;
-
-use super::{Kind, Row, Settings, TABLE, Value};
+use super::{Kind, Row, Settings, TABLE};
 
 const HEAD: &str = "\
 // Generated from the table in `broker/config/src/table.rs`.
@@ -14,7 +12,7 @@ export interface BrokerSettings {
 ";
 
 fn type_of(row: &Row) -> String {
-    let is_contents = row.set(&mut Settings::default(), Value::Hidden(Contents::new("")));
+    let is_contents = row.contents_variable().is_some();
     match row.kind {
         Kind::Bool => "boolean".to_owned(),
         Kind::Number { .. } => "number".to_owned(),

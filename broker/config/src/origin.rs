@@ -9,6 +9,8 @@ use super::Row;
 pub enum Origin {
     /// The default.
     Default,
+    /// Another source, by its name: a variable with the contents of a file, or a setting of Redis. The precedence varies.
+    Other(String),
     /// A configuration file.
     File {
         /// Its path, as given.
@@ -28,6 +30,7 @@ impl Origin {
         match self {
             Self::Default => "default".to_owned(),
             Self::File { path, line } => format!("{}:{line}", path.display()),
+            Self::Other(place) => place.clone(),
             Self::Variable => row.variable.to_owned(),
             Self::Flag => format!("--{}", row.name),
         }

@@ -21,6 +21,9 @@ setting. Flags take precedence over variables, variables over the file, and the 
 An unknown `CARILLON_` variable causes a warning with the nearest name. Names of times and
 sizes contain the unit (`ms`, `s`, `bytes`). [A sample file](../deploy/carillon.toml) contains all settings.
 
+A variable without `_FILE`, such as `CARILLON_PASSWORD`, holds the contents of the file instead of its path. The tables list these variables. A node never prints
+them, and reads them only at its start. If the file is set too, the node uses the file and logs a warning.
+
 `carillon check` takes the same settings as `carillon serve`. It prints the effective values and their sources, or the error. Invalid settings end both
 commands with exit code 64.
 
@@ -135,8 +138,10 @@ pub fn reference() -> String {
             let default = if default.is_empty() { "none".to_owned() } else { format!("`{default}`") };
             let why = row.why.map(|why| format!(" *Default: {why}.*")).unwrap_or_default();
             let allowed = row.kind.allowed();
+            let contents =
+                row.contents_variable().map(|name| format!(", contents: `{name}`")).unwrap_or_default();
             let cells = [
-                format!("`--{}` `{}`", row.name, row.variable),
+                format!("`--{}` `{}`{contents}", row.name, row.variable),
                 default,
                 allowed,
                 format!("{}{why}", row.help()),

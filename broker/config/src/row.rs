@@ -1,5 +1,7 @@
 //! A row of the table of settings, and the macro that creates the table and the struct.
 
+use carillon_system::Contents;
+
 use super::{Kind, Settings, Value};
 
 /// The heading of a setting in the help, the sample file and the reference.
@@ -93,6 +95,12 @@ impl Row {
     /// Whether a sidecar uses it.
     pub fn is_of_sidecar(&self) -> bool {
         self.used_by != UsedBy::Node
+    }
+
+    /// The variable that can hold the contents of its file: its own, without `_FILE`.
+    pub(super) fn contents_variable(&self) -> Option<&'static str> {
+        let variable = self.variable.strip_suffix("_FILE")?;
+        self.set(&mut Settings::default(), Value::Hidden(Contents::new(""))).then_some(variable)
     }
 
     /// Its description.

@@ -1,11 +1,15 @@
-//! The sources of settings, in ascending order of precedence: default, file, environment, flags.
+//! The sources of settings, in ascending order of precedence: default, variables of Redis's images, variables with the contents
+//! of files, file, environment, arguments of redis-server, flags.
 
 use std::{fmt, path::PathBuf};
+
+use carillon_system::Contents;
 
 use super::{
     ConfigError, Given, Origin, Row, Settings, TABLE, Value,
     error::told_again,
     file,
+    redis::RedisSettings,
     retired::{RETIRED, is_retired, row_or_retired},
     row::PREFIX,
 };
@@ -30,6 +34,9 @@ pub(super) struct Entry {
 #[derive(Clone, Default)]
 pub struct Sources {
     file: Option<PathBuf>,
+    redis: RedisSettings,
+    /// From variables such as `CARILLON_PASSWORD`. A file takes precedence, because clients use that variable, too.
+    contents: Vec<Entry>,
     variables: Vec<Entry>,
     flags: Vec<Entry>,
     unknown_variables: Vec<String>,
@@ -55,6 +62,9 @@ impl Sources {
                 self.file.get_or_insert(text.into());
             } else if let Some(row) = TABLE.iter().chain(RETIRED).find(|row| row.variable == name) {
                 self.variables.push(Entry { row, given: Given::Text(text), origin: Origin::Variable });
+            } else if let Some(row) = TABLE.iter().find(|row| row.contents_variable() == Some(&name)) {
+                let given = Given::Contents(Contents::given_by(&name, text));
+                self.contents.push(Entry { row, given, origin: Origin::Other(name) });
             } else if !is_service_link(&name, &text) {
                 self.unknown_variables.push(name);
             }
@@ -67,6 +77,18 @@ impl Sources {
     pub fn with_environment(self) -> Self {
         let text = |text: std::ffi::OsString| text.into_string().ok();
         self.with_variables(std::env::vars_os().filter_map(|(name, value)| Some((text(name)?, text(value)?))))
+    }
+
+    /// Adds the arguments of redis-server with the redis.conf that they name, and the variables of Redis's images, which
+    /// `variable` looks up. Like Redis, the node then listens on all addresses by default.
+    pub fn with_redis_server(
+        self,
+        args: &[String],
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, ConfigError> {
+        // A node with its own port for TLS keeps the other one on loopback.
+        let is_open = !self.load().is_ok_and(|own| own.is_given("tls-addr"));
+        Ok(Self { redis: RedisSettings::read(args, variable, is_open)?, ..self })
     }
 
     /// Adds a setting from a flag. Returns whether the setting exists.
@@ -88,7 +110,20 @@ impl Sources {
     /// Reads the file and determines the value of each setting. Reads no other file, and writes nothing.
     pub fn load(&self) -> Result<Configuration, ConfigError> {
         let file = self.file.as_deref().map(file::read).transpose()?.unwrap_or_default();
-        let loaded = Configuration::from_entries(file.iter().chain(&self.variables).chain(&self.flags))?;
+        let RedisSettings { defaults, arguments, warning } = &self.redis;
+        let layers = [defaults, &self.contents, &file, &self.variables, arguments, &self.flags];
+        let mut loaded = Configuration::from_entries(layers.into_iter().flatten())?;
+        let overridden = self.contents.iter().filter_map(|entry| {
+            let (row, _, origin) = loaded
+                .rows()
+                .find(|(row, _, origin)| row.name == entry.row.name && **origin != entry.origin)?;
+            Some(format!(
+                "{} has no effect here, because {} is set",
+                entry.origin.of(row),
+                place(row, origin)
+            ))
+        });
+        loaded.without_effect = overridden.chain(warning.clone()).collect();
         Ok(Configuration { unknown_variables: self.unknown_variables.clone(), ..loaded })
     }
 }
@@ -114,6 +149,8 @@ pub struct Configuration {
     retired: Vec<(&'static Row, Origin)>,
     /// Variables that look like settings, but are none.
     unknown_variables: Vec<String>,
+    /// Warnings about overridden secrets and ignored settings of Redis.
+    without_effect: Vec<String>,
 }
 
 impl Default for Configuration {
@@ -123,6 +160,7 @@ impl Default for Configuration {
             origins: vec![Origin::Default; TABLE.len()],
             retired: Vec::new(),
             unknown_variables: Vec::new(),
+            without_effect: Vec::new(),
         }
     }
 }
@@ -190,7 +228,11 @@ impl Configuration {
             format!("{} is no setting of a {program} and has no effect", place(row, origin))
         });
         let unknown = self.unknown_variables.iter().map(move |name| {
-            let advice = file::nearest(name).map(|row| format!("; did you mean {}?", row.variable));
+            let advice = file::nearest(name).map(|row| {
+                // A secret in the variable for a path would appear in an error.
+                let contents = row.contents_variable().filter(|_| !name.ends_with("FILE"));
+                format!("; did you mean {}?", contents.unwrap_or(row.variable))
+            });
             format!(
                 "{} is no setting of a {program} and has no effect{}",
                 told_again(name),
@@ -201,7 +243,7 @@ impl Configuration {
             let place = place(row, origin);
             format!("{place} no longer has an effect: {}; remove it", row.why.unwrap_or_default())
         });
-        retired.chain(unused).chain(unknown)
+        retired.chain(unused).chain(unknown).chain(self.without_effect.clone())
     }
 
     /// The source of a setting, for an error that names flags.
@@ -304,7 +346,7 @@ mod tests {
     #[test]
     fn misspelled_variables_are_reported_and_service_links_are_not() {
         let variables = [
-            ("CARILLON_PASSWORD", "secret"),
+            ("CARILLON_PASWORD", "secret"),
             ("CARILLON_SHARD", "2"),
             ("CARILLON_PORT", "tcp://10.0.0.1:6379"),
             ("CARILLON_PORT_6379_TCP_ADDR", "10.0.0.1"),
@@ -317,8 +359,17 @@ mod tests {
         };
         assert_eq!(
             warnings,
-            [told("CARILLON_PASSWORD", "CARILLON_PASSWORD_FILE"), told("CARILLON_SHARD", "CARILLON_SHARDS")]
+            [told("CARILLON_PASWORD", "CARILLON_PASSWORD"), told("CARILLON_SHARD", "CARILLON_SHARDS")]
         );
+    }
+
+    #[test]
+    fn a_file_overrides_the_variable_with_its_contents() {
+        let loaded =
+            sources("password-file = 'p'", &[("CARILLON_PASSWORD", "secret")], &[]).expect("is right");
+        assert_eq!(loaded.settings.password_file, Some("p".into()));
+        let warning: String = loaded.warnings().collect();
+        assert!(warning.starts_with("CARILLON_PASSWORD has no effect here"), "{warning}");
     }
 
     #[test]

@@ -264,7 +264,8 @@ settings! {
         why: Some("each receives a copy of every command"),
         is_live: true,
     }
-    /// Name of the node, unique in its cluster.
+    /// Name of the node, unique in its cluster. Without it, `carillon serve` joins a cluster under the name of its host, and keeps
+    /// that name in its data folder.
     name: String = "carillon".to_owned(), {
         group: Group::Node,
         kind: Kind::Text(NAME),
@@ -306,7 +307,8 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Addr,
     }
-    /// Host and port at which other nodes reach this one. The default is `--peer-addr`.
+    /// Host and port at which other nodes reach this one. The default is `--peer-addr`. If that has the IP address 0.0.0.0 or `::`,
+    /// the node uses its own address on the route to `--peers`.
     advertise_addr: Option<String> = None, {
         group: Group::Cluster,
         kind: Kind::Text(HOST_PORT),

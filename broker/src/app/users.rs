@@ -53,7 +53,8 @@ pub enum AccessError {
     /// Strangers would have all rights.
     #[error(
         "{0} listens beyond loopback without a client password; \
-         set --password-file, --acl-file or --allow-anonymous"
+         set --password-file, --acl-file or --allow-anonymous; in a container, add CARILLON_PASSWORD=... \
+         to its environment, or CARILLON_ALLOW_ANONYMOUS=true if you trust its network"
     )]
     Open(SocketAddr),
 }

@@ -72,7 +72,7 @@ export interface BrokerSettings {
   transactionBytesMax?: number | string;
   /** Maximum number of clients in MONITOR mode. Default: `10`. */
   monitorsMax?: number;
-  /** Name of the node, unique in its cluster. Default: `carillon`. */
+  /** Name of the node, unique in its cluster. Without it, `carillon serve` joins a cluster under the name of its host, and keeps that name in its data folder. Default: `carillon`. */
   name?: string;
   /** Data folder. The node creates it if it is missing. Default: `carillon-data`. */
   dataDir?: string;
@@ -86,7 +86,7 @@ export interface BrokerSettings {
   recentMs?: number;
   /** UDP address for other nodes. Without it the node runs alone. */
   peerAddr?: string;
-  /** Host and port at which other nodes reach this one. The default is `peerAddr`. */
+  /** Host and port at which other nodes reach this one. The default is `peerAddr`. If that has the IP address 0.0.0.0 or `::`, the node uses its own address on the route to `peers`. */
   advertiseAddr?: string;
   /** Addresses of the other nodes: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name can stand for several nodes. */
   peers?: string | readonly string[];

@@ -3,7 +3,7 @@
 /// Splits a line into words like Redis's `sdssplitargs`: double quotes with `\n \r \t \b \a \xHH` escapes,
 /// single quotes with `\'`, white space between words. Returns `None` if a quote is not closed, or if no
 /// white space follows a closing quote.
-pub(super) fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;
     loop {

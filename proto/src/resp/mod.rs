@@ -11,6 +11,7 @@ mod value;
 
 pub use encode::{Encoder, Protocol};
 pub use frame::{Fields, FrameScanner};
+pub use inline::split_words;
 pub use request::{OwnedRequest, ProtocolError, Request, RequestDecoder};
 pub use value::{Value, ValueDecoder, ValueError};
 

@@ -7,7 +7,8 @@ use clap::{Parser, Subcommand};
 
 use super::{
     AdminSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings, LogLevelSettings,
-    PublishSettings, SettingFlags, SidecarFlags, SubscribeSettings, SubscribersSettings, overview,
+    PublishSettings, RedisCliArgs, SettingFlags, SidecarFlags, SubscribeSettings, SubscribersSettings,
+    overview,
 };
 use crate::demo::DemoSettings;
 
@@ -65,6 +66,14 @@ pub enum Command {
     Bridge(Box<BridgeArgs>),
     /// Measure servers under load.
     Bench(Box<BenchSettings>),
+    /// Run a node with the arguments of redis-server and the variables of its images.
+    RedisServer {
+        /// A redis.conf, then directives such as `--requirepass PASSWORD`.
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        args: Vec<String>,
+    },
+    /// Send one command like redis-cli, for health checks.
+    RedisCli(Box<RedisCliArgs>),
     /// Print a completion script for a shell.
     Completions {
         /// The shell.

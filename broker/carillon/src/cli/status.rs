@@ -16,7 +16,7 @@ pub struct AdminSettings {
     /// Admin address of the node.
     #[arg(long, env = "CARILLON_ADMIN_ADDR", default_value = "127.0.0.1:9379")]
     pub admin_addr: SocketAddr,
-    /// File with the node's admin token, if it requires one.
+    /// File with the node's admin token, if it requires one. The variable `CARILLON_ADMIN_TOKEN` can hold the token instead.
     #[arg(long, env = "CARILLON_ADMIN_TOKEN_FILE")]
     pub admin_token_file: Option<PathBuf>,
     /// Print the node's JSON.
@@ -95,6 +95,7 @@ pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> R
     });
     let bearer = token
         .transpose()?
+        .or_else(|| Some(std::env::var("CARILLON_ADMIN_TOKEN").ok()?.trim_ascii().into()))
         .map(|token| format!("Bearer {}", String::from_utf8_lossy(&token)))
         .unwrap_or_default();
     let response = match body {

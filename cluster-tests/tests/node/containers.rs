@@ -1,0 +1,118 @@
+//! A node in a container: Redis's command lines, secrets in variables, and no settings of its own for a replica. The image itself is
+//! tested in `compose/`.
+
+use std::{path::Path, process::Command};
+
+use carillon_cluster_tests::{
+    Cluster, ClusterSettings, PATIENCE, Running, Server, Wire, eventually, free_addr, run,
+};
+use carillon_proto::resp::Value;
+
+const SECRET: &str = "hush-8c1f5e07b9d24a36f0e7c5b1";
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+#[test]
+fn health_checks_get_the_output_and_code_of_redis_cli() {
+    let (folder, addr) = (tempfile::tempdir().expect("a folder"), free_addr());
+    let line = format!(
+        "redis-server --bind 127.0.0.1 --port {} --save 60 1 --dir {}",
+        addr.port(),
+        folder.path().display()
+    );
+    let mut node = Running::start_with(
+        &words(&line),
+        &[("REDIS_PASSWORD", "hush"), ("CARILLON_ADMIN_ADDR", "127.0.0.1:0")],
+    );
+    let log = node.errors_until(&["ready for clients"]);
+    assert!(log.contains("no effect: save") && !log.contains("hush"), "{log}");
+    let redis = Server::redis_with(&["--requirepass", "hush"]);
+    for check in [
+        "ping",
+        "-e ping",
+        "-a wrong ping",
+        "-h localhost -a hush --raw --no-auth-warning ping",
+        "--user default --pass hush --raw incr ping",
+        "-a hush incrby ping -3",
+        "-a hush mget ping missing",
+        "-a hush -n 1 get ping",
+        "-a hush get",
+        &format!("-p {} ping", free_addr().port()),
+    ] {
+        let real =
+            Command::new("redis-cli").args(words(&format!("-p {} {check}", redis.addr.port()))).output();
+        let real = real.expect("redis-cli is installed");
+        let own = run(&words(&format!("redis-cli -p {} {check}", addr.port())), &[], b"");
+        assert_eq!(
+            (own.code, &*own.output),
+            (real.status.code(), &*String::from_utf8_lossy(&real.stdout)),
+            "{check}: {own:?}"
+        );
+    }
+}
+
+#[test]
+fn secrets_from_variables_are_used_and_never_shown() {
+    let variables =
+        ["CARILLON_CLUSTER_SECRET", "CARILLON_PASSWORD", "CARILLON_ADMIN_TOKEN"].map(|name| (name, SECRET));
+    let mut cluster = Cluster::prepare(ClusterSettings::of(1));
+    let node = &mut cluster.nodes[0];
+    node.remove_flag("--cluster-secret-file");
+    node.set_environment(variables.map(|(name, value)| (name, value.into())));
+    node.start();
+    let (addr, admin) = (node.client, node.admin.to_string());
+    let mut client = cluster.wait("it serves", || Wire::try_connect(addr).ok());
+    assert!(client.say("ping").contains("NOAUTH"));
+    assert_eq!(client.ask(&["auth", SECRET]), Value::Simple("OK".into()));
+    let status = |variables| run(&["status", "--admin-addr", &admin], variables, b"").code;
+    assert_eq!((status(&[]), status(&variables)), (Some(1), Some(0)));
+
+    let checked = run(&["check"], &variables, b"").output;
+    assert!(checked.contains("(given by CARILLON_PASSWORD)"), "{checked}");
+    let weak = run(&["check", "--peer-addr", &admin], &[("CARILLON_CLUSTER_SECRET", "hush")], b"").errors;
+    assert!(weak.contains("CARILLON_CLUSTER_SECRET"), "{weak}");
+    let help = run(&["serve", "--help"], &variables, b"").output;
+    for text in [checked, weak, help, client.say("config get *"), cluster.nodes[0].log()] {
+        assert!(!text.contains("hush"), "{text}");
+    }
+}
+
+fn in_container(setup: &str, line: &str, folder: &Path) -> Option<Running> {
+    let variables =
+        [("CARILLON_DATA_DIR", folder.to_str().expect("UTF-8")), ("CARILLON_CLUSTER_SECRET", SECRET)];
+    Running::in_container(setup, &words(line), &variables)
+}
+
+#[test]
+fn a_replica_finds_its_address_and_keeps_its_first_name() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (host, ip) in [("first-host", "192.0.2.1"), ("second-host", "192.0.2.2")] {
+        let setup = format!("hostname {host} && ip address add {ip} dev lo");
+        let line = format!("serve --peer-addr 0.0.0.0:7379 --peers {ip}:7379");
+        let Some(mut node) = in_container(&setup, &line, folder.path()) else { return };
+        let log = node.errors_until(&["member of a cluster"]);
+        assert!(log.contains("first-host") && log.contains(&format!("addr={ip}:7379")), "{log}");
+        drop(node);
+        eventually(PATIENCE, || carillon_raft::store::Disk::open(folder.path()).ok()).expect("the node ends");
+    }
+}
+
+#[test]
+fn an_unreachable_container_says_why() {
+    for (setup, line, cause) in [
+        ("true", "redis-server", "CARILLON_ALLOW_ANONYMOUS=true"),
+        ("true", "serve", "use --client-addr 0.0.0.0:6379"),
+        ("true", "serve --peer-addr 0.0.0.0:7379 --peers 192.0.2.1:7379", "waiting for a route"),
+        (
+            "ip link set lo mtu 1227",
+            "serve --peer-addr 127.0.0.1:7379 --peers 127.0.0.2:7379",
+            "an MTU of 1227 bytes, and links need 1228",
+        ),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let Some(mut node) = in_container(setup, line, folder.path()) else { return };
+        node.errors_until(&[cause]);
+    }
+}
