@@ -3,7 +3,7 @@
 #
 #   docker build --file deploy/Dockerfile --tag carillon .
 #
-# It contains only the binary and the four libraries of glibc and gcc that it needs: no shell, no package manager.
+# It contains the binary, public authorities, and sh, cat, grep and stat with their libraries. It has no package manager.
 # A static binary with musl would deliver more slowly, because of musl's allocator.
 
 FROM docker.io/library/rust:1.90-bookworm AS build
@@ -17,12 +17,12 @@ COPY --from=build /image/ /
 # Use the number, not the name: Kubernetes needs it to check runAsNonRoot.
 USER 65532:65532
 WORKDIR /
-ENV CARILLON_DATA_DIR=/var/lib/carillon/data
-VOLUME /var/lib/carillon
+# Mount a volume at /var/lib/carillon. The image declares none, because some platforms reject that.
+ENV CARILLON_DATA_DIR=/var/lib/carillon/data PATH=/usr/local/bin:/bin
 # Clients, admin port, other nodes.
 EXPOSE 6379/tcp 9379/tcp 7379/udp
 # For Docker; Kubernetes has its own probes. Fails if the node does not answer, but not if it is out of the view.
 HEALTHCHECK --interval=10s --timeout=6s --start-period=30s --retries=6 \
     CMD ["/usr/local/bin/carillon", "status", "--json"]
-ENTRYPOINT ["/usr/local/bin/carillon"]
-CMD ["serve"]
+ENTRYPOINT ["/usr/local/bin/docker-entrypoint.sh"]
+CMD ["redis-server"]

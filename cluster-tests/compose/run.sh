@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs deploy/compose.yaml with podman-compose in separate network, mount and process namespaces, as root: three nodes form a
-# cluster, users chat, each node is killed and returns, and the chat keeps its connections to the sidecars.
+# cluster, users chat, each node is killed and returns, and the chat keeps its connections to the sidecars. Before that, it runs
+# the checks of containers.sh.
 #
 #   CARILLON_BIN=PATH ./run.sh
 #
@@ -13,6 +14,8 @@ repository=$(realpath ../..)
 . ../namespaces.sh
 # shellcheck source=cluster-tests/images.sh
 . ../images.sh
+# shellcheck source=cluster-tests/compose/containers.sh
+. ./containers.sh
 
 if [[ ${1:-} != inside ]]; then
   # shellcheck source=cluster-tests/need.sh
@@ -40,15 +43,15 @@ fi
 fail() {
   printf '%s\n' "$1" >&2
   podman ps --all >&2 || true
-  for name in node-{a,b,c} {sidecar,chat}-{a,b}; do podman logs --tail 20 "carillon_${name}_1" >&2 || true; done
+  for name in $(podman ps --all --quiet); do podman logs --names --tail 20 "$name" >&2 || true; done
   exit 1
 }
 
 # Waits until a command succeeds.
 until_so() {
-  local what=$1 tries
+  local what=$1 end=$((SECONDS + 30))
   shift
-  for ((tries = 0; tries < 300; tries++)); do
+  while ((SECONDS < end)); do
     "$@" && return
     sleep 0.1
   done
@@ -85,6 +88,9 @@ CONF
 deploy=$repository/deploy
 STORAGE_DRIVER=overlay "$deploy/image/build-without-docker.sh" "$CARILLON_BIN" localhost/carillon > "$WORK/build.log" 2>&1 || { cat "$WORK/build.log"; exit 1; }
 build_chat_image "$WORK/chat" localhost/carillon-chat
+
+check_redis_services
+check_documented_services
 
 # --- the project, unchanged, with its own secret ---
 mkdir "$WORK/deploy"
