@@ -7,7 +7,11 @@ use std::{
 
 use carillon_system::lock::lock;
 
-use crate::command::dispatch::{Call, Received};
+use crate::{
+    command::dispatch::{Call, Received},
+    connection::Connection,
+    observe::shown::Shown,
+};
 
 /// Limit for separately counted names, because clients choose them. All others are counted together.
 const NAMES_MAX: usize = 64;
@@ -27,13 +31,31 @@ const EXPECTED: [&str; 2] = ["client|maint_notifications", "sentinel"];
 
 /// Unsupported commands, by name.
 #[derive(Debug, Default)]
-pub struct UnknownCommands(Mutex<BTreeMap<String, Sent>>);
+pub struct UnknownCommands {
+    sent: Mutex<BTreeMap<String, Sent>>,
+    /// The clients that have subscribed to keyspace events. They are not counted: behind a sidecar, a Redis can send them the events.
+    wait_for_events: Mutex<LoggedClients>,
+}
 
 #[derive(Debug, Default)]
 struct Sent {
     count: u64,
-    /// The clients that sent it, by address and name.
-    clients: Vec<String>,
+    clients: LoggedClients,
+}
+
+/// Clients by address and name.
+#[derive(Debug, Default)]
+struct LoggedClients(Vec<String>);
+
+impl LoggedClients {
+    /// Adds a client. Returns whether to log it.
+    fn is_new(&mut self, client: &str) -> bool {
+        let is_new = self.0.len() < CLIENTS_MAX && !self.0.iter().any(|known| known == client);
+        if is_new {
+            self.0.push(client.to_owned());
+        }
+        is_new
+    }
 }
 
 impl UnknownCommands {
@@ -43,23 +65,19 @@ impl UnknownCommands {
             return None;
         }
         let name: String = name.escape_default().take(NAME_LEN_MAX).collect();
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.sent);
         let name = if all.len() < NAMES_MAX || all.contains_key(&name) { name } else { OTHERS.to_owned() };
         let sent = match all.entry(name.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(Sent::default()),
         };
         sent.count += 1;
-        let is_new = sent.clients.len() < CLIENTS_MAX && !sent.clients.iter().any(|known| known == client);
-        if is_new {
-            sent.clients.push(client.to_owned());
-        }
-        is_new.then_some(name)
+        sent.clients.is_new(client).then_some(name)
     }
 
     /// The counters, by name.
     pub fn counts(&self) -> Vec<(String, u64)> {
-        lock(&self.0).iter().map(|(name, sent)| (name.clone(), sent.count)).collect()
+        lock(&self.sent).iter().map(|(name, sent)| (name.clone(), sent.count)).collect()
     }
 }
 
@@ -70,13 +88,11 @@ pub(crate) fn note_asked_for(call: &Received<'_>) {
     note(call, &if is_container { format!("{}|{}", text(0), text(1)) } else { text(0) });
 }
 
-/// Counts an unsupported command, and logs the first one of each client. Clients are identified by host and
-/// name.
+/// Counts an unsupported command, and logs the first one of each client.
 pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
     let (connection, session) = (call.connection, call.connection.session.borrow());
-    let host = connection.peer.rsplit_once(':').map_or(&*connection.peer, |(host, _)| host);
     let name = String::from_utf8_lossy(&session.name);
-    if let Some(command) = call.shard.node.unknown.add(command, &format!("{host} {name}")) {
+    if let Some(command) = call.shard.node.unknown.add(command, &identity(connection)) {
         let (client, addr, library) =
             (connection.id, &connection.peer, String::from_utf8_lossy(&session.lib_name));
         tracing::warn!(
@@ -84,6 +100,28 @@ pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
             "a client sent a command that a pub/sub broker does not support; see docs/MIGRATION.md"
         );
     }
+}
+
+/// Logs the first subscription of each client to [keyspace events](https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/).
+/// Redis accepts it while they are off, so it gets no error.
+pub(crate) fn note_subscription(call: &Call<'_>, channel: &[u8]) {
+    let Some(rest) = channel.strip_prefix(b"__key") else { return };
+    let is_about_events = ["space", "event", "*", "?"].iter().any(|start| rest.starts_with(start.as_bytes()));
+    if is_about_events && lock(&call.shard.node.unknown.wait_for_events).is_new(&identity(call.connection)) {
+        tracing::warn!(
+            client = call.connection.id,
+            addr = call.connection.peer,
+            name = %Shown(&call.connection.session.borrow().name),
+            channel = %Shown(channel),
+            "a client subscribed to keyspace events, which Carillon does not send; it needs a Redis for them, see docs/MIGRATION.md"
+        );
+    }
+}
+
+/// The host and the name of a client, which stay when it reconnects.
+fn identity(connection: &Connection) -> String {
+    let host = connection.peer.rsplit_once(':').map_or(&*connection.peer, |(host, _)| host);
+    format!("{host} {}", String::from_utf8_lossy(&connection.session.borrow().name))
 }
 
 #[cfg(test)]

@@ -8,7 +8,10 @@ use carillon_proto::resp::Encoder;
 
 use crate::{
     Shard,
-    command::dispatch::{Call, Flow},
+    command::{
+        dispatch::{Call, Flow},
+        unknown,
+    },
     connection::Connection,
     resume::relay,
     subscriptions::change,
@@ -30,6 +33,7 @@ fn subscribe_now(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     };
     let seat = call.connection.seat;
     for name in call.request.args(1) {
+        unknown::note_subscription(call, name);
         change::subscribe(call.shard, seat, kind, name);
         confirm(call.shard, call.connection, kind, verb, Some(name));
     }
