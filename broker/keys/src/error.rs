@@ -89,6 +89,9 @@ pub enum KeyError {
     /// XSETID with a deleted id above the last one.
     #[error("ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id")]
     SmallerThanDeleted,
+    /// XSETID with an id below an entry that was deleted.
+    #[error("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")]
+    SmallerThanLastDeleted,
     /// XSETID with a negative number of entries.
     #[error("ERR entries_added must be positive")]
     NegativeAdded,

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use carillon_hub::digest;
 use carillon_script::Publish;
 
-use crate::{Rules, StreamId, orders::Orders, stream::Stream, tree::Tree};
+use crate::{
+    Rules, StreamId, compiled::CompiledScripts, creations::Creations, deadlines::Deadlines, orders::Orders,
+    stream::Stream, tree::Tree,
+};
 
 /// Limits for the memory of keys.
 #[derive(Clone, Copy, Debug)]
@@ -81,7 +84,7 @@ pub(crate) struct Item {
     pub(crate) database: u8,
     pub(crate) key: Arc<[u8]>,
     /// The [`place`] of both.
-    place: u64,
+    pub(crate) place: u64,
     pub(crate) value: Value,
     /// When it expires, in milliseconds since 1970.
     pub(crate) deadline: Option<u64>,
@@ -129,15 +132,15 @@ impl Item {
 /// meanwhile. It is more than all keys have.
 pub(crate) const READ_BYTES_MAX: usize = 48 * 1024 * 1024;
 
-/// Number of groups of keys for which the last creation is known. It can abort a transaction that watches a missing key of the same group; its
-/// client then repeats it.
+/// Number of groups of keys for which the last creation is known. WATCH of a missing key depends on its group only if
+/// [`Creations`] does not reach back far enough.
 const GROUPS: usize = 256;
 
 /// Expired keys that are removed before a request.
 const EXPIRED_AT_ONCE: usize = 1000;
 
 /// The order of SCAN: by the digests of the names.
-fn place(database: u8, key: &[u8]) -> u64 {
+pub(crate) fn place(database: u8, key: &[u8]) -> u64 {
     digest(key) ^ (u64::from(database) << 56)
 }
 
@@ -150,6 +153,7 @@ pub(crate) struct Sizes {
     entries: usize,
     /// The number of keys in each database that has some, and of those with a deadline.
     databases: BTreeMap<u8, (usize, usize)>,
+    deadlines: Deadlines,
 }
 
 impl Sizes {
@@ -179,11 +183,15 @@ pub struct Keyspace {
     pub(crate) sizes: Sizes,
     /// The rules of the present request.
     pub(crate) rules: Rules,
-    /// Number of changes so far. All nodes count the same.
+    /// Grows with each change. All nodes count the same.
     pub(crate) revision: u64,
     /// The revisions at which keys were last created, by a part of their digest. Otherwise WATCH would not notice a key that was created and
     /// removed.
     pub(crate) created: Vec<u64>,
+    /// The same for single keys, from the third rules on.
+    pub(crate) creations: Creations,
+    /// Copies have none.
+    pub(crate) scripts: CompiledScripts,
     /// The time of the present request, in milliseconds since 1970. It goes back if a wrong clock was corrected, so that keys expire in
     /// time from then on.
     now_ms: u64,
@@ -209,6 +217,8 @@ impl Clone for Keyspace {
             orders: None,
             sizes: self.sizes.clone(),
             created: self.created.clone(),
+            creations: self.creations.clone(),
+            scripts: CompiledScripts::default(),
             published: Vec::new(),
             ..*self
         }
@@ -225,6 +235,8 @@ impl Keyspace {
             rules: Rules::NEWEST,
             revision: 0,
             created: vec![0; GROUPS],
+            creations: Creations::default(),
+            scripts: CompiledScripts::default(),
             now_ms: 0,
             unused_id: StreamId::MIN,
             database: 0,
@@ -315,9 +327,13 @@ impl Keyspace {
         }
     }
 
-    /// The number of keys in each database, and of those with a deadline.
-    pub fn databases(&self) -> BTreeMap<u8, (usize, usize)> {
-        self.sizes.databases.clone()
+    /// The number of keys in each database that has some at this time, and of those with a deadline.
+    pub fn databases(&self, now_ms: u64) -> BTreeMap<u8, (usize, usize)> {
+        let live = self.sizes.databases.iter().map(|(database, (keys, with_deadline))| {
+            let expired = self.expired_of(*database, now_ms);
+            (*database, (keys - expired, with_deadline - expired))
+        });
+        live.filter(|(_, (keys, _))| *keys > 0).collect()
     }
 
     /// The streams with the most entries: name, number of entries, and approximate memory.
@@ -386,6 +402,9 @@ impl Keyspace {
         let before = self.take(item.place, |other| other.is(item.database, key));
         if before.is_none_or(|before| !before.is_live(self.now_ms)) {
             self.revision += 1;
+            if self.rules >= Rules::Third {
+                self.creations.add(item.place, self.revision, &self.created);
+            }
             self.created[item.place as usize % GROUPS] = self.revision;
         }
         self.revision += 1;
@@ -475,7 +494,12 @@ impl Keyspace {
         (self.items, self.orders, self.sizes) = Default::default();
     }
 
-    /// The number of keys in a database.
+    /// The number of keys in a database that have expired and are not removed yet.
+    pub(crate) fn expired_of(&self, database: u8, now_ms: u64) -> usize {
+        self.sizes.deadlines.passed(database, now_ms)
+    }
+
+    /// The number of keys in a database, with those that have expired.
     pub(crate) fn len_of(&self, database: u8) -> usize {
         self.sizes.databases.get(&database).map_or(0, |(keys, _)| *keys)
     }
@@ -505,6 +529,7 @@ impl Keyspace {
 
 fn register(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
     sizes.count(item, |sum, part| *sum += part);
+    sizes.deadlines.add(item);
     if let Some(orders) = orders {
         orders.add(item);
     }
@@ -512,6 +537,7 @@ fn register(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
 
 fn unregister(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
     sizes.count(item, |sum, part| *sum -= part);
+    sizes.deadlines.remove(item);
     if let Some(orders) = orders {
         orders.remove(item);
     }

@@ -5,6 +5,9 @@
 //! deliberately absent.
 
 mod commands;
+mod compiled;
+mod creations;
+mod deadlines;
 mod error;
 mod eviction;
 mod id;

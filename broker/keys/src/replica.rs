@@ -73,12 +73,17 @@ pub struct Watched {
     /// Its database.
     #[prost(uint32, tag = "3")]
     pub database: u32,
+    /// If the key was missing, the revision of all keys at that time. Older versions never set it.
+    #[prost(uint64, optional, tag = "4")]
+    pub missing_at: Option<u64>,
 }
 
 impl Watched {
     /// Whether the key is as it was.
     pub fn is_unchanged(&self, keys: &Keyspace, now_ms: u64) -> bool {
-        keys.at(self.database as u8, now_ms).revision_of(&self.key) == self.revision
+        let view = keys.at(self.database as u8, now_ms);
+        view.revision_of(&self.key) == self.revision
+            || self.missing_at.is_some_and(|revision| view.is_missing_since(&self.key, revision))
     }
 }
 

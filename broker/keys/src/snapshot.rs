@@ -8,6 +8,7 @@ use prost::Message as _;
 
 use crate::{
     KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
+    creations::StoredCreations,
     keyspace::{Item, Value},
     stream::{ENTRY_BYTES, Stream},
 };
@@ -41,6 +42,8 @@ struct Head {
     unused_id: StoredId,
     #[prost(uint64, repeated, tag = "5")]
     created: Vec<u64>,
+    #[prost(message, repeated, tag = "7")]
+    creations: Vec<StoredCreations>,
     #[prost(enumeration = "Rules", tag = "6")]
     rules: i32,
 }
@@ -160,6 +163,7 @@ impl Replica {
             revision: self.keys().revision,
             unused_id: self.keys().unused_id().into(),
             created: self.keys().created.clone(),
+            creations: self.keys().creations.stored(),
             rules: self.keys().rules.into(),
         });
         let mut pieces = self.keys().items().flat_map(pieces);
@@ -242,6 +246,7 @@ impl Restoration {
             // Earlier builds had none.
             self.keys.created = std::mem::take(&mut self.head.created);
         }
+        self.keys.creations = self.head.creations.as_slice().into();
         // Expired keys stay until the next batch, as on the other nodes: they count for the limits.
         self.keys.set_time(self.head.now_ms, self.head.unused_id.into());
         Replica::restored(self.keys, self.head.applied.into_iter().map(|run| (run.proposer, run.last)))

@@ -1,6 +1,6 @@
 //! Values in the order of their digests. A copy takes constant time, and shares everything that does not change afterwards.
 //!
-//! Digests are evenly distributed, so the tree branches by their bits and needs no balancing.
+//! Digests are evenly distributed, so the tree branches by their bits and needs no balancing. With other numbers it has at most 16 levels.
 
 use std::sync::Arc;
 
@@ -39,6 +39,21 @@ impl<T: Clone> Tree<T> {
         match &*self.0 {
             Node::Leaf(values) => values.len(),
             Node::Branch(len, _) => *len,
+        }
+    }
+
+    /// The number of values with a lower digest. It reads one path of the tree.
+    pub(crate) fn count_below(&self, digest: u64) -> usize {
+        let (mut tree, mut used, mut count) = (self, 0, 0);
+        loop {
+            match &*tree.0 {
+                Node::Leaf(values) => return count + values.partition_point(|(other, _)| *other < digest),
+                Node::Branch(_, children) => {
+                    let at = child(digest, used);
+                    count += children[..at].iter().map(Self::len).sum::<usize>();
+                    (tree, used) = (&children[at], used + BITS);
+                }
+            }
         }
     }
 
@@ -162,6 +177,7 @@ mod tests {
             assert!(matches!(&*tree.0, Node::Leaf(values) if values.is_empty()), "no branch is left");
             for (tree, model, from) in copies {
                 assert_eq!(tree.len(), model.len());
+                assert_eq!(tree.count_below(from), model.range(..(from, 0)).count());
                 assert!(
                     model.iter().all(|(digest, value)| tree.get(*digest, |other| other == value).is_some())
                 );

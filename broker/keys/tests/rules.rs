@@ -88,3 +88,62 @@ fn the_second_rules_do_not_change() {
         assert_eq!(replay(&empty, restarts), 14_123_415_412_739_302_300, "another result needs new rules");
     }
 }
+
+/// The rules differ in these. `r` is stored afterwards. An endless loop stores how far it came.
+const SCRIPTS: &[&str] = &[
+    "--[=[\\n redis.call('del', 'text') --]=]\\n r = redis.call('exists', 'text')",
+    "r = #{1, nil} .. #{nil, nil, 3, nil}",
+    "r = 0 for i, v in pairs({1, nil, 3}) do r = r + v end",
+    "r = 0 .. -0 .. 0 / 0 .. 2 ^ 53 .. 1 / 3 .. 2 ^ 0.3",
+    "redis.call('mset', 'a', -0, 'b', 2 ^ 60, 'c', 1e20, 'd', 1.5e-7, 'e', 12345.12345678)",
+    "r = tostring(tonumber('inf')) .. tostring(tonumber('-0x10')) .. tostring(KEYS)",
+    "r = redis.pcall('get', 'text').err",
+    "r = #{{1}, {2}}",
+    "r = redis.pcall('scan', 0).err",
+    "r = redis.pcall('xrange', 's', '-', '+').err",
+    "r = redis.pcall('select', 'x').err .. redis.pcall('get').err .. redis.pcall('get', nil).err",
+    "r = redis.pcall(KEYS[1]).err .. redis.pcall().err .. redis.error_reply('a').err",
+    "r = redis.pcall('xsetid', 's', 2).err",
+    "redis.call('pexpireat', 'text', 1) r = redis.call('dbsize')",
+    "r = string.format('%5.2f %s', math.sin(1), type(unpack(KEYS))) .. math.random(1e6)",
+    "r = table.concat(redis.call('time'), ' ')",
+    "r = '' for k in pairs({1, b = 1, a = 2, [9] = 3}) do r = r .. k end",
+    "r = select(2, pcall(function() return r.x end))",
+    "for i = 1, 1e9 do redis.call('set', 'far', i) for _, v in ipairs(KEYS) do r = -i .. v end end",
+    "r = 'x' for i = 1, 99 do r = r .. r redis.call('set', 'far', i) end",
+    "r = {} while true do table.insert(r, 1, ('%d'):format(redis.call('incr', 'far'))) end",
+    "for i = 1, 1025 do r = redis.pcall('publish', 'a', i) end r = r.err",
+];
+
+/// A digest of the snapshots after each script.
+fn replay_scripts(rules: Rules) -> u64 {
+    let mut replica = Replica::new(LIMITS);
+    (1..).zip(SCRIPTS).fold(0, |all, (number, script)| {
+        let requests = format!(
+            "flushall\r\nset text x\r\nxadd s 1 f v\r\nxadd s 3 f v\r\nxdel s 3\r\n\
+             eval \"redis.call('set', 'began', 1) local r {script} redis.call('set', 'r', tostring(r))\" 1 k\r\n"
+        );
+        let proposals = vec![Proposal { number, requests: requests.into(), ..Proposal::default() }];
+        let batch = Batch { rules: rules.into(), ..Batch::new(1000 + number, proposals) };
+        replica.apply(&batch, |_| true, |_| None, &mut Vec::new());
+        replica.parts().fold(all, |all, part| all.rotate_left(1) ^ digest(&part))
+    })
+}
+
+/// The numbers come from the code of commit f4cf428, which had only the old interpreter.
+#[test]
+fn scripts_keep_their_faults_by_older_rules() {
+    assert_eq!(
+        [Rules::First, Rules::Second].map(replay_scripts),
+        [13_614_297_537_921_950_076, 16_486_580_182_214_242_090]
+    );
+}
+
+#[test]
+fn the_third_rules_do_not_change() {
+    let empty = Batch { rules: Rules::Third.into(), ..Batch::default() };
+    for restarts in [false, true] {
+        assert_eq!(replay(&empty, restarts), 14_057_233_366_238_440_653, "another result needs new rules");
+    }
+    assert_eq!(replay_scripts(Rules::Third), 946_955_191_271_793_710, "another result needs new rules");
+}

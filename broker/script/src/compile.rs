@@ -1,307 +1,125 @@
-//! Compiles the text of a script to steps for a [`Run`](super::Run).
-
-use std::fmt::Write as _;
+//! Compiles the text of a script to a [`Program`], in one pass. The grammar is that of the
+//! [manual](https://www.lua.org/manual/5.1/manual.html#8). All global names are resolved here, so that a missing one fails before the run.
 
 use bytes::Bytes;
-use carillon_proto::command::{CommandSpec, find};
+use carillon_proto::command::CommandSpec;
 
-use super::{
-    token::{Token, Tokens},
+use crate::{
+    CompileError,
+    commands::Named,
+    library::{self, Body, Native},
+    operators::{Infix, Prefix},
+    program::{Count, Op, Program, Variable, Wanted},
+    scope::Scope,
+    token::{END, Token, Tokens},
     value::Value,
 };
-
-/// Longest script. Scripts that publish have a few lines, and every node stores many of them.
-pub const SOURCE_BYTES_MAX: usize = 64 * 1024;
 
 /// Deepest nesting of expressions and blocks, because the compiler recurses. Lua has the same limit.
 const NESTED_MAX: usize = 200;
 
-/// Limit for simultaneous local variables, as in Lua.
-const LOCALS_MAX: usize = 200;
+/// A constructor stores its items in groups of this size, as in Lua. That decides between an item and a field with the same key.
+const ITEMS_AT_ONCE: usize = 50;
 
-/// A step of a run. Operands are on the run's stack. Jumps contain the number of their target.
-#[derive(Clone, Debug)]
-pub(super) enum Op {
-    Push(Value),
-    Load(u8),
-    Store(u8),
-    Keys,
-    Args,
-    Index,
-    /// Creates a table of this many values.
-    List(usize),
-    Unary(Unary),
-    Binary(Binary),
-    Drop,
-    Jump(usize),
-    JumpUnless(usize),
-    /// Keeps the value if it decides the result: `and`, `or`.
-    JumpIfFalse(usize),
-    JumpIfTrue(usize),
-    /// Starts a `for` over numbers. From this variable on, it stores the number, the limit, the step, and the
-    /// variable of the script.
-    StartCount(u8),
-    /// Continues with the next number, or jumps to the end.
-    Count(u8, usize),
-    /// Starts a `for` over a table. From this variable on, it stores the table, the position, and the two
-    /// variables of the script.
-    StartItems(u8, &'static str),
-    Items(u8, usize),
-    Call(Call),
-    ToNumber,
-    ToText,
-    ErrorReply,
-    StatusReply,
-    Return,
+type Compiled<T = ()> = Result<T, CompileError>;
+
+pub(crate) fn compile(code: &[u8]) -> Compiled<(Program, Vec<&'static CommandSpec>)> {
+    let mut tokens = Tokens::new(code);
+    let (program, scope, named) = Default::default();
+    let mut compiler = Compiler { next: tokens.next()?, tokens, line: 1, program, scope, named, nested: 0 };
+    compiler.scope.function.has_rest = true;
+    compiler.block()?;
+    compiler.emit(Op::Return(Count::default()));
+    compiler.expect(END)?;
+    compiler.program.slots = compiler.scope.function.slots;
+    Ok((compiler.program, compiler.named.finish()?))
 }
 
-/// Operators with one operand.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Unary {
-    Minus,
-    Not,
-    Len,
+/// An expression whose last step depends on what follows.
+#[derive(Clone, Copy)]
+enum Pending {
+    /// Its value is on the stack.
+    Nothing,
+    Number(f64),
+    Variable(Variable),
+    /// A table and a key are on the stack.
+    Element,
+    /// A function and its arguments are on the stack. With the line of the call.
+    Call(Count, u32),
+    Rest,
 }
-
-/// Operators with two operands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Binary {
-    Add,
-    Subtract,
-    Multiply,
-    Divide,
-    Remainder,
-    Power,
-    Concat,
-    Equal,
-    Unequal,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-}
-
-/// `redis.call` or `redis.pcall`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Call {
-    /// Number of arguments, including the command's name.
-    pub(super) len: usize,
-    /// `pcall`: an error is a value and does not end the script.
-    pub(super) is_protected: bool,
-    /// The script uses the result.
-    pub(super) is_used: bool,
-}
-
-/// A compiled script.
-#[derive(Debug)]
-pub struct Script {
-    pub(super) ops: Vec<Op>,
-    /// The line of each step.
-    pub(super) lines: Vec<u32>,
-    pub(super) variables: usize,
-    /// It has `#!lua flags=no-writes`.
-    pub(super) is_read_only: bool,
-    /// The commands that it calls by name, except SELECT.
-    pub commands: Vec<&'static CommandSpec>,
-    /// Its source.
-    pub source: Bytes,
-    /// Its digest, the name for EVALSHA.
-    pub digest: String,
-}
-
-/// Why a script cannot run here.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}{text}", if *line > 0 { format!("Error compiling script (new function): user_script:{line}: ") } else { String::new() })]
-pub struct CompileError {
-    /// The line, from 1; 0 for a first line such as `#!lua`.
-    pub line: u32,
-    /// The problem.
-    pub text: String,
-    /// The command that the script may not call here, if that is the problem.
-    pub command: Option<String>,
-}
-
-/// The name of a script in Redis: SHA-1 in hexadecimal.
-pub fn digest(source: &[u8]) -> String {
-    let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, source);
-    digest.as_ref().iter().fold(String::with_capacity(40), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-impl Script {
-    /// Compiles the whole script, or returns what is not supported.
-    pub fn compile(source: Bytes, digest: String) -> Result<Self, CompileError> {
-        if source.len() > SOURCE_BYTES_MAX {
-            let text = format!("the script has {} bytes; the limit is {SOURCE_BYTES_MAX}", source.len());
-            return Err(CompileError { line: 1, text, command: None });
-        }
-        let (code, is_read_only) = shebang(&source)?;
-        let mut compiler = Compiler::new(code)?;
-        compiler.block()?;
-        if compiler.next != Token::End {
-            return Err(compiler.expected("'<eof>'"));
-        }
-        compiler.push(Op::Push(Value::Nil));
-        compiler.push(Op::Return);
-        let Compiler { ops, lines, variables, commands, .. } = compiler;
-        Ok(Self { ops, lines, variables, is_read_only, commands, source, digest })
-    }
-
-    /// Whether it uses keys. It then runs as a whole in the log.
-    pub fn uses_keys(&self) -> bool {
-        self.commands.iter().any(|spec| spec.is_about_keys())
-    }
-
-    /// Whether it calls PUBLISH or SPUBLISH by name.
-    pub fn publishes(&self) -> bool {
-        self.commands.iter().any(|spec| !spec.is_about_keys())
-    }
-}
-
-/// Removes a first line such as `#!lua flags=no-writes`, except for its line end. Also returns whether the
-/// script is read-only.
-fn shebang(source: &[u8]) -> Result<(&[u8], bool), CompileError> {
-    let fail = |text: String| Err(CompileError { line: 0, text, command: None });
-    if !source.starts_with(b"#!") {
-        return Ok((source, false));
-    }
-    let end = source.iter().position(|byte| *byte == b'\n').unwrap_or(source.len());
-    let line = String::from_utf8_lossy(&source[..end]);
-    let mut words = line.split_ascii_whitespace();
-    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
-        return fail(format!("Unexpected engine in script shebang: {engine}"));
-    }
-    let mut is_read_only = false;
-    for word in words {
-        let Some(flags) = word.strip_prefix("flags=") else {
-            return fail(format!("Unknown lua shebang option: {word}"));
-        };
-        for flag in flags.split(',').filter(|flag| !flag.is_empty()) {
-            match flag {
-                "no-writes" => is_read_only = true,
-                "allow-oom" | "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
-                _ => return fail(format!("Unexpected flag in script shebang: {flag}")),
-            }
-        }
-    }
-    Ok((&source[end..], is_read_only))
-}
-
-/// The end of each error.
-const MAY: &str = "scripts may only publish, or use strings and streams";
 
 struct Compiler<'a> {
     tokens: Tokens<'a>,
     next: Token<'a>,
-    /// The line of `next`.
+    /// The line of the token before `next`.
     line: u32,
-    ops: Vec<Op>,
-    lines: Vec<u32>,
-    /// Names of the visible local variables. A variable's number is its position here.
-    locals: Vec<&'a str>,
-    /// Highest number of simultaneous variables.
-    variables: usize,
-    /// The commands in the script, each once.
-    commands: Vec<&'static CommandSpec>,
+    program: Program,
+    scope: Scope<'a>,
+    named: Named,
     nested: usize,
 }
 
+/// Reading tokens and writing steps.
 impl<'a> Compiler<'a> {
-    fn new(code: &'a [u8]) -> Result<Self, CompileError> {
-        let mut tokens = Tokens::new(code);
-        let next = tokens.next()?;
-        let line = tokens.line;
-        let (ops, lines, locals) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { tokens, next, line, ops, lines, locals, variables: 0, commands: Vec::new(), nested: 0 })
-    }
-
-    fn push(&mut self, op: Op) -> usize {
-        self.ops.push(op);
-        self.lines.push(self.line);
-        self.ops.len() - 1
-    }
-
-    /// Sets the target of a jump to the next step.
-    fn land(&mut self, jump: usize) {
-        let here = self.ops.len();
-        if let Op::Jump(to)
-        | Op::JumpUnless(to)
-        | Op::JumpIfFalse(to)
-        | Op::JumpIfTrue(to)
-        | Op::Count(_, to)
-        | Op::Items(_, to) = &mut self.ops[jump]
-        {
-            *to = here;
-        }
-    }
-
-    fn advance(&mut self) -> Result<Token<'a>, CompileError> {
-        let next = self.tokens.next()?;
+    fn advance(&mut self) -> Compiled<Token<'a>> {
         self.line = self.tokens.line;
-        Ok(std::mem::replace(&mut self.next, next))
+        Ok(std::mem::replace(&mut self.next, self.tokens.next()?))
     }
 
-    fn is(&self, text: &str) -> bool {
-        matches!(&self.next, Token::Word(found) if *found == text)
-            || matches!(&self.next, Token::Sign(found) if *found == text)
+    /// The next token if it is a sign, and otherwise an empty string.
+    fn sign(&self) -> &'static str {
+        if let Token::Sign(sign) = self.next { sign } else { "" }
     }
 
-    fn accept(&mut self, text: &str) -> Result<bool, CompileError> {
-        let is_next = self.is(text);
-        if is_next {
-            self.advance()?;
+    fn after_next(&self) -> Compiled<Token<'a>> {
+        self.tokens.clone().next()
+    }
+
+    fn accept(&mut self, sign: &str) -> Compiled<bool> {
+        if self.sign() == sign { self.advance().map(|_| true) } else { Ok(false) }
+    }
+
+    fn expect(&mut self, sign: &str) -> Compiled {
+        if self.accept(sign)? { Ok(()) } else { Err(self.near(&format!("'{sign}' expected"))) }
+    }
+
+    fn name(&mut self) -> Compiled<&'a str> {
+        let Token::Name(name) = self.next else { return Err(self.near("'<name>' expected")) };
+        self.advance().map(|_| name)
+    }
+
+    fn names(&mut self) -> Compiled<Vec<&'a str>> {
+        let mut names = vec![self.name()?];
+        while self.accept(",")? {
+            names.push(self.name()?);
         }
-        Ok(is_next)
+        Ok(names)
     }
 
-    fn expect(&mut self, text: &str) -> Result<(), CompileError> {
-        if self.accept(text)? { Ok(()) } else { Err(self.expected(&format!("'{text}'"))) }
+    /// A name as the key of a table.
+    fn key(&mut self) -> Compiled<Value> {
+        match self.name()? {
+            // Redis gives a table with such a field a type of RESP3.
+            name @ ("big_number" | "verbatim_string") => Err(self.unsupported(name)),
+            name => Ok(Value::Text(Bytes::copy_from_slice(name.as_bytes()))),
+        }
     }
 
-    fn error(&self, text: String) -> CompileError {
+    fn near(&self, problem: &str) -> CompileError {
+        self.tokens.error(format!("{problem} near {}", self.next.shown()))
+    }
+
+    fn unsupported(&self, name: &str) -> CompileError {
+        let text =
+            format!("'{name}' is not supported: use local variables, and the functions in docs/SCRIPTS.md");
         CompileError { line: self.line, text, command: None }
     }
 
-    fn expected(&self, what: &str) -> CompileError {
-        self.error(format!("{what} expected near {}", self.next.shown()))
-    }
-
-    fn unsupported(&self, what: &str) -> CompileError {
-        self.error(format!("{what} is not supported: {MAY}"))
-    }
-
-    fn name(&mut self) -> Result<&'a str, CompileError> {
-        match self.next {
-            Token::Word(name) if !KEYWORDS.contains(&name) => {
-                self.advance()?;
-                Ok(name)
-            }
-            _ => Err(self.expected("<name>")),
-        }
-    }
-
-    fn declare(&mut self, name: &'a str) -> Result<u8, CompileError> {
-        if self.locals.len() >= LOCALS_MAX {
-            return Err(self.error(format!("more than {LOCALS_MAX} local variables")));
-        }
-        self.locals.push(name);
-        self.variables = self.variables.max(self.locals.len());
-        Ok((self.locals.len() - 1) as u8)
-    }
-
-    fn find(&self, name: &str) -> Option<u8> {
-        self.locals.iter().rposition(|local| *local == name).map(|at| at as u8)
-    }
-
     /// Calls `inner` with one more level of nesting.
-    fn deeper<T>(
-        &mut self,
-        inner: impl FnOnce(&mut Self) -> Result<T, CompileError>,
-    ) -> Result<T, CompileError> {
+    fn deeper<T>(&mut self, inner: impl FnOnce(&mut Self) -> Compiled<T>) -> Compiled<T> {
         if self.nested >= NESTED_MAX {
-            return Err(self.error(format!("more than {NESTED_MAX} levels")));
+            return Err(self.tokens.error(format!("more than {NESTED_MAX} levels")));
         }
         self.nested += 1;
         let result = inner(self);
@@ -309,382 +127,573 @@ impl<'a> Compiler<'a> {
         result
     }
 
-    /// Compiles statements up to the word that ends the block, which it does not consume.
-    fn block(&mut self) -> Result<(), CompileError> {
-        let outer = self.locals.len();
-        while self.next != Token::End && !["end", "else", "elseif"].iter().any(|word| self.is(word)) {
-            if self.accept("return")? {
-                self.give_back()?;
-                break;
-            }
+    /// The number of the next step.
+    fn here(&self) -> usize {
+        self.program.ops.len()
+    }
+
+    fn emit(&mut self, op: Op) {
+        self.emit_in(self.line, op);
+    }
+
+    fn emit_in(&mut self, line: u32, op: Op) {
+        self.program.ops.push(op);
+        self.program.lines.push(line);
+    }
+
+    /// Reserves a step whose content is not known yet, such as a jump forward.
+    fn reserve(&mut self) -> usize {
+        self.emit(Op::Drop);
+        self.here() - 1
+    }
+
+    /// Fills a reserved step with a jump to the next step.
+    fn land(&mut self, reserved: usize, jump: impl FnOnce(usize) -> Op) {
+        self.program.ops[reserved] = jump(self.here());
+    }
+
+    fn declare(&mut self, names: &[&'a str]) -> Compiled<usize> {
+        self.scope.declare(names).map_err(|text| self.tokens.error(text))
+    }
+
+    /// Declares variables whose values are on the stack.
+    fn define(&mut self, names: &[&'a str]) -> Compiled<usize> {
+        let first = self.declare(names)?;
+        (first..first + names.len()).rev().for_each(|slot| self.emit(Op::Declare(slot)));
+        Ok(first)
+    }
+}
+
+/// Statements.
+impl<'a> Compiler<'a> {
+    fn ends_block(&self) -> bool {
+        matches!(self.sign(), END | "end" | "else" | "elseif" | "until")
+    }
+
+    fn block(&mut self) -> Compiled {
+        let outer = self.scope.locals.len();
+        self.statements()?;
+        self.scope.locals.truncate(outer);
+        Ok(())
+    }
+
+    fn statements(&mut self) -> Compiled {
+        let mut is_last = false;
+        while !is_last && !self.ends_block() {
+            is_last = matches!(self.sign(), "return" | "break");
             self.deeper(Self::statement)?;
             self.accept(";")?;
         }
-        self.locals.truncate(outer);
         Ok(())
     }
 
-    /// Compiles the rest of `return`, which ends a block. The client gets only the first value.
-    fn give_back(&mut self) -> Result<(), CompileError> {
-        let is_bare =
-            self.next == Token::End || [";", "end", "else", "elseif"].iter().any(|word| self.is(word));
-        if is_bare {
-            self.push(Op::Push(Value::Nil));
-        } else {
-            self.expression(0)?;
-            while self.accept(",")? {
-                self.expression(0)?;
-                self.push(Op::Drop);
-            }
-        }
-        self.push(Op::Return);
-        self.accept(";")?;
-        Ok(())
-    }
-
-    fn statement(&mut self) -> Result<(), CompileError> {
-        let Token::Word(word) = self.next else { return Err(self.expected("statement")) };
-        match word {
-            "local" => self.local(),
-            "if" => self.condition(),
-            "for" => self.repetition(),
-            "do" => {
-                self.advance()?;
-                self.block()?;
-                self.expect("end")
-            }
-            "redis" => {
-                self.advance()?;
-                self.redis(false)
-            }
-            _ if KEYWORDS.contains(&word) => Err(self.unsupported(&format!("'{word}'"))),
-            _ => self.assignment(word),
-        }
-    }
-
-    fn local(&mut self) -> Result<(), CompileError> {
+    fn statement(&mut self) -> Compiled {
+        let rest: fn(&mut Self) -> Compiled = match self.sign() {
+            "local" => Self::local,
+            "function" => Self::named_function,
+            "if" => Self::branches,
+            "for" => |this| this.repetition(Self::for_loop),
+            "while" => |this| this.repetition(Self::while_loop),
+            "repeat" => |this| this.repetition(Self::repeat_loop),
+            "do" => |this| this.block().and_then(|()| this.expect("end")),
+            "break" => Self::leave_loop,
+            "return" => Self::give_back,
+            _ => return self.call_or_assignment(),
+        };
         self.advance()?;
-        if self.is("function") {
-            return Err(self.unsupported("'function'"));
+        rest(self)
+    }
+
+    fn local(&mut self) -> Compiled {
+        if self.accept("function")? {
+            // The function can call itself.
+            let name = self.name()?;
+            self.emit(Op::Push(Value::Nil));
+            let slot = self.define(&[name])?;
+            self.function(&[])?;
+            self.emit(Op::Store(Variable::Local(slot)));
+            return Ok(());
         }
-        let mut names = vec![self.name()?];
-        while self.accept(",")? {
-            names.push(self.name()?);
-        }
-        let mut values = 0;
+        let names = self.names()?;
         if self.accept("=")? {
-            loop {
-                self.expression(0)?;
-                values += 1;
-                if values > names.len() {
-                    self.push(Op::Drop);
-                }
-                if !self.accept(",")? {
-                    break;
-                }
-            }
+            self.values(names.len())?;
+        } else {
+            names.iter().for_each(|_| self.emit(Op::Push(Value::Nil)));
         }
-        for _ in values..names.len() {
-            self.push(Op::Push(Value::Nil));
+        self.define(&names).map(drop)
+    }
+
+    fn named_function(&mut self) -> Compiled {
+        let (mut target, mut is_method) = (self.variable()?, false);
+        while !is_method && matches!(self.sign(), "." | ":") {
+            is_method = self.sign() == ":";
+            target = self.field(target)?;
         }
-        let places = names.into_iter().map(|name| self.declare(name)).collect::<Result<Vec<_>, _>>()?;
-        for place in places.into_iter().rev() {
-            self.push(Op::Store(place));
+        self.function(if is_method { &["self"] } else { &[] })?;
+        self.assign(target, 0)
+    }
+
+    fn call_or_assignment(&mut self) -> Compiled {
+        let mut targets = vec![self.chain()?];
+        if let call @ Pending::Call(..) = targets[0] {
+            self.finish_with(call, Wanted::Exactly(0));
+            return Ok(());
+        }
+        while self.accept(",")? {
+            targets.push(self.chain()?);
+        }
+        if targets.len() > NESTED_MAX {
+            return Err(self.near(&format!("more than {NESTED_MAX} variables in an assignment")));
+        }
+        self.expect("=")?;
+        self.values(targets.len())?;
+        targets.into_iter().enumerate().rev().try_for_each(|(others, target)| self.assign(target, others))
+    }
+
+    fn assign(&mut self, target: Pending, other_values: usize) -> Compiled {
+        match target {
+            Pending::Variable(variable) => self.emit(Op::Store(variable)),
+            Pending::Element => self.emit(Op::Assign(other_values)),
+            _ => return Err(self.near("only local variables and elements of tables can change,")),
         }
         Ok(())
     }
 
-    fn assignment(&mut self, name: &str) -> Result<(), CompileError> {
-        let Some(place) = self.find(name) else { return Err(self.unsupported(&format!("'{name}'"))) };
-        self.advance()?;
-        if !self.is("=") {
-            let what = format!("{} behind '{name}'", self.next.shown());
-            return Err(self.unsupported(&what));
-        }
-        self.advance()?;
-        self.expression(0)?;
-        self.push(Op::Store(place));
-        Ok(())
-    }
-
-    fn condition(&mut self) -> Result<(), CompileError> {
+    fn branches(&mut self) -> Compiled {
         let mut ends = Vec::new();
         loop {
-            // After `if` or `elseif`.
-            self.advance()?;
-            self.expression(0)?;
+            self.condition()?;
+            let over = self.reserve();
             self.expect("then")?;
-            let over = self.push(Op::JumpUnless(0));
             self.block()?;
-            let is_last = self.is("end");
-            if !is_last {
-                ends.push(self.push(Op::Jump(0)));
+            if self.sign() != "end" {
+                ends.push(self.reserve());
             }
-            self.land(over);
-            if is_last {
+            self.land(over, Op::JumpUnless);
+            if !self.accept("elseif")? {
                 break;
-            }
-            if self.accept("else")? {
-                self.block()?;
-                break;
-            }
-            if !self.is("elseif") {
-                return Err(self.expected("'end'"));
             }
         }
-        ends.into_iter().for_each(|end| self.land(end));
+        if self.accept("else")? {
+            self.block()?;
+        }
+        ends.into_iter().for_each(|end| self.land(end, Op::Jump));
         self.expect("end")
     }
 
-    fn repetition(&mut self) -> Result<(), CompileError> {
-        self.advance()?;
-        let outer = self.locals.len();
-        let first = self.name()?;
-        let next = if self.accept("=")? {
-            self.expression(0)?;
-            self.expect(",")?;
-            self.expression(0)?;
-            if self.accept(",")? {
-                self.expression(0)?;
-            } else {
-                self.push(Op::Push(Value::Number(1.0)));
-            }
-            let slot = self.declare("(number)")?;
-            self.declare("(limit)")?;
-            self.declare("(step)")?;
-            self.declare(first)?;
-            self.push(Op::StartCount(slot));
-            self.push(Op::Count(slot, 0))
-        } else {
-            let second = if self.accept(",")? { self.name()? } else { "(item)" };
-            self.expect("in")?;
-            let by = match self.next {
-                Token::Word("ipairs") => "ipairs",
-                Token::Word("pairs") => "pairs",
-                _ => return Err(self.unsupported(&format!("'for' over {}", self.next.shown()))),
-            };
-            self.advance()?;
-            self.expect("(")?;
-            self.expression(0)?;
-            self.expect(")")?;
-            let slot = self.declare("(table)")?;
-            self.declare("(place)")?;
-            self.declare(first)?;
-            self.declare(second)?;
-            self.push(Op::StartItems(slot, by));
-            self.push(Op::Items(slot, 0))
-        };
+    fn repetition(&mut self, inner: fn(&mut Self) -> Compiled) -> Compiled {
+        let outer = self.scope.locals.len();
+        self.scope.breaks.push(Vec::new());
+        inner(self)?;
+        self.scope.breaks.pop().into_iter().flatten().for_each(|jump| self.land(jump, Op::Jump));
+        self.scope.locals.truncate(outer);
+        Ok(())
+    }
+
+    /// Compiles the step that leaves a loop, and `do … end`.
+    fn loop_body(&mut self, start: usize, exit: impl FnOnce(usize) -> Op) -> Compiled {
+        let test = self.reserve();
         self.expect("do")?;
         self.block()?;
-        self.push(Op::Jump(next));
-        self.land(next);
-        self.locals.truncate(outer);
+        self.emit(Op::Jump(start));
+        self.land(test, exit);
         self.expect("end")
     }
 
-    /// Compiles an expression of operators with a higher precedence than `above`.
-    fn expression(&mut self, above: u8) -> Result<(), CompileError> {
-        self.deeper(|this| {
-            this.operand()?;
-            while let Some((_, right, operator)) = this.operator().filter(|(left, ..)| *left > above) {
-                this.advance()?;
-                match operator {
-                    Operator::Binary(operator) => {
-                        this.expression(right)?;
-                        this.push(Op::Binary(operator));
-                    }
-                    Operator::And | Operator::Or => {
-                        let is_and = matches!(operator, Operator::And);
-                        let jump = this.push(if is_and { Op::JumpIfFalse(0) } else { Op::JumpIfTrue(0) });
-                        this.push(Op::Drop);
-                        this.expression(right)?;
-                        this.land(jump);
-                    }
-                }
+    fn while_loop(&mut self) -> Compiled {
+        let start = self.here();
+        self.condition()?;
+        self.loop_body(start, Op::JumpUnless)
+    }
+
+    fn repeat_loop(&mut self) -> Compiled {
+        let start = self.here();
+        self.statements()?;
+        self.expect("until")?;
+        self.condition()?;
+        self.emit(Op::JumpUnless(start));
+        Ok(())
+    }
+
+    fn for_loop(&mut self) -> Compiled {
+        let names = self.names()?;
+        if names.len() == 1 && self.accept("=")? {
+            self.value()?;
+            self.expect(",")?;
+            self.value()?;
+            if self.accept(",")? {
+                self.value()?;
+            } else {
+                self.finish(Pending::Number(1.0));
             }
-            Ok(())
+            let slot = self.declare(&["(number)", "(limit)", "(step)", names[0]])?;
+            self.emit_in(self.tokens.line, Op::StartCount(slot));
+            return self.loop_body(self.here(), |end| Op::Count(slot, end));
+        }
+        self.expect("in")?;
+        let line = self.tokens.line;
+        self.values(3)?;
+        let (slot, start) = (self.define(&["(function)", "(state)", "(key)"])?, self.here());
+        (slot..slot + 3).for_each(|slot| self.emit(Op::Load(Variable::Local(slot))));
+        self.emit_in(line, Op::Call(Count { fixed: 2, is_open: false }, Wanted::Exactly(names.len())));
+        let first = self.define(&names)?;
+        self.loop_body(start, |end| Op::Iterate(first, end))
+    }
+
+    fn leave_loop(&mut self) -> Compiled {
+        let jump = self.reserve();
+        self.scope
+            .breaks
+            .last_mut()
+            .map(|jumps| jumps.push(jump))
+            .ok_or_else(|| self.near("no loop to break"))
+    }
+
+    fn give_back(&mut self) -> Compiled {
+        let count =
+            if self.ends_block() || self.sign() == ";" { Count::default() } else { self.all_values()? };
+        self.emit(Op::Return(count));
+        Ok(())
+    }
+
+    /// Compiles a function from its parameters on.
+    fn function(&mut self, implied: &[&'a str]) -> Compiled {
+        let over = self.reserve();
+        self.scope.enter().map_err(|text| self.tokens.error(text))?;
+        self.declare(implied)?;
+        self.expect("(")?;
+        let mut has_more = self.sign() != ")";
+        while has_more && !self.accept("...")? {
+            let name = self.name()?;
+            self.declare(&[name])?;
+            has_more = self.accept(",")?;
+        }
+        self.expect(")")?;
+        let function = &mut self.scope.function;
+        (function.start, function.parameters, function.has_rest) =
+            (over + 1, self.scope.locals.len(), has_more);
+        self.block()?;
+        self.expect("end")?;
+        self.emit(Op::Return(Count::default()));
+        self.land(over, Op::Jump);
+        self.emit(Op::Closure(self.program.functions.len()));
+        self.program.functions.push(self.scope.leave());
+        Ok(())
+    }
+}
+
+/// Expressions.
+impl Compiler<'_> {
+    /// Puts one value on the stack.
+    fn finish(&mut self, pending: Pending) {
+        self.finish_with(pending, Wanted::Exactly(1));
+    }
+
+    /// Returns whether `wanted` applies. Other expressions than a call and `...` always have one value.
+    fn finish_with(&mut self, pending: Pending, wanted: Wanted) -> bool {
+        match pending {
+            Pending::Nothing => {}
+            Pending::Number(number) => {
+                let number = self.scope.constant(number);
+                self.emit(Op::Push(Value::Number(number)));
+            }
+            Pending::Variable(variable) => self.emit(Op::Load(variable)),
+            Pending::Element => self.emit(Op::Index),
+            Pending::Call(count, line) => self.emit_in(line, Op::Call(count, wanted)),
+            Pending::Rest => self.emit(Op::Rest(wanted)),
+        }
+        matches!(pending, Pending::Call(..) | Pending::Rest)
+    }
+
+    /// The same if only its truth matters. A number is then no [constant](Scope::constant).
+    fn finish_as_truth(&mut self, pending: Pending) {
+        match pending {
+            Pending::Number(_) => self.emit(Op::Push(Value::Bool(true))),
+            _ => self.finish(pending),
+        }
+    }
+
+    /// The same for the end of a list.
+    fn finish_list(&mut self, before: usize, last: Pending) -> Count {
+        let is_open = self.finish_with(last, Wanted::All);
+        Count { fixed: before + usize::from(!is_open), is_open }
+    }
+
+    fn value(&mut self) -> Compiled {
+        self.expression(0).map(|pending| self.finish(pending))
+    }
+
+    fn condition(&mut self) -> Compiled {
+        self.expression(0).map(|pending| self.finish_as_truth(pending))
+    }
+
+    /// Expressions with commas: how many are on the stack, and the last one.
+    fn list(&mut self) -> Compiled<(usize, Pending)> {
+        let (mut before, mut last) = (0, self.expression(0)?);
+        while self.accept(",")? {
+            self.finish(last);
+            (before, last) = (before + 1, self.expression(0)?);
+        }
+        Ok((before, last))
+    }
+
+    fn all_values(&mut self) -> Compiled<Count> {
+        self.list().map(|(before, last)| self.finish_list(before, last))
+    }
+
+    /// A list, cut or filled with nil to this length.
+    fn values(&mut self, wanted: usize) -> Compiled {
+        let (before, last) = self.list()?;
+        let missing = wanted.saturating_sub(before);
+        let len = before + if self.finish_with(last, Wanted::Exactly(missing)) { missing } else { 1 };
+        (len..wanted).for_each(|_| self.emit(Op::Push(Value::Nil)));
+        (wanted..len).for_each(|_| self.emit(Op::Drop));
+        Ok(())
+    }
+
+    /// An expression of operators with a higher precedence than `above`.
+    fn expression(&mut self, above: u8) -> Compiled<Pending> {
+        self.deeper(|this| {
+            let mut left = match Prefix::of(this.sign()) {
+                Some(operator) => this.prefix(operator)?,
+                None => this.operand()?,
+            };
+            loop {
+                left = match (this.sign(), Infix::of(this.sign())) {
+                    ("or", _) if above < 1 => this.logical(left, true, 1)?,
+                    ("and", _) if above < 2 => this.logical(left, false, 2)?,
+                    (_, Some((operator, precedence))) if above < precedence => {
+                        this.infix(left, operator, precedence)?
+                    }
+                    _ => return Ok(left),
+                };
+            }
         })
     }
 
-    /// The left and right precedence of the next operator, from Lua's table.
-    fn operator(&self) -> Option<(u8, u8, Operator)> {
-        use Binary as B;
-        let text = match &self.next {
-            Token::Word(word) => word,
-            Token::Sign(sign) => *sign,
-            _ => return None,
-        };
-        let binary = |left, right, operator| Some((left, right, Operator::Binary(operator)));
-        match text {
-            "or" => Some((1, 1, Operator::Or)),
-            "and" => Some((2, 2, Operator::And)),
-            "==" => binary(3, 3, B::Equal),
-            "~=" => binary(3, 3, B::Unequal),
-            "<" => binary(3, 3, B::Less),
-            "<=" => binary(3, 3, B::LessOrEqual),
-            ">" => binary(3, 3, B::Greater),
-            ">=" => binary(3, 3, B::GreaterOrEqual),
-            ".." => binary(5, 4, B::Concat),
-            "+" => binary(6, 6, B::Add),
-            "-" => binary(6, 6, B::Subtract),
-            "*" => binary(7, 7, B::Multiply),
-            "/" => binary(7, 7, B::Divide),
-            "%" => binary(7, 7, B::Remainder),
-            "^" => binary(10, 9, B::Power),
-            _ => None,
+    fn prefix(&mut self, operator: Prefix) -> Compiled<Pending> {
+        self.advance()?;
+        match (operator, self.expression(Prefix::PRECEDENCE)?) {
+            (Prefix::Minus, Pending::Number(number)) => return Ok(Pending::Number(-number)),
+            (Prefix::Not, operand) => self.finish_as_truth(operand),
+            (_, operand) => self.finish(operand),
         }
+        self.emit(Op::Prefix(operator));
+        Ok(Pending::Nothing)
     }
 
-    fn operand(&mut self) -> Result<(), CompileError> {
-        const UNARY: u8 = 8;
-        for (text, operator) in [("-", Unary::Minus), ("not", Unary::Not), ("#", Unary::Len)] {
-            if self.accept(text)? {
-                self.expression(UNARY)?;
-                self.push(Op::Unary(operator));
-                return Ok(());
-            }
+    fn logical(&mut self, left: Pending, is_or: bool, precedence: u8) -> Compiled<Pending> {
+        self.advance()?;
+        if is_or {
+            self.finish(left);
+        } else {
+            self.finish_as_truth(left);
+        }
+        let jump = self.reserve();
+        self.expression(precedence).map(|right| self.finish(right))?;
+        self.land(jump, |end| Op::Decide(is_or, end));
+        Ok(Pending::Nothing)
+    }
+
+    fn infix(&mut self, left: Pending, operator: Infix, precedence: u8) -> Compiled<Pending> {
+        let sign = self.sign();
+        self.advance()?;
+        // Lua reads these after the right operand, which can call a function that changes the variable.
+        let is_late = match left {
+            Pending::Number(_) => matches!(operator, Infix::Arithmetic(_)),
+            Pending::Variable(Variable::Local(_)) => sign != "..",
+            _ => false,
+        };
+        if !is_late {
+            self.finish(left);
+        }
+        let right = self.expression(precedence - u8::from(matches!(sign, ".." | "^")))?;
+        // The same results as in Lua become constants.
+        if let (Infix::Arithmetic(apply), Pending::Number(left), Pending::Number(right)) =
+            (operator, left, right)
+            && !(apply(left, right).is_nan() || sign == "/" && right == 0.0)
+        {
+            return Ok(Pending::Number(apply(left, right)));
+        }
+        self.finish(right);
+        if is_late {
+            self.finish(left);
+            self.emit(Op::Swap);
+        }
+        self.emit(Op::Infix(operator));
+        Ok(Pending::Nothing)
+    }
+
+    fn operand(&mut self) -> Compiled<Pending> {
+        match self.next {
+            Token::Number(_) | Token::Text(_) | Token::Sign("nil" | "true" | "false" | "{" | "function") => {}
+            Token::Sign("...") if self.scope.function.has_rest => {}
+            _ => return self.chain(),
         }
         match self.advance()? {
-            Token::Number(number) => {
-                self.push(Op::Push(Value::Number(number)));
-            }
+            Token::Number(number) => return Ok(Pending::Number(number)),
+            Token::Sign("...") => return Ok(Pending::Rest),
+            Token::Sign("{") => self.constructor()?,
+            Token::Sign("function") => self.function(&[])?,
+            Token::Sign("nil") => self.emit(Op::Push(Value::Nil)),
             Token::Text(text) => {
-                self.push(Op::Push(Value::Text(text.into())));
-                return Ok(());
+                self.named.note_text(text.clone(), self.line);
+                self.emit(Op::Push(Value::Text(text)));
             }
-            Token::Sign("(") => {
-                self.expression(0)?;
-                self.expect(")")?;
-            }
-            Token::Word(word) => self.word(word)?,
-            Token::Sign("{") => {
-                self.list()?;
-                return Ok(());
-            }
-            other => return Err(self.error(format!("unexpected symbol near {}", other.shown()))),
+            truth => self.emit(Op::Push(Value::Bool(truth == Token::Sign("true")))),
         }
-        self.elements()
+        Ok(Pending::Nothing)
     }
 
-    /// Compiles the rest of a table such as `{a, b}`. An empty one is useless without assignments, which do not exist here.
-    fn list(&mut self) -> Result<(), CompileError> {
-        let mut len = 0;
-        while len == 0 || self.accept(",")? {
-            if self.is("}") || self.is("[") {
-                return Err(self.unsupported("this table"));
-            }
-            self.expression(0)?;
-            len += 1;
-        }
-        self.expect("}")?;
-        self.push(Op::List(len));
-        Ok(())
-    }
-
-    fn elements(&mut self) -> Result<(), CompileError> {
+    /// A name or parentheses, with the elements and calls that follow.
+    fn chain(&mut self) -> Compiled<Pending> {
+        let mut pending = match self.next {
+            Token::Name(_) => self.variable()?,
+            Token::Sign("(") => self.parentheses()?,
+            _ => return Err(self.near("unexpected symbol")),
+        };
         loop {
-            if self.accept("[")? {
-                self.expression(0)?;
-                self.expect("]")?;
-            } else if self.accept(".")? {
-                let name = self.name()?;
-                self.push(Op::Push(Value::Text(Bytes::copy_from_slice(name.as_bytes()))));
-            } else if self.is("(") || self.is(":") {
-                return Err(self.unsupported("a call of anything but redis.call"));
-            } else {
-                return Ok(());
-            }
-            self.push(Op::Index);
-        }
-    }
-
-    fn word(&mut self, word: &str) -> Result<(), CompileError> {
-        let op = match word {
-            "nil" => Op::Push(Value::Nil),
-            "true" => Op::Push(Value::Bool(true)),
-            "false" => Op::Push(Value::Bool(false)),
-            _ if KEYWORDS.contains(&word) => {
-                return Err(self.error(format!("unexpected symbol near '{word}'")));
-            }
-            _ => match self.find(word) {
-                Some(place) => Op::Load(place),
-                None => match word {
-                    "KEYS" => Op::Keys,
-                    "ARGV" => Op::Args,
-                    "redis" => return self.redis(true),
-                    "tonumber" => return self.convert(Op::ToNumber),
-                    "tostring" => return self.convert(Op::ToText),
-                    _ => return Err(self.unsupported(&format!("'{word}'"))),
-                },
-            },
-        };
-        self.push(op);
-        Ok(())
-    }
-
-    fn convert(&mut self, op: Op) -> Result<(), CompileError> {
-        self.expect("(")?;
-        self.expression(0)?;
-        self.expect(")")?;
-        self.push(op);
-        Ok(())
-    }
-
-    /// Compiles the rest of `redis`.
-    fn redis(&mut self, is_used: bool) -> Result<(), CompileError> {
-        self.expect(".")?;
-        let function = self.name()?;
-        let is_protected = match function {
-            "call" => false,
-            "pcall" => true,
-            "error_reply" if is_used => return self.convert(Op::ErrorReply),
-            "status_reply" if is_used => return self.convert(Op::StatusReply),
-            _ => return Err(self.unsupported(&format!("'redis.{function}'"))),
-        };
-        self.expect("(")?;
-        if let Token::Text(command) = &self.next {
-            if let Some(spec) = find(command).filter(|spec| spec.is_about_keys() || is_publish(command)) {
-                if !self.commands.iter().any(|known| known.id == spec.id) {
-                    self.commands.push(spec);
+            pending = match self.next {
+                Token::Sign(".") => self.field(pending)?,
+                Token::Sign("[") => {
+                    self.finish(pending);
+                    self.brackets()?;
+                    Pending::Element
                 }
-            } else if !is_select(command) {
-                let command = command.escape_ascii().to_string();
-                let mut error = self.unsupported(&format!("redis.{function}('{command}')"));
-                error.command = Some(command);
-                return Err(error);
-            }
+                Token::Sign(":") => self.method(pending)?,
+                Token::Sign("(" | "{") | Token::Text(_) => {
+                    self.finish(pending);
+                    self.arguments(0)?
+                }
+                _ => return Ok(pending),
+            };
         }
-        let mut len = 0;
-        while !self.is(")") {
-            if len > 0 {
-                self.expect(",")?;
-            }
-            self.expression(0)?;
-            len += 1;
-        }
+    }
+
+    fn parentheses(&mut self) -> Compiled<Pending> {
+        self.advance()?;
+        let inner = self.expression(0)?;
         self.expect(")")?;
-        self.push(Op::Call(Call { len, is_protected, is_used }));
-        Ok(())
+        if let Pending::Number(_) = inner {
+            return Ok(inner);
+        }
+        self.finish(inner);
+        Ok(Pending::Nothing)
+    }
+
+    fn brackets(&mut self) -> Compiled {
+        self.advance()?;
+        self.value()?;
+        self.expect("]")
+    }
+
+    fn field(&mut self, table: Pending) -> Compiled<Pending> {
+        self.finish(table);
+        self.advance()?;
+        self.key().map(|key| self.emit(Op::Push(key)))?;
+        Ok(Pending::Element)
+    }
+
+    fn method(&mut self, object: Pending) -> Compiled<Pending> {
+        self.finish(object);
+        self.advance()?;
+        if let Token::Name(name) = self.next
+            && library::MISSING_METHODS.contains(&name)
+        {
+            return Err(self.unsupported(&format!("string.{name}")));
+        }
+        self.key().map(|key| self.emit(Op::Method(key)))?;
+        self.arguments(1)
+    }
+
+    fn arguments(&mut self, implied: usize) -> Compiled<Pending> {
+        let line = self.tokens.line;
+        let count = match self.next {
+            Token::Text(_) | Token::Sign("{") => self.operand().map(|only| self.finish_list(0, only))?,
+            Token::Sign("(") if line != self.line => {
+                return Err(self.near("ambiguous syntax (function call x new statement)"));
+            }
+            _ => {
+                self.expect("(")?;
+                let count = if self.sign() == ")" { Count::default() } else { self.all_values()? };
+                self.expect(")")?;
+                count
+            }
+        };
+        Ok(Pending::Call(Count { fixed: implied + count.fixed, ..count }, line))
+    }
+
+    fn variable(&mut self) -> Compiled<Pending> {
+        let name = self.name()?;
+        if let Some(variable) = self.scope.find(name) {
+            return Ok(Pending::Variable(variable));
+        }
+        let value = match library::member("", name.as_bytes()) {
+            Some(value) => value,
+            None if self.accept(".")? => {
+                let member = self.name()?;
+                library::member(name, member.as_bytes())
+                    .ok_or_else(|| self.unsupported(&format!("{name}.{member}")))?
+            }
+            None => return Err(self.unsupported(name)),
+        };
+        if let Value::Native(Native { body: Body::Command { .. }, .. }) = value {
+            match (self.next.clone(), self.after_next()?) {
+                (Token::Sign("("), Token::Text(name)) | (Token::Text(name), _) => {
+                    self.named.add(&name, self.line)?;
+                }
+                _ => self.named.is_indirect = true,
+            }
+        }
+        self.emit(Op::Push(value));
+        Ok(Pending::Nothing)
+    }
+
+    /// Compiles the rest of a table such as `{a, b = 1, [c] = 2}`.
+    fn constructor(&mut self) -> Compiled {
+        let start = self.reserve();
+        let (mut stored, mut waiting, mut fields) = (0, Count::default(), 0);
+        let mut has_more = self.sign() != "}";
+        while has_more {
+            if waiting.fixed == ITEMS_AT_ONCE {
+                self.emit(Op::Items(std::mem::take(&mut waiting), stored));
+                stored += ITEMS_AT_ONCE;
+            }
+            let item = if self.constructor_key()? {
+                self.expect("=")?;
+                self.value()?;
+                self.emit(Op::Field(waiting.fixed));
+                None
+            } else {
+                Some(self.expression(0)?)
+            };
+            has_more = (self.accept(",")? || self.accept(";")?) && self.sign() != "}";
+            match item {
+                None => fields += 1,
+                Some(item) if has_more => {
+                    self.finish(item);
+                    waiting.fixed += 1;
+                }
+                Some(item) => waiting = self.finish_list(waiting.fixed, item),
+            }
+        }
+        self.emit(Op::Items(waiting, stored));
+        // Lua rounds the length of the array up to four significant bits.
+        let items = stored + waiting.fixed;
+        let items = items.next_multiple_of(1 << (items | 1).ilog2().saturating_sub(3));
+        self.program.ops[start] = Op::Table { items, fields };
+        self.expect("}")
+    }
+
+    /// Compiles the key of a field, if one is next.
+    fn constructor_key(&mut self) -> Compiled<bool> {
+        match self.next {
+            Token::Sign("[") => self.brackets()?,
+            Token::Name(_) if self.after_next()? == Token::Sign("=") => {
+                self.key().map(|key| self.emit(Op::Push(key)))?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 }
-
-enum Operator {
-    Binary(Binary),
-    And,
-    Or,
-}
-
-/// Whether a command selects a database. Scripts of Redlock begin with it.
-pub(super) fn is_select(command: &[u8]) -> bool {
-    command.eq_ignore_ascii_case(b"select")
-}
-
-/// Whether a command publishes.
-pub(super) fn is_publish(command: &[u8]) -> bool {
-    command.eq_ignore_ascii_case(b"publish") || command.eq_ignore_ascii_case(b"spublish")
-}
-
-const KEYWORDS: [&str; 21] = [
-    "and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local", "nil",
-    "not", "or", "repeat", "return", "then", "true", "until", "while",
-];

@@ -1,26 +1,38 @@
-//! Scripts that publish or use keys, for EVAL. Pure: no sockets, no clock, no runtime.
+//! Lua 5.1 for EVAL, with the functions that `docs/SCRIPTS.md` lists. Pure: no sockets, no clock, no runtime.
 //!
-//! Laravel's broadcaster, Litestar's channels and `ShareDB` use Redis only for pub/sub, but publish to several
-//! channels with a Lua script. Such scripts need only a small part of Lua: local variables, `if`, `for`,
-//! arithmetic, comparisons, `..` and `#`, KEYS and ARGV, and `redis.call` of PUBLISH and SPUBLISH. The real
-//! Lua would be a C library, with unsafe code, its own allocator, and many functions to disable.
+//! The real Lua is a C library with unsafe code, and its results depend on addresses, the locale and the processor. Here all nodes run a
+//! script that uses keys, and must get the same result. Any change of a result, an error text or the cost of a step therefore needs new
+//! rules in `carillon-keys`.
 //!
-//! A script is [compiled](Script::compile) as a whole before it runs, so that one with `redis.call('hget', …)`
-//! publishes nothing. A [`Run`] stops at each publish; the caller publishes and returns the number of
-//! receivers. Steps and memory of a run are limited, and neither the compiler nor a run recurses deeper than
-//! `NESTED_MAX`.
+//! A script is [compiled](Script::compile) as a whole before it runs, so that one with `redis.call('hget', …)` changes nothing. A [`Run`]
+//! stops at each command, and its caller supplies the reply. Steps, memory and recursion are limited.
 
+mod budget;
+mod commands;
 mod compile;
+mod fault;
+mod heap;
+mod library;
 mod machine;
 mod number;
+mod operators;
+mod program;
+mod reply;
+mod scope;
+mod script;
+mod state;
+mod table;
 mod token;
 mod value;
 
 pub use self::{
-    compile::{CompileError, SOURCE_BYTES_MAX, Script, digest},
-    machine::{Failure, Publish, Run, RunState},
-    value::Value,
+    machine::{Run, RunOptions},
+    reply::Reply,
+    script::{CompileError, SOURCE_BYTES_MAX, Script, digest},
+    state::{Failure, Publish, RunState},
 };
+
+pub mod old;
 
 #[cfg(test)]
 mod tests;

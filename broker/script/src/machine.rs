@@ -1,132 +1,119 @@
-//! Runs a script.
+//! Runs a script. Calls do not recurse, so a run can stop after any step.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use carillon_hub::{ChannelKind, Message};
-use carillon_proto::command::Flags;
+use carillon_proto::resp;
 
-use super::{
-    compile::{Binary, Call, Op, Script, Unary, is_publish, is_select},
-    number,
-    value::Value,
+use crate::{
+    Failure, Reply, RunState, Script,
+    budget::{Budget, VALUE_BYTES},
+    commands,
+    fault::Fault,
+    heap::{Closure, Heap},
+    library::{self, Arguments, Body},
+    operators,
+    program::{Count, Op, Variable, Wanted},
+    table::Table,
+    value::{Value, before_zero},
 };
 
-/// Steps before other work may run: a fraction of a millisecond.
-const STEPS_IN_A_SLICE: u64 = 10_000;
+/// Limit for the variables and operands of all unfinished calls. Each call has at least one, so this also limits recursion.
+const STACK_MAX: usize = 20_000;
 
-/// Limit for the steps of a run. A loop that publishes to as many channels as a request can contain needs
-/// half of them.
-const STEPS_MAX: u64 = 40_000_000;
+/// Room for operands at the start. Most scripts need no more.
+const OPERANDS: usize = 12;
 
 /// A command counts as this many steps. A publish without receivers takes about as long.
-const STEPS_OF_A_COMMAND: u64 = 10;
+const STEPS_OF_A_COMMAND: usize = 10;
 
-/// An operation that reads strings counts as a step more for each of these bytes.
-const BYTES_IN_A_STEP: usize = 128;
+/// The same in a script that uses keys.
+const STEPS_OF_A_COMMAND_WITH_KEYS: usize = 25;
 
-/// Length of a command's name in an error. A longer one is cut.
-const SHOWN_NAME_BYTES: usize = 128;
+/// A longer error of a script is cut.
+const FAILURE_BYTES_MAX: usize = 64 * 1024;
 
-/// Limit for the strings that a run creates, in bytes, and so for its memory. As much as the largest payload.
-const MADE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// A message that a script publishes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Publish {
-    /// PUBLISH or SPUBLISH, as written in the script.
-    pub command: Bytes,
-    /// The name space of its channel.
-    pub kind: ChannelKind,
-    /// Its channel.
-    pub channel: Bytes,
-    /// Its payload.
-    pub payload: Bytes,
-    /// The script uses the number of receivers.
-    pub is_counted: bool,
+/// What the caller decides about a run.
+#[derive(Clone, Copy, Debug)]
+pub struct RunOptions {
+    /// `EVAL_RO`: it may not write or publish.
+    pub is_read_only: bool,
+    /// It fails after this many steps.
+    pub steps_max: usize,
+    /// Decides the results of `math.random`.
+    pub seed: u64,
 }
 
-impl Publish {
-    /// The message.
-    pub fn as_message(&self) -> Message<'_> {
-        Message { kind: self.kind, channel: &self.channel, payload: &self.payload }
-    }
+/// A running function, or the script itself.
+#[derive(Clone, Copy, Debug, Default)]
+struct Frame {
+    /// The next step.
+    at: usize,
+    /// The position of its first variable on the stack.
+    base: usize,
+    /// The number of values of `...`, which are below that.
+    rest: usize,
+    closure: usize,
 }
 
-/// The state of a run.
-#[derive(Debug)]
-pub enum RunState {
-    /// The caller must publish this, and call [`Run::answer`] with the number of receivers.
-    Publish(Publish),
-    /// The caller must run this command about keys, and call [`Run::answer`] with the reply.
-    Keys(Vec<Bytes>),
-    /// The caller must continue it later, after other work.
-    Busy,
-    /// The script has returned.
-    Done(Value),
-    /// The script has failed.
-    Failed(Failure),
+/// Where the results of a call go: they replace the function and its arguments, from this position on the stack.
+#[derive(Clone, Copy, Debug)]
+struct Results {
+    start: usize,
+    wanted: Wanted,
 }
 
-/// Why a run has failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// The problem, after an error code.
-    pub text: String,
-    /// The line, from 1.
-    pub line: u32,
-}
-
-impl Failure {
-    /// The error for the client of the script with this digest.
-    pub fn text_in(&self, digest: &str) -> String {
-        format!("{} script: {digest}, on @user_script:{}.", self.text, self.line)
-    }
+/// What waits for the end of a call.
+#[derive(Clone, Copy, Debug)]
+enum Caller {
+    Function(Frame, Results),
+    Pcall(Results),
 }
 
 /// A run of a script.
 #[derive(Debug)]
 pub struct Run {
     script: Arc<Script>,
-    keys: Value,
-    args: Value,
     is_read_only: bool,
-    /// The next step.
-    at: usize,
+    heap: Heap,
     stack: Vec<Value>,
-    variables: Vec<Value>,
-    steps: u64,
-    /// The steps of the present slice.
-    steps_in_slice: u64,
-    made_bytes: usize,
+    frame: Frame,
+    callers: Vec<Caller>,
+    /// The number of results of the last step that kept [all](Wanted::All) of them.
+    open: usize,
     /// Size of the keys and arguments.
     given_bytes: usize,
-    /// The call without an answer.
-    called: Option<Call>,
-    failure: Option<String>,
+    /// The command without an answer, and whether its error is a value: `redis.pcall`.
+    command: Option<(Results, bool)>,
+    /// The fault of the last answer.
+    fault: Option<Fault>,
 }
 
+/// `None` if the run continues.
+type Stepped = Result<Option<RunState>, Fault>;
+
 impl Run {
-    /// A new run. A read-only one may not publish: `EVAL_RO`.
-    pub fn new(script: Arc<Script>, keys: Vec<Bytes>, args: Vec<Bytes>, is_read_only: bool) -> Self {
-        let (keys, args) = (Value::of_texts(keys), Value::of_texts(args));
-        let bytes = [&keys, &args].into_iter().map(|list| match list {
-            Value::List(items) => items.iter().map(Value::bytes).sum::<usize>(),
-            _ => 0,
-        });
+    /// A new run with these KEYS and ARGV.
+    pub fn new(
+        script: Arc<Script>,
+        keys: impl IntoIterator<Item = Bytes>,
+        args: impl IntoIterator<Item = Bytes>,
+        options: RunOptions,
+    ) -> Self {
+        let keys: Vec<_> = keys.into_iter().map(Value::Text).collect();
+        let args: Vec<_> = args.into_iter().map(Value::Text).collect();
+        let mut stack = Vec::with_capacity(script.program.slots + OPERANDS);
+        stack.resize(script.program.slots, Value::Nil);
         Self {
-            given_bytes: bytes.sum(),
-            keys,
-            args,
-            is_read_only: is_read_only || script.is_read_only,
-            at: 0,
-            stack: Vec::new(),
-            variables: vec![Value::Nil; script.variables],
-            steps: 0,
-            steps_in_slice: 0,
-            made_bytes: 0,
-            called: None,
-            failure: None,
+            is_read_only: options.is_read_only || script.is_read_only,
+            given_bytes: keys.iter().chain(&args).map(|text| VALUE_BYTES + text.text_bytes()).sum(),
+            heap: Heap::new(keys, args, library::scatter(options.seed), Budget::new(options.steps_max)),
+            stack,
+            frame: Frame::default(),
+            callers: Vec::new(),
+            open: 0,
+            command: None,
+            fault: None,
             script,
         }
     }
@@ -136,394 +123,370 @@ impl Run {
         &self.script.digest
     }
 
-    /// Memory of the run in bytes, without the script: its arguments, and the highest possible size of its
-    /// strings.
+    /// Memory of the run in bytes, without the script: its arguments, its stack, and all that it has created.
     pub fn held_bytes(&self) -> usize {
-        self.made_bytes + self.given_bytes
+        self.given_bytes + self.stack.len().min(STACK_MAX) * VALUE_BYTES + self.heap.budget.made_bytes()
     }
 
-    /// Sets the result of the last command, or its error with an error code.
-    pub fn answer(&mut self, outcome: Result<Value, String>) {
-        let Some(call) = self.called.take() else { return };
-        let value = match outcome {
-            Ok(value) => value,
-            Err(text) if call.is_protected => {
-                if let Err(text) = self.count_made(text.len()) {
-                    self.failure = Some(text);
-                    return;
-                }
-                Value::Error(text.into())
-            }
-            Err(text) => {
-                self.failure = Some(text);
-                return;
-            }
-        };
-        if call.is_used {
-            self.stack.push(value);
+    /// The steps so far.
+    pub fn steps(&self) -> usize {
+        self.heap.budget.steps()
+    }
+
+    /// Sets the reply of the last command as in RESP2, or its error with an error code.
+    pub fn answer(&mut self, outcome: Result<resp::Value, String>) {
+        let Some((results, is_protected)) = self.command.take() else { return };
+        let reply = outcome.unwrap_or_else(resp::Value::Error);
+        let fails = !is_protected && matches!(reply, resp::Value::Error(_));
+        if !fails && results.wanted == Wanted::Exactly(0) {
+            return self.finish_call(results);
         }
+        match self.heap.of_reply(reply) {
+            Ok(error) if fails => self.fault = Some(Fault::Raised(error, 0)),
+            Ok(value) => {
+                self.stack.push(value);
+                self.finish_call(results);
+            }
+            Err(fault) => self.fault = Some(fault),
+        }
+    }
+
+    /// Answers TIME with the time since 1970.
+    pub fn answer_time(&mut self, now: Duration) {
+        let parts = [now.as_secs(), now.subsec_micros().into()];
+        self.answer(Ok(resp::Value::Array(
+            parts.map(|part| resp::Value::Bulk(part.to_string().into())).into(),
+        )));
     }
 
     /// Continues until the next command, for a limited time, or to the end.
     pub fn go_on(&mut self) -> RunState {
-        if let Some(text) = self.failure.take() {
-            return self.failed(text);
-        }
         let script = Arc::clone(&self.script);
-        while self.steps_in_slice < STEPS_IN_A_SLICE {
-            // The last step returns.
-            let op = &script.ops[self.at];
-            self.at += 1;
-            self.steps_in_slice += 1 + self.steps_for_strings(op);
-            if let Op::Return = op {
-                return RunState::Done(self.pop());
-            }
-            match self.run(op) {
-                Ok(None) => {}
-                Ok(Some(step)) => {
-                    self.steps_in_slice += STEPS_OF_A_COMMAND;
-                    return step;
+        loop {
+            while let Some(fault) = self.fault.take() {
+                match self.catch(fault) {
+                    Ok(None) => {}
+                    Ok(Some(failed)) => return failed,
+                    Err(limit) => self.fault = Some(limit),
                 }
-                Err(text) => return self.failed(format!("ERR {text}")),
+            }
+            if self.heap.budget.ends_slice() {
+                return RunState::Busy;
+            }
+            // The last step of each function returns.
+            self.frame.at += 1;
+            match self.step(&script.program.ops[self.frame.at - 1]) {
+                Ok(None) => {}
+                Ok(Some(state)) => return state,
+                Err(fault) => self.fault = Some(fault),
             }
         }
-        self.steps += std::mem::take(&mut self.steps_in_slice);
-        if self.steps < STEPS_MAX {
-            RunState::Busy
-        } else {
-            self.failed(format!("ERR the script takes more than {STEPS_MAX} steps"))
-        }
-    }
-
-    /// What the strings add to the cost of a step.
-    fn steps_for_strings(&self, op: &Op) -> u64 {
-        let operands = match op {
-            Op::Binary(_) => 2,
-            Op::Unary(_) | Op::ToNumber | Op::ToText | Op::ErrorReply => 1,
-            _ => return 0,
-        };
-        let operands = self.stack.iter().rev().take(operands);
-        let bytes: usize =
-            operands.map(|value| if let Value::Text(text) = value { text.len() } else { 0 }).sum();
-        (bytes / BYTES_IN_A_STEP) as u64
-    }
-
-    fn failed(&self, text: String) -> RunState {
-        RunState::Failed(Failure { text, line: self.script.lines[self.at - 1] })
     }
 
     fn pop(&mut self) -> Value {
         // The compiler guarantees the operands of each step.
-        self.stack.pop().unwrap_or(Value::Nil)
+        self.stack.pop().unwrap_or_default()
     }
 
-    fn run(&mut self, op: &Op) -> Result<Option<RunState>, String> {
-        match op {
-            Op::Push(value) => self.stack.push(value.clone()),
-            Op::Load(place) => self.stack.push(self.variables[usize::from(*place)].clone()),
-            Op::Store(place) => self.variables[usize::from(*place)] = self.pop(),
-            Op::Keys => self.stack.push(self.keys.clone()),
-            Op::Args => self.stack.push(self.args.clone()),
-            Op::Index => {
-                let (key, table) = (self.pop(), self.pop());
-                let found = table.element(&key);
-                let found = found.ok_or_else(|| {
-                    self.error_here(&format!("attempt to index a {} value", table.type_name()))
-                })?;
-                self.stack.push(found);
-            }
-            Op::List(len) => {
-                let items = self.stack.split_off(self.stack.len() - len);
-                if items.iter().any(|item| matches!(item, Value::List(_))) {
-                    return Err("a table in a table is not supported".to_owned());
-                }
-                // Its elements share their texts with others, but each has its own copy in the reply.
-                self.count_made(items.iter().map(Value::bytes).sum())?;
-                self.stack.push(Value::List(items.into()));
-            }
-            Op::Unary(operator) => {
-                let operand = self.pop();
-                let value = self.unary(*operator, &operand)?;
-                self.stack.push(value);
-            }
-            Op::Binary(operator) => {
-                let (right, left) = (self.pop(), self.pop());
-                let value = self.binary(*operator, &left, &right)?;
-                self.stack.push(value);
-            }
+    /// The position of the first value of a list on the stack.
+    fn start_of(&self, count: Count) -> usize {
+        self.stack.len() - count.fixed - if count.is_open { self.open } else { 0 }
+    }
+
+    fn variable(&mut self, variable: Variable) -> &mut Value {
+        match variable {
+            Variable::Captured(at) => &mut self.heap.cells[self.heap.closures[self.frame.closure].cells[at]],
+            Variable::Local(slot) => match &mut self.stack[self.frame.base + slot] {
+                Value::Cell(cell) => &mut self.heap.cells[*cell],
+                value => value,
+            },
+        }
+    }
+
+    fn step(&mut self, op: &Op) -> Stepped {
+        self.heap.budget.spend(1)?;
+        let (base, len) = (self.frame.base, self.stack.len());
+        if len > STACK_MAX {
+            return Err(Fault::Limit(format!(
+                "stack overflow: unfinished calls hold more than {STACK_MAX} values"
+            )));
+        }
+        match *op {
+            Op::Push(ref value) => self.stack.push(value.clone()),
             Op::Drop => drop(self.pop()),
-            Op::Jump(to) => self.at = *to,
+            Op::Swap => self.stack.swap(len - 2, len - 1),
+            Op::Load(variable) => {
+                let value = self.variable(variable).clone();
+                self.stack.push(value);
+            }
+            Op::Store(variable) => *self.variable(variable) = self.pop(),
+            Op::Declare(slot) => self.stack[base + slot] = self.pop(),
+            Op::Rest(wanted) => {
+                self.heap.budget.spend(self.frame.rest)?;
+                self.stack.extend_from_within(base - self.frame.rest..base);
+                self.keep(Results { start: len, wanted });
+            }
+            Op::Prefix(operator) => {
+                self.stack[len - 1] = operator.apply(&self.stack[len - 1], &mut self.heap)?;
+            }
+            Op::Infix(operator) => {
+                let right = self.pop();
+                self.stack[len - 2] = operator.apply(&self.stack[len - 2], &right, &mut self.heap.budget)?;
+            }
+            Op::Index => {
+                let key = self.pop();
+                self.stack[len - 2] = operators::index(&self.stack[len - 2], &key, &mut self.heap)?;
+            }
+            Op::Method(ref name) => {
+                let function = operators::index(&self.stack[len - 1], name, &mut self.heap)?;
+                self.stack.insert(len - 1, function);
+            }
+            Op::Assign(others) => {
+                let (value, key) = (self.pop(), self.stack.remove(len - others - 2));
+                let table = table_of(&self.stack.remove(len - others - 3))?;
+                self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
+            }
+            Op::Table { items, fields } => {
+                let mut table = Table::default();
+                table.resize(items, fields, &mut self.heap.budget)?;
+                self.stack.push(self.heap.add(table)?);
+            }
+            Op::Field(items) => {
+                let (value, key, table) = (self.pop(), self.pop(), table_of(&self.stack[len - items - 3])?);
+                self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
+            }
+            Op::Items(count, before) => {
+                let start = self.start_of(count);
+                let table = table_of(&self.stack[start - 1])?;
+                self.heap.tables[table].fill(before, self.stack.drain(start..), &mut self.heap.budget)?;
+            }
+            Op::Closure(function) => self.make_closure(function)?,
+            Op::Call(count, wanted) => return self.call(Results { start: self.start_of(count) - 1, wanted }),
+            Op::Return(count) => return self.give_back(self.start_of(count)),
+            Op::Jump(to) => self.frame.at = to,
             Op::JumpUnless(to) => {
                 if !self.pop().is_true() {
-                    self.at = *to;
+                    self.frame.at = to;
                 }
             }
-            Op::JumpIfFalse(to) | Op::JumpIfTrue(to) => {
-                let is_true = self.stack.last().is_some_and(Value::is_true);
-                if is_true == matches!(op, Op::JumpIfTrue(_)) {
-                    self.at = *to;
+            Op::Decide(truth, to) => {
+                if self.stack[len - 1].is_true() == truth {
+                    self.frame.at = to;
+                } else {
+                    self.pop();
                 }
             }
-            Op::StartCount(slot) => self.start_count(usize::from(*slot))?,
-            Op::Count(slot, end) => self.count(usize::from(*slot), *end),
-            Op::StartItems(slot, by) => {
-                let table = self.pop();
-                if !matches!(table, Value::List(_)) {
-                    let found = table.type_name();
-                    return Err(
-                        self.error_here(&format!("bad argument #1 to '{by}' (table expected, got {found})"))
-                    );
-                }
-                let slot = usize::from(*slot);
-                self.variables[slot] = table;
-                self.variables[slot + 1] = Value::Number(0.0);
-            }
-            Op::Items(slot, end) => self.items(usize::from(*slot), *end),
-            Op::Call(call) => return Ok(self.call(*call)),
-            Op::ToNumber => {
-                let number = self.pop().to_number().map_or(Value::Nil, Value::Number);
-                self.stack.push(number);
-            }
-            Op::ToText => {
-                let value = self.pop();
-                let text = match &value {
-                    Value::Bool(is_true) => is_true.to_string().into_bytes(),
-                    value => {
-                        value.to_text().map_or_else(|| value.type_name().into(), std::borrow::Cow::into_owned)
-                    }
-                };
-                let text = self.made(text)?;
-                self.stack.push(text);
-            }
-            Op::ErrorReply => {
-                let Value::Text(text) = self.pop() else {
-                    self.reply_without_text();
-                    return Ok(None);
-                };
-                let text = text.strip_prefix(b"-").unwrap_or(&text);
-                // A single word has no error code.
-                let code: &[u8] = if text.contains(&b' ') { b"" } else { b"ERR " };
-                self.count_made(code.len() + text.len())?;
-                self.stack.push(Value::Error([code, text].concat().into()));
-            }
-            Op::StatusReply => {
-                let Value::Text(text) = self.pop() else {
-                    self.reply_without_text();
-                    return Ok(None);
-                };
-                self.stack.push(Value::Status(text));
-            }
-            // Handled by the caller.
-            Op::Return => {}
+            Op::StartCount(slot) => self.start_count(base + slot)?,
+            Op::Count(slot, end) => self.count(base + slot, end),
+            Op::Iterate(slot, end) => match self.stack[base + slot].clone() {
+                Value::Nil => self.frame.at = end,
+                key => self.stack[base + slot - 1] = key,
+            },
         }
         Ok(None)
     }
 
-    /// As in Redis, this returns an error without ending the script.
-    fn reply_without_text(&mut self) {
-        self.stack.push(Value::Error("ERR wrong number or type of arguments".into()));
-    }
-
-    /// Lua's own errors start with their position.
-    fn error_here(&self, text: &str) -> String {
-        format!("user_script:{}: {text}", self.script.lines[self.at - 1])
-    }
-
-    /// Counts the bytes of a new string. Fails before there are too many.
-    fn count_made(&mut self, bytes: usize) -> Result<(), String> {
-        if self.made_bytes + bytes > MADE_BYTES_MAX {
-            return Err(format!("the script creates more than {MADE_BYTES_MAX} bytes of strings"));
-        }
-        self.made_bytes += bytes;
-        Ok(())
-    }
-
-    /// Creates a string and counts its size.
-    fn made(&mut self, text: Vec<u8>) -> Result<Value, String> {
-        self.count_made(text.len())?;
-        Ok(Value::Text(text.into()))
-    }
-
-    fn unary(&self, operator: Unary, operand: &Value) -> Result<Value, String> {
-        match (operator, operand) {
-            (Unary::Not, operand) => Ok(Value::Bool(!operand.is_true())),
-            (Unary::Len, Value::Text(text)) => Ok(Value::Number(text.len() as f64)),
-            (Unary::Len, Value::List(list)) => Ok(Value::Number(list.len() as f64)),
-            (Unary::Len, Value::Error(_) | Value::Status(_)) => Ok(Value::Number(0.0)),
-            (Unary::Len, other) => {
-                Err(self.error_here(&format!("attempt to get length of a {} value", other.type_name())))
-            }
-            (Unary::Minus, operand) => self.number(operand).map(|number| Value::Number(-number)),
-        }
-    }
-
-    fn number(&self, value: &Value) -> Result<f64, String> {
-        let text =
-            || self.error_here(&format!("attempt to perform arithmetic on a {} value", value.type_name()));
-        value.to_number().ok_or_else(text)
-    }
-
-    fn binary(&mut self, operator: Binary, left: &Value, right: &Value) -> Result<Value, String> {
-        match operator {
-            Binary::Equal => return Ok(Value::Bool(left == right)),
-            Binary::Unequal => return Ok(Value::Bool(left != right)),
-            Binary::Less => return self.is_less(left, right, Ordering::is_lt),
-            Binary::LessOrEqual => return self.is_less(left, right, Ordering::is_le),
-            Binary::Greater => return self.is_less(right, left, Ordering::is_lt),
-            Binary::GreaterOrEqual => return self.is_less(right, left, Ordering::is_le),
-            Binary::Concat => return self.concat(left, right),
-            _ => {}
-        }
-        let (left, right) = (self.number(left)?, self.number(right)?);
-        Ok(Value::Number(match operator {
-            Binary::Add => left + right,
-            Binary::Subtract => left - right,
-            Binary::Multiply => left * right,
-            Binary::Divide => left / right,
-            Binary::Power => libm::pow(left, right),
-            // The result has the sign of the divisor.
-            _ => left - (left / right).floor() * right,
-        }))
-    }
-
-    fn concat(&mut self, left: &Value, right: &Value) -> Result<Value, String> {
-        match (left.to_text(), right.to_text()) {
-            (Some(left), Some(right)) => {
-                // Checks the limit before it allocates memory.
-                self.count_made(left.len() + right.len())?;
-                Ok(Value::Text([&*left, &*right].concat().into()))
-            }
-            (left_text, _) => {
-                let wrong = if left_text.is_none() { left } else { right };
-                Err(self.error_here(&format!("attempt to concatenate a {} value", wrong.type_name())))
-            }
-        }
-    }
-
-    fn is_less(
-        &self,
-        left: &Value,
-        right: &Value,
-        is_right: impl Fn(Ordering) -> bool,
-    ) -> Result<Value, String> {
-        match (left, right) {
-            // Comparisons with NaN are false.
-            (Value::Number(left), Value::Number(right)) => {
-                Ok(Value::Bool(left.partial_cmp(right).is_some_and(is_right)))
-            }
-            (Value::Text(left), Value::Text(right)) => Ok(Value::Bool(is_right(left.cmp(right)))),
-            _ => {
-                let (left, right) = (left.type_name(), right.type_name());
-                Err(self.error_here(&if left == right {
-                    format!("attempt to compare two {left} values")
-                } else {
-                    format!("attempt to compare {left} with {right}")
-                }))
-            }
-        }
-    }
-
-    fn start_count(&mut self, slot: usize) -> Result<(), String> {
+    fn start_count(&mut self, at: usize) -> Result<(), Fault> {
         let (step, limit, first) = (self.pop(), self.pop(), self.pop());
-        let number = |value: &Value, what: &str| {
-            value.to_number().ok_or_else(|| self.error_here(&format!("'for' {what} must be a number")))
+        let mut number = |value: Value, what: &str| {
+            self.heap
+                .budget
+                .number_of(&value)?
+                .ok_or_else(|| Fault::Here(format!("'for' {what} must be a number")))
         };
         let (first, limit, step) =
-            (number(&first, "initial value")?, number(&limit, "limit")?, number(&step, "step")?);
-        let values = [first - step, limit, step].map(Value::Number);
-        self.variables[slot..slot + 3].clone_from_slice(&values);
+            (number(first, "initial value")?, number(limit, "limit")?, number(step, "step")?);
+        self.stack[at..at + 3].clone_from_slice(&[first - step, limit, step].map(Value::Number));
         Ok(())
     }
 
-    fn count(&mut self, slot: usize, end: usize) {
-        // They were numbers at the start, and the script cannot change them.
-        let [number, limit, step] =
-            [0, 1, 2].map(|at| self.variables[slot + at].to_number().unwrap_or_default());
-        let next = number + step;
-        if if step > 0.0 { next <= limit } else { limit <= next } {
-            self.variables[slot] = Value::Number(next);
-            self.variables[slot + 3] = Value::Number(next);
+    fn count(&mut self, at: usize, end: usize) {
+        if let [Value::Number(number), Value::Number(limit), Value::Number(step), variable, ..] =
+            &mut self.stack[at..]
+        {
+            *number += *step;
+            *variable = Value::Number(*number);
+            let continues = if *step > 0.0 { number <= limit } else { limit <= number };
+            if !continues {
+                self.frame.at = end;
+            }
+        }
+    }
+
+    fn make_closure(&mut self, function: usize) -> Result<(), Fault> {
+        let (captured, heap) = (&self.script.program.functions[function].captured, &mut self.heap);
+        heap.budget.make(2 * VALUE_BYTES * (1 + captured.len()))?;
+        let cells = captured.iter().map(|variable| match *variable {
+            Variable::Captured(at) => heap.closures[self.frame.closure].cells[at],
+            Variable::Local(slot) => match &mut self.stack[self.frame.base + slot] {
+                Value::Cell(cell) => *cell,
+                value => {
+                    heap.cells.push(std::mem::replace(value, Value::Cell(heap.cells.len())));
+                    heap.cells.len() - 1
+                }
+            },
+        });
+        let cells = cells.collect();
+        self.stack.push(Value::Closure(heap.closures.len()));
+        heap.closures.push(Closure { function, cells });
+        Ok(())
+    }
+
+    fn call(&mut self, mut results: Results) -> Stepped {
+        loop {
+            let native = match &self.stack[results.start] {
+                Value::Native(native) => *native,
+                Value::Closure(closure) => return self.enter(*closure, results),
+                other => return Err(Fault::attempt("call", other)),
+            };
+            let mut args = Arguments::new(native, &self.stack[results.start + 1..], &mut self.heap);
+            match native.body {
+                Body::Command { is_protected } => return self.start_command(results, is_protected),
+                Body::Pcall => {
+                    args.any(0)?;
+                    self.stack[results.start] = Value::Bool(true);
+                    self.callers.push(Caller::Pcall(results));
+                    results = Results { start: results.start + 1, wanted: Wanted::All };
+                    continue;
+                }
+                Body::One(body) => {
+                    self.stack[results.start] = body(&mut args)?;
+                    self.stack.truncate(results.start + 1);
+                }
+                Body::Many(body) => {
+                    let values = body(&mut args)?;
+                    self.heap.budget.spend(values.len())?;
+                    self.stack.splice(results.start.., values);
+                }
+            }
+            self.finish_call(results);
+            return Ok(None);
+        }
+    }
+
+    fn enter(&mut self, closure: usize, results: Results) -> Stepped {
+        let function = &self.script.program.functions[self.heap.closures[closure].function];
+        self.heap.budget.spend(function.slots)?;
+        let args = &mut self.stack[results.start + 1..];
+        let rest = args.len().saturating_sub(function.parameters);
+        args.rotate_right(rest);
+        let base = results.start + 1 + rest;
+        self.stack.resize(base + function.slots, Value::Nil);
+        self.callers.push(Caller::Function(self.frame, results));
+        self.frame = Frame { at: function.start, base, rest, closure };
+        Ok(None)
+    }
+
+    fn give_back(&mut self, start: usize) -> Stepped {
+        self.heap.budget.spend(self.stack.len() - start)?;
+        let Some(Caller::Function(frame, results)) = self.callers.pop() else {
+            let first = self.stack.get(start).unwrap_or(&Value::Nil);
+            return Ok(Some(RunState::Done(Reply::of(first, &mut self.heap)?)));
+        };
+        self.frame = frame;
+        self.stack.drain(results.start..start);
+        self.finish_call(results);
+        Ok(None)
+    }
+
+    /// Ends a call whose results are in place, and each `pcall` that has made it.
+    fn finish_call(&mut self, mut results: Results) {
+        while let Some(&Caller::Pcall(outer)) = self.callers.last() {
+            self.callers.pop();
+            results = outer;
+        }
+        self.keep(results);
+    }
+
+    fn keep(&mut self, results: Results) {
+        match results.wanted {
+            Wanted::Exactly(len) => self.stack.resize(results.start + len, Value::Nil),
+            Wanted::All => self.open = self.stack.len() - results.start,
+        }
+    }
+
+    fn start_command(&mut self, results: Results, is_protected: bool) -> Stepped {
+        let (budget, args) = (&mut self.heap.budget, &self.stack[results.start + 1..]);
+        if self.script.uses_keys() {
+            budget.spend(STEPS_OF_A_COMMAND_WITH_KEYS)?;
+            // This also limits the memory for a request that repeats a long string.
+            budget.copy(args.iter().map(Value::text_bytes).sum())?;
         } else {
-            self.at = end;
+            budget.spend(STEPS_OF_A_COMMAND)?;
         }
+        let args: Option<Vec<Bytes>> =
+            args.iter().map(|arg| budget.argument_of(arg)).collect::<Result<_, _>>()?;
+        let is_used = results.wanted != Wanted::Exactly(0);
+        let prepared = match args {
+            Some(args) => commands::prepare(&self.script, &args, self.is_read_only, is_used),
+            None => Err("Lua redis lib command arguments must be strings or integers".into()),
+        };
+        self.stack.truncate(results.start);
+        self.command = Some((results, is_protected));
+        Ok(prepared.map_err(|text| self.answer(Err(format!("ERR {text}")))).ok())
     }
 
-    fn items(&mut self, slot: usize, end: usize) {
-        let place = self.variables[slot + 1].to_number().unwrap_or_default();
-        let item = match &self.variables[slot] {
-            Value::List(items) => {
-                items.get(place as usize).filter(|item| !matches!(item, Value::Nil)).cloned()
+    /// Gives an error to the innermost `pcall`, or ends the run.
+    fn catch(&mut self, fault: Fault) -> Stepped {
+        let error = match fault {
+            Fault::Limit(text) => {
+                return Ok(Some(self.failed("ERR ", format!("{text}; do less in one script").as_bytes())));
             }
-            _ => None,
+            Fault::Here(text) => self.with_line(text.into_bytes().into(), 1)?,
+            Fault::Raised(value, 0) => value,
+            Fault::Raised(value, level) => self.with_line(value, level)?,
         };
-        let Some(item) = item else {
-            self.at = end;
-            return;
+        // Redis replaces an error reply by its text, which has an error code.
+        let (code, error) = match self.heap.field(&error, "err") {
+            text @ Value::Text(_) => ("", text.clone()),
+            _ => ("ERR ", error),
         };
-        let place = Value::Number(place + 1.0);
-        self.variables[slot + 1] = place.clone();
-        self.variables[slot + 2] = place;
-        self.variables[slot + 3] = item;
+        let mut frame = self.frame;
+        while let Some(caller) = self.callers.pop() {
+            match caller {
+                Caller::Function(outer, _) => frame = outer,
+                Caller::Pcall(results) => {
+                    self.frame = frame;
+                    self.stack.splice(results.start.., [Value::Bool(false), error]);
+                    self.finish_call(results);
+                    return Ok(None);
+                }
+            }
+        }
+        let text = library::shown(&error, &mut self.heap.budget)?;
+        Ok(Some(self.failed(code, &text)))
     }
 
-    /// Prepares a command. Its errors are those of `answer`.
-    fn call(&mut self, call: Call) -> Option<RunState> {
-        let args = self.stack.split_off(self.stack.len() - call.len);
-        self.called = Some(call);
-        match self.command(&args, call.is_used) {
-            Ok(Some(step)) => Some(step),
-            Ok(None) => {
-                self.answer(Ok(Value::Status("OK".into())));
-                None
-            }
-            Err(text) => {
-                self.answer(Err(format!("ERR {text}")));
-                self.failure.take().map(|text| self.failed(text))
-            }
+    /// Puts the line of the function at this level in front of a text. `pcall` is a level without a line.
+    fn with_line(&mut self, error: Value, level: usize) -> Result<Value, Fault> {
+        let Some(text) = self.heap.budget.text_of(&error)? else { return Ok(error) };
+        self.heap.budget.spend(level.min(self.callers.len()))?;
+        let (mut frame, mut levels) = (self.frame, Vec::new());
+        for caller in self.callers.iter().rev().take(level) {
+            levels.push(match caller {
+                Caller::Function(outer, _) => Some(std::mem::replace(&mut frame, *outer)),
+                Caller::Pcall(_) => None,
+            });
         }
+        levels.push(Some(frame));
+        let place = levels
+            .get(level - 1)
+            .copied()
+            .flatten()
+            .map(|frame| format!("user_script:{}: ", self.line_of(frame)));
+        self.heap.budget.join(&[place.unwrap_or_default().as_bytes(), &text])
     }
 
-    /// Redis's checks, in the same order and with the same texts. `None` is a command without effect.
-    fn command(&self, args: &[Value], is_counted: bool) -> Result<Option<RunState>, String> {
-        if args.is_empty() {
-            return Err("Please specify at least one argument for this redis lib call".to_owned());
-        }
-        let text = |value: &Value| match value {
-            Value::Text(text) => Some(text.clone()),
-            Value::Number(number) => Some(number::to_argument(*number).into()),
-            _ => None,
-        };
-        let Some(args) = args.iter().map(text).collect::<Option<Vec<Bytes>>>() else {
-            return Err("Lua redis lib command arguments must be strings or integers".to_owned());
-        };
-        if is_select(&args[0]) {
-            // Channels belong to no database.
-            return Ok(self.script.uses_keys().then_some(RunState::Keys(args)));
-        }
-        // The user's rights were checked for the commands that are written in the script. Its arguments can contain others.
-        let named =
-            self.script.commands.iter().find(|spec| args[0].eq_ignore_ascii_case(spec.name.as_bytes()));
-        let of_keys = named.filter(|spec| spec.is_about_keys());
-        if named.is_none() && (self.script.uses_keys() || !is_publish(&args[0])) {
-            let command = args[0][..args[0].len().min(SHOWN_NAME_BYTES)].escape_ascii();
-            return Err(format!("'{command}' is not supported in this script"));
-        }
-        let has_right_length = of_keys.map_or(args.len() == 3, |spec| spec.accepts(args.len()));
-        if !has_right_length {
-            return Err("Wrong number of args calling Redis command from script".to_owned());
-        }
-        if self.is_read_only && of_keys.is_none_or(|spec| spec.flags.contains(Flags::WRITE)) {
-            return Err("Write commands are not allowed from read-only scripts.".to_owned());
-        }
-        if of_keys.is_some() {
-            return Ok(Some(RunState::Keys(args)));
-        }
-        Ok(Some(RunState::Publish(Publish {
-            kind: ChannelKind::of(args[0].eq_ignore_ascii_case(b"spublish")),
-            command: args[0].clone(),
-            channel: args[1].clone(),
-            payload: args[2].clone(),
-            is_counted,
-        })))
+    fn line_of(&self, frame: Frame) -> u32 {
+        self.script.program.lines[frame.at - 1]
     }
+
+    fn failed(&self, code: &str, text: &[u8]) -> RunState {
+        let text = String::from_utf8_lossy(before_zero(&text[..text.len().min(FAILURE_BYTES_MAX)]));
+        RunState::Failed(Failure { text: format!("{code}{text}"), line: self.line_of(self.frame) })
+    }
+}
+
+fn table_of(value: &Value) -> Result<usize, Fault> {
+    if let Value::Table(table) = value { Ok(*table) } else { Err(Fault::attempt("index", value)) }
 }

@@ -269,7 +269,7 @@ pub(crate) fn note_denied(call: &Call<'_>, denied: Denied) {
     note(call.shard, connection, context(is_in_transaction), reason, object, &user.name);
 }
 
-/// Adds a denied publish of a script to ACL LOG.
+/// Adds a denied command of a script to ACL LOG.
 pub(crate) fn note_denied_in_script(
     shard: &Shard,
     connection: &Connection,

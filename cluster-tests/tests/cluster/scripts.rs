@@ -69,3 +69,17 @@ fn a_script_releases_a_lock_and_wakes_each_waiter_once() {
     Wire::connect(addrs[follower]).ask(&["publish", "free", "end"]);
     assert_eq!(waiters[(follower + 1) % 3].receive(), message("end"));
 }
+
+#[test]
+fn time_and_random_numbers_are_the_same_on_all_nodes() {
+    let script = "local parts = {math.random(), tostring({}), unpack(redis.call('time'))} \
+        for name in pairs({a = 1, b = 2, c = 3, d = 4, e = 5, f = 6}) do table.insert(parts, name) end \
+        redis.call('set', 'k', table.concat(parts, ' ')) return redis.call('get', 'k')";
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut wires: Vec<Wire> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    for writer in 0..3 {
+        let stored = wires[writer].ask(&["eval", script, "0"]);
+        assert!(matches!(stored, Value::Bulk(_)), "{stored:?}");
+        wires.iter_mut().for_each(|wire| assert_eq!(wire.ask(&["get", "k"]), stored));
+    }
+}

@@ -291,8 +291,7 @@ fn compare_resp3(both: &mut Comparison) {
     }
 }
 
-/// Each script is sent as a single argument, followed by its arguments: the part of Lua that scripts use to
-/// publish.
+/// Each script is sent as a single argument, followed by its arguments. `lua/` compares the language itself.
 #[test]
 fn scripts_get_the_replies_of_redis() {
     Comparison::with_each(compare_scripts);

@@ -8,7 +8,7 @@ use carillon_proto::resp::{Encoder, Protocol, RequestDecoder, Value};
 
 use crate::reference::Reference;
 
-const LIMITS: KeyLimits =
+pub(crate) const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 1 << 30, string_bytes_max: 1 << 30, streams_max: 1 << 20 };
 
 /// Rounds for each version of the protocol, each with new keys.
@@ -25,7 +25,7 @@ fn now_ms() -> u64 {
 }
 
 /// The reply of our keys.
-fn run(keys: &mut Keyspace, words: &[String], protocol: Protocol) -> Vec<u8> {
+pub(crate) fn run(keys: &mut Keyspace, words: &[String], protocol: Protocol) -> Vec<u8> {
     let input = command(words);
     let mut decoder = RequestDecoder::new(1 << 20);
     let (request, _) = decoder.decode(&input).expect("it is valid").expect("it is complete");
@@ -141,19 +141,21 @@ fn first_difference(
 ) -> Option<String> {
     let mut requests: Vec<Vec<String>> = (0..REQUESTS).map(|_| choose(random, GRAMMAR)).collect();
     requests.retain(|words| !reference.omits(&words.join(" ")));
+    let (mut keys, mut ours) = (Keyspace::new(LIMITS), Vec::new());
+    requests.retain(|words| {
+        let reply = comparable(&run(&mut keys, words, protocol));
+        // Redis 7.0 lacks this check of XSETID. The request has changed nothing here.
+        let is_compared = reference.is_newer || !reply.contains("current max_deleted_entry_id");
+        ours.extend(is_compared.then_some(reply));
+        is_compared
+    });
     send(redis, &[vec!["flushall".to_owned()]]);
     next_reply(redis);
     send(redis, &requests);
-    let theirs: Vec<Vec<u8>> = requests.iter().map(|_| next_reply(redis)).collect();
-    let mut keys = Keyspace::new(LIMITS);
+    let theirs: Vec<String> = requests.iter().map(|_| comparable(&next_reply(redis))).collect();
     let mut sent = Vec::new();
-    for (words, theirs) in requests.iter().zip(theirs) {
+    for ((words, theirs), ours) in requests.iter().zip(theirs).zip(ours) {
         sent.push(words.join(" "));
-        let (theirs, ours) = (comparable(&theirs), comparable(&run(&mut keys, words, protocol)));
-        if reference.is_stricter(&theirs) {
-            // The keys can differ from here on.
-            return None;
-        }
         if theirs != ours && !agree(words, &theirs, &reference.reword(&ours)) {
             let keys: Vec<_> = words.iter().filter(|word| KEYS.split('|').any(|key| key == *word)).collect();
             sent.retain(|line| line.split(' ').any(|word| keys.iter().any(|key| *key == word)));
@@ -216,4 +218,35 @@ fn randomkey_returns_different_keys() {
     wire.send(&command(&["randomkey"]).repeat(100));
     let found: std::collections::BTreeSet<_> = (0..100).map(|_| format!("{:?}", wire.receive())).collect();
     assert!(found.len() > 15, "{found:?}");
+}
+
+#[test]
+fn dbsize_and_info_leave_out_expired_keys() {
+    let server = Server::carillon(&[]);
+    let mut wire = Wire::connect(server.addr);
+    wire.say("set stays v;set later v ex 1000;set soon v px 20");
+    // Reads remove nothing.
+    while wire.ask(&["get", "soon"]) != Value::Null {}
+    assert_eq!(wire.ask(&["dbsize"]), Value::Integer(2));
+    assert!(wire.say("info keyspace").contains("db0:keys=2,expires=1,"));
+}
+
+#[test]
+fn xsetid_rejects_an_id_below_a_deleted_one() {
+    let server = Server::carillon(&[]);
+    let mut wire = Wire::connect(server.addr);
+    wire.say("xadd s 1 f v;xadd s 5 f v;xdel s 5");
+    assert!(wire.say("xsetid s 4").ends_with("is smaller than current max_deleted_entry_id"));
+    assert_eq!(wire.say("xsetid s 5"), "OK");
+}
+
+#[test]
+fn new_keys_abort_only_the_transactions_that_watch_them() {
+    let server = Server::carillon(&[]);
+    let [mut unaffected, mut affected, mut writer] = [(); 3].map(|()| Wire::connect(server.addr));
+    unaffected.say("watch missing;multi;incr n");
+    affected.say("watch 7;multi;incr n");
+    writer.ask(&["eval", "for i = 1, 2000 do redis.call('set', i, 'v') redis.call('del', i) end", "0"]);
+    assert_eq!(affected.ask(&["exec"]), Value::Null);
+    assert_eq!(unaffected.ask(&["exec"]), Value::Array(vec![Value::Integer(1)]));
 }

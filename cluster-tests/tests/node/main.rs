@@ -17,6 +17,7 @@ mod end_users;
 mod first_start;
 mod info;
 mod keys;
+mod lua;
 mod monitoring;
 mod operators;
 mod pause;

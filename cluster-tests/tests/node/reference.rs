@@ -21,7 +21,6 @@ pub(crate) struct Reference {
     omitted: Vec<String>,
     /// Our text and theirs.
     rewordings: Vec<(String, String)>,
-    rejections: Vec<String>,
 }
 
 impl Reference {
@@ -48,7 +47,6 @@ impl Reference {
                 [_, "reword", ours, theirs] => {
                     reference.rewordings.push((escape_quotes(ours), escape_quotes(theirs)));
                 }
-                [_, "rejects", error] => reference.rejections.push(error.into()),
                 _ => panic!("newer-servers.txt has an unknown rule: {line}"),
             }
         }
@@ -71,11 +69,6 @@ impl Reference {
     /// Our escaped replies in its words.
     pub(crate) fn reword(&self, replies: &str) -> String {
         self.rewordings.iter().fold(replies.to_owned(), |text, (ours, theirs)| text.replace(ours, theirs))
-    }
-
-    /// Whether this reply is from a check that Carillon lacks.
-    pub(crate) fn is_stricter(&self, reply: &str) -> bool {
-        self.rejections.iter().any(|error| reply.contains(error))
     }
 }
 

@@ -212,3 +212,52 @@ fn a_client_that_repeats_errors_is_slowed_down() {
         "{metrics}"
     );
 }
+
+#[test]
+fn a_subscription_to_keyspace_events_is_logged_once() {
+    let (data, mut ports) = (tempfile::tempdir().expect("a temporary folder"), Ports::take());
+    let (addr, admin) = (ports.next_addr(), ports.next_addr().to_string());
+    let (folder, client) = (data.path().join("data").display().to_string(), addr.to_string());
+    let mut running =
+        Running::start(&["serve", "--data-dir", &folder, "--client-addr", &client, "--admin-addr", &admin]);
+    running.errors_until(&["ready for clients"]);
+    for _ in 0..3 {
+        Wire::connect(addr).say("client setname first;subscribe __keyboard;subscribe __keyevent@0__:expired");
+    }
+    Wire::connect(addr).say("client setname second;psubscribe __key*__:*");
+    let log = format!("{:?}", running.errors_until(&["keyspace events", "second", "docs/MIGRATION.md"]));
+    assert_eq!(log.matches("subscribed to keyspace events").count(), 2, "{log}");
+    assert!(log.contains("__keyevent@0__:expired"), "{log}");
+}
+
+#[test]
+fn scripts_get_the_time_and_new_random_numbers() {
+    let server = Server::carillon(&[]);
+    let mut wire = Wire::connect(server.addr);
+    let now_ms = || std::time::UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as i64;
+    for start in ["", "redis.call('get', 'k')"] {
+        let time =
+            format!("{start} local t = redis.call('time') return t[1] * 1000 + math.floor(t[2] / 1000)");
+        let (before, reply) = (now_ms(), wire.ask(&["eval", &time, "0"]));
+        assert!(matches!(reply, Value::Integer(ms) if (before..=now_ms()).contains(&ms)), "{reply:?}");
+        wire.send(&command(&["eval", &format!("{start} return math.random(1000)"), "0"]).repeat(20));
+        let numbers: std::collections::BTreeSet<_> = (0..20).map(|_| wire.hear(1)).collect();
+        assert!(numbers.len() > 10, "{numbers:?}");
+
+        let mut eve = Wire::connect(server.addr);
+        eve.say("acl setuser eve on nopass ~* +@all -time;auth eve x");
+        assert!(matches!(eve.ask(&["eval", &time, "0"]), Value::Error(_)));
+    }
+}
+
+/// Before its first change, a node has the first rules, like a cluster with an older node.
+#[test]
+fn a_comment_that_older_rules_run_needs_the_rights() {
+    let server = Server::carillon(&[]);
+    let mut wire = Wire::connect(server.addr);
+    wire.say("acl setuser eve on nopass ~* +@all -del;auth eve x");
+    let request = ["eval", "--[=[\nredis.call('del', 'k')\n--]=]\nreturn redis.call('get', 'k')", "0"];
+    assert!(matches!(wire.ask(&request), Value::Error(text) if text.starts_with("NOPERM")));
+    wire.say("set k v");
+    assert_eq!(wire.ask(&request), Value::Bulk("v".into()));
+}

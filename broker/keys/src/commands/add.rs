@@ -3,7 +3,7 @@
 use carillon_proto::resp::{Encoder, Request};
 
 use super::{Done, id, integer, is};
-use crate::{KeyError, Keyspace, StreamId, id::number, keyspace::Value, stream::Stream};
+use crate::{KeyError, Keyspace, Rules, StreamId, id::number, keyspace::Value, stream::Stream};
 
 /// How many entries approximate trimming removes at most, if the request has no LIMIT.
 const TRIMMED_MAX: u64 = 10_000;
@@ -212,6 +212,9 @@ pub(super) fn xsetid(keys: &mut Keyspace, request: Request<'_>, reply: &mut Enco
         }
     }
     let stream = keys.view().stream(request.arg(1))?.ok_or(KeyError::NoSuchKey)?;
+    if keys.rules >= Rules::Third && last < stream.deleted {
+        return Err(KeyError::SmallerThanLastDeleted);
+    }
     if stream.last_entry().is_some_and(|(top, _)| last < top) {
         return Err(KeyError::SmallerThanTop);
     }

@@ -251,13 +251,13 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
     Ok(())
 }
 
-/// [DBSIZE](https://redis.io/docs/latest/commands/dbsize/): counts expired keys until they are removed, like Redis.
+/// [DBSIZE](https://redis.io/docs/latest/commands/dbsize/)
 pub(super) fn dbsize(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
-    // By the first rules, it counts as reading all keys.
-    reply.integer(if view.rules == Rules::First {
-        view.items().count()
-    } else {
-        view.keys.len_of(view.database)
+    // Older rules include expired keys. By the first ones, it also counts as reading all keys.
+    reply.integer(match view.rules {
+        Rules::First => view.items().count(),
+        Rules::Second => view.keys.len_of(view.database),
+        Rules::Third => view.keys.len_of(view.database) - view.keys.expired_of(view.database, view.now_ms),
     });
     Ok(())
 }

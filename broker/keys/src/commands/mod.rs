@@ -6,6 +6,7 @@ mod add;
 mod counters;
 mod generic;
 mod inspect;
+mod old_script;
 mod range;
 mod read;
 mod script;
@@ -20,8 +21,8 @@ use carillon_proto::{
 
 pub use self::read::Reading;
 use crate::{
-    KeyError, Keyspace, Rules, StreamId,
-    keyspace::{Item, KEY_BYTES, Value},
+    KeyError, Keyspace, Rules, StreamId, Watched,
+    keyspace::{Item, KEY_BYTES, Value, place},
     stream::{ENTRY_BYTES, Entry, Stream},
 };
 
@@ -190,6 +191,21 @@ impl<'a> View<'a> {
     /// [WATCH](https://redis.io/docs/latest/commands/watch/) recognises any change.
     pub fn revision_of(&self, key: &[u8]) -> u64 {
         self.item(key).map_or_else(|| self.keys.creation_of(self.database, key), |item| item.revision)
+    }
+
+    /// The state of a key for WATCH.
+    pub fn watch(&self, key: &[u8]) -> Watched {
+        Watched {
+            key: key.to_vec().into(),
+            revision: self.revision_of(key),
+            database: self.database.into(),
+            missing_at: self.item(key).is_none().then_some(self.keys.revision),
+        }
+    }
+
+    /// Whether a key that was missing at this revision has certainly been missing ever since.
+    pub(crate) fn is_missing_since(&self, key: &[u8], revision: u64) -> bool {
+        self.item(key).is_none() && self.keys.creations.exclude(place(self.database, key), revision)
     }
 
     /// Approximate memory of a key.

@@ -1,10 +1,16 @@
 //! Runs scripts. Each publish of a script is a publish of its client.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    sync::{Arc, atomic::Ordering},
+    time::UNIX_EPOCH,
+};
 
 use bytes::Bytes;
-use carillon_proto::command;
-use carillon_script::{Failure, Publish, Run, RunState, Script, Value};
+use carillon_acl::User;
+use carillon_keys::{KeyError, Rules, database};
+use carillon_proto::{command, resp::Value};
+use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script, old::OldScript};
 
 use crate::{
     CloseReason, Shard, access,
@@ -15,6 +21,9 @@ use crate::{
 
 /// The error of EVALSHA for an unknown script.
 pub(crate) const NOSCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
+
+/// Limit for the steps of a script without keys. Other clients are served while it runs.
+const STEPS_MAX: usize = 40_000_000;
 
 /// A script that a client wants to run.
 #[derive(Debug)]
@@ -61,7 +70,8 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
         }
         return None;
     }
-    let run = Run::new(script, keys, args, is_read_only);
+    let options = RunOptions { is_read_only, steps_max: STEPS_MAX, seed: RandomState::new().hash_one(0) };
+    let run = Run::new(script, keys, args, options);
     let is_held = shard.hub.borrow_mut().hold_messages_of_subscriber(connection.seat);
     let reason = run_to_its_end(reader, run).await;
     if is_held {
@@ -80,12 +90,14 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
         }
         match run.go_on() {
             RunState::Publish(publish) => {
-                if let Err(text) = objection(shard, connection, &publish) {
+                if let Err(text) =
+                    objection(shard, connection, &[&publish.command, &publish.channel, &publish.payload])
+                {
                     run.answer(Err(text));
                     continue;
                 }
                 if !oversized::admits(shard, Some(connection), publish.as_message()) {
-                    run.answer(Ok(Value::Number(0.0)));
+                    run.answer(Ok(Value::Integer(0)));
                     continue;
                 }
                 connection.publish_for_script(shard, publish.as_message());
@@ -99,9 +111,18 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                 if let Some(until) = connection.waits_for_subscribers.take() {
                     reader.wait_for_subscribers(until).await;
                 }
-                run.answer(Ok(Value::Number(connection.last_receivers.get() as f64)));
+                run.answer(Ok(Value::Integer(connection.last_receivers.get() as i64)));
                 shard.wait_for_a_turn().await;
             }
+            // Channels belong to no database.
+            RunState::Select(number) => run.answer(match database(number) {
+                Some(_) => Ok(Value::Simple("OK".into())),
+                None => Err(KeyError::NoSuchDatabase.to_string()),
+            }),
+            RunState::Time => match objection(shard, connection, &[b"time"]) {
+                Ok(()) => run.answer_time(UNIX_EPOCH.elapsed().unwrap_or_default()),
+                Err(text) => run.answer(Err(text)),
+            },
             // Such scripts run in the log.
             RunState::Keys(_) => run.answer(Err("ERR this script uses keys".to_owned())),
             RunState::Busy => {
@@ -134,16 +155,29 @@ async fn wait_until_next_may_go(reader: &Reader<'_>) {
     }
 }
 
-/// Why the client's user may not publish this.
-fn objection(shard: &Shard, connection: &Connection, publish: &Publish) -> Result<(), String> {
+/// Whether a user has the rights for a script that uses keys. Until all nodes are upgraded, the old interpreter runs it, and takes some
+/// comments for commands.
+pub(crate) fn may_run_in_log(shard: &Shard, user: &User, script: &Script) -> bool {
+    let old =
+        (shard.node.keys.rules() < Rules::Third).then(|| OldScript::compile(&script.source).ok()).flatten();
+    user.may_run_anywhere(&script.commands) && old.is_none_or(|old| user.may_run_anywhere(&old.commands))
+}
+
+/// Why the client's user may not run this command of a script.
+fn objection(shard: &Shard, connection: &Connection, args: &[&[u8]]) -> Result<(), String> {
     if connection.is_unchecked.get() {
         return Ok(());
     }
-    let Some(spec) = command::find(&publish.command) else { return Ok(()) };
-    let args: [&[u8]; 3] = [&publish.command, &publish.channel, &publish.payload];
+    let Some(spec) = command::find(args[0]) else { return Ok(()) };
     let user = Arc::clone(&connection.session.borrow().user);
     user.check(spec, args.len(), |at| args[at]).map_err(|denied| {
-        access::note_denied_in_script(shard, connection, spec, denied, &publish.channel);
+        access::note_denied_in_script(
+            shard,
+            connection,
+            spec,
+            denied,
+            args.get(1).copied().unwrap_or_default(),
+        );
         let text = denied.text(&user.name, spec);
         format!("ERR ACL failure in script: {}", text.strip_prefix("NOPERM ").unwrap_or(&text))
     })
@@ -160,9 +194,9 @@ pub(crate) fn note_published(shard: &Shard, connection: &Connection, publish: &P
     monitor::show_from_script(shard, connection, [command, channel, payload]);
 }
 
-fn answer(shard: &Shard, connection: &Connection, digest: &str, outcome: Result<Value, Failure>) {
-    let result = outcome.unwrap_or_else(|failure| Value::Error(failure.text_in(digest).into()));
-    if let Value::Error(text) = &result {
+fn answer(shard: &Shard, connection: &Connection, digest: &str, outcome: Result<Reply, Failure>) {
+    let result = outcome.unwrap_or_else(|failure| Reply::Error(failure.text_in(digest).into()));
+    if let Reply::Error(text) = &result {
         shard.stats().count_error(text);
     }
     connection.reply(shard, |reply| result.write(reply));

@@ -30,7 +30,9 @@ const SECTIONS: [(&str, WriteFields); 11] = [
     ("Errorstats", errorstats),
     ("Cluster", |node, text| field(text, "cluster_enabled", u8::from(node.settings.discovery.is_cluster))),
     ("Keyspace", |node, text| {
-        for (database, (keys, with_deadline)) in node.keys.read(Keyspace::databases) {
+        for (database, (keys, with_deadline)) in
+            node.keys.read(|keys| keys.databases(carillon_system::clock::unix_ms()))
+        {
             field(text, &format!("db{database}"), format!("keys={keys},expires={with_deadline},avg_ttl=0"));
         }
     }),

@@ -23,6 +23,7 @@ use crate::{
     command::{
         dispatch::{Call, Flow},
         precheck::denial,
+        script::may_run_in_log,
     },
     connection::{Connection, session::Queued},
     observe::{monitor, shown::Shown},
@@ -142,8 +143,7 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
         }
         for key in request.args(1) {
             if !all.iter().any(|other| other.key == key && other.database == database) {
-                let revision = keys.revision_of(key);
-                all.push(Watched { key: Bytes::copy_from_slice(key), revision, database });
+                all.push(keys.watch(key));
             }
         }
         reply.simple("OK");
@@ -180,7 +180,7 @@ pub(crate) fn run_script(
     is_read_only: bool,
 ) {
     let user = Arc::clone(&connection.session.borrow().user);
-    let is_denied = !connection.is_unchecked.get() && !user.may_run_anywhere(&script.commands);
+    let is_denied = !connection.is_unchecked.get() && !may_run_in_log(shard, &user, script);
     let denied = "NOPERM Scripts with keys need the right to all keys, to each command in the script, and to all channels if they publish";
     let name = if is_read_only { "EVAL_RO" } else { "EVAL" };
     let count = keys.len().to_string().into();
