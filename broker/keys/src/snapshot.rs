@@ -9,6 +9,7 @@ use prost::Message as _;
 
 use crate::{
     ChosenLimits, KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
+    creations::StoredCreations,
     keyspace::{Item, Value},
     stream::{ENTRY_BYTES, Stream},
 };
@@ -50,11 +51,13 @@ struct Head {
     unused_id: StoredId,
     #[prost(uint64, repeated, tag = "5")]
     created: Vec<u64>,
+    #[prost(message, repeated, tag = "7")]
+    creations: Vec<StoredCreations>,
     #[prost(enumeration = "Rules", tag = "6")]
     rules: i32,
-    #[prost(message, optional, tag = "20")]
+    #[prost(message, optional, tag = "8")]
     last_message: Option<StoredStamp>,
-    #[prost(message, optional, tag = "21")]
+    #[prost(message, optional, tag = "9")]
     limits: Option<ChosenLimits>,
 }
 
@@ -173,6 +176,7 @@ impl Replica {
             revision: self.keys().revision,
             unused_id: self.keys().unused_id().into(),
             created: self.keys().created.clone(),
+            creations: self.keys().creations.stored(),
             rules: self.keys().rules.into(),
             limits: Some(self.keys().chosen).filter(|chosen| *chosen != ChosenLimits::default()),
             last_message: self
@@ -260,6 +264,7 @@ impl Restoration {
             // Earlier builds had none.
             self.keys.created = std::mem::take(&mut self.head.created);
         }
+        self.keys.creations = self.head.creations.as_slice().into();
         // Expired keys stay until the next batch, as on the other nodes: they count for the limits.
         self.keys.set_time(self.head.now_ms, self.head.unused_id.into());
         let mut replica =

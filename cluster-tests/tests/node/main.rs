@@ -18,6 +18,7 @@ mod end_users;
 mod first_start;
 mod info;
 mod keys;
+mod lua;
 mod monitoring;
 mod openssl_files;
 mod operators;

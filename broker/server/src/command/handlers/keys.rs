@@ -24,6 +24,7 @@ use crate::{
         dispatch::{Call, Flow},
         pipeline::reply_bytes,
         precheck::denial,
+        script::may_run_in_log,
     },
     connection::{Connection, in_flight::Kind, session::Queued},
     observe::{monitor, shown::Shown},
@@ -152,8 +153,7 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
         }
         for key in request.args(1) {
             if !all.iter().any(|other| other.key == key && other.database == database) {
-                let revision = keys.revision_of(key);
-                all.push(Watched { key: Bytes::copy_from_slice(key), revision, database });
+                all.push(keys.watch(key));
             }
         }
         reply.simple("OK");
@@ -191,7 +191,7 @@ pub(crate) fn run_script(
     is_read_only: bool,
 ) {
     let user = Arc::clone(&connection.session.borrow().user);
-    let is_denied = !connection.is_unchecked.get() && !user.may_run_anywhere(&script.commands);
+    let is_denied = !connection.is_unchecked.get() && !may_run_in_log(shard, &user, script);
     let denied = "NOPERM Scripts with keys need the right to all keys, to each command in the script, and to all channels if they publish";
     let name = if is_read_only { "EVAL_RO" } else { "EVAL" };
     let count = keys.len().to_string().into();
