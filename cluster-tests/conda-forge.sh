@@ -11,6 +11,7 @@ case ${1:-} in
   kubernetes) packages=(kubernetes-server=1.34 kubernetes-node=1.34 etcd coredns runc cni-plugins jq) ;;
   redis) packages=(redis-server=8.8) ;;
   valkey) packages=(valkey-server=9.1) ;;
+  etcd) packages=(etcd) ;;
   cargo-deny) packages=(cargo-deny) ;;
   oldest-rust) packages=("rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)") ;;
   *)

@@ -1,18 +1,16 @@
-// Measures entries of a stream from a client of one node to a client of another: with Carillon, with Redis and a replica, and with NATS
-// JetStream. Takes about two minutes and needs redis-server and nats-server: `node streams-times.mjs`.
+// Measures entries of a stream from a client of one node to a client of another: with Carillon, NATS JetStream, etcd, and Redis with a
+// replica. Takes about four minutes and needs nats-server: `node streams-times.mjs`.
 //
-// Carillon replies when a majority has written the entry to its data folders, which are on disk or in memory. JetStream replies when a
-// majority has the entry, before a sync, and Redis before the replica has it.
+// Carillon and etcd reply when a majority has written the entry to its data folders. JetStream replies when a majority has the entry,
+// before a sync, and Redis before the replica has it.
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import net from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { jetstream, jetstreamManager } from '@nats-io/jetstream';
 import { connect } from '@nats-io/transport-node';
+import { Etcd3 } from 'etcd3';
 import { Redis } from 'ioredis6';
+import { median, processorTime, servers, tool } from './lib/benchmark.mjs';
 import { Cluster } from './lib/cluster.mjs';
 import { takePorts } from './lib/ports.mjs';
 import { eventually } from './lib/wait.mjs';
@@ -49,30 +47,10 @@ const carillon = (options) => async (onEntry) => {
   return { ...clients, pids: cluster.nodes.map(({ pid }) => pid), stop: () => cluster.stop() };
 };
 
-const started = new Set();
-process.on('exit', () => started.forEach((child) => child.kill('SIGKILL')));
-
-async function servers(commands) {
-  const folder = mkdtempSync(join(tmpdir(), 'carillon-streams-'));
-  const children = commands(folder).map(([command, ...args]) => spawn(command, args.map(String), { stdio: 'ignore' }));
-  for (const child of children) started.add(child);
-  const stop = async () => {
-    await Promise.all(children.map((child) => (child.kill('SIGKILL'), once(child, 'exit'))));
-    rmSync(folder, { recursive: true });
-  };
-  return { pids: children.map(({ pid }) => pid), stop };
-}
-
-function isListening(port) {
-  const socket = net.connect(port, '127.0.0.1');
-  return once(socket, 'connect').then(() => true, () => false).finally(() => socket.destroy());
-}
-
 async function redis(onEntry) {
   const { ports: [first, second], release } = await takePorts(2);
-  const own = (folder, port) => ['redis-server', '--port', port, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no', '--dir', folder];
-  const { pids, stop } = await servers((folder) => [own(folder, first), [...own(folder, second), '--replicaof', '127.0.0.1', first]]);
-  for (const port of [first, second]) await eventually('redis-server listens', () => isListening(port));
+  const own = (folder, port) => [tool('redis', 'redis-server'), '--port', port, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no', '--dir', folder];
+  const { pids, stop } = await servers([first, second], (folder) => [own(folder, first), [...own(folder, second), '--replicaof', '127.0.0.1', first]]);
   const clients = await redisClients(first, second, onEntry);
   const replica = new Redis({ port: second });
   await eventually('the replica follows', async () => /master_link_status:up/.test(await replica.info('replication')), { timeoutMs: 20_000 });
@@ -85,12 +63,8 @@ const nats = (storage) => async (onEntry) => {
   const routes = ports.slice(3).map((port) => `nats://127.0.0.1:${port}`).join();
   const server = (folder, index) => ['nats-server', '--addr', '127.0.0.1', '--port', ports[index], '--name', `n${index}`, '--js', '--sd', join(folder, `${index}`),
     '--cluster_name', 'c', '--cluster', `nats://127.0.0.1:${ports[3 + index]}`, '--routes', routes];
-  const { pids, stop } = await servers((folder) => [0, 1, 2].map((index) => server(folder, index)));
-  const open = async (port) => {
-    await eventually('nats-server listens', () => isListening(port), { timeoutMs: 20_000 });
-    return connect({ port });
-  };
-  const [writer, reader] = [await open(ports[0]), await open(ports[1])];
+  const { pids, stop } = await servers(ports.slice(0, 3), (folder) => [0, 1, 2].map((index) => server(folder, index)));
+  const [writer, reader] = [await connect({ port: ports[0] }), await connect({ port: ports[1] })];
   const stream = { name: 's', subjects: ['s'], num_replicas: 3, storage, max_msgs: KEPT };
   await eventually('the stream has a leader', async () => {
     const manager = await jetstreamManager(writer).catch(() => undefined);
@@ -102,10 +76,22 @@ const nats = (storage) => async (onEntry) => {
   return { add: () => js.publish('s', PAYLOAD), close: () => Promise.all([writer.close(), reader.close()]), pids, stop: async () => (await stop(), release()) };
 };
 
-/** Processor time of these processes in microseconds. */
-function processorTime(pids) {
-  const ticks = pids.map((pid) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' '));
-  return ticks.reduce((sum, fields) => sum + (Number(fields[11]) + Number(fields[12])) * 10_000, 0);
+/** An entry is a new value of one key, which the reader watches. */
+async function etcd(onEntry) {
+  const { ports, release } = await takePorts(6);
+  const urls = ports.map((port) => `http://127.0.0.1:${port}`);
+  const members = [0, 1, 2].map((index) => `n${index}=${urls[3 + index]}`).join();
+  const server = (folder, index) => [tool('etcd', 'etcd'), '--name', `n${index}`, '--data-dir', join(folder, `${index}`), '--initial-cluster', members,
+    '--listen-client-urls', urls[index], '--advertise-client-urls', urls[index], '--listen-peer-urls', urls[3 + index], '--initial-advertise-peer-urls', urls[3 + index]];
+  const { pids, stop } = await servers(ports, (folder) => [0, 1, 2].map((index) => server(folder, index)));
+  const [writer, reader] = [0, 1].map((index) => new Etcd3({ hosts: urls[index] }));
+  const watcher = await reader.watch().key('s').create();
+  watcher.on('put', onEntry);
+  const close = async () => {
+    await watcher.cancel();
+    for (const client of [writer, reader]) client.close();
+  };
+  return { add: () => writer.put('s').value(PAYLOAD).exec(), close, pids, stop: async () => (await stop(), release()) };
 }
 
 async function measure(start) {
@@ -144,14 +130,13 @@ async function measure(start) {
 }
 
 const inMemory = { parent: '/dev/shm', flags: () => ['--ephemeral'] };
-const systems = { Carillon: carillon(), 'Carillon, in memory': carillon(inMemory), 'JetStream, file': nats('file'), 'JetStream, memory': nats('memory'), 'Redis with a replica': redis };
+const systems = { Carillon: carillon(), 'Carillon, in memory': carillon(inMemory), 'JetStream, file': nats('file'), 'JetStream, memory': nats('memory'), etcd, 'Redis with a replica': redis };
 const results = Object.fromEntries(Object.keys(systems).map((name) => [name, []]));
 for (let round = 0; round < ROUNDS; round += 1) {
   for (const [name, start] of Object.entries(systems)) results[name].push(await measure(start));
 }
 console.log(`| ${PAYLOAD.length} bytes, median of ${ROUNDS} rounds | to a reader at another node, p50 / p99 | entries a second, ${IN_FLIGHT} in flight | processor time for an entry, all nodes |\n|---|---|---|---|`);
 for (const [name, rounds] of Object.entries(results)) {
-  const median = (key) => rounds.map((round) => round[key]).sort((one, other) => one - other)[(ROUNDS - 1) / 2];
-  console.log(`| ${name} | ${median('p50').toFixed(2)} / ${median('p99').toFixed(1)} ms | ${Math.round(median('rate')).toLocaleString('en')} | ${Math.round(median('cost'))} µs |`);
+  console.log(`| ${name} | ${median(rounds, 'p50').toFixed(2)} / ${median(rounds, 'p99').toFixed(1)} ms | ${Math.round(median(rounds, 'rate')).toLocaleString('en')} | ${Math.round(median(rounds, 'cost'))} µs |`);
 }
 process.exit();
