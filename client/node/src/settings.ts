@@ -68,6 +68,12 @@ export interface BrokerSettings {
   unauthenticatedOutputBytesMax?: number | string;
   /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Requests count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
+  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value: at first 32 MiB. */
+  stringsBytesMax?: number | string;
+  /** Above `stringsBytesMax`, `evict` removes the strings that did not change for the longest time, and `refuse` answers new ones with an error. It also holds for the whole cluster: at first `evict`. */
+  stringsWhenFull?: 'evict' | 'refuse';
+  /** Memory for all streams, in bytes. Above it, the longest lose their oldest entries. It also holds for the whole cluster: at first 32 MiB. */
+  streamsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;
   /** Maximum number of clients in MONITOR mode. Default: `10`. */
