@@ -1,7 +1,5 @@
 //! A compiled script.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
 use carillon_proto::command::CommandSpec;
 
@@ -39,10 +37,8 @@ pub struct CompileError {
 /// The name of a script in Redis: SHA-1 in hexadecimal.
 pub fn digest(source: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, source);
-    digest.as_ref().iter().fold(String::with_capacity(40), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    let digits = digest.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
 impl Script {

@@ -70,7 +70,7 @@ fn select(keys: &mut Keyspace, number: i64) -> Result<Value, String> {
     Ok(Value::Simple("OK".into()))
 }
 
-/// Keeps a message for the node of the client. The script gets 0 receivers: it must run in the same way on all nodes, and after a restart.
+/// Keeps a message until the proposal has run. The script gets 0 receivers: it must run in the same way on all nodes, and after a restart.
 pub(super) fn publish(
     keys: &mut Keyspace,
     message: Publish,

@@ -81,7 +81,7 @@ impl World {
         while let Ok(event) = self.hosts[host].running().subscriber.events.try_recv() {
             match event {
                 LogEvent::Published(messages) => {
-                    messages.iter().for_each(|message| self.publish_from_log(host, message))
+                    messages.iter().for_each(|message| self.publish_from_log(host, message));
                 }
                 LogEvent::Serving(last) | LogEvent::Snapshot(last) => {
                     let process = self.hosts[host].running();

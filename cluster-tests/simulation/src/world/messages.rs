@@ -258,7 +258,7 @@ impl World {
     pub(super) fn take_missing(&mut self, host: usize, ask: &Ask, reply: Option<reply::Kind>) {
         let (local, process, mut numbers) = (self.local(host), self.hosts[host].running(), Vec::new());
         process.exchange.take_reply(ask, reply, local < process.lease_until, local, |number, _, label| {
-            numbers.push((number, label))
+            numbers.push((number, label));
         });
         for (number, label) in numbers {
             self.deliver(host, ask.about, number);
