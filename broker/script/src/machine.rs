@@ -430,7 +430,7 @@ impl Run {
     fn catch(&mut self, fault: Fault) -> Stepped {
         let error = match fault {
             Fault::Limit(text) => {
-                return Ok(Some(self.failed("ERR ", format!("{text}; do less in one script").as_bytes())));
+                return Ok(Some(self.failed("ERR ", format!("{text}; do less at once").as_bytes())));
             }
             Fault::Here(text) => self.with_line(text.into_bytes().into(), 1)?,
             Fault::Raised(value, 0) => value,

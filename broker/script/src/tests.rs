@@ -127,7 +127,7 @@ fn scripts_are_limited_in_steps_and_bytes() {
         ("local function f() f() end f()", 1, "stack overflow: unfinished calls hold more than 20000 values"),
     ] {
         let (_, result) = run(source, &[], &["0123456789".repeat(2_000).leak()]);
-        assert_eq!(result, format!("line {line}: ERR {expected}; do less in one script"), "{source}");
+        assert_eq!(result, format!("line {line}: ERR {expected}; do less at once"), "{source}");
     }
     for source in [
         format!("return {}1", "(".repeat(100_000)),
