@@ -4,7 +4,7 @@ name: redis
 services:
   arguments:
     image: carillon
-    command: redis-server --appendonly yes --requirepass hush --maxmemory 256mb --maxmemory-policy allkeys-lru
+    command: redis-server --appendonly yes --requirepass hush --maxmemory 256mb --maxmemory-policy allkeys-lrm
     volumes: ["arguments:/data"]
     healthcheck:
       test: [CMD, redis-cli, ping]

@@ -38,6 +38,11 @@ impl Keyspace {
         self.limits
     }
 
+    /// Whether an operator has ever chosen a limit.
+    pub fn has_chosen_limits(&self) -> bool {
+        self.chosen != ChosenLimits::default()
+    }
+
     /// See [`ChosenLimits::refuses_strings`].
     pub fn refuses_strings(&self) -> bool {
         self.chosen.refuses_strings == Some(true)

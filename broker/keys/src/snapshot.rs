@@ -178,7 +178,7 @@ impl Replica {
             created: self.keys().created.clone(),
             creations: self.keys().creations.stored(),
             rules: self.keys().rules.into(),
-            limits: Some(self.keys().chosen).filter(|chosen| *chosen != ChosenLimits::default()),
+            limits: self.keys().has_chosen_limits().then_some(self.keys().chosen),
             last_message: self
                 .last_message
                 .map(|Stamp { origin, number }| StoredStamp { log: origin.incarnation, number }),

@@ -34,21 +34,31 @@ impl FromLog {
 
 impl<T> Exchange<T> {
     /// Sends a message of this node's own log. Returns whether to deliver it; `None` outside of a view.
+    ///
+    /// A full backlog cannot make the client of another node wait, so the peers then get only the messages of `is_own` clients from here.
     pub fn send_from_log(
         &mut self,
         message: Message<'_>,
         stamp: Stamp,
+        is_own: bool,
         ticket: T,
         now: Nanos,
     ) -> Option<bool> {
-        let options = PublishOptions { publication: Some(Publication::of_log(stamp)), is_patient: false };
-        let number = self.send(message, options, ticket, now)?;
-        let frame = self.outbound.frame(number)?.clone();
+        let publication = Some(Publication::of_log(stamp));
+        let frame = if is_own || !self.outbound.is_full() {
+            let number =
+                self.send(message, PublishOptions { publication, is_patient: false }, ticket, now)?;
+            self.outbound.frame(number)?.clone()
+        } else {
+            self.frames.encode(&PublishRef { message, publication, ..PublishRef::default() })
+        };
         Some(self.keep_if_next(stamp, frame))
     }
 
     /// This node's own log continues after a message. Returns whether some up to there were not delivered.
-    pub fn continue_log_after(&mut self, last: Stamp) -> bool {
+    pub fn continue_log_after(&mut self, last: Option<Stamp>) -> bool {
+        self.follows_log = true;
+        let Some(last) = last else { return false };
         let lacks_some = self.next_from_log(last.origin) <= last.number;
         if lacks_some {
             self.from_log = Some(FromLog::starting_at(Stamp { number: last.number + 1, ..last }));
@@ -68,14 +78,15 @@ impl<T> Exchange<T> {
         self.from_log.as_ref().filter(|log| log.origin == origin).map_or(1, |log| log.ring.next())
     }
 
-    /// A copy can also come too early, from a node that has just begun to serve. The own log then has another one.
+    /// A copy can also come too early, from a node that has just begun to serve or has a full backlog. The own log then has another one.
     #[cold]
     fn keep_if_next(&mut self, stamp: Stamp, frame: Bytes) -> bool {
-        if stamp.number != self.next_from_log(stamp.origin) {
+        let next = self.next_from_log(stamp.origin);
+        if stamp.number < next || stamp.number > next && self.follows_log {
             return false;
         }
         let arrival = self.next_arrival(&frame);
-        self.from_log.take_if(|log| log.origin != stamp.origin);
+        self.from_log.take_if(|log| log.origin != stamp.origin || stamp.number > next);
         let log = self.from_log.get_or_insert_with(|| FromLog::starting_at(stamp));
         log.ring.push(log.frames.compact(frame), arrival);
         log.ring.release_before(stamp.number + 1);

@@ -173,6 +173,8 @@ pub struct Exchange<T> {
     departed: BTreeMap<NodeIncarnation, Departed>,
     /// `None` before the first message of a script.
     from_log: Option<FromLog>,
+    /// This incarnation serves, and may skip no such message.
+    follows_log: bool,
 }
 
 impl<T> Exchange<T> {
@@ -201,6 +203,7 @@ impl<T> Exchange<T> {
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
             from_log: None,
+            follows_log: false,
         }
     }
 
@@ -240,7 +243,7 @@ impl<T> Exchange<T> {
         (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
         self.outbound = Outbound::new(node, self.settings);
         self.held_before.clear();
-        self.from_log = None;
+        (self.from_log, self.follows_log) = (None, false);
         for (key, origin) in std::mem::take(&mut self.origins) {
             self.depart(key, origin, now);
         }

@@ -184,10 +184,17 @@ impl<S: FirstShard> Plane<S> {
         self.deliver_numbered(Label { stamp, publication: options.publication }, message);
     }
 
-    /// Accepts a message of this node's log. Returns whether subscribers still need it.
-    pub fn publish_from_log(&self, message: Message<'_>, stamp: Stamp, ticket: S::Ticket) -> bool {
+    /// Accepts a message of this node's log, of one of its own clients or not. Returns whether subscribers still need it.
+    pub fn publish_from_log(
+        &self,
+        message: Message<'_>,
+        stamp: Stamp,
+        is_own: bool,
+        ticket: S::Ticket,
+    ) -> bool {
         let mut state = self.state.borrow_mut();
-        let Some(is_first) = state.exchange.send_from_log(message, stamp, ticket, clock::now_ns()) else {
+        let Some(is_first) = state.exchange.send_from_log(message, stamp, is_own, ticket, clock::now_ns())
+        else {
             return false;
         };
         self.note_published(state);
@@ -198,7 +205,7 @@ impl<S: FirstShard> Plane<S> {
     }
 
     /// See [`Exchange::continue_log_after`].
-    pub fn continue_log_after(&self, last: Stamp) -> bool {
+    pub fn continue_log_after(&self, last: Option<Stamp>) -> bool {
         self.state.borrow_mut().exchange.continue_log_after(last)
     }
 

@@ -2,14 +2,18 @@
 
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use carillon_keys::{Rules, View};
-use carillon_proto::command::{CommandId as Id, CommandSpec};
+use carillon_proto::command::{Categories, CommandId as Id, CommandSpec};
 use carillon_script::{Script, digest};
 
 use crate::command::dispatch::Call;
 
 /// A read of more than this waits instead. In the log, all nodes run it, and nothing holds its reply back for a slow client.
 const READ_IN_LOG_BYTES_MAX: usize = 64 * 1024;
+
+/// What a script is expected to publish or to return at least. It limits such scripts in flight, whose results cannot wait for slow clients.
+const SCRIPT_RESULT_BYTES: usize = 32 * 1024;
 
 /// Whether a request must wait: for other nodes that are behind, or for the replies to those in flight.
 pub(crate) fn must_wait(call: &Call<'_>) -> bool {
@@ -40,8 +44,12 @@ fn can_join(call: &Call<'_>) -> bool {
         _ if !in_flight.has_change() => false,
         Id::Multi | Id::Select => true,
         Id::Ping => request.len() == 1,
-        // One transaction after the other would hold back the messages of a subscriber for ever.
-        Id::Exec => session.watched.is_empty() && !shard.hub.borrow().counts(connection.seat).any(),
+        Id::Exec => {
+            // One transaction with other commands after the other would hold back all pushes for ever.
+            let gets_pushes =
+                connection.relay.get().is_some() || shard.hub.borrow().counts(connection.seat).any();
+            session.watched.is_empty() && !(gets_pushes && connection.holds_messages())
+        }
         _ if !spec.is_about_keys() => false,
         _ if session.transaction.is_some() => true,
         Id::Xread => false,
@@ -62,6 +70,18 @@ pub(crate) fn reply_bytes(call: &Call<'_>) -> usize {
     let keys = spec.keys.positions(request.len(), |at| request.arg(at)).filter_map(|at| request.get(at));
     let sum = |view: View<'_>| keys.filter_map(|key| view.bytes_of(key)).sum();
     call.shard.node.keys.read(|keys| sum(keys.at(call.connection.session.borrow().database, 0)))
+}
+
+/// The same for the reply and the messages of a script with these keys.
+pub(crate) fn script_result_bytes(view: &View<'_>, script: &Script, keys: &[Bytes]) -> usize {
+    let reads = || script.commands.iter().filter(|spec| returns_values(spec));
+    if reads().any(|spec| spec.categories.contains(Categories::STREAM)) {
+        SCRIPT_RESULT_BYTES + keys.iter().filter_map(|key| view.bytes_of(key)).sum::<usize>()
+    } else if script.publishes() || reads().next().is_some() {
+        SCRIPT_RESULT_BYTES + keys.iter().map(|key| view.string_bytes_of(key)).sum::<usize>()
+    } else {
+        0
+    }
 }
 
 fn returns_values(spec: &CommandSpec) -> bool {

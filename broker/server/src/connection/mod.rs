@@ -427,6 +427,11 @@ impl Connection {
         shard.hub.borrow_mut().hold_messages(self.seat);
     }
 
+    /// Whether messages wait for the last reply of a transaction.
+    pub(crate) fn holds_messages(&self) -> bool {
+        self.held_until.get().is_some()
+    }
+
     /// The next command of EXEC. After the last one, messages can follow the array.
     pub(crate) fn next_executing(&self, shard: &Shard) -> Option<Queued> {
         let mut session = self.session.borrow_mut();

@@ -64,7 +64,7 @@ pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = 
     }
 }
 
-/// Proposes the node's settings until the cluster has taken them. Call it when the node begins to serve for the first time.
+/// Proposes the node's settings until the cluster has taken them.
 pub(crate) fn propose_settings(node: &Arc<Node>) {
     let limits = chosen_by(&node.settings.live.current());
     let (first, own) = (change(node, limits), Arc::clone(node));

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use carillon_keys::{Applied, LogEvent, ScriptMessage};
+use carillon_keys::{Applied, Keyspace, LogEvent, ScriptMessage};
 use carillon_mesh::PublishOptions;
 
 use crate::{
@@ -57,16 +57,19 @@ impl Shard {
     /// Only on the first shard.
     pub(crate) fn follow_log(self: &Rc<Self>, event: LogEvent) {
         let plane = self.plane.borrow().clone().filter(|_| self.node.is_member);
-        let lacks_some =
-            |last| plane.as_ref().zip(last).is_some_and(|(plane, last)| plane.continue_log_after(last));
+        let lacks_some = |last| plane.as_ref().is_some_and(|plane| plane.continue_log_after(last));
         match event {
             LogEvent::Published(messages) => _ = self.publish_from_log(&messages, Ticket::Log),
             LogEvent::Serving(last) => {
                 lacks_some(last);
-                if !self.has_served.replace(true) {
+                let is_start = !self.has_served.replace(true);
+                if is_start {
                     self.node
                         .tasks
                         .spawn_local_endless("evictions", key_limits::report(Arc::clone(&self.node)));
+                }
+                // The same process may have formed a new cluster.
+                if is_start || !self.node.keys.read(Keyspace::has_chosen_limits) {
                     key_limits::propose_settings(&self.node);
                 }
             }
@@ -92,9 +95,10 @@ impl Shard {
         for ScriptMessage { publish, stamp } in messages {
             let message = publish.as_message();
             if let (Some(plane), Some(stamp)) = (&plane, stamp) {
-                self.stats().published.add(matches!(ticket, Ticket::Client { .. }).into());
+                let is_own = matches!(ticket, Ticket::Client { .. });
+                self.stats().published.add(is_own.into());
                 parts += 1;
-                if plane.publish_from_log(message, *stamp, ticket) {
+                if plane.publish_from_log(message, *stamp, is_own, ticket) {
                     self.deliver_here(message);
                     parts += self.hand_to_shards(message, ticket);
                 }

@@ -85,7 +85,7 @@ impl World {
                 }
                 LogEvent::Serving(last) | LogEvent::Snapshot(last) => {
                     let process = self.hosts[host].running();
-                    if last.is_some_and(|last| process.exchange.continue_log_after(last)) {
+                    if process.exchange.continue_log_after(last) {
                         process.subscriber.heard = last.map(|last| last.number);
                         self.leave_clients(&[host]);
                     }
@@ -103,7 +103,9 @@ impl World {
         );
         self.check_gate(host);
         let (local, process) = (self.local(host), self.hosts[host].running());
-        let Some(is_first) = process.exchange.send_from_log(publish.as_message(), stamp, self.now, local)
+        let before = process.exchange.outbound().last();
+        let Some(is_first) =
+            process.exchange.send_from_log(publish.as_message(), stamp, false, self.now, local)
         else {
             return;
         };
@@ -115,7 +117,9 @@ impl World {
                 format!("host {host} has stored number {} without its message", stamp.number),
             );
         }
-        self.published(host, number);
+        if number > before {
+            self.published(host, number);
+        }
     }
 
     /// The subscribers of a node get a message, if it is one of the log.

@@ -22,7 +22,7 @@ use crate::{
     Shard,
     command::{
         dispatch::{Call, Flow},
-        pipeline::reply_bytes,
+        pipeline::{reply_bytes, script_result_bytes},
         precheck::denial,
         script::may_run_in_log,
     },
@@ -35,9 +35,6 @@ const ARGUMENT_BYTES: usize = 16;
 
 /// Longer arguments of a value that is too long are left out.
 const KEPT_BYTES_MAX: usize = 1024;
-
-/// What a script is expected to publish. It limits such scripts in flight, whose messages cannot wait for slow subscribers.
-const PUBLISHED_BYTES: usize = 32 * 1024;
 
 /// Limits for the keys that a connection watches. They are a part of its next transaction.
 const WATCHED_MAX: usize = 1024;
@@ -200,11 +197,8 @@ pub(crate) fn run_script(
     if is_denied {
         return connection.reply_error(shard, denied);
     }
-    // It may return or publish its strings.
     let database = connection.session.borrow().database;
-    let strings: usize =
-        shard.node.keys.read(|all| keys.iter().map(|key| all.at(database, 0).string_bytes_of(key)).sum());
-    let result_bytes = strings + if script.publishes() { PUBLISHED_BYTES } else { 0 };
+    let result_bytes = shard.node.keys.read(|all| script_result_bytes(&all.at(database, 0), script, keys));
     connection.propose(shard, Kind::Change, (request.bytes(), result_bytes), |me, number| {
         let message_bytes_max = Some(shard.node.settings.argument_bytes_max as u64);
         Proposal { message_bytes_max, ..Proposal::new(me, number, request.as_request()) }
