@@ -5,11 +5,16 @@ use std::time::{Duration, Instant};
 use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Wire};
 use carillon_proto::resp::Value;
 
-fn form(size: usize) -> Cluster {
+fn prepare(size: usize) -> Cluster {
     let mut cluster = Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::of(size) });
     for node in &mut cluster.nodes {
         node.set_environment([("CARILLON_EPHEMERAL", "true".into())]);
     }
+    cluster
+}
+
+fn form(size: usize) -> Cluster {
+    let mut cluster = prepare(size);
     cluster.start();
     cluster
 }
@@ -47,7 +52,9 @@ fn data_survives_an_interruption_of_all_links() {
 
 #[test]
 fn nodes_form_a_new_cluster_when_most_disks_are_lost() {
-    let mut cluster = form(3);
+    let mut cluster = prepare(3);
+    cluster.nodes[2].add_flag("--strings-when-full", "refuse");
+    cluster.start();
     let cluster_id = |cluster: &Cluster| cluster.status(2).and_then(|status| status.cluster_id);
     let before = cluster_id(&cluster);
     for lost in [0, 1] {
@@ -59,4 +66,6 @@ fn nodes_form_a_new_cluster_when_most_disks_are_lost() {
     }
     cluster.wait_until_serving(&[0, 1, 2]);
     assert_ne!(cluster_id(&cluster), before);
+    let policy = Wire::connect(cluster.nodes[2].client).say("set a b;config get maxmemory-policy");
+    assert_eq!(policy, "OK;maxmemory-policy noeviction", "the settings of a running node hold again");
 }

@@ -1,6 +1,9 @@
 //! Requests about keys that a client sends without waiting, between publishes.
 
-use std::{net::Shutdown, time::Duration};
+use std::{
+    net::Shutdown,
+    time::{Duration, Instant},
+};
 
 use carillon_cluster_tests::{Cluster, ClusterSettings, Wire};
 use carillon_proto::resp::Value;
@@ -67,4 +70,21 @@ fn long_replies_after_a_change_wait_for_their_client() {
     wire.say(&format!("xadd s * f {value}"));
     wire.tell(&["eval return(redis.call('xrange',KEYS[1],'-','+')) 1 s"; 200].join(";"));
     (0..200).for_each(|_| assert!(matches!(wire.receive(), Value::Array(_))));
+}
+
+/// A sidecar learns from them that its node drains, and which messages another node lacks.
+#[test]
+fn overlapping_transactions_hold_back_no_push_of_a_relay() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (mut wire, transaction) = (Wire::connect(cluster.nodes[0].client), "multi;incr n;publish a b;exec");
+    wire.tell(&format!("carillon relay;{}", [transaction; 600].join(";")));
+    let (mut pushes, start) = (0, Instant::now());
+    while pushes < 2 {
+        assert!(start.elapsed() < Duration::from_secs(20), "a node sends one each second");
+        match wire.receive() {
+            Value::Array(_) => wire.tell(transaction),
+            Value::Push(_) => pushes += 1,
+            _ => {}
+        }
+    }
 }

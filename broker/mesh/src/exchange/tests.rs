@@ -560,3 +560,31 @@ fn origins_do_not_share_chunks() {
     let [first, second] = [1, 2].map(|number| ring.get(number).expect("it is stored").as_ptr_range());
     assert_eq!(first.end, second.start);
 }
+
+fn in_log(number: u64) -> Stamp {
+    Stamp { origin: Origin::of_log(7), number }
+}
+
+/// Whether a message of the log is delivered.
+fn is_first(exchange: &mut Exchange<u32>, number: u64) -> bool {
+    exchange.send_from_log(Message::new(b"c", b"x"), in_log(number), false, 0, 0).expect("it is in the view")
+}
+
+#[test]
+fn an_entering_node_follows_copies_that_are_ahead_of_its_log() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    assert!(is_first(&mut exchange, 60));
+    assert!(!exchange.continue_log_after(Some(in_log(50))));
+    assert_eq!(
+        [51, 61, 61, 63, 62].map(|number| is_first(&mut exchange, number)),
+        [false, true, false, false, true]
+    );
+    assert!(exchange.continue_log_after(Some(in_log(63))), "a snapshot has replaced a message");
+}
+
+#[test]
+fn scripts_of_other_nodes_do_not_extend_a_full_backlog() {
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    assert!((1..=1000).all(|number| is_first(&mut exchange, number)));
+    assert!(exchange.outbound().is_full() && exchange.outbound().last() < 20);
+}
