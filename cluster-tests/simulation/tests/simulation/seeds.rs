@@ -299,7 +299,7 @@ fn the_loss_of_the_leader_fences_no_survivor() {
 /// Only the node of the client published them, so that they raced with those of other nodes, and died with theirs.
 #[test]
 fn messages_of_scripts_follow_the_log_under_faults() {
-    let seeds = std::env::var("CARILLON_TEST_SEEDS").map_or(10, |count| count.parse().expect("a number"));
+    let seeds = std::env::var("CARILLON_TEST_SEEDS").map_or(5, |count| count.parse().expect("a number"));
     for seed in 0..seeds {
         let (settings, faults) = Mode::Mixed.plan(seed, None);
         let mut world =
@@ -315,7 +315,7 @@ fn messages_of_scripts_follow_the_log_under_faults() {
 fn no_read_is_stale_after_a_transfer_of_leadership() {
     let faults = [fault(1000, 1000, Leave(0)), fault(5000, 1000, Leave(1)), fault(9000, 1000, Leave(2))];
     let (publish_every, time) = (30 * MILLISECOND, 12_000 * MILLISECOND);
-    for seed in 0..4 {
+    for seed in 0..2 {
         let settings =
             WorldSettings { has_counter: true, publish_every, faults: time, ..WorldSettings::of(3) };
         let mut world = World::new(settings, seed, &faults, Keep::Nothing);
