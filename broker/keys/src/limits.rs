@@ -7,6 +7,9 @@ use carillon_proto::{
 
 use crate::{KeyError, Keyspace, Rules};
 
+/// Strings that are never evicted can exceed their limit by this much, through longer names and scripts that have begun.
+const EXCESS_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// Limits for the memory of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyLimits {
@@ -78,23 +81,36 @@ impl Keyspace {
         }
     }
 
-    /// Decides whether the next proposal may add to the strings. As in Redis, a transaction or a script may exceed the limit once it has begun.
-    pub(crate) fn note_room(&mut self) {
-        self.is_full = self.refuses_strings() && self.sizes.string_bytes > self.limits.string_bytes_max;
+    fn refuses_above(&self, excess: usize) -> bool {
+        self.refuses_strings() && self.sizes.string_bytes > self.limits.string_bytes_max + excess
     }
 
-    /// Fails if the strings are full, and the request can add to them.
-    pub(crate) fn check_room(&self, request: Request<'_>) -> Result<(), KeyError> {
-        if self.is_full && adds_to_strings(request) {
+    /// Decides whether the next proposal may add to the strings.
+    pub(crate) fn note_room(&mut self) {
+        self.is_full = self.refuses_above(0);
+    }
+
+    /// Why a transaction with this request cannot begin.
+    pub fn refusal(&self, request: Request<'_>) -> Option<KeyError> {
+        let is_refused = self.refuses_above(0) && adds_to_strings(request);
+        is_refused.then_some(KeyError::StringsAreFull(self.limits.string_bytes_max))
+    }
+
+    /// Fails if the present proposal may not run this request. As in Redis, a script that has changed something may continue.
+    pub(crate) fn check_room(&mut self, request: Request<'_>) -> Result<(), KeyError> {
+        let Some(spec) = self.is_full.then(|| find(request.get(0)?)).flatten() else { return Ok(()) };
+        let is_overfull = self.refuses_above(EXCESS_BYTES_MAX);
+        if adds_to_strings(request) || is_overfull && matches!(spec.id, Id::Rename | Id::Renamenx) {
             return Err(KeyError::StringsAreFull(self.limits.string_bytes_max));
         }
+        self.is_full = is_overfull || !spec.changes_keys();
         Ok(())
     }
 }
 
 pub(crate) fn adds_to_strings(request: Request<'_>) -> bool {
-    request.get(0).and_then(find).is_some_and(|spec| match spec.id {
-        Id::Rename | Id::Renamenx => request.get(2).map(<[u8]>::len) > request.get(1).map(<[u8]>::len),
-        _ => spec.flags.contains(Flags::DENYOOM) && !spec.categories.contains(Categories::STREAM),
+    let spec = request.get(0).and_then(find);
+    spec.is_some_and(|spec| {
+        spec.flags.contains(Flags::DENYOOM) && !spec.categories.contains(Categories::STREAM)
     })
 }

@@ -322,7 +322,7 @@ impl Replica {
             let mut refusal = None;
             if self.keys.is_full {
                 proposal.for_each_request(|request| {
-                    refusal = self.keys.check_room(request).err().or(refusal.take());
+                    refusal = self.keys.refusal(request).or(refusal.take());
                 });
             }
             if let Some(error) = refusal {

@@ -60,6 +60,9 @@ fn full_strings_can_be_refused_instead() {
         wire.say("multi;del s0;set a b;exec").contains("EXECABORT Transaction discarded because of: OOM")
     );
     assert!(wire.say("eval redis.call('set','a','b') 0").contains("OOM"));
+    assert!(wire.say("multi;del s0;set a b;publish a b;exec").contains("EXECABORT"));
+    let replace = "eval return{redis.call('persist','s2'),redis.call('set','a','b')} 0;rename a longer";
+    assert_eq!(wire.say(replace), "0 OK;OK", "a script does not stop after its first change");
     assert_eq!(wire.say("xadd events 1 f v;publish a b;del s0 s1;set a b"), "1-0;0;2;OK");
 }
 

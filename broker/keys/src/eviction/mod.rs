@@ -33,6 +33,9 @@ impl Keyspace {
         if self.rules == Rules::First {
             return self.keep_limits_by_first_rules();
         }
+        if self.rules >= Rules::Third {
+            self.evict_what_cannot_fit();
+        }
         let limits = self.limits;
         while self.sizes.string_bytes > limits.string_bytes_max
             && !self.refuses_strings()
@@ -64,6 +67,28 @@ impl Keyspace {
             self.evicted.entries += removed;
         }
     }
+
+    /// With a low limit, one value can exceed it. It would push out all others before it goes itself.
+    fn evict_what_cannot_fit(&mut self) {
+        while self.sizes.string_bytes > self.limits.string_bytes_max
+            && !self.refuses_strings()
+            && let Some(next) = self.orders().strings.too_long()
+        {
+            self.evicted.strings += self.remove_all(&[next]);
+        }
+        while self.sizes.stream_bytes > self.limits.stream_bytes_max
+            && let Some(&next) = self.orders().streams.too_long.first()
+        {
+            let delete_newest = |stream: &mut Stream| {
+                stream.last_entry().map(|(id, _)| id).is_some_and(|id| stream.delete(id))
+            };
+            if self.shorten_stream(next, delete_newest) == Some(true) {
+                self.evicted.entries += 1;
+            } else {
+                self.evicted.streams += self.remove_all(&[next]);
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -75,6 +100,19 @@ mod tests {
 
     fn text(len: usize) -> String {
         "x".repeat(len)
+    }
+
+    #[test]
+    fn a_value_above_the_limit_evicts_only_itself() {
+        let mut keys = Keyspace::new(LIMITS);
+        keys.advance(1);
+        for number in 0..5 {
+            keys.ask(&format!("xadd s{number} * f v"));
+            keys.ask(&format!("set k{number} {}", text(1000)));
+        }
+        keys.ask(&format!("xadd s0 * f {}", text(110_000)));
+        keys.ask(&format!("set long {}", text(11_000)));
+        assert_eq!((keys.len(), keys.counts().entries), (10, 5));
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub(crate) struct StreamOrder {
     all: BTreeSet<Handle>,
     /// Those whose name or newest entry is long.
     long: BTreeSet<Handle>,
+    /// Those for which they alone exceed `kept_bytes_max`.
+    pub(super) too_long: BTreeSet<Handle>,
     long_history_bytes: usize,
     /// By their bytes above a long one.
     histories: BTreeSet<(Reverse<usize>, Handle)>,
@@ -46,6 +48,9 @@ impl StreamOrder {
         if kept > self.kept_bytes_max / LONG_STREAM_PART {
             self.long.insert(item.handle());
         }
+        if kept > self.kept_bytes_max {
+            self.too_long.insert(item.handle());
+        }
         if stream.history_bytes() > 0 {
             self.histories.insert(self.rank(stream, item));
         }
@@ -55,6 +60,7 @@ impl StreamOrder {
         self.kept_bytes -= kept_bytes(stream, item);
         self.all.remove(&item.handle());
         self.long.remove(&item.handle());
+        self.too_long.remove(&item.handle());
         self.histories.remove(&self.rank(stream, item));
     }
 

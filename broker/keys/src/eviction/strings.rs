@@ -56,6 +56,14 @@ impl StringOrder {
         }
     }
 
+    /// A string that needs about all of the memory, or more.
+    pub(super) fn too_long(&self) -> Option<Handle> {
+        let mut classes = [&self.lasting, &self.with_deadline]
+            .into_iter()
+            .flat_map(|group| group.classes.range(class(self.bytes_max)..));
+        classes.find_map(|(_, strings)| strings.first().copied())
+    }
+
     /// The next to go. Strings with and without a deadline each keep half of the memory, so that many sessions do not remove what is meant to
     /// stay.
     pub(super) fn next(&self) -> Option<Handle> {

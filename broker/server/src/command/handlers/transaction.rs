@@ -6,7 +6,7 @@ use crate::{
         dispatch::{Call, Flow},
         handlers::keys,
     },
-    connection::session::{Executing, Transaction},
+    connection::session::{Executing, Queued, Transaction},
 };
 
 pub(super) fn multi(call: &Call<'_>) -> Flow {
@@ -35,6 +35,12 @@ pub(super) fn exec(call: &Call<'_>) -> Flow {
         return call.reply(|reply| {
             reply.null_array();
         });
+    }
+    let mut changes = transaction.queued.iter().filter(|queued| queued.spec.changes_keys());
+    let refusal =
+        |queued: &Queued| call.shard.node.keys.read(|keys| keys.refusal(queued.request.as_request()));
+    if let Some(error) = changes.find_map(refusal) {
+        return call.error(format!("EXECABORT Transaction discarded because of: {error}"));
     }
     let flow = call.reply(|reply| reply.array(transaction.queued.len()));
     call.connection.hold_messages(call.shard);
