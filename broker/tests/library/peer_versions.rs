@@ -138,7 +138,7 @@ async fn a_node_with_older_rules_for_keys_is_rejected_after_a_change() {
         matches!(&refused, Err(PeerError::Refused(refusal)) if refusal.text.ends_with("upgrade it")),
         "{refused:?}"
     );
-    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "5\n");
+    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "6\n");
 }
 
 /// Older versions do not support parts, and get all names in one answer.
