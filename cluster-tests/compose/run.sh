@@ -51,6 +51,8 @@ fail() {
 until_so() {
   local what=$1 end=$((SECONDS + 30))
   shift
+  # A new container can change the MAC address of the bridge. The others would keep the old one, and not reach the resolver.
+  for pid in $(podman ps --format '{{.Pid}}'); do nsenter --target "$pid" --net ip neighbour flush all; done
   while ((SECONDS < end)); do
     "$@" && return
     sleep 0.1
