@@ -1,16 +1,13 @@
 //! Runs scripts. Each publish of a script is a publish of its client.
 
-use std::{
-    hash::{BuildHasher as _, RandomState},
-    sync::{Arc, atomic::Ordering},
-    time::UNIX_EPOCH,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_acl::User;
 use carillon_keys::{KeyError, Rules, database};
 use carillon_proto::{command, resp::Value};
 use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script, old::OldScript};
+use carillon_system::clock::unix_time;
 
 use crate::{
     CloseReason, Shard, access,
@@ -74,7 +71,7 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
         }
         return None;
     }
-    let options = RunOptions { is_read_only, steps_max: STEPS_MAX, seed: RandomState::new().hash_one(0) };
+    let options = RunOptions { is_read_only, steps_max: STEPS_MAX, seed: rand::random() };
     let run = Run::new(script, keys, args, options);
     let is_held = shard.hub.borrow_mut().hold_messages_of_subscriber(connection.seat);
     let reason = run_to_its_end(reader, run).await;
@@ -124,7 +121,7 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                 None => Err(KeyError::NoSuchDatabase.to_string()),
             }),
             RunState::Time => match objection(shard, connection, &[b"time"]) {
-                Ok(()) => run.answer_time(UNIX_EPOCH.elapsed().unwrap_or_default()),
+                Ok(()) => run.answer_time(unix_time()),
                 Err(text) => run.answer(Err(text)),
             },
             // Such scripts run in the log.

@@ -11,10 +11,7 @@ use super::{
     Connection,
     in_flight::{Kind, Pending, PendingResult},
 };
-use crate::{
-    Shard,
-    shard::{inbox::Ticket, memory_account::AccountedBytes},
-};
+use crate::{Shard, shard::memory_account::AccountedBytes};
 
 /// In the order of their numbers. The limits for requests in flight include them.
 pub(super) type HeldPublishes = VecDeque<HeldPublish>;
@@ -64,7 +61,7 @@ impl Connection {
             }
             let next = self.held.borrow_mut().pop_front();
             let Some(HeldPublish { number, message, publication, .. }) = next else { return };
-            let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
+            let ticket = self.ticket(shard, number);
             let is_subscriber = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
             let options = PublishOptions { publication, is_patient: false };
             let (receivers, parts) = shard.publish(message.as_message(), options, ticket);

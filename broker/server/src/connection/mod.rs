@@ -275,6 +275,11 @@ impl Connection {
         self.start_publish(shard, message, None, false);
     }
 
+    /// Leads the results of a request in flight back to this connection.
+    fn ticket(&self, shard: &Shard, number: u64) -> Ticket {
+        Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number }
+    }
+
     fn start_publish(
         &self,
         shard: &Shard,
@@ -284,7 +289,7 @@ impl Connection {
     ) {
         let mut in_flight = self.in_flight.borrow_mut();
         let number = in_flight.next_number();
-        let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
+        let ticket = self.ticket(shard, number);
         let (wants_reply, came) = {
             let session = self.session.borrow();
             (is_command && session.wants_reply(), session.last_active)
@@ -348,7 +353,7 @@ impl Connection {
             began: (kind == Kind::Change).then_some(session.last_active),
         });
         self.changes.set(self.changes.get() + bytes);
-        let ticket = Ticket::Client { shard: shard.index, seat: self.seat, client: self.id, number };
+        let ticket = self.ticket(shard, number);
         let node = Arc::clone(&shard.node);
         let answer = move |applied| node.answer_proposal(ticket, applied);
         let database = session.database.into();
