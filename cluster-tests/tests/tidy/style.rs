@@ -130,9 +130,7 @@ fn names_are_descriptive() {
 /// The crates of the product, by their folders.
 const CRATES: [&str; 17] = [
     "broker/acl/",
-    "cluster-tests/bench/",
     "broker/carillon/",
-    "broker/client-options/",
     "broker/cluster/",
     "broker/config/",
     "broker/hub/",
@@ -142,7 +140,9 @@ const CRATES: [&str; 17] = [
     "broker/server/",
     "broker/src/",
     "broker/system/",
+    "client/bench/",
     "client/bridge/",
+    "client/options/",
     "client/socketioxide/",
     "client/src/",
     "proto/",
@@ -221,9 +221,7 @@ fn the_product_does_not_unwrap() {
     let wrong = files()
         .into_iter()
         .filter(|file| file.is("rs") && file.path.contains("src/"))
-        .filter(|file| {
-            !file.path.starts_with("cluster-tests") || file.path.starts_with("cluster-tests/bench/")
-        })
+        .filter(|file| !file.path.starts_with("cluster-tests"))
         .filter(|file| !file.path.ends_with("hub/src/model.rs"))
         .flat_map(|file| {
             let product = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();

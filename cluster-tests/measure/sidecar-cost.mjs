@@ -1,6 +1,6 @@
 // What a sidecar costs, beside HAProxy in TCP mode with one thread and beside no proxy. Needs `haproxy`, and an idle machine.
 //
-//   node cluster-tests/bench/sidecar-cost.mjs [--rounds 5] [--seconds 5] [--rate 2000] [--subscribers 10] [--reconnects 1000000]
+//   node cluster-tests/measure/sidecar-cost.mjs [--rounds 5] [--seconds 5] [--rate 2000] [--subscribers 10] [--reconnects 1000000]
 //
 // `--rounds 0` or `--reconnects 0` leaves out that part. CARILLON_BIN names another binary than target/release/carillon.
 
