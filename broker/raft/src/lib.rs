@@ -1,14 +1,11 @@
-//! The control plane: openraft, with its log and state machine on sled, and its RPCs over the links between
-//! nodes.
+//! The control plane: openraft, with its log and state machine on disk, and its RPCs over the links between nodes.
 //!
-//! openraft 0.10 is pinned exactly: the stable 0.9 waits for the disk once for each entry, and has neither
-//! pre-vote nor leader transfer. Its types stay in this folder as far as possible.
+//! openraft's types stay in this folder as far as possible.
 
 mod commit_wait;
 pub mod compaction;
 mod durable_logs;
 mod elections;
-mod heartbeats;
 mod keys;
 mod long_work;
 mod network;
@@ -19,6 +16,7 @@ pub mod store;
 mod succession;
 mod times;
 mod types;
+mod wire;
 
 pub use durable_logs::{DurableLogs, OwnLog, lost_entries};
 pub use elections::{Candidate, PreVotes, VOTE_TIME_MAX};

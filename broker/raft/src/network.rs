@@ -15,12 +15,13 @@ use carillon_system::lock::lock;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::{
     OptionalSend, RaftNetworkFactory,
+    async_runtime::watch::WatchReceiver as _,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotMetaOf, SnapshotOf},
 };
@@ -36,6 +37,7 @@ use super::{
     store::StateCopy,
     succession::CONFIRM_END,
     types::{Entry, LogId, Vote},
+    wire::{AppendAnswer, SentVoteRequest},
 };
 
 /// Timeout for appending entries. openraft would use one heartbeat interval, which is too short for a distant
@@ -280,10 +282,11 @@ impl Client {
     async fn ask_for_vote(
         &self,
         method: &str,
-        request: &VoteRequest<TypeConfig>,
+        request: VoteRequest<TypeConfig>,
         timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer: VoteResponse<TypeConfig> = self.call(method, request, timeout).await?;
+        let answer: VoteResponse<TypeConfig> =
+            self.call(method, &SentVoteRequest::from(request), timeout).await?;
         let log_end = answer.last_log_id.as_ref().map_or(0, LogId::index);
         match self.network.logs.lost(self.target, log_end).filter(|_| answer.vote_granted) {
             None => Ok(answer),
@@ -303,13 +306,18 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         // An only voter leads before its vote is on disk. After a crash it could write other entries in the same term.
         self.network.ballot.stored().await;
         let body = serde_json::to_vec(&rpc).map_err(network_error)?;
         let batches = rpc.entries.iter().filter_map(keys::batch_of).cloned().collect();
+        let append = async {
+            let timeout = option.hard_ttl().max(APPEND_TIME_MAX);
+            let answer: AppendAnswer = self.send("append", body, batches, timeout).await?;
+            answer.into_result(&rpc).map_err(network_error)
+        };
         let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
-            return self.send("append", body, batches, option.hard_ttl().max(APPEND_TIME_MAX)).await;
+            return append.await;
         };
         let mut kept = self.network.first_kept.subscribe();
         tokio::select! {
@@ -319,7 +327,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 let lags = Unanswered { node: self.target, reason };
                 Err(RPCError::Unreachable(Unreachable::new(&lags)))
             }
-            answer = self.send("append", body, batches, option.hard_ttl().max(APPEND_TIME_MAX)) => answer,
+            answer = append => answer,
         }
     }
 
@@ -329,17 +337,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> BoxFuture<
         '_,
-        Result<
-            BoxStream<'_, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'_, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         async move {
-            // Reads the first request before anything can fail. If a stream fails without having been polled,
-            // openraft retries without a pause. The stream of a replaced leader ends at once, and must not be read again.
+            // The first request needs an answer. The stream of a replaced leader ends at once, and must not be read again.
             let mut input = input.fuse();
             let first = input.next().await;
             let (peers, target) = (Arc::clone(&self.network.peers), self.target);
@@ -356,7 +360,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         // Both disks work at the same time. openraft has already counted this node's own vote.
-        let answer = self.ask_for_vote("vote", &rpc, VOTE_TIME_MAX).await;
+        let answer = self.ask_for_vote("vote", rpc, VOTE_TIME_MAX).await;
         self.network.ballot.stored().await;
         answer
     }
@@ -372,7 +376,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
             let early = Unanswered { node: self.target, reason: "the last election is not over".to_owned() };
             return Err(RPCError::Unreachable(Unreachable::new(&early)));
         }
-        self.ask_for_vote("pre_vote", &rpc, election_min).await
+        self.ask_for_vote("pre_vote", rpc, election_min).await
     }
 
     async fn full_snapshot(
@@ -464,7 +468,7 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
         }
         let (raft, body) = (node.raft(), &request.body);
         let vote_request = || -> Result<VoteRequest<TypeConfig>, String> {
-            let request: VoteRequest<TypeConfig> = read(body)?;
+            let request = read::<SentVoteRequest>(body)?.into_request(raft.metrics().borrow_watched().vote);
             let log_end = request.last_log_id.as_ref().map_or(0, LogId::index);
             // A candidate with an older disk may lack committed entries, and still be ahead of a lagging node.
             node.logs.lost(request.vote.leader_id.node_id, log_end).map_or(Ok(request), Err)
@@ -473,10 +477,7 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
             "append" => {
                 let mut append: AppendEntriesRequest<TypeConfig> = read(body)?;
                 add_batches(&mut append.entries, request.batches)?;
-                let answer = raft.append_entries(append).await;
-                if !matches!(answer, Ok(AppendEntriesResponse::HigherVote(_)) | Err(_)) {
-                    node.heard.send_replace(());
-                }
+                let answer = raft.append_entries(append).await.map(AppendAnswer::from);
                 node.network.ballot.stored().await;
                 write(answer)
             }

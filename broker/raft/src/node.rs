@@ -12,9 +12,10 @@ use carillon_mesh::Voters;
 use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use openraft::{
-    ChangeMembers, Config, LogId, ReadPolicy, ServerState, SnapshotPolicy,
+    ChangeMembers, Config, EntryPayload, LogId, Membership, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::watch::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    raft::Precondition,
 };
 use tokio::{sync::watch, task::AbortHandle};
 
@@ -24,9 +25,8 @@ use super::{
     compaction,
     durable_logs::{DurableLogs, OwnLog},
     elections::Candidate,
-    heartbeats,
     network::{Network, ReceivedKeys},
-    runtime::Scope,
+    runtime,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
     types::StoredMembership,
 };
@@ -154,8 +154,6 @@ pub struct RaftNode {
     log: LogReach,
     pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
-    /// Signals that this node has accepted a request of a leader.
-    pub(super) heard: watch::Sender<()>,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
     commit_wait: Arc<Mutex<CommitWait>>,
     /// Tasks that end when Raft stops. If Raft panics, they end before, which ends the node.
@@ -197,8 +195,7 @@ impl RaftNode {
                 election_timeout_min: times.election_min_ms,
                 election_timeout_max: times.election_max_ms,
                 enable_pre_vote: Some(true),
-                // A restarted leader must be elected again. With an older disk it could otherwise continue in a
-                // term of which it has lost entries, and replace them.
+                // The others have usually replaced a restarted leader. It would disturb them with an election without a pre-vote.
                 enable_leader_restore: Some(false),
                 // `compaction.rs` decides both.
                 snapshot_policy: SnapshotPolicy::Never,
@@ -216,16 +213,12 @@ impl RaftNode {
             logs.follow(state.clone());
             let reach = log.reach();
             let own_log = Arc::new(Mutex::new(OwnLog::found(reach.end())));
-            let scope =
-                Scope { tasks: tasks.clone(), vote_time: Duration::from_millis(times.election_min_ms) };
-            let raft = scope.run(Raft::new(id, Arc::new(config), network.clone(), log, machine)).await;
+            let raft = Raft::new(id, Arc::new(config), network.clone(), log, machine);
+            let raft = runtime::with_tasks(tasks.clone(), raft).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
             let compaction = compaction::run(raft.clone(), reach.clone(), network.clone(), keys.clone());
             let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
-            let heard = watch::Sender::new(());
-            let heartbeats = heartbeats::run(raft.clone(), times, heard.subscribe());
-            let heartbeats = tasks.spawn("Raft's heartbeats", heartbeats).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
             Ok(Self {
@@ -240,10 +233,9 @@ impl RaftNode {
                 log: reach,
                 logs,
                 own_log,
-                heard,
                 received_keys: Arc::default(),
                 commit_wait,
-                running: Arc::new(Mutex::new(vec![compaction, heartbeats])),
+                running: Arc::new(Mutex::new(vec![compaction])),
                 tasks: tasks.clone(),
             })
         })
@@ -279,7 +271,7 @@ impl RaftNode {
     pub fn initialize<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), WriteError>> {
         Box::pin(async move {
             let members = BTreeMap::from([(self.id, RaftMember { name: name.to_owned() })]);
-            self.raft.initialize(members).await.map_err(|error| WriteError::Failed(Arc::new(error)))
+            self.raft.initialize(members).await.map_err(failed)
         })
     }
 
@@ -310,7 +302,7 @@ impl RaftNode {
     /// Only on the leader: a node that has applied the log up to this index knows everything that was acknowledged before this call.
     pub async fn read_index(&self) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
-        let (index, _) = read.map_err(|error| WriteError::Failed(Arc::new(error)))?;
+        let (index, _) = read.map_err(failed)?;
         Ok(index.log_id().index())
     }
 
@@ -329,10 +321,25 @@ impl RaftNode {
     }
 
     /// Sets the voters. Nodes that lose their vote stay learners if `keep` is set.
+    ///
+    /// Each change passes through a joint configuration. openraft would skip it for a single voter, which is safe for the log. But leases and
+    /// messages count majorities too, and the simulation checks them only with joint consensus.
     pub fn set_voters(&self, voters: BTreeSet<NodeId>, keep: bool) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(
-            async move { self.raft.change_membership(voters, keep).await.map(drop).map_err(write_error) },
-        )
+        Box::pin(async move {
+            let after =
+                |last_membership_log_id| [Precondition::LastMembershipLogId { last_membership_log_id }];
+            let current = self.raft.with_raft_state(|state| Arc::clone(state.membership_state.effective()));
+            let current = current.await.map_err(failed)?;
+            let (mut last, configs) = (*current.log_id(), current.membership().get_joint_config());
+            if !configs.contains(&voters) {
+                let both = configs.last().into_iter().chain([&voters]).cloned().collect();
+                let nodes: BTreeMap<_, _> = current.nodes().map(|(id, node)| (*id, node.clone())).collect();
+                let joint = Membership::new(both, nodes).map_err(failed)?;
+                let written = self.raft.append_membership(joint, EntryPayload::Blank, after(last)).await;
+                last = Some(written.map_err(write_error)?.log_id);
+            }
+            self.raft.change_membership_if(voters, keep, after(last)).await.map(drop).map_err(write_error)
+        })
     }
 
     /// Stops replication to a node without a vote.
@@ -345,9 +352,7 @@ impl RaftNode {
 
     /// Transfers leadership to another voter.
     pub fn transfer_leadership(&self, to: NodeId) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(async move {
-            self.raft.trigger().transfer_leader(to).await.map_err(|error| WriteError::Failed(Arc::new(error)))
-        })
+        Box::pin(async move { self.raft.trigger().transfer_leader(to).await.map_err(failed) })
     }
 
     /// The current role of this node.
@@ -514,11 +519,18 @@ fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Wr
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             WriteError::NotLeader(forward.leader_id)
         }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(
-            _,
-        ))) => WriteError::InProgress,
-        other => WriteError::Failed(Arc::new(other)),
+        RaftError::APIError(
+            ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+            )
+            | ClientWriteError::PreconditionFailed(_),
+        ) => WriteError::InProgress,
+        other => failed(other),
     }
+}
+
+fn failed(error: impl Error + Send + Sync + 'static) -> WriteError {
+    WriteError::Failed(Arc::new(error))
 }
 
 #[cfg(test)]

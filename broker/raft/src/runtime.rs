@@ -1,4 +1,4 @@
-//! tokio for openraft, with two differences: its tasks belong to the node, and a vote may wait for a slow disk.
+//! tokio for openraft, with one difference: its tasks belong to the node.
 //!
 //! openraft does not watch the tasks that replicate, apply and keep time. After a panic of one, the node would continue without it.
 
@@ -7,26 +7,14 @@ use std::time::Duration;
 use carillon_system::Tasks;
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 
-use crate::elections::VOTE_TIME_MAX;
-
-/// What all tasks of one Raft share. One process can have several nodes.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Scope {
-    /// The tasks of the node.
-    pub(super) tasks: Tasks,
-    /// openraft's timeout for a vote. It has no setting for it, and uses the shortest election time.
-    pub(super) vote_time: Duration,
-}
-
 tokio::task_local! {
-    static SCOPE: Scope;
+    /// One process can have several nodes.
+    static TASKS: Tasks;
 }
 
-impl Scope {
-    /// Runs a future. The tasks that openraft starts from it have this scope, too.
-    pub(super) async fn run<T>(self, future: impl Future<Output = T>) -> T {
-        SCOPE.scope(self, future).await
-    }
+/// Runs a future. The tasks that openraft starts from it, and their tasks, belong to `tasks`.
+pub(super) async fn with_tasks<T>(tasks: Tasks, future: impl Future<Output = T>) -> T {
+    TASKS.scope(tasks, future).await
 }
 
 /// openraft's runtime.
@@ -51,8 +39,8 @@ impl AsyncRuntime for WatchedRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let scope = SCOPE.try_with(Scope::clone).unwrap_or_default();
-        scope.tasks.clone().spawn("Raft", scope.run(Box::pin(future)))
+        let tasks = TASKS.try_with(Tasks::clone).unwrap_or_default();
+        tasks.spawn("Raft", with_tasks(tasks.clone(), Box::pin(future)))
     }
 
     fn sleep(time: Duration) -> Self::Sleep {
@@ -64,9 +52,7 @@ impl AsyncRuntime for WatchedRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(time: Duration, future: F) -> Self::Timeout<R, F> {
-        // The requests with this timeout have their own, in `network.rs`.
-        let is_of_vote = SCOPE.try_with(|scope| scope.vote_time == time).unwrap_or_default();
-        TokioRuntime::timeout(if is_of_vote { VOTE_TIME_MAX } else { time }, future)
+        TokioRuntime::timeout(time, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
@@ -101,8 +87,7 @@ mod tests {
     async fn a_panic_in_a_task_of_a_task_is_reported() {
         let tasks = Tasks::default();
         let core = async { drop(WatchedRuntime::spawn(async { panic!("this test causes it") })) };
-        let scope = Scope { tasks: tasks.clone(), ..Scope::default() };
-        scope.run(async { drop(WatchedRuntime::spawn(core)) }).await;
+        with_tasks(tasks.clone(), async { drop(WatchedRuntime::spawn(core)) }).await;
         assert_eq!(tasks.failed().await, "Raft");
     }
 }

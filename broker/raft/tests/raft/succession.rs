@@ -1,4 +1,4 @@
-//! The replacement of a leader whose process has ended.
+//! The replacement of a leader whose process has ended, and of the voters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,8 +10,8 @@ use bytes::Bytes;
 use carillon_keys::NodeKeys;
 use carillon_proto::peer::RaftRequest;
 use carillon_raft::{
-    Command, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Unanswered, WriteError, serve_rpc,
-    store::Disk,
+    Command, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Role, Unanswered, WriteError,
+    serve_rpc, store::Disk,
 };
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
@@ -156,6 +156,20 @@ async fn a_node_without_a_vote_succeeds_no_leader() {
     tokio::time::timeout(Duration::from_secs(4), elected).await.expect("a voter succeeds it");
     assert!(all[2].role().is_leader, "the leader is {:?}", all[2].role().leader);
     for node in &all[1..] {
+        node.stop().await;
+    }
+}
+
+/// openraft would write a single entry.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_more_voter_takes_a_joint_configuration() {
+    let (all, _folders) = start(&Arc::default()).await;
+    let before = all[0].role().last_log_index;
+    all[0].set_voters(BTreeSet::from([1, 2, 3, 4]), true).await.expect("it leads");
+    let mut role = all[0].watch_role();
+    let is_final = |role: &Role| role.voters.contains(4) && !role.voters.is_joint();
+    assert_eq!(role.wait_for(is_final).await.expect("it runs").voters_index, before + 2);
+    for node in &all {
         node.stop().await;
     }
 }
