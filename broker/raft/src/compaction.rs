@@ -3,18 +3,6 @@
 //! openraft postpones each removal of entries while it sends earlier ones to a member. If that member is slow, the log would grow
 //! without limit. Above a limit, the leader therefore stops sending entries to it, and openraft sends a snapshot instead.
 
-use std::time::Duration;
-
-use carillon_keys::{Keyspace, NodeKeys};
-use openraft::async_runtime::watch::WatchReceiver as _;
-
-use super::{
-    network::Network,
-    node::{Metrics, Raft},
-    store::LogReach,
-    types::LogId,
-};
-
 const MIB: u64 = 1024 * 1024;
 
 /// A shorter entry counts as this size, because each takes memory, and time at the start of a node. A snapshot is then due after 10,000.
@@ -32,9 +20,6 @@ const REMOVED_MIN: u64 = 4 * MIB;
 /// Size of the latest entries that stay for a connected member that lacks them, or the size of the keys. A member that is fast
 /// enough for the load gets a snapshot, and then still finds the entries that follow.
 const KEPT_FOR_MEMBERS: u64 = 48 * MIB;
-
-/// How long to wait for openraft to take a step.
-const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The sizes of the entries that a log has.
 pub trait LogSizes {
@@ -86,47 +71,6 @@ pub fn next_step(log: &impl LogSizes, at: Positions) -> Compaction {
     }
 }
 
-fn index(id: Option<&LogId>) -> u64 {
-    id.map_or(0, LogId::index)
-}
-
-/// Keeps the log short as long as Raft runs.
-pub(super) async fn run(raft: Raft, log: LogReach, network: Network, keys: NodeKeys) {
-    loop {
-        let at = {
-            let metrics = raft.metrics();
-            let now = metrics.borrow_watched();
-            let (in_snapshot, removed) = (index(now.snapshot.as_ref()), index(now.purged.as_ref()));
-            let with_members = now.replication.as_ref().map(|members| {
-                let has =
-                    members.iter().filter_map(|(node, has)| network.reached(*node, index(has.as_ref())));
-                has.filter(|has| *has >= removed).min().unwrap_or(u64::MAX)
-            });
-            Positions { in_snapshot, removed, with_members, key_bytes: keys.read(Keyspace::bytes) as u64 }
-        };
-        let asked = match log.next_step(at) {
-            Compaction::Wait => {
-                log.grown().await;
-                continue;
-            }
-            // openraft ignores this while it writes one.
-            Compaction::Snapshot => raft.trigger().snapshot().await,
-            Compaction::Remove(unwanted) => {
-                let asked = raft.trigger().purge_log(unwanted).await;
-                network.keep_from(unwanted + 1);
-                asked
-            }
-        };
-        if asked.is_err() {
-            return;
-        }
-        let has_moved = |now: &Metrics| {
-            (index(now.snapshot.as_ref()), index(now.purged.as_ref())) != (at.in_snapshot, at.removed)
-        };
-        let _ = raft.wait(Some(PATIENCE)).metrics(has_moved, "a shorter log").await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::ops::RangeInclusive;
@@ -135,7 +79,11 @@ mod tests {
     use openraft::{EntryPayload, entry::RaftEntry as _, vote::RaftLeaderId as _};
 
     use super::*;
-    use crate::{Command, EncodedBatch, TypeConfig, store::LogEntries, types::Entry};
+    use crate::{
+        Command, EncodedBatch, TypeConfig,
+        store::LogEntries,
+        types::{Entry, LogId},
+    };
 
     /// Entries of a MiB with these indexes.
     fn log(indexes: RangeInclusive<u64>) -> LogEntries {

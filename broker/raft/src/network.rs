@@ -1,4 +1,4 @@
-//! Raft's RPCs over the links between nodes.
+//! Sends Raft's RPCs over the links between nodes.
 
 use std::{
     collections::BTreeMap,
@@ -9,13 +9,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_keys::{NodeKeys, Replica, Restoration};
+use carillon_keys::Replica;
 use carillon_proto::peer::RaftRequest;
 use carillon_system::lock::lock;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::{
     OptionalSend, RaftNetworkFactory,
-    async_runtime::watch::WatchReceiver as _,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkV2, stream_append_sequential},
@@ -23,20 +22,20 @@ use openraft::{
         AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
         VoteRequest, VoteResponse,
     },
-    type_config::alias::{SnapshotMetaOf, SnapshotOf},
+    type_config::alias::SnapshotOf,
 };
 use prost::Message as _;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    NodeId, RaftMember, RaftNode, TypeConfig,
+    NodeId, RaftMember, TypeConfig,
     durable_logs::DurableLogs,
-    elections::{Ballot, Candidate, VOTE_TIME_MAX},
+    elections::{Ballot, VOTE_TIME_MAX},
     keys, long_work,
+    snapshot_transfer::{KeysPart, SentKeys, SnapshotTransfer},
     store::StateCopy,
-    succession::CONFIRM_END,
-    types::{Entry, LogId, Vote},
+    types::{LogId, Vote},
     wire::{AppendAnswer, SentVoteRequest},
 };
 
@@ -159,66 +158,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, _: &RaftMember) -> Client {
         self.client(target)
-    }
-}
-
-#[derive(Serialize, Deserialize)]
-struct SnapshotTransfer {
-    vote: Vote,
-    meta: SnapshotMetaOf<TypeConfig>,
-    /// The state as JSON, which is the whole snapshot for older versions.
-    data: Vec<u8>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    keys: Option<SentKeys>,
-}
-
-/// The keys of a snapshot, which were sent before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct SentKeys {
-    /// A random number.
-    transfer: u64,
-    parts: u64,
-}
-
-/// A part of the keys of a snapshot. The whole can be tens of megabytes.
-#[derive(Clone, PartialEq, prost::Message)]
-struct KeysPart {
-    #[prost(fixed64, tag = "1")]
-    transfer: u64,
-    #[prost(uint64, tag = "2")]
-    number: u64,
-    #[prost(bytes = "bytes", tag = "3")]
-    part: Bytes,
-}
-
-/// The keys that the leader is sending.
-#[derive(Debug)]
-pub(super) struct ReceivedKeys {
-    sent: SentKeys,
-    keys: Restoration,
-}
-
-impl ReceivedKeys {
-    /// Adds a part. The first one replaces an earlier transfer, which was interrupted.
-    fn add(received: &mut Option<Self>, part: KeysPart) -> Result<(), String> {
-        let KeysPart { transfer, number, part } = part;
-        if number == 0 {
-            long_work::free(received.take());
-            *received = Some(Self { sent: SentKeys { transfer, parts: 0 }, keys: NodeKeys::restoration() });
-        }
-        let before = SentKeys { transfer, parts: number };
-        let current = received.as_mut().filter(|current| current.sent == before);
-        let current = current.ok_or("parts of the snapshot are missing; send it again")?;
-        current.keys.add(part).map_err(|error| error.to_string())?;
-        current.sent.parts += 1;
-        Ok(())
-    }
-
-    fn take(received: &mut Option<Self>, sent: SentKeys) -> Result<Replica, String> {
-        let whole = received.take_if(|whole| whole.sent == sent);
-        whole
-            .map(|whole| whole.keys.finish())
-            .ok_or_else(|| "keys of the snapshot are missing; send it again".to_owned())
     }
 }
 
@@ -432,82 +371,4 @@ async fn unless_notified(
         return (!peers.notify(target, notice).await).then_some(request);
     }
     Some(request)
-}
-
-fn candidate_of(vote: &Vote) -> Candidate {
-    Candidate { term: vote.leader_id.term, node: vote.leader_id.node_id }
-}
-
-fn undecodable(error: &dyn std::fmt::Display) -> String {
-    format!("cannot decode a Raft request: {error}")
-}
-
-/// Adds the batches that JSON does not contain.
-fn add_batches(entries: &mut [Entry], batches: Vec<Bytes>) -> Result<(), String> {
-    let missing: Vec<_> = entries.iter_mut().filter_map(keys::batch_in).collect();
-    if missing.len() != batches.len() {
-        return Err(undecodable(&format!(
-            "{} batches for {} entries about keys",
-            batches.len(),
-            missing.len()
-        )));
-    }
-    missing.into_iter().zip(batches).for_each(|(missing, batch)| *missing = batch);
-    Ok(())
-}
-
-/// Answers a Raft RPC of another node.
-pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<Bytes, String>> {
-    Box::pin(async move {
-        fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-            serde_json::from_slice(body).map_err(|error| undecodable(&error))
-        }
-        fn write<T: Serialize, E: std::fmt::Display>(answer: Result<T, E>) -> Result<Bytes, String> {
-            let answer = answer.map_err(|error| error.to_string())?;
-            serde_json::to_vec(&answer).map(Bytes::from).map_err(|error| error.to_string())
-        }
-        let (raft, body) = (node.raft(), &request.body);
-        let vote_request = || -> Result<VoteRequest<TypeConfig>, String> {
-            let request = read::<SentVoteRequest>(body)?.into_request(raft.metrics().borrow_watched().vote);
-            let log_end = request.last_log_id.as_ref().map_or(0, LogId::index);
-            // A candidate with an older disk may lack committed entries, and still be ahead of a lagging node.
-            node.logs.lost(request.vote.leader_id.node_id, log_end).map_or(Ok(request), Err)
-        };
-        match request.method.as_str() {
-            "append" => {
-                let mut append: AppendEntriesRequest<TypeConfig> = read(body)?;
-                add_batches(&mut append.entries, request.batches)?;
-                let answer = raft.append_entries(append).await.map(AppendAnswer::from);
-                node.network.ballot.stored().await;
-                write(answer)
-            }
-            "vote" => {
-                let answer = raft.vote(vote_request()?).await;
-                node.network.ballot.stored().await;
-                write(answer)
-            }
-            "pre_vote" => {
-                let request = vote_request()?;
-                let candidate = candidate_of(&request.vote);
-                write(raft.pre_vote(request).await.map(|mut answer| {
-                    answer.vote_granted =
-                        answer.vote_granted && node.supports(candidate, candidate_of(&answer.vote));
-                    answer
-                }))
-            }
-            CONFIRM_END => write(node.confirm_end(read(body)?).await),
-            "snapshot_keys" => {
-                let part = KeysPart::decode(request.body).map_err(|error| undecodable(&error))?;
-                write(ReceivedKeys::add(&mut lock(&node.received_keys), part))
-            }
-            "snapshot" => {
-                let SnapshotTransfer { vote, meta, data, keys } = read(body)?;
-                let keys = keys.map(|sent| ReceivedKeys::take(&mut lock(&node.received_keys), sent));
-                let snapshot = StateCopy { state: read(&data)?, keys: keys.transpose()? };
-                write(raft.install_full_snapshot(vote, openraft::Snapshot { meta, snapshot }).await)
-            }
-            "transfer_leader" => write(raft.handle_transfer_leader(read(body)?).await),
-            other => Err(format!("unknown Raft request '{other}'")),
-        }
-    })
 }

@@ -8,7 +8,6 @@ use std::{
 };
 
 use carillon_keys::NodeKeys;
-use carillon_mesh::Voters;
 use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use openraft::{
@@ -20,19 +19,19 @@ use openraft::{
 use tokio::{sync::watch, task::AbortHandle};
 
 use super::{
-    Command, NodeId, Outcome, RaftMember, RaftTimes, TypeConfig,
+    Command, NodeId, Outcome, RaftMember, RaftTimes, Role, TypeConfig,
     commit_wait::CommitWait,
-    compaction,
+    compactor,
     durable_logs::{DurableLogs, OwnLog},
     elections::Candidate,
-    network::{Network, ReceivedKeys},
+    network::Network,
     runtime,
+    snapshot_transfer::ReceivedKeys,
     store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
-    types::StoredMembership,
+    types::{Metrics, StoredMembership},
 };
 
-pub(super) type Raft = openraft::Raft<TypeConfig, StateMachine>;
-pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
+type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Why a change failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -61,81 +60,6 @@ impl Outcome {
             Self::Refused(reason) => Err(WriteError::Refused(reason)),
             outcome => Ok(outcome),
         }
-    }
-}
-
-/// The current role of this node in Raft.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Role {
-    /// Its term.
-    pub term: u64,
-    /// The leader, if known.
-    pub leader: Option<NodeId>,
-    /// Whether this node is the leader.
-    pub is_leader: bool,
-    /// The voters in this node's log, committed or not.
-    pub voters: Voters,
-    /// Index of the log entry that defined them.
-    pub voters_index: u64,
-    /// Term of that entry.
-    pub voters_term: u64,
-    /// All nodes that receive the log.
-    pub replicated_to: BTreeSet<NodeId>,
-    /// Index of the last applied entry.
-    pub last_applied: u64,
-    /// Index of the last entry that a majority has, as far as this node knows.
-    pub committed: u64,
-    /// Index of the last log entry.
-    pub last_log_index: u64,
-    /// Only on the leader: how far the log of each node matches its own. Nodes without an acknowledgement are
-    /// missing.
-    pub matched: BTreeMap<NodeId, u64>,
-    /// Only on the leader: the nodes with a link to it, and itself.
-    pub reachable: BTreeSet<NodeId>,
-    /// It has stopped because of a disk error.
-    pub has_failed: bool,
-}
-
-impl Role {
-    fn is_changing_members(&self) -> bool {
-        self.is_leader && (self.voters.is_joint() || self.replicated_to != *self.voters.all())
-    }
-
-    fn set_positions(&mut self, metrics: &Metrics) {
-        self.last_applied = metrics.last_applied.as_ref().map_or(0, LogId::index);
-        self.committed = metrics.cluster_committed.as_ref().map_or(0, LogId::index);
-        self.last_log_index = metrics.last_log_index.unwrap_or_default();
-        for (node, matched) in metrics.replication.iter().flatten() {
-            match matched {
-                Some(matched) => self.matched.insert(*node, matched.index()),
-                None => self.matched.remove(node),
-            };
-        }
-    }
-
-    /// Whether it differs in more than positions in the log. While the leader changes the members, its next step also depends on these.
-    fn is_change_from(&self, before: &Self) -> bool {
-        let Self {
-            term,
-            leader,
-            is_leader,
-            voters,
-            voters_index,
-            voters_term,
-            replicated_to,
-            last_applied: _,
-            committed: _,
-            last_log_index: _,
-            matched: _,
-            reachable,
-            has_failed,
-        } = self;
-        (self.is_changing_members() && self != before)
-            || (term, leader, is_leader, voters)
-                != (&before.term, &before.leader, &before.is_leader, &before.voters)
-            || (voters_index, voters_term) != (&before.voters_index, &before.voters_term)
-            || (replicated_to, reachable) != (&before.replicated_to, &before.reachable)
-            || *has_failed != before.has_failed
     }
 }
 
@@ -217,7 +141,7 @@ impl RaftNode {
             let raft = runtime::with_tasks(tasks.clone(), raft).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
-            let compaction = compaction::run(raft.clone(), reach.clone(), network.clone(), keys.clone());
+            let compaction = compactor::run(raft.clone(), reach.clone(), network.clone(), keys.clone());
             let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
@@ -361,7 +285,7 @@ impl RaftNode {
     }
 
     fn role_in(&self, metrics: &Metrics) -> Role {
-        let mut role = role(self.id, metrics, *self.disk_has_failed.borrow());
+        let mut role = Role::of(self.id, metrics, *self.disk_has_failed.borrow());
         if role.is_leader {
             role.reachable = self.reachable(&role).collect();
         }
@@ -376,13 +300,13 @@ impl RaftNode {
     /// Updates a role with these members, and returns whether that is [a change](Role::is_change_from).
     /// openraft reports several times for each entry, and usually only positions differ.
     fn update(&self, role: &mut Role, members: &mut Arc<StoredMembership>, metrics: &Metrics) -> bool {
-        let is_settled = Arc::ptr_eq(members, &metrics.membership_config)
+        let is_same = Arc::ptr_eq(members, &metrics.membership_config)
             && !role.is_changing_members()
             && (role.term, role.leader) == (metrics.current_term, metrics.current_leader)
             && role.is_leader == (metrics.state == ServerState::Leader)
             && role.has_failed == (*self.disk_has_failed.borrow() || metrics.running_state.is_err())
             && (!role.is_leader || self.reachable(role).eq(role.reachable.iter().copied()));
-        if is_settled {
+        if is_same {
             role.set_positions(metrics);
             return false;
         }
@@ -495,25 +419,6 @@ impl RaftNode {
     }
 }
 
-fn role(id: NodeId, metrics: &Metrics, disk_has_failed: bool) -> Role {
-    let membership = metrics.membership_config.membership();
-    let voters_log_id = metrics.membership_config.log_id().as_ref();
-    let mut role = Role {
-        term: metrics.current_term,
-        leader: metrics.current_leader,
-        is_leader: metrics.state == ServerState::Leader && metrics.current_leader == Some(id),
-        voters: Voters::new(membership.get_joint_config().iter().cloned())
-            .at(voters_log_id.map_or(0, LogId::index)),
-        voters_index: voters_log_id.map_or(0, LogId::index),
-        voters_term: voters_log_id.map_or(0, |log_id| log_id.committed_leader_id().term),
-        replicated_to: membership.nodes().map(|(node, _)| *node).collect(),
-        has_failed: disk_has_failed || metrics.running_state.is_err(),
-        ..Role::default()
-    };
-    role.set_positions(metrics);
-    role
-}
-
 fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> WriteError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
@@ -531,28 +436,4 @@ fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Wr
 
 fn failed(error: impl Error + Send + Sync + 'static) -> WriteError {
     WriteError::Failed(Arc::new(error))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each entry once woke the tasks for leases and members, and every node asked for its lease.
-    #[test]
-    fn new_entries_signal_no_change_of_the_role() {
-        let settled = Role {
-            is_leader: true,
-            voters: Voters::from([1, 2, 3]),
-            replicated_to: BTreeSet::from([1, 2, 3]),
-            ..Role::default()
-        };
-        let later =
-            Role { last_log_index: 8, last_applied: 7, matched: BTreeMap::from([(2, 7)]), ..settled.clone() };
-        assert!(!later.is_change_from(&settled));
-        assert!(Role { term: 2, ..settled.clone() }.is_change_from(&settled));
-        assert!(Role { reachable: BTreeSet::from([1]), ..settled.clone() }.is_change_from(&settled));
-        // A new member gets its vote as soon as it has the log.
-        let joining = Role { replicated_to: BTreeSet::from([1, 2, 3, 4]), ..settled };
-        assert!(Role { matched: BTreeMap::from([(4, 7)]), ..joining.clone() }.is_change_from(&joining));
-    }
 }

@@ -159,7 +159,7 @@ impl Disk {
                 }
             }
             // When the store has all batches, the next record may overwrite any part of the journal.
-            store_writer.settle(missed, last_batch).map_err(io_error)?;
+            store_writer.checkpoint(missed, last_batch).map_err(io_error)?;
         }
         if found_format < FORMAT {
             write_format(path, FORMAT).map_err(io_error)?;

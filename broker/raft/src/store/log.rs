@@ -22,7 +22,7 @@ use super::{
     Disk, DiskError,
     log_entries::{LogEntries, Slot, load},
     segments::{StoredValues, ValueDigest},
-    writer::{Batch, SETTLE_AFTER},
+    writer::{Batch, CHECKPOINT_AFTER},
 };
 use crate::{
     compaction::{self, Compaction, Positions},
@@ -167,7 +167,7 @@ impl LogReach {
             if lock(&self.memory).entries.shrink(|index| self.values.get(&entry_key(index))) {
                 return appended.await;
             }
-            if tokio::time::timeout(SETTLE_AFTER, appended).await.is_ok() {
+            if tokio::time::timeout(CHECKPOINT_AFTER, appended).await.is_ok() {
                 return;
             }
         }

@@ -39,9 +39,9 @@ const MOVED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// How long a stopping node waits for its last writes. A hung disk may never end them.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// The store takes over the journal's batches after this time at the latest. It limits how much is only in
+/// A checkpoint writes the journal's batches to the store after this time at the latest. It limits how much is only in
 /// the journal, and how long the number of the last batch may not be on disk.
-pub(super) const SETTLE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const CHECKPOINT_AFTER: Duration = Duration::from_secs(1);
 
 /// Changes that are written together.
 #[derive(Debug, Default)]
@@ -124,12 +124,12 @@ impl Writer {
         let failure = Failure { first: Arc::default(), tell: watch::Sender::new(false) };
         let Opened { folder, lock, journal, store_writer, last_batch, times } = opened;
         let mark = store_writer.mark.file.try_clone()?;
-        let (settle, to_settle) = channel();
-        let (tell_settled, settled) = channel();
+        let (begin_checkpoint, checkpoints) = channel();
+        let (end_checkpoint, checkpoint_ended) = channel();
         let of_store_writer = failure.clone();
         let store_writer = std::thread::Builder::new()
             .name("store-writer".to_owned())
-            .spawn(move || store_writer.run(&to_settle, &tell_settled, &of_store_writer))?;
+            .spawn(move || store_writer.run(&checkpoints, &end_checkpoint, &of_store_writer))?;
         let writing = Writing {
             folder,
             lock,
@@ -139,9 +139,9 @@ impl Writer {
             times,
             failure: failure.clone(),
             pending: Pending::default(),
-            store_writer: Some((settle, store_writer)),
-            settled,
-            is_settling: false,
+            store_writer: Some((begin_checkpoint, store_writer)),
+            checkpoint_ended,
+            is_in_checkpoint: false,
         };
         let (running, end) = channel();
         std::thread::Builder::new().name("journal".to_owned()).spawn(move || {
@@ -234,10 +234,10 @@ struct Writing {
     failure: Failure,
     pending: Pending,
     /// The thread of the store returns whether older versions can read the store.
-    store_writer: Option<(Sender<Settle>, JoinHandle<bool>)>,
-    settled: Receiver<()>,
-    /// The store is taking over the other half of the journal.
-    is_settling: bool,
+    store_writer: Option<(Sender<Checkpoint>, JoinHandle<bool>)>,
+    checkpoint_ended: Receiver<()>,
+    /// A checkpoint of the other half of the journal is in progress.
+    is_in_checkpoint: bool,
 }
 
 impl Writing {
@@ -262,23 +262,22 @@ impl Writing {
         self.close();
     }
 
-    /// Waits for batches and returns all that are queued. Meanwhile the store takes over old batches of the
-    /// journal.
+    /// Waits for batches and returns all that are queued. Meanwhile it starts the checkpoints that are due.
     fn next_group(
         &mut self,
         waiting: &Receiver<(Batch, Option<Done>)>,
     ) -> Option<Vec<(Batch, Option<Done>)>> {
         let first = loop {
             let Some(since) = self.pending.since else { break waiting.recv().ok()? };
-            match waiting.recv_timeout((since + SETTLE_AFTER).saturating_duration_since(Instant::now())) {
+            match waiting.recv_timeout((since + CHECKPOINT_AFTER).saturating_duration_since(Instant::now())) {
                 Ok(first) => break first,
                 Err(RecvTimeoutError::Disconnected) => return None,
                 Err(RecvTimeoutError::Timeout) => {
-                    if self.is_settling && self.settled.try_recv().is_err() {
+                    if self.is_in_checkpoint && self.checkpoint_ended.try_recv().is_err() {
                         self.pending.since = Some(Instant::now());
                         continue;
                     }
-                    self.is_settling = false;
+                    self.is_in_checkpoint = false;
                     self.try_to(Self::switch_halves);
                 }
             }
@@ -311,14 +310,14 @@ impl Writing {
             return self.commit_to_store(number, changes);
         }
         if !self.journal.has_room(&payload) {
-            self.wait_until_settled()?;
+            self.wait_for_checkpoint()?;
             self.switch_halves()?;
         }
         let start = Instant::now();
         self.journal.append(number, &payload)?;
         self.times.note(start.elapsed());
         // Written before any acknowledgement, because only acknowledged batches must exist when the folder is
-        // opened again. The number is synced when the store takes over the batches.
+        // opened again. The number is synced at the next checkpoint.
         self.mark.write_acknowledged(number)?;
         self.last_batch = number;
         self.pending.changes.extend(changes);
@@ -328,17 +327,17 @@ impl Writing {
 
     /// Writes a batch that is too large for the journal directly to the store, after all earlier ones.
     fn commit_to_store(&mut self, number: u64, changes: Vec<Change>) -> io::Result<()> {
-        self.wait_until_settled()?;
+        self.wait_for_checkpoint()?;
         self.switch_halves()?;
-        self.wait_until_settled()?;
+        self.wait_for_checkpoint()?;
         self.last_batch = number;
         self.pending.changes = changes;
         self.switch_halves()?;
-        self.wait_until_settled()?;
+        self.wait_for_checkpoint()?;
         self.mark.write_acknowledged(number)
     }
 
-    /// Lets the store take over this half of the journal, and continues with the other one.
+    /// Starts a checkpoint of this half of the journal, and continues with the other one.
     fn switch_halves(&mut self) -> io::Result<()> {
         let Pending { changes, .. } = std::mem::take(&mut self.pending);
         if changes.is_empty() {
@@ -346,15 +345,15 @@ impl Writing {
         }
         self.journal.switch();
         let Some((store_writer, _)) = &self.store_writer else { return Ok(()) };
-        self.is_settling = true;
+        self.is_in_checkpoint = true;
         let stopped = |_| io::Error::other("the store's thread has stopped");
-        store_writer.send(Settle { changes, last_batch: self.last_batch }).map_err(stopped)
+        store_writer.send(Checkpoint { changes, last_batch: self.last_batch }).map_err(stopped)
     }
 
-    fn wait_until_settled(&mut self) -> io::Result<()> {
-        if std::mem::take(&mut self.is_settling) {
+    fn wait_for_checkpoint(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.is_in_checkpoint) {
             let stopped = |_| io::Error::other("the store's thread has stopped");
-            self.settled.recv().map_err(stopped)?;
+            self.checkpoint_ended.recv().map_err(stopped)?;
         }
         self.failure.outcome()
     }
@@ -362,9 +361,9 @@ impl Writing {
     /// Empties the journal, so that older versions can open the folder.
     fn close(mut self) {
         self.try_to(|writing| {
-            writing.wait_until_settled()?;
+            writing.wait_for_checkpoint()?;
             writing.switch_halves()?;
-            writing.wait_until_settled()
+            writing.wait_for_checkpoint()
         });
         let is_readable = self.store_writer.take().is_some_and(|(store_writer, thread)| {
             drop(store_writer);
@@ -420,7 +419,7 @@ impl Mark {
 }
 
 /// The batches for the store.
-struct Settle {
+struct Checkpoint {
     changes: Vec<Change>,
     last_batch: u64,
 }
@@ -442,14 +441,14 @@ pub(super) struct StoreWriter {
 }
 
 impl StoreWriter {
-    fn run(mut self, to_settle: &Receiver<Settle>, settled: &Sender<()>, failure: &Failure) -> bool {
-        while let Ok(settle) = to_settle.recv() {
+    fn run(mut self, checkpoints: &Receiver<Checkpoint>, ended: &Sender<()>, failure: &Failure) -> bool {
+        while let Ok(checkpoint) = checkpoints.recv() {
             if failure.outcome().is_ok()
-                && let Err(error) = self.settle(settle.changes, settle.last_batch)
+                && let Err(error) = self.checkpoint(checkpoint.changes, checkpoint.last_batch)
             {
                 failure.set(&error);
             }
-            let _ = settled.send(());
+            let _ = ended.send(());
         }
         failure.outcome().is_ok()
             && self.complete().unwrap_or_else(|error| {
@@ -478,7 +477,7 @@ impl StoreWriter {
     }
 
     /// Writes changes to the store and syncs it.
-    pub(super) fn settle(&mut self, changes: Vec<Change>, last_batch: u64) -> io::Result<()> {
+    pub(super) fn checkpoint(&mut self, changes: Vec<Change>, last_batch: u64) -> io::Result<()> {
         self.write(changes, last_batch).inspect_err(|_| {
             // With this reference, sled does not close the tree: after a failed write, that never ends.
             std::mem::forget(self.tree.clone());
