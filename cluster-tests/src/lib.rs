@@ -3,7 +3,6 @@
 
 #![allow(clippy::missing_panics_doc, reason = "a failed expectation is a failed test")]
 
-pub mod attacks;
 mod authority;
 mod burst;
 mod cable;
@@ -11,7 +10,6 @@ mod canary;
 pub mod chaos;
 mod cli;
 mod cluster;
-pub mod compare;
 mod conda_forge;
 mod entry_load;
 mod eventually;

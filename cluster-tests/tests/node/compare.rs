@@ -1,26 +1,28 @@
 //! `compare --single` prints a table with figures.
 
-use std::path::PathBuf;
+use std::process::Command;
 
-use carillon_cluster_tests::compare::{
-    Pace,
-    single::{Contender, Kind, compare},
-};
+/// The rows for the loads with this name, without the head.
+fn rows(only: &str) -> Vec<String> {
+    let mut compare = Command::new(env!("CARGO_BIN_EXE_compare"));
+    let output = compare.args(["--single", "--quick", "--only", only]).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    let table = String::from_utf8_lossy(&output.stdout);
+    table.lines().filter(|line| line.starts_with('|')).skip(2).map(str::to_owned).collect()
+}
 
 #[test]
 fn a_table_of_single_servers_has_a_figure_in_every_cell() {
-    let contenders = [
-        Contender { name: "Carillon".to_owned(), kind: Kind::Carillon(1) },
-        Contender { name: "Redis".to_owned(), kind: Kind::LikeRedis(PathBuf::from("redis-server")) },
-        Contender { name: "floor".to_owned(), kind: Kind::Floor(PathBuf::from(env!("CARGO_BIN_EXE_floor"))) },
-    ];
-    let table = |count, only| compare(&contenders[..count], Pace { seconds: 1, rounds: 1 }, only);
-    for (count, only) in
-        [(3, "1 → 10, 16 in flight"), (2, "SUBSCRIBE/UNSUBSCRIBE, 16 in flight"), (2, "idle")]
+    // NATS and the minimal server take only the first load.
+    for (only, servers) in
+        [("1 → 10, 16 in flight", 3), ("SUBSCRIBE/UNSUBSCRIBE, 16 in flight", 2), ("idle", 2)]
     {
-        let table = table(count, only);
-        assert!(!table.contains("failed") && !table.contains("| – | –"), "{table}");
-        assert!(table.lines().count() >= 3, "{table}");
+        let rows = rows(only);
+        assert!(!rows.is_empty(), "{only}");
+        for row in rows {
+            let figures = row.split(" | ").filter(|cell| cell.ends_with(" µs") || cell.ends_with(" B"));
+            assert!(figures.count() >= servers && !row.contains("failed"), "{row}");
+        }
     }
-    assert_eq!(table(2, "no such scenario"), "");
+    assert!(rows("no such scenario").is_empty());
 }

@@ -18,7 +18,7 @@ const NINES_MAX: f64 = 5.0;
 const POINTS_PER_NINE: u32 = 40;
 
 /// Colours that are also distinguishable with red-green colour blindness.
-const COLOURS: [&str; 3] = ["#0072b2", "#d55e00", "#009e73"];
+const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#e69f00", "#cc79a7"];
 
 /// An axis with its labels. Positions are in its own units, for instance logarithms.
 #[derive(Clone, Debug)]
@@ -95,13 +95,14 @@ impl Chart {
                 "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>",
                 points.join(" ")
             );
-            let y = 38.0 + 16.0 * index as f64;
+            // The legend has three rows.
+            let (x, y) = (LEFT + WIDTH / 3.0 * (index / 3) as f64, 38.0 + 16.0 * (index % 3) as f64);
             let _ = writeln!(
                 svg,
-                "<rect x=\"{LEFT}\" y=\"{}\" width=\"14\" height=\"4\" fill=\"{colour}\"/>",
+                "<rect x=\"{x:.0}\" y=\"{}\" width=\"14\" height=\"4\" fill=\"{colour}\"/>",
                 y - 6.0
             );
-            text(&mut svg, (LEFT + 20.0, y), "start", name);
+            text(&mut svg, (x + 20.0, y), "start", name);
         }
         svg.push_str("</svg>\n");
         svg

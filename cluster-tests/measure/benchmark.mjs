@@ -1,0 +1,55 @@
+// What the benchmarks of keys share: the servers beside Carillon, and the cost of processes.
+
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import net from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { eventually } from '../compat/lib/wait.mjs';
+
+const ROOT = join(import.meta.dirname, '../..');
+
+/** The path of a program from conda-forge. Installs its package if necessary. */
+export function tool(name, program) {
+  execFileSync(join(ROOT, 'cluster-tests/conda-forge.sh'), [name], { stdio: 'inherit' });
+  return join(ROOT, 'target/tools', name, 'bin', program);
+}
+
+const started = new Set();
+process.on('exit', () => started.forEach((child) => child.kill('SIGKILL')));
+
+function isListening(port) {
+  const socket = net.connect(port, '127.0.0.1');
+  return once(socket, 'connect').then(() => true, () => false).finally(() => socket.destroy());
+}
+
+/** Runs the command lines that `commands` returns for a temporary folder, and waits until the ports are open. */
+export async function servers(ports, commands) {
+  const folder = mkdtempSync(join(tmpdir(), 'carillon-benchmark-'));
+  const children = commands(folder).map(([command, ...args]) => spawn(command, args.map(String), { stdio: 'ignore' }));
+  for (const child of children) started.add(child);
+  for (const port of ports) await eventually(`port ${port} is open`, () => isListening(port), { timeoutMs: 20_000 });
+  const stop = async () => {
+    await Promise.all(children.map((child) => (child.kill('SIGKILL'), once(child, 'exit'))));
+    rmSync(folder, { recursive: true });
+  };
+  return { pids: children.map(({ pid }) => pid), stop };
+}
+
+/** Processor time of these processes in microseconds. */
+export function processorTime(pids) {
+  const ticks = pids.map((pid) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' '));
+  return ticks.reduce((sum, fields) => sum + (Number(fields[11]) + Number(fields[12])) * 10_000, 0);
+}
+
+/** How often the threads of these processes have slept. */
+export function wakeUps(pids) {
+  const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/status`));
+  return threads.reduce((sum, status) => sum + Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(readFileSync(status, 'utf8'))[1]), 0);
+}
+
+/** The median of one figure of several rounds. */
+export function median(rounds, figure) {
+  return rounds.map((round) => round[figure]).sort((one, other) => one - other)[rounds.length >> 1];
+}

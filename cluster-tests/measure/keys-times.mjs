@@ -1,0 +1,59 @@
+// Measures commands about keys with redis-benchmark on one connection: at the leader and at a follower of three nodes, and at one Redis
+// that syncs each change. Takes about two minutes: `node keys-times.mjs`.
+
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { median, processorTime, servers, tool, wakeUps } from './benchmark.mjs';
+import { Cluster } from '../compat/lib/cluster.mjs';
+import { takePorts } from '../compat/lib/ports.mjs';
+
+const ROUNDS = 3;
+const SECONDS = 1.5;
+const XADD = ['XADD', 's', 'MAXLEN', '~', 10_000, '*', 'data', 'x'.repeat(300)];
+const LOADS = [
+  { name: 'XADD of 300 bytes', inFlight: 1, command: XADD },
+  { name: 'XADD of 300 bytes', inFlight: 64, command: XADD },
+  { name: 'INCR', inFlight: 64, command: ['INCR', 'n'] },
+  { name: 'EVAL of one INCR', inFlight: 64, command: ['EVAL', "return redis.call('incr', KEYS[1])", 1, 'n'] },
+  { name: 'GET', inFlight: 1, command: ['GET', 'n'] },
+];
+const benchmark = tool('redis', 'redis-benchmark');
+
+async function measure({ port, pids }, { inFlight, command }, count) {
+  const [busy, woken] = [processorTime(pids), wakeUps(pids)];
+  const { stdout } = await promisify(execFile)(benchmark, ['-p', port, '-c', 1, '-P', inFlight, '-n', count, '--csv', ...command].map(String));
+  const [rate, , , p50] = stdout.trim().split('","').slice(-7).map(Number);
+  return { rate, p50, cost: (processorTime(pids) - busy) / count, woken: (wakeUps(pids) - woken) / count };
+}
+
+const cluster = await Cluster.start();
+const leader = await cluster.leader();
+const pids = cluster.nodes.map(({ pid }) => pid);
+const { ports, release } = await takePorts(1);
+const redis = await servers(ports, (folder) => [
+  [tool('redis', 'redis-server'), '--port', ports[0], '--bind', '127.0.0.1', '--save', '', '--appendonly', 'yes', '--appendfsync', 'always', '--dir', folder],
+]);
+const targets = [
+  { name: 'at the leader', port: leader.clientPort, pids },
+  { name: 'at a follower', port: cluster.nodes.find((node) => node !== leader).clientPort, pids },
+  { name: 'Redis', port: ports[0], pids: redis.pids },
+];
+
+console.log(`| median of ${ROUNDS} rounds | in flight | ${targets.map(({ name }) => name).join(' | ')} |\n|---|---|---|---|---|`);
+for (const load of LOADS) {
+  const results = targets.map(() => []);
+  for (let round = 0; round < ROUNDS; round += 1) {
+    for (const [index, target] of targets.entries()) {
+      const { rate } = await measure(target, load, 1_280);
+      results[index].push(await measure(target, load, Math.ceil(rate * SECONDS)));
+    }
+  }
+  const cells = results.map((rounds) => {
+    const [rate, p50, cost, woken] = ['rate', 'p50', 'cost', 'woken'].map((figure) => median(rounds, figure));
+    if (load.inFlight > 1) return `${Math.round(rate).toLocaleString('en')}/s; ${cost.toFixed(1)} µs`;
+    return `${p50.toFixed(2)} ms; ${Math.round(cost)} µs; ${Math.round(woken)} wake-ups`;
+  });
+  console.log(`| ${load.name} | ${load.inFlight} | ${cells.join(' | ')} |`);
+}
+await Promise.all([cluster.stop(), redis.stop()]);
+release();
