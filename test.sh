@@ -189,11 +189,11 @@ node_client() {
   client/node/test.sh
 }
 
-# Takes `main` or `all`: see compat/README.md.
+# Takes `all`, or `main`, which leaves out the VARIANTS of compat/lib/clients.mjs, the bridge, Sentinel and Cluster.
 real_clients() {
   step "real clients: $1"
   COMPAT_CLIENTS=$1 cluster-tests/compat/run.sh
-  COMPAT_CLIENTS=$1 node cluster-tests/compat/report.mjs --check docs/COMPATIBILITY.md
+  COMPAT_CLIENTS=$1 node cluster-tests/compat/report.mjs --check docs/REDIS.md
   [[ $1 == all ]] || left_to_release client-variants 'older clients for Node.js, their other protocol, Sentinel and Cluster, the bridge'
 }
 

@@ -57,8 +57,8 @@ compile_error!("a Carillon node needs a Unix system: it uses Unix sockets and si
 
 /// Runs the example of the page.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/GETTING_STARTED.md")]
-struct GettingStarted;
+#[doc = include_str!("../../docs/CONNECTING.md")]
+struct Connecting;
 
 mod admin;
 mod app;

@@ -1,4 +1,4 @@
-// The user that docs/USERS_AND_TLS.md creates for Socket.IO's adapters: every adapter works with its permissions, and it can do
+// The user that SECURITY.md creates for Socket.IO's adapters: every adapter works with its permissions, and it can do
 // nothing else.
 
 import assert from 'node:assert/strict';
@@ -11,7 +11,7 @@ import { leave, recover } from './lib/recovery.mjs';
 import { RespConnection } from './lib/resp.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
-const page = readFileSync(new URL('../../docs/USERS_AND_TLS.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../SECURITY.md', import.meta.url), 'utf8');
 const rule = /^ACL SETUSER (?<name>\S+) on >(?<password>\S+) .*$/m.exec(page);
 
 let broker;

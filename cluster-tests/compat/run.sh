@@ -37,5 +37,4 @@ if [[ ${BROKER-} != redis ]]; then
 fi
 
 node collect.mjs || failed=1
-node report.mjs
 exit "$failed"

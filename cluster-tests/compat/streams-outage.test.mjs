@@ -1,7 +1,7 @@
 // The Streams adapter on three nodes that are killed in turn. A client is disconnected meanwhile, and recovers its state at another
 // server. Each client must get every event of every server.
 //
-// No server emits at the moment when the client leaves or returns: the adapter then loses events with any broker. docs/STREAMS.md says why.
+// No server emits at the moment when the client leaves or returns: the adapter then loses events with any broker. docs/CONNECTING.md says why.
 
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';

@@ -43,7 +43,7 @@ for (const combination of combinations) {
   combination.row = Row.of(client, mode, 3);
   /** ioredis and Carillon's client send unanswered commands again after a connection broke; node-redis rejects them. */
   combination.sendsAgain = client.package !== 'redis';
-  /** The classic adapter does not catch the rejection of a PUBLISH, and Node.js exits, with any broker: see docs/COMPATIBILITY.md. */
+  /** The classic adapter does not catch the rejection of a PUBLISH, and Node.js exits, with any broker: see docs/CONNECTING.md. */
   combination.mayPublishInOutage = combination.sendsAgain || mode !== 'classic';
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Sourced by run.sh: what docs/CONTAINERS.md promises of the image.
+# Sourced by run.sh: what docs/OPERATION.md promises of the image.
 
 # project NAME COMMAND...: runs Compose with the file NAME.yaml.
 project() {
@@ -54,7 +54,7 @@ three_replicas_serve() {
 check_documented_services() {
   export REDIS_PASSWORD=hush CLUSTER_SECRET
   CLUSTER_SECRET=$(openssl rand -hex 32)
-  sed 's/image: carillon:.*/image: carillon/' ../../docs/CONTAINERS.md |
+  sed 's/image: carillon:.*/image: carillon/' ../../docs/OPERATION.md |
     awk -v to="$WORK/page" '/^```$/ { file = "" } file { print > file } /^```yaml$/ { file = to (++count) ".yaml" }'
   project page1 up --detach
   until_so 'the single node is reachable' replies page1 redis PONG ping

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the scenarios of cluster-tests/tests/kube on a real Kubernetes. See README.md.
+# Runs the scenarios of cluster-tests/tests/kube on a real Kubernetes.
 #
 #   run.sh                    those of ./test.sh
 #   run.sh all                also those that only a release runs

@@ -1,4 +1,4 @@
-# Joins the Redis that the applications leave and Carillon, while they move. See docs/MIGRATION.md.
+# Joins the Redis that the applications leave and Carillon, while they move. See docs/CONNECTING.md.
 #
 #   kubectl create secret generic carillon-bridge \
 #     --from-literal=from=redis://:PASSWORD@redis:6379 --from-literal=to=redis://:PASSWORD@carillon:6379

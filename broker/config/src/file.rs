@@ -208,7 +208,8 @@ mod tests {
     fn a_value_with_a_wrong_type_is_reported() {
         assert_eq!(
             error("lease-ms = 2.5"),
-            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number from 1 to 3600000"
+            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number up to 4545, and above six times \
+             --election-ms plus a renewal of at most 150"
         );
         assert!(error("[lease-ms]\na = 1").contains("a TOML table"));
     }

@@ -16,22 +16,17 @@ const SAMPLE_HEAD: &str = "\
 const REFERENCE_HEAD: &str = "\
 # Settings
 
-The flag `--lease-ms`, the environment variable `CARILLON_LEASE_MS` and the key `lease-ms` in the file of `--config` (or `CARILLON_CONFIG`) are the same
-setting. Flags take precedence over variables, variables over the file, and the file over the defaults. An empty variable counts as not set.
-An unknown `CARILLON_` variable causes a warning with the nearest name. Names of times and
-sizes contain the unit (`ms`, `s`, `bytes`). [A sample file](../deploy/carillon.toml) contains all settings.
+The flag `--lease-ms`, the variable `CARILLON_LEASE_MS` and the key `lease-ms` in the file of `--config` are the same setting, in this order of
+precedence. An empty variable counts as not set. Sizes take units, such as `64KiB`; lists take commas. [The sample file](../deploy/carillon.toml) and
+`carillon serve --help` also give all ranges, and the reason for each default. `carillon check` prints the effective values and their sources.
 
-A variable without `_FILE`, such as `CARILLON_PASSWORD`, holds the contents of the file instead of its path. The tables list these variables. A node never prints
-them, and reads them only at its start. If the file is set too, the node uses the file and logs a warning.
+A node reloads its file when it changes and at SIGHUP, and rejects an invalid one as a whole. Settings marked **live** then take effect, and replace
+values of CONFIG SET; the log names the others. Files with secrets, certificates and users are reloaded, too. They can be UTF-8 or UTF-16, and white space
+around a password or token does not count.
 
-`carillon check` takes the same settings as `carillon serve`. It prints the effective values and their sources, or the error. Invalid settings end both
-commands with exit code 64.
+A variable in the first column holds the contents instead of a path. It is read at the start, and a file takes precedence.
 
-A node reloads its file when it changes and at SIGHUP. Settings that can change at run time take the file's value, even if CONFIG SET has changed them. The log
-names settings that need a restart. An invalid file is rejected as a whole. The contents of certificates, passwords, cluster secrets, ACL files and tokens are reloaded, too; a new path needs
-a restart. An ACL file that has become empty changes nothing, and the log reports it.
-
-Generated from the table in `broker/config/src/table.rs`.
+`broker/config/src/table.rs` generates this page.
 ";
 
 impl Configuration {
@@ -79,7 +74,7 @@ pub fn sample() -> String {
             if let Some(why) = row.why {
                 let _ = write!(about, " Reason for the default: {why}.");
             }
-            let _ = write!(about, " Allowed: {}.", row.kind.allowed());
+            let _ = write!(about, " Allowed: {}.", row.allowed());
             if row.is_live {
                 about.push_str(" Can change at run time.");
             }
@@ -130,30 +125,22 @@ pub fn reference() -> String {
     let of_node = Group::ALL.map(|group| (group.heading(), group.rows().collect()));
     for (heading, rows) in of_node.into_iter().chain([("Sidecar", own)]) {
         let _ = write!(text, "\n## {heading}\n\n");
-        text.push_str(
-            "| setting | default | allowed | meaning | a new value takes effect |\n|---|---|---|---|---|\n",
-        );
+        text.push_str("| setting | default | meaning |\n|---|---|---|\n");
         for row in rows {
             let default = row.show(&defaults);
-            let default = if default.is_empty() { "none".to_owned() } else { format!("`{default}`") };
-            let why = row.why.map(|why| format!(" *Default: {why}.*")).unwrap_or_default();
-            let allowed = row.kind.allowed();
-            let contents =
-                row.contents_variable().map(|name| format!(", contents: `{name}`")).unwrap_or_default();
-            let cells = [
-                format!("`--{}` `{}`{contents}", row.name, row.variable),
-                default,
-                allowed,
-                format!("{}{why}", row.help()),
-                row.takes_effect(),
-            ];
+            let default = if default.is_empty() { default } else { format!("`{default}`") };
+            let contents = row.contents_variable().map(|name| format!(", `{name}`")).unwrap_or_default();
+            let allowed = row.narrowed.map(|values| format!(" Allowed: {values}.")).unwrap_or_default();
+            let live = if row.is_live { " **Live.**" } else { "" };
+            let cells =
+                [format!("`--{}`{contents}", row.name), default, format!("{}{allowed}{live}", row.help())];
             let _ = writeln!(text, "| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
         }
     }
     let shared = shared.iter().map(|row| format!("`--{}`", row.name)).collect::<Vec<_>>().join(", ");
     let _ = writeln!(
         text,
-        "\n[A sidecar](SIDECAR.md) also takes {shared}. It reads its settings only at its start."
+        "\n[A sidecar](CONNECTING.md#the-sidecar) also takes {shared}. It reads its settings only at its start."
     );
     text
 }

@@ -59,6 +59,8 @@ pub struct Row {
     pub group: Group,
     /// Its valid values.
     pub kind: Kind,
+    /// Its valid values in words, if the rules between settings allow fewer than `kind`.
+    pub narrowed: Option<&'static str>,
     /// The reason for its default, as a sentence.
     pub why: Option<&'static str>,
     /// Whether it can change at run time: in the file and, if Redis has it too, with CONFIG SET.
@@ -78,6 +80,7 @@ impl Row {
         variable: "",
         group: Group::Node,
         kind: Kind::Bool,
+        narrowed: None,
         why: None,
         is_live: false,
         redis: None,
@@ -135,6 +138,11 @@ impl Row {
             (true, None) => "at run time".to_owned(),
             (true, Some(redis)) => format!("at run time, also with CONFIG SET {redis}"),
         }
+    }
+
+    /// Its valid values, for people.
+    pub fn allowed(&self) -> String {
+        self.narrowed.map_or_else(|| self.kind.allowed(), str::to_owned)
     }
 }
 

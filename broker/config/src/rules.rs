@@ -102,7 +102,7 @@ impl Settings {
             let value = row.get(self);
             if !row.kind.allows(&value) {
                 let (name, shown) = (row.name, told_again(&row.kind.show(&value)));
-                let text = format!("--{name} '{shown}' is invalid; use {}", row.kind.allowed());
+                let text = format!("--{name} '{shown}' is invalid; use {}", row.allowed());
                 return wrong(std::slice::from_ref(&row.name), text);
             }
         }
@@ -235,6 +235,15 @@ mod tests {
         assert!(check(|settings| settings.lease_ms = 900).unwrap_err().contains("--election-ms 150"));
         assert!(check(|settings| settings.eviction_ms = 2_600).unwrap_err().contains("at least 2750"));
         assert!(check(|settings| settings.eviction_ms = 5_000).unwrap_err().contains("below 5000"));
+    }
+
+    #[test]
+    fn the_documented_longest_times_are_the_real_ones() {
+        let is_valid = |times| check(|settings| (settings.lease_ms, settings.eviction_ms) = times).is_ok();
+        assert!(is_valid((4545, 4999)) && !is_valid((4546, 4999)) && !is_valid((4545, 5000)));
+        for (name, longest) in [("lease-ms", "up to 4545"), ("eviction-ms", "up to 4999")] {
+            assert!(crate::row(name).unwrap().allowed().contains(longest), "{name}");
+        }
     }
 
     #[test]

@@ -264,11 +264,7 @@ fn place(row: &Row, origin: &Origin) -> String {
 
 /// The error for an invalid value.
 pub(super) fn wrong_value(row: &Row, origin: &Origin, given: &Given) -> ConfigError {
-    ConfigError::Value {
-        place: place(row, origin),
-        value: told_again(&given.text()),
-        allowed: row.kind.allowed(),
-    }
+    ConfigError::Value { place: place(row, origin), value: told_again(&given.text()), allowed: row.allowed() }
 }
 
 #[cfg(test)]

@@ -362,8 +362,8 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Path,
     }
-    /// Reject nodes of older versions. As long as a node accepts them, its certificate allows fast guesses of a weak cluster
-    /// secret. Enable it when all nodes are upgraded; the next version always rejects them.
+    /// Reject nodes from before version 0.1.0. As long as a node accepts them, its certificate allows fast guesses of a weak cluster
+    /// secret. Enable it when all nodes are upgraded.
     refuse_old_peers: bool = false, {
         group: Group::Cluster,
         kind: Kind::Bool,
@@ -390,16 +390,18 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Text(NAME),
     }
-    /// Milliseconds for which a node serves without contact to the majority. Must be more than six times `election-ms`.
+    /// Milliseconds for which a node serves without contact to the majority.
     lease_ms: u64 = 2_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
+        narrowed: Some("a whole number up to 4545, and above six times --election-ms plus a renewal of at most 150"),
         why: Some("long enough for a failed and a second election, and for a short pause of the network"),
     }
-    /// Milliseconds of silence after which the leader removes a node from the view. Must be below 5000, and exceed `lease-ms` by 10 % or by 200, whichever is more.
+    /// Milliseconds of silence after which the leader removes a node from the view.
     eviction_ms: u64 = 3_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
+        narrowed: Some("a whole number up to 4999 that exceeds --lease-ms by 10 % and by 200"),
         why: Some("longer than the lease, with a margin for clock drift"),
     }
     /// Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer one, which tolerates disk syncs of
@@ -407,6 +409,7 @@ settings! {
     election_ms: u64 = 150, {
         group: Group::Cluster,
         kind: Kind::Number { min: 3, max: MS_MAX },
+        narrowed: Some("a whole number from 3 to what --lease-ms allows"),
         why: Some("with the default lease, a new leader is elected within a second, with any disk"),
     }
     /// Grace period: milliseconds for which a PUBLISH waits for a node that does not answer.
@@ -418,6 +421,7 @@ settings! {
     link_idle_ms: u64 = 600, {
         group: Group::Cluster,
         kind: Kind::Number { min: 4, max: MS_MAX },
+        narrowed: Some("a whole number from 4, below --lease-ms"),
     }
     /// Bytes of messages that a node may leave unacknowledged before publishers wait for it. Set it to at least the bytes
     /// published during `--eviction-ms`, so that no publisher waits for a dead node. While a node lags, the others store up to twice as

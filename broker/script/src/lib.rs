@@ -1,4 +1,4 @@
-//! Lua 5.1 for EVAL, with the functions that `docs/SCRIPTS.md` lists. Pure: no sockets, no clock, no runtime.
+//! Lua 5.1 for EVAL, with the functions that `docs/REDIS.md` lists. Pure: no sockets, no clock, no runtime.
 //!
 //! The real Lua is a C library with unsafe code, and its results depend on addresses, the locale and the processor. Here all nodes run a
 //! script that uses keys, and must get the same result. Any change of a result, an error text or the cost of a step therefore needs new

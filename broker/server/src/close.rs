@@ -128,46 +128,20 @@ mod tests {
 
     use super::CloseReason;
 
-    const PAGE_HEAD: &str = "\
-# Close reasons
-
-Each connection that a node closes or rejects has one of these reasons.
-
-| where | what |
-|---|---|
-| log | `reason=...` with the address and name of the client. Rejected connections are logged at the first, second, fourth, eighth … time; `quit`, `client_closed` and `shutdown` at the level `debug` |
-| metrics | `carillon_connections_closed_total{reason=...}` |
-| INFO | `closed_...` in the section `stats` |
-| console | the latest ones |
-
-End users must not be able to disconnect the servers of an application: ioredis would repeat the same command after each reconnect, and be disconnected again. So names, patterns and subscriptions have
-no limit of their own. A message above `--payload-bytes-max` reaches nobody, and its PUBLISH returns 0: an error would end a Socket.IO server. A client that reads slowly stays
-connected while its host acknowledges data. End users can still cause these, by load alone:
-
-- `outbox_hard_limit` and `outbox_soft_limit`, with Redis's limits. The waiting data is discarded, so the reason does not repeat.
-- `memory_budget`, when the node would otherwise run out of memory and disconnect all its clients.
-
-`broker/server/src/close.rs` generates this page.
-
-| reason | meaning | [settings](SETTINGS.md) |
-|---|---|---|
-";
-
     /// The documentation of all reasons, in Markdown.
     fn reference() -> String {
-        let mut page = PAGE_HEAD.to_owned();
+        let mut page = "| at a node | meaning |\n|---|---|\n".to_owned();
         for reason in CloseReason::ALL {
-            let settings: Vec<_> = reason.settings().iter().map(|name| format!("`--{name}`")).collect();
+            let settings: Vec<_> = reason.settings().iter().map(|name| format!(" `--{name}`")).collect();
             // Writing to a string cannot fail.
-            let _ =
-                writeln!(page, "| `{}` | {} | {} |", reason.label(), reason.meaning(), settings.join(", "));
+            let _ = writeln!(page, "| `{}` | {}{} |", reason.label(), reason.meaning(), settings.join(","));
         }
         page
     }
 
     #[test]
     fn what_is_written_about_close_reasons_matches_their_table() {
-        carillon_pages::assert_is("docs/CLOSE_REASONS.md", &reference());
+        carillon_pages::assert_section_is("docs/OPERATION.md", "close-reasons", &reference());
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod connections;
 #[cfg_attr(not(feature = "console"), path = "no_console.rs")]
 mod console;
 mod metrics;
+mod route;
 
 use std::{io, net::SocketAddr, sync::Arc};
 
@@ -18,7 +19,6 @@ use axum::{
     },
     middleware,
     response::IntoResponse,
-    routing::{get, post},
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,6 +26,7 @@ use tokio::net::TcpListener;
 
 use carillon_system::open_files;
 use connections::{Connections, one_request};
+use route::Route;
 
 pub(crate) use access::Token;
 pub(crate) use metrics::{Kind, Metric};
@@ -96,13 +97,7 @@ impl Admin {
     /// With a token, requests must contain it, except for `/livez` and `/readyz`, which contain no data.
     /// Requests from pages of other sites are always rejected.
     pub(crate) async fn serve<S: Source>(self, source: Arc<S>, token: Option<Token>) -> io::Result<()> {
-        let closed = Router::new()
-            .route("/nodes", get(nodes::<S>))
-            .route("/clients", get(clients::<S>))
-            .route("/subscribers", get(subscribers::<S>))
-            .route("/log-level", post(log_level::<S>))
-            .route("/drain", post(drain::<S>))
-            .merge(console::stream());
+        let closed = Route::router(node_routes()).merge(console::stream());
         self.serve_routes(closed, console::page(), source, token).await
     }
 
@@ -113,8 +108,8 @@ impl Admin {
         source: Arc<S>,
         token: Option<Token>,
     ) -> io::Result<()> {
-        // `carillon status` asks there.
-        self.serve_routes(Router::new().route("/nodes", get(status::<S>)), Router::new(), source, token).await
+        let nodes = Route::get("/nodes", status::<S>, "the status, because `carillon status` asks there");
+        self.serve_routes(Route::router([nodes]), Router::new(), source, token).await
     }
 
     async fn serve_routes<S: Observed>(
@@ -126,15 +121,52 @@ impl Admin {
     ) -> io::Result<()> {
         let has_token = token.is_some();
         let closed = closed
-            .route("/status", get(status::<S>))
-            .route("/metrics", get(scrape::<S>))
+            .merge(Route::router(reports()))
             .layer(middleware::from_fn_with_state(token.map(Arc::new), access::check))
             .layer(middleware::from_fn_with_state(has_token, browsers::check));
-        let open = open.route("/livez", get(|| async { "alive\n" })).route("/readyz", get(readyz::<S>));
+        let open = open.merge(Route::router(probes()));
         let connections = Connections::new(self.listener, open_files::operators_max());
         let all = closed.merge(open).layer(middleware::map_response(one_request));
         axum::serve(connections, all.with_state(source)).await
     }
+}
+
+fn probes<S: Observed>() -> [Route<S>; 2] {
+    [
+        Route::get("/livez", async || "alive\n", "200 while the process runs"),
+        Route::get("/readyz", readyz::<S>, "200 if it can serve clients, otherwise 503 with the reason"),
+    ]
+}
+
+fn reports<S: Observed>() -> [Route<S>; 2] {
+    [
+        Route::get("/status", status::<S>, "condition, view, lease, role and keys of this node"),
+        Route::get("/metrics", scrape::<S>, "the metrics, for Prometheus"),
+    ]
+}
+
+fn node_routes<S: Source>() -> [Route<S>; 5] {
+    [
+        Route::get("/nodes", nodes::<S>, "all nodes, with links, round trips and lag"),
+        Route::get("/clients", clients::<S>, "the clients with the most unread data or memory; `?count=20`"),
+        Route::get(
+            "/subscribers",
+            subscribers::<S>,
+            "the subscribers of `?channel=NAME` on all nodes; `&shard=true` for a shard channel",
+        ),
+        Route::post("/log-level", log_level::<S>, "sets the log level to the request's body"),
+        Route::post("/drain", drain::<S>, "stops the node as SIGTERM does; it stays a member"),
+    ]
+}
+
+/// The routes of a node, as a table for the manual.
+#[cfg(test)]
+pub(crate) fn routes_table<S: Source>() -> String {
+    let routes = probes::<S>().into_iter().chain(reports()).chain(node_routes());
+    let rows: Vec<_> = routes
+        .map(|Route { method, path, about, .. }| format!("| `{method} {path}` | {about} |\n"))
+        .collect();
+    format!("| route | meaning |\n|---|---|\n{}", rows.concat())
 }
 
 async fn readyz<S: Observed>(State(source): State<Arc<S>>) -> impl IntoResponse {

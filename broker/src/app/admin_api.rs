@@ -113,3 +113,12 @@ impl Source for AdminApi {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn what_is_written_about_routes_matches_the_admin_port() {
+        let table = crate::admin::routes_table::<super::AdminApi>();
+        carillon_pages::assert_section_is("docs/OPERATION.md", "routes", &table);
+    }
+}

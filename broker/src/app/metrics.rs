@@ -100,7 +100,7 @@ fn of_node(node: &Node) -> Vec<Metric> {
         ),
         Metric::family(
             "unknown_commands",
-            "Commands that clients have sent and a pub/sub broker does not support: see docs/MIGRATION.md",
+            "Commands that clients have sent and a pub/sub broker does not support: see docs/REDIS.md",
             Kind::Counter,
             node.unknown.counts().into_iter().map(|(name, count)| (vec![("command", name)], count as f64)),
         ),

@@ -56,3 +56,18 @@ impl Metrics {
         self.is_active.set((role == Role::Active).into());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_written_about_metrics_matches_a_bridge() {
+        let metrics = Metrics::default();
+        metrics.cross(Side::To);
+        metrics.lose(Side::To, "gap", 1);
+        metrics.set_waiting(Side::To, 1);
+        let table = carillon_pages::metrics_table(&metrics.to_text(), "carillon_bridge_");
+        carillon_pages::assert_section_is("docs/OPERATION.md", "bridge-metrics", &table);
+    }
+}

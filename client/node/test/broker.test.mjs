@@ -136,8 +136,8 @@ describe('with one node', () => {
     });
   }
 
-  test('NUMSUB takes as many names as MIGRATION.md says', async (t) => {
-    const page = readFileSync(new URL('../../../docs/MIGRATION.md', import.meta.url), 'utf8');
+  test('NUMSUB takes as many names as REDIS.md says', async (t) => {
+    const page = readFileSync(new URL('../../../docs/REDIS.md', import.meta.url), 'utf8');
     const names = Array(Number(/NUMSUB take at most ([\d,]+) names/.exec(page)[1].replace(',', ''))).fill('a');
     const { pub } = open(t, `127.0.0.1:${broker.port}`);
     assert.equal((await pub.call('PUBSUB', 'NUMSUB', names)).length, 2 * names.length);

@@ -1,7 +1,7 @@
 //! Looks like one Redis that never fails, and moves its clients between the nodes of a cluster.
 //!
 //! Each client has its own connection to a node, which runs its commands unchanged and checks its rights. The sidecar only remembers what
-//! another node would have to know. `DESIGN.md` explains how, and `docs/SIDECAR.md` is the manual.
+//! another node would have to know. `DESIGN.md` explains how, and `docs/CONNECTING.md` is the manual.
 
 mod buffer;
 mod clients;

@@ -58,11 +58,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_lists_each_reason() {
-        let manual = include_str!("../../../docs/SIDECAR.md");
-        for reason in CloseReason::ALL {
-            let row = format!("| `{}` | {} |", reason.label(), reason.meaning());
-            assert!(manual.contains(&row), "add this row to docs/SIDECAR.md: {row}");
-        }
+    fn what_is_written_about_close_reasons_matches_their_table() {
+        let rows =
+            CloseReason::ALL.map(|reason| format!("| `{}` | {} |\n", reason.label(), reason.meaning()));
+        let table = format!("| at a sidecar | meaning |\n|---|---|\n{}", rows.concat());
+        carillon_pages::assert_section_is("docs/OPERATION.md", "sidecar-close-reasons", &table);
     }
 }

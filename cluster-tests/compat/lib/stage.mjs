@@ -120,7 +120,7 @@ export class Stage {
 
   /**
    * Waits until nobody is subscribed to the private room of a client that has left. Otherwise an SUNSUBSCRIBE could be in flight
-   * when the broker is restarted; see docs/COMPATIBILITY.md.
+   * when the broker is restarted; see docs/CONNECTING.md.
    */
   async privateRoomIsGone({ namespace, id }) {
     if (hasOwnChannel(this.mode, { isPrivateRoom: true })) await this.#shardSubscribers(this.#channel(namespace, id), 0);

@@ -1,4 +1,4 @@
-//! The instructions for operators in `deploy/README.md`, executed.
+//! The instructions for operators in `docs/OPERATION.md`, executed.
 
 use std::fs;
 

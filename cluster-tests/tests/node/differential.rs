@@ -2,7 +2,7 @@
 //!
 //! Each sequence runs on its own connection and ends by closing the sending side, so that the complete reply
 //! is compared, whether the server or the client closes the connection. Intended differences are not tested
-//! here; they are listed in `cluster-tests/README.md`, and those of newer servers in `newer-servers.txt`.
+//! here; they are listed in `docs/REDIS.md`, and those of newer servers in `newer-servers.txt`.
 
 use std::net::Shutdown;
 

@@ -1,4 +1,4 @@
-//! The dashboard and the alerts use metrics that a node really exports, and Prometheus can scrape a node.
+//! The manual, the dashboard and the alerts use metrics that a node really exports, and Prometheus can scrape a node.
 
 use std::{
     collections::BTreeSet,
@@ -9,7 +9,8 @@ use std::{
 };
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, NodeChoice, Ports, PublisherPlan, SubscriberPlan, Workload, eventually, http,
+    Cluster, ClusterSettings, NodeChoice, Ports, PublisherPlan, Server, SubscriberPlan, Wire, Workload,
+    eventually, http,
 };
 use serde_json::Value;
 
@@ -78,6 +79,23 @@ fn dashboard_and_alerts_use_existing_metrics() {
         for reason in reasons_of(query) {
             assert!(told.contains(&format!("reason=\"{reason}\"")), "{query}: there is no reason {reason}");
         }
+    }
+}
+
+#[test]
+fn what_is_written_about_metrics_matches_node_and_sidecar() {
+    let (cluster, _workload) = at_work();
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
+    // The table has the labels of a metric only if it has a sample.
+    Wire::connect(cluster.client_addrs()[0]).ask(&["hgetall", "key"]);
+    let scrape = || Some(cluster.nodes[0].get("/metrics").expect("answers").1);
+    let of_node = eventually(PATIENCE, || scrape().filter(|text| text.contains("peer_lag_seconds{")));
+    let (_, of_sidecar) = http::get(sidecar.admin, "/metrics").expect("answers");
+    for (section, table) in [
+        ("metrics", carillon_pages::metrics_table(&of_node.expect("it has peers"), "carillon_")),
+        ("sidecar-metrics", carillon_pages::metrics_table(&of_sidecar, "carillon_sidecar_")),
+    ] {
+        carillon_pages::assert_section_is("docs/OPERATION.md", section, &table);
     }
 }
 

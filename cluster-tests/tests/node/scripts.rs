@@ -205,7 +205,7 @@ fn a_client_that_repeats_errors_is_slowed_down() {
     let start = Instant::now();
     (0..100).for_each(|_| drop(looping.ask(&["ping"])));
     assert!(start.elapsed() < Duration::from_secs(5), "it is slowed no more");
-    running.errors_until(&["a pub/sub broker does not support", "poller", "xreadgroup", "docs/MIGRATION.md"]);
+    running.errors_until(&["a pub/sub broker does not support", "poller", "xreadgroup", "docs/REDIS.md"]);
     let metrics = http::get(admin, "/metrics").expect("the admin port answers").1;
     assert!(
         metrics.contains(&format!("carillon_unknown_commands_total{{command=\"xreadgroup\"}} {errors}")),
@@ -225,7 +225,7 @@ fn a_subscription_to_keyspace_events_is_logged_once() {
         Wire::connect(addr).say("client setname first;subscribe __keyboard;subscribe __keyevent@0__:expired");
     }
     Wire::connect(addr).say("client setname second;psubscribe __key*__:*");
-    let log = format!("{:?}", running.errors_until(&["keyspace events", "second", "docs/MIGRATION.md"]));
+    let log = format!("{:?}", running.errors_until(&["keyspace events", "second", "docs/REDIS.md"]));
     assert_eq!(log.matches("subscribed to keyspace events").count(), 2, "{log}");
     assert!(log.contains("__keyevent@0__:expired"), "{log}");
 }

@@ -254,11 +254,11 @@ fn every_dependency_has_a_reason() {
     }
 }
 
-/// The verification page names a test or a file for each guarantee.
+/// The page of the tests names a test or a file for each guarantee.
 #[test]
-fn tests_named_in_the_verification_page_exist() {
+fn the_tests_of_each_promise_exist() {
     let files = files();
-    let page = files.iter().find(|file| file.path == "docs/VERIFICATION.md").expect("the verification page");
+    let page = files.iter().find(|file| file.path == "cluster-tests/README.md").expect("the page");
     let rows: Vec<&str> = page
         .text
         .lines()
@@ -285,22 +285,49 @@ fn tests_named_in_the_verification_page_exist() {
     }
 }
 
+/// Whether a page has a heading with this anchor, by the rules of GitHub.
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    page.lines().filter(|line| line.starts_with('#')).any(|line| {
+        let mut own = line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-");
+        own.retain(|letter| letter.is_alphanumeric() || "-_".contains(letter));
+        own == anchor
+    })
+}
+
 #[test]
 fn links_between_documents_are_valid() {
-    let files = files();
-    let mut count = 0;
-    for file in files.iter().filter(|file| file.is("md")) {
-        let folder = root().join(&file.path).parent().expect("a file is in a folder").to_owned();
-        for link in file.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let target = link.split('#').next().unwrap_or_default();
-            if target.is_empty() || target.contains("://") {
-                continue;
-            }
+    let (mut count, mut wrong) = (0, Vec::new());
+    for file in files().iter().filter(|file| file.is("md")) {
+        let own = root().join(&file.path);
+        let links = file.text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
             count += 1;
-            assert!(folder.join(target).exists(), "{} links to {target}, which is not there", file.path);
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if target.is_empty() { own.clone() } else { own.with_file_name(target) };
+            let has_anchor = || fs::read_to_string(&target).is_ok_and(|page| has_anchor(&page, anchor));
+            if !(target.exists() && (anchor.is_empty() || has_anchor())) {
+                wrong.push(format!("{}: {link}", file.path));
+            }
         }
     }
+    all_fine(&wrong, "these links lead nowhere");
     assert!(count > 3, "only {count} links found: the documents have moved");
+}
+
+/// Errors, alerts and comments name pages of the manual.
+#[test]
+fn pages_named_in_the_code_exist() {
+    let wrong = files().into_iter().flat_map(|file| {
+        file.lines(|line| {
+            let mut names = line.split("docs/").skip(1).filter_map(|rest| Some(rest.split_once(".md")?.0));
+            let is_page =
+                |name: &str| name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_');
+            names
+                .find(|name| is_page(name) && !root().join(format!("docs/{name}.md")).exists())
+                .map(str::to_owned)
+        })
+    });
+    all_fine(&wrong.collect::<Vec<_>>(), "these pages are gone");
 }
 
 /// The first command in README.md once failed because there were several programs to run.

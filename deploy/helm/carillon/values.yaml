@@ -51,7 +51,7 @@ monitoring:
   namespace: monitoring  # the namespace of Prometheus, which is admitted to the admin port
   labels: {}  # for the ServiceMonitor and the alerts: the labels by which your Prometheus selects them, often "release"
   # The address of this repository, such as https://git.example/carillon/blob/main. Alerts then link to their section of
-  # deploy/README.md (runbook_url).
+  # docs/OPERATION.md (runbook_url).
   runbooks: ""
 
 # The address on which nodes listen. Use "[::]" if pods have only IPv6 addresses.

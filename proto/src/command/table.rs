@@ -598,6 +598,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn what_is_written_about_commands_matches_their_table() {
+        let mut groups = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for command in COMMANDS {
+            let subcommands = command.subcommands.iter().filter_map(|one| one.name.rsplit('|').next());
+            let subcommands: Vec<_> = subcommands.filter(|name| *name != "help").collect();
+            let name = command.name.to_uppercase();
+            let name =
+                if subcommands.is_empty() { name } else { format!("{name} ({})", subcommands.join(", ")) };
+            groups.entry(command.group).or_default().push(name);
+        }
+        let rows: Vec<_> =
+            groups.iter().map(|(group, names)| format!("| {group} | {} |\n", names.join(", "))).collect();
+        let table = format!("| group | commands |\n|---|---|\n{}", rows.concat());
+        carillon_pages::assert_section_is("docs/REDIS.md", "commands", &table);
+    }
+
+    #[test]
     fn the_table_is_sorted_and_documented() {
         assert!(COMMANDS.is_sorted_by_key(|spec| spec.name));
         for spec in COMMANDS.iter().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands)) {

@@ -61,6 +61,5 @@ pub const VERSION_OLDEST: u32 = 1;
 /// The name under which QUIC negotiates the protocol (ALPN, RFC 7301). It changes only with the handshake.
 pub const ALPN: &[u8] = b"carillon-peer/2";
 
-/// The name for older versions, which derive another authority from the cluster's secret. The next version
-/// drops it.
+/// The name for older versions, which derive another authority from the cluster's secret.
 pub const ALPN_OLD: &[u8] = b"carillon-peer/1";

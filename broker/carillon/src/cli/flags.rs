@@ -146,7 +146,7 @@ impl TypedValueParser for Words {
 fn long_help(row: &Row) -> String {
     let mut help = row.help().to_owned();
     if let Kind::Number { .. } | Kind::Bytes { .. } = row.kind {
-        help = format!("{help}\n\nAllowed: {}.", row.kind.allowed());
+        help = format!("{help}\n\nAllowed: {}.", row.allowed());
     }
     if let Some(why) = row.why {
         help = format!("{help}\n\nReason for the default: {why}.");

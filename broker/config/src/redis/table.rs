@@ -26,7 +26,7 @@ pub(super) enum Effect {
 }
 
 const NO_REPLICAS: Effect = Refused(
-    "Carillon has no replicas; remove it, and join three nodes with CARILLON_PEERS (docs/CONTAINERS.md)",
+    "Carillon has no replicas; remove it, and join three nodes with CARILLON_PEERS (docs/OPERATION.md)",
 );
 const NO_RENAMING: Effect = Refused(
     "Carillon cannot rename or hide commands; deny them with --aclfile FILE and a line such as \

@@ -1,4 +1,4 @@
-//! The global names of a script. `docs/SCRIPTS.md` lists them.
+//! The global names of a script. `docs/REDIS.md` lists them.
 
 mod arguments;
 mod base;
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_function() {
-        let page = include_str!("../../../../docs/SCRIPTS.md");
+        let page = include_str!("../../../../docs/REDIS.md");
         for (table, functions) in TABLES {
             let start = if table.is_empty() { "| global |".to_owned() } else { format!("| `{table}` |") };
             let row = page.lines().find_map(|line| line.strip_prefix(&start)).expect("a row for each table");

@@ -261,7 +261,7 @@ pub(crate) fn unknown_command(request: Request<'_>) -> Vec<u8> {
 fn missing_command(request: Request<'_>) -> Vec<u8> {
     let mut text = unknown_command(request);
     if command::is_absent(repeated(request.arg(0), REPEATED_MAX)) {
-        text.extend_from_slice(b"(Carillon is a broker with strings and streams; docs/STREAMS.md says why)");
+        text.extend_from_slice(b"(Carillon is a broker with strings and streams; docs/REDIS.md says why)");
     }
     text
 }

@@ -97,7 +97,7 @@ pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
             (connection.id, &connection.peer, String::from_utf8_lossy(&session.lib_name));
         tracing::warn!(
             client, addr, %name, %library, command,
-            "a client sent a command that a pub/sub broker does not support; see docs/MIGRATION.md"
+            "a client sent a command that a pub/sub broker does not support; see docs/REDIS.md"
         );
     }
 }
@@ -113,7 +113,7 @@ pub(crate) fn note_subscription(call: &Call<'_>, channel: &[u8]) {
             addr = call.connection.peer,
             name = %Shown(&call.connection.session.borrow().name),
             channel = %Shown(channel),
-            "a client subscribed to keyspace events, which Carillon does not send; it needs a Redis for them, see docs/MIGRATION.md"
+            "a client subscribed to keyspace events, which Carillon does not send; it needs a Redis for them, see docs/REDIS.md"
         );
     }
 }

@@ -99,7 +99,7 @@ impl Form {
             }
             Self::Events if value.is_empty() => Ok(String::new()),
             Self::Events => {
-                Err("keyspace events are not supported: Carillon does not report changes of keys; see docs/MIGRATION.md".to_owned())
+                Err("keyspace events are not supported: Carillon does not report changes of keys; see docs/REDIS.md".to_owned())
             }
         }
     }

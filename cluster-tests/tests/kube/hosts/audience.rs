@@ -24,7 +24,7 @@ impl Audience {
     pub(super) fn start(stage: &Stage) -> Self {
         let here = ours("cluster-tests/tests/kube/hosts");
         let start = |mut command: Command, script: &str| {
-            command.arg(here.join(script)).arg(ours("docs/DEAD_HOSTS.md"));
+            command.arg(here.join(script)).arg(ours("docs/CONNECTING.md"));
             command.env("LOCALDOMAIN", format!("{}.svc.cluster.local", stage.kube.name));
             command
                 .env("RES_OPTIONS", "timeout:1 attempts:1")

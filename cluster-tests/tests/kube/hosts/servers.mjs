@@ -20,7 +20,7 @@ const password = process.env.REDIS_PASSWORD;
 
 /** Runs the code below a heading, with these values in place of its imports. */
 function documented(heading, imports) {
-  const code = page.split(`\n## ${heading}\n`)[1].split(/```(?:js)?\n/)[1].replaceAll(/^import .*/gm, '');
+  const code = page.split(`\n### ${heading}\n`)[1].split(/```(?:js)?\n/)[1].replaceAll(/^import .*/gm, '');
   return () => new AsyncFunction(...Object.keys(imports), `${code}; return [pubClient, subClient];`)(...Object.values(imports));
 }
 

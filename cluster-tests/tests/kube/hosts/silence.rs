@@ -37,7 +37,7 @@ fn start_bridge(stage: &Stage, carillon: &str) -> Program {
     redis
 }
 
-/// `docs/DEAD_HOSTS.md`, and "Dead host" in `deploy/README.md`.
+/// `docs/CONNECTING.md`, and "Dead host" in `docs/OPERATION.md`.
 #[test]
 #[ignore = "./test.sh release runs it"]
 fn clients_leave_a_dead_host_and_the_runbook_moves_its_pod() {

@@ -19,7 +19,7 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.pod }} does not answer"
-            runbook: deploy/README.md#a-node-does-not-answer
+            runbook: docs/OPERATION.md#a-node-does-not-answer
         - alert: CarillonGone
           expr: >-
             group by (namespace, app_kubernetes_io_instance) (max_over_time(up{job="carillon"}[1h]))
@@ -29,7 +29,7 @@ spec:
             severity: critical
           annotations:
             summary: "No node is left in {{ $labels.namespace }}"
-            runbook: deploy/README.md#all-nodes-are-gone
+            runbook: docs/OPERATION.md#all-nodes-are-gone
         - alert: CarillonNoMajority
           expr: >-
             max by (namespace, app_kubernetes_io_instance) (carillon_in_view) == 0
@@ -38,7 +38,7 @@ spec:
             severity: critical
           annotations:
             summary: "No node in {{ $labels.namespace }} is in the view: the cluster serves no clients"
-            runbook: deploy/README.md#lost-majority
+            runbook: docs/OPERATION.md#lost-majority
         - alert: CarillonTwoClusters
           expr: >-
             max by (namespace, app_kubernetes_io_instance) (carillon_foreign_clusters) > 0
@@ -46,7 +46,7 @@ spec:
             severity: critical
           annotations:
             summary: "The nodes in {{ $labels.namespace }} have found a second cluster at their peer addresses"
-            runbook: deploy/README.md#two-clusters
+            runbook: docs/OPERATION.md#two-clusters
         - alert: CarillonNodeOutOfView
           expr: >-
             carillon_in_view == 0
@@ -55,7 +55,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} is not in the view"
-            runbook: deploy/README.md#a-node-is-out-of-the-view
+            runbook: docs/OPERATION.md#a-node-is-out-of-the-view
         - alert: CarillonNoSpareNode
           expr: >-
             sum by (namespace, app_kubernetes_io_instance) (carillon_in_view)
@@ -66,7 +66,7 @@ spec:
             severity: warning
           annotations:
             summary: "One more lost node stops the cluster in {{ $labels.namespace }}"
-            runbook: deploy/README.md#no-spare-node
+            runbook: docs/OPERATION.md#no-spare-node
         - alert: CarillonCriticalHost
           expr: >-
             max by (namespace, app_kubernetes_io_instance) (carillon_critical_host) > 0
@@ -75,7 +75,7 @@ spec:
             severity: warning
           annotations:
             summary: "The loss of one host stops the cluster in {{ $labels.namespace }}"
-            runbook: deploy/README.md#a-majority-depends-on-one-host
+            runbook: docs/OPERATION.md#a-majority-depends-on-one-host
         - alert: CarillonFenced
           expr: >-
             increase(carillon_fences_total[15m]) > 0
@@ -83,7 +83,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} lost contact to the majority and disconnected its clients"
-            runbook: deploy/README.md#a-node-was-fenced
+            runbook: docs/OPERATION.md#a-node-was-fenced
         - alert: CarillonElections
           expr: >-
             sum by (namespace, app_kubernetes_io_instance) (increase(carillon_elections_won_total[30m])) > 3
@@ -91,7 +91,7 @@ spec:
             severity: warning
           annotations:
             summary: "Leaders change often in {{ $labels.namespace }}"
-            runbook: deploy/README.md#leaders-change-often
+            runbook: docs/OPERATION.md#leaders-change-often
         - alert: CarillonNoCommit
           expr: >-
             carillon_raft_commit_wait_seconds > 5
@@ -100,7 +100,7 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.pod }} cannot commit: no node can join or leave, and changes of streams get no replies"
-            runbook: deploy/README.md#raft-cannot-commit
+            runbook: docs/OPERATION.md#raft-cannot-commit
         - alert: CarillonKeysEvicted
           expr: >-
             sum by (namespace, pod, what) (rate(carillon_keys_evicted_total{what!="entries"}[5m])) > 0
@@ -109,7 +109,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} removes {{ $labels.what }} because the keys exceed a limit"
-            runbook: deploy/README.md#keys-are-removed
+            runbook: docs/OPERATION.md#keys-are-removed
         - alert: CarillonDiskSlow
           expr: >-
             carillon_disk_sync_seconds > carillon_disk_sync_seconds_max
@@ -118,7 +118,7 @@ spec:
             severity: warning
           annotations:
             summary: "The volume of {{ $labels.pod }} is too slow for an election within the lease"
-            runbook: deploy/README.md#the-disk-is-slow
+            runbook: docs/OPERATION.md#the-disk-is-slow
         - alert: CarillonLinkDown
           expr: >-
             carillon_link_up == 0 and on (namespace, pod) carillon_in_view == 1
@@ -127,7 +127,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} has no link to {{ $labels.peer }}"
-            runbook: deploy/README.md#a-link-is-down
+            runbook: docs/OPERATION.md#a-link-is-down
         - alert: CarillonSlowClients
           expr: >-
             sum by (namespace, pod)
@@ -138,7 +138,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} repeatedly disconnects clients that read too slowly"
-            runbook: deploy/README.md#clients-do-not-keep-up
+            runbook: docs/OPERATION.md#clients-do-not-keep-up
         - alert: CarillonClientsHoldMuch
           expr: >-
             carillon_clients_held_bytes / carillon_clients_held_bytes_max > 0.8
@@ -147,7 +147,7 @@ spec:
             severity: warning
           annotations:
             summary: "Clients of {{ $labels.pod }} use more than 80 % of clients-bytes-max"
-            runbook: deploy/README.md#clients-do-not-keep-up
+            runbook: docs/OPERATION.md#clients-do-not-keep-up
         - alert: CarillonClientsRefused
           expr: >-
             sum by (namespace, pod, reason)
@@ -158,7 +158,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} rejects clients: {{ $labels.reason }}"
-            runbook: deploy/README.md#clients-are-rejected
+            runbook: docs/OPERATION.md#clients-are-rejected
         - alert: CarillonFewDescriptors
           expr: >-
             carillon_process_open_fds / carillon_process_max_fds > 0.8
@@ -167,7 +167,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} uses more than 80 % of its file descriptors"
-            runbook: deploy/README.md#clients-are-rejected
+            runbook: docs/OPERATION.md#clients-are-rejected
         - alert: CarillonDeliverySlow
           expr: >-
             histogram_quantile(0.99, sum by (namespace, pod, le) (rate(carillon_delivery_seconds_bucket[5m]))) > 0.1
@@ -176,7 +176,7 @@ spec:
             severity: warning
           annotations:
             summary: "{{ $labels.pod }} needs more than 100 ms to deliver messages (p99)"
-            runbook: deploy/README.md#delivery-is-slow
+            runbook: docs/OPERATION.md#delivery-is-slow
         - alert: CarillonPanic
           expr: >-
             increase(carillon_connections_closed_total{reason="panic"}[15m]) > 0
@@ -184,7 +184,7 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.pod }} panicked and closed a connection"
-            runbook: deploy/README.md#a-fault-in-carillon
+            runbook: docs/OPERATION.md#a-fault-in-carillon
         - alert: CarillonVolumeFull
           expr: >-
             kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-carillon-.*"} /
@@ -194,4 +194,4 @@ spec:
             severity: critical
           annotations:
             summary: "{{ $labels.persistentvolumeclaim }} is nearly full: its node will stop"
-            runbook: deploy/README.md#full-disk
+            runbook: docs/OPERATION.md#full-disk

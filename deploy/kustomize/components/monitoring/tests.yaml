@@ -23,7 +23,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 does not answer"
-              runbook: deploy/README.md#a-node-does-not-answer
+              runbook: docs/OPERATION.md#a-node-does-not-answer
   - name: no majority
     interval: 1m
     input_series:
@@ -44,7 +44,7 @@ tests:
               namespace: app
             exp_annotations:
               summary: "No node in app is in the view: the cluster serves no clients"
-              runbook: deploy/README.md#lost-majority
+              runbook: docs/OPERATION.md#lost-majority
   - name: two clusters
     interval: 1m
     input_series:
@@ -63,7 +63,7 @@ tests:
               namespace: app
             exp_annotations:
               summary: "The nodes in app have found a second cluster at their peer addresses"
-              runbook: deploy/README.md#two-clusters
+              runbook: docs/OPERATION.md#two-clusters
   - name: one node out of the view
     interval: 1m
     input_series:
@@ -83,7 +83,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 is not in the view"
-              runbook: deploy/README.md#a-node-is-out-of-the-view
+              runbook: docs/OPERATION.md#a-node-is-out-of-the-view
   - name: two of three are left
     interval: 1m
     input_series:
@@ -110,7 +110,7 @@ tests:
               namespace: app
             exp_annotations:
               summary: "One more lost node stops the cluster in app"
-              runbook: deploy/README.md#no-spare-node
+              runbook: docs/OPERATION.md#no-spare-node
   - name: a node on its own has nothing to spare, and nobody is woken for it
     interval: 1m
     input_series:
@@ -140,7 +140,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 lost contact to the majority and disconnected its clients"
-              runbook: deploy/README.md#a-node-was-fenced
+              runbook: docs/OPERATION.md#a-node-was-fenced
   - name: many elections
     interval: 1m
     input_series:
@@ -159,7 +159,7 @@ tests:
               namespace: app
             exp_annotations:
               summary: "Leaders change often in app"
-              runbook: deploy/README.md#leaders-change-often
+              runbook: docs/OPERATION.md#leaders-change-often
   - name: a leader that commits nothing
     interval: 30s
     input_series:
@@ -177,7 +177,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 cannot commit: no node can join or leave, and changes of streams get no replies"
-              runbook: deploy/README.md#raft-cannot-commit
+              runbook: docs/OPERATION.md#raft-cannot-commit
   - name: sessions and entries that exceed their limits
     interval: 1m
     input_series:
@@ -196,7 +196,7 @@ tests:
               what: strings
             exp_annotations:
               summary: "carillon-0 removes strings because the keys exceed a limit"
-              runbook: deploy/README.md#keys-are-removed
+              runbook: docs/OPERATION.md#keys-are-removed
   - name: a disk that is too slow, and one spike
     interval: 1m
     input_series:
@@ -220,7 +220,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "The volume of carillon-0 is too slow for an election within the lease"
-              runbook: deploy/README.md#the-disk-is-slow
+              runbook: docs/OPERATION.md#the-disk-is-slow
   - name: a link that is down
     interval: 1m
     input_series:
@@ -245,7 +245,7 @@ tests:
               peer: carillon-1
             exp_annotations:
               summary: "carillon-0 has no link to carillon-1"
-              runbook: deploy/README.md#a-link-is-down
+              runbook: docs/OPERATION.md#a-link-is-down
   - name: clients that do not read
     interval: 1m
     input_series:
@@ -265,7 +265,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 repeatedly disconnects clients that read too slowly"
-              runbook: deploy/README.md#clients-do-not-keep-up
+              runbook: docs/OPERATION.md#clients-do-not-keep-up
   - name: clients that hold much
     interval: 1m
     input_series:
@@ -285,7 +285,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "Clients of carillon-0 use more than 80 % of clients-bytes-max"
-              runbook: deploy/README.md#clients-do-not-keep-up
+              runbook: docs/OPERATION.md#clients-do-not-keep-up
   - name: clients that are refused
     interval: 1m
     input_series:
@@ -304,7 +304,7 @@ tests:
               reason: too_many_clients
             exp_annotations:
               summary: "carillon-0 rejects clients: too_many_clients"
-              runbook: deploy/README.md#clients-are-rejected
+              runbook: docs/OPERATION.md#clients-are-rejected
   - name: few descriptors
     interval: 1m
     input_series:
@@ -324,7 +324,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 uses more than 80 % of its file descriptors"
-              runbook: deploy/README.md#clients-are-rejected
+              runbook: docs/OPERATION.md#clients-are-rejected
   - name: slow delivery
     interval: 1m
     input_series:
@@ -350,7 +350,7 @@ tests:
               pod: carillon-0
             exp_annotations:
               summary: "carillon-0 needs more than 100 ms to deliver messages (p99)"
-              runbook: deploy/README.md#delivery-is-slow
+              runbook: docs/OPERATION.md#delivery-is-slow
   - name: a fault
     interval: 1m
     input_series:
@@ -369,7 +369,7 @@ tests:
               reason: panic
             exp_annotations:
               summary: "carillon-0 panicked and closed a connection"
-              runbook: deploy/README.md#a-fault-in-carillon
+              runbook: docs/OPERATION.md#a-fault-in-carillon
   - name: a full volume
     interval: 1m
     input_series:
@@ -389,7 +389,7 @@ tests:
               persistentvolumeclaim: data-carillon-0
             exp_annotations:
               summary: "data-carillon-0 is nearly full: its node will stop"
-              runbook: deploy/README.md#full-disk
+              runbook: docs/OPERATION.md#full-disk
   - name: all nodes are gone, and so is what is scraped of them
     interval: 1m
     input_series:
@@ -408,7 +408,7 @@ tests:
               namespace: app
             exp_annotations:
               summary: "No node is left in app"
-              runbook: deploy/README.md#all-nodes-are-gone
+              runbook: docs/OPERATION.md#all-nodes-are-gone
   - name: one of two installations in a namespace
     interval: 1m
     input_series:
@@ -426,7 +426,7 @@ tests:
               app_kubernetes_io_instance: b
             exp_annotations:
               summary: "No node in app is in the view: the cluster serves no clients"
-              runbook: deploy/README.md#lost-majority
+              runbook: docs/OPERATION.md#lost-majority
   - name: two of three nodes stay on one host after a drain
     interval: 1m
     input_series:
@@ -445,4 +445,4 @@ tests:
               namespace: app
             exp_annotations:
               summary: "The loss of one host stops the cluster in app"
-              runbook: deploy/README.md#a-majority-depends-on-one-host
+              runbook: docs/OPERATION.md#a-majority-depends-on-one-host
