@@ -54,6 +54,7 @@ impl Tls {
     /// # Errors
     ///
     /// The system has no trusted authorities, or they cannot be read.
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     pub fn system() -> io::Result<Self> {
         let found = rustls_native_certs::load_native_certs();
         let mut roots = RootCertStore::empty();
@@ -95,6 +96,7 @@ impl Tls {
         Arc::clone(&self.config)
     }
 
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     fn new(
         verifier: Arc<dyn ServerCertVerifier>,
         own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,

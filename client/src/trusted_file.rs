@@ -29,6 +29,7 @@ pub(crate) struct TrustedFile {
 }
 
 impl TrustedFile {
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     pub(crate) fn new(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         for certificate in &certificates {

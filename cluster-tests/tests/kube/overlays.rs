@@ -92,6 +92,7 @@ pub(crate) fn tls_stage() -> (Stage, Certifier, Vec<u8>) {
 struct Client(StreamOwned<ClientConnection, TcpStream>);
 
 impl Client {
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     fn connect(addr: SocketAddr, root: &CertificateDer<'static>, name: &'static str) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(root.clone()).expect("an authority");

@@ -24,6 +24,7 @@ fn sign(authority: &Authority, name: &str) -> (PathBuf, PathBuf) {
 }
 
 /// Client settings that trust this authority, with a client certificate if there is one.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
 fn client(authority: &Authority, own: Option<&(PathBuf, PathBuf)>) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.path("ca.pem")).expect("PEM")).expect("an authority");

@@ -217,6 +217,7 @@ fn wrong(setting: &'static str, file: &Contents, what: String) -> CredentialsErr
     CredentialsError::File { setting, file: file.clone(), what }
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

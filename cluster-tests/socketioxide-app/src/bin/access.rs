@@ -114,13 +114,17 @@ async fn redis_retry(url: &str, ca: &str) -> Outcome {
     }
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
 fn fred_client(url: &str, ca: &str, policy: ReconnectPolicy) -> Result<Client, Box<dyn Error>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca)?)?;
     let mut config = Config::from_url(url)?;
     config.tls = Some(
         fred::types::config::TlsConnector::from(
-            ClientConfig::builder().with_root_certificates(roots).with_no_client_auth(),
+            ClientConfig::builder_with_provider(fred::rustls::crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()?
+                .with_root_certificates(roots)
+                .with_no_client_auth(),
         )
         .into(),
     );

@@ -80,6 +80,7 @@ impl Tls {
     }
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
 fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let wrong = |setting, file: &Contents, what: String| TlsError::File { setting, file: file.clone(), what };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
