@@ -17,7 +17,7 @@ use carillon_cli::{
 use clap::Parser as _;
 
 /// Returns the memory of disconnected clients to the system.
-#[cfg(feature = "jemalloc")]
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -20,7 +20,7 @@ pub(crate) mod transport;
 
 pub use access::{StoreError, UserStore};
 pub use close::CloseReason;
-pub use command::{handlers::cpu_seconds as process_cpu_seconds, unknown::UnknownCommands};
+pub use command::unknown::UnknownCommands;
 pub use discovery::{Announced, Discovery};
 pub use listen::{ClientAddrs, Host, ListenError, Listeners, ReservedPorts};
 pub use node::{Node, NodeSettings};

@@ -1,19 +1,16 @@
 //! The metrics of a node.
 
-use std::{fs, sync::atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 use carillon_cluster::{ClusterNode, Condition};
 use carillon_hub::SubscriptionKind;
 use carillon_keys::{KeyCounts, Keyspace};
 use carillon_mesh::Lag;
 use carillon_server::{CloseReason, Histogram, Node, ShardStats};
-use carillon_system::{clock, open_files};
+use carillon_system::{clock, open_files, os};
 
 use super::admin_api::AdminApi;
 use crate::admin::{Kind, Metric};
-
-/// Size of a memory page on the supported machines. The kernel counts resident memory in pages.
-const PAGE_BYTES: f64 = 4096.0;
 
 impl AdminApi {
     /// All metrics.
@@ -50,7 +47,11 @@ fn of_node(node: &Node) -> Vec<Metric> {
             "Seconds since the node started",
             node.started.elapsed().as_secs_f64(),
         ),
-        Metric::gauge("resident_memory_bytes", "Resident memory of the process", resident_bytes()),
+        Metric::gauge(
+            "resident_memory_bytes",
+            "Resident memory of the process",
+            os::resident_bytes().unwrap_or_default() as f64,
+        ),
         Metric::gauge("clients", "Client connections", node.clients() as f64),
         Metric::counter("connections", "Accepted connections", node.total(|stats| stats.connections.get())),
         Metric::family(
@@ -199,12 +200,12 @@ fn time(node: &Node, of: fn(&ShardStats) -> &Histogram, name: &'static str, help
 
 /// Metrics of the process from the kernel, with the names of Prometheus's own libraries.
 pub(super) fn of_process() -> Vec<Metric> {
-    let cpu_s = carillon_server::process_cpu_seconds().map(|seconds| {
+    let cpu_s = os::cpu_time().map(|time| {
+        let seconds = (time.user + time.system).as_millis() as f64 / 1000.0;
         Metric::family("process_cpu_seconds", "Processor time used", Kind::Counter, [(Vec::new(), seconds)])
     });
-    let open = fs::read_dir("/proc/self/fd")
-        .ok()
-        .map(|files| Metric::gauge("process_open_fds", "Open file descriptors", files.count() as f64));
+    let open = os::open_file_count()
+        .map(|files| Metric::gauge("process_open_fds", "Open file descriptors", files as f64));
     let limit = open_files::limit();
     let max = Metric::gauge("process_max_fds", "File descriptors that may be open", limit as f64);
     cpu_s.into_iter().chain(open).chain([max]).collect()
@@ -307,10 +308,4 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
             of_peers(|lag| lag.messages as f64),
         ),
     ]
-}
-
-fn resident_bytes() -> f64 {
-    let statm = fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    statm.split_whitespace().nth(1).and_then(|pages| pages.parse::<f64>().ok()).unwrap_or_default()
-        * PAGE_BYTES
 }

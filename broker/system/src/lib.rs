@@ -7,6 +7,7 @@ mod contents;
 pub mod host;
 pub mod lock;
 pub mod open_files;
+pub mod os;
 mod tasks;
 
 pub use contents::Contents;

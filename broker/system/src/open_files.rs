@@ -10,8 +10,16 @@ pub fn allow(needed: u64) -> u64 {
         return current;
     }
     let wanted = limit.maximum.map_or(needed, |maximum| needed.min(maximum));
-    let raised = Rlimit { current: Some(wanted), maximum: limit.maximum };
-    if setrlimit(Resource::Nofile, raised).is_ok() { wanted } else { current }
+    let set = |files| setrlimit(Resource::Nofile, Rlimit { current: Some(files), ..limit }).is_ok();
+    raise(current, wanted, set)
+}
+
+/// macOS reports no hard limit, but can reject more than `kern.maxfilesperproc`. Its default of 256 files would then stay.
+fn raise(current: u64, wanted: u64, set: impl Fn(u64) -> bool) -> u64 {
+    std::iter::successors(Some(wanted), |files| Some(files - files.div_ceil(8)))
+        .take_while(|files| *files > current)
+        .find(|files| set(*files))
+        .unwrap_or(current)
 }
 
 /// The current limit.
@@ -28,4 +36,16 @@ pub fn operators_max() -> usize {
 /// The same for a given limit on open files.
 pub fn operators_max_of(limit: u64) -> usize {
     (limit / 32).clamp(4, 32) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejected_limit_is_lowered_until_it_is_accepted() {
+        assert_eq!(raise(256, 100_000, |_| true), 100_000);
+        assert!((8_960..=10_240).contains(&raise(256, u64::MAX, |files| files <= 10_240)));
+        assert_eq!(raise(256, 100_000, |_| false), 256);
+    }
 }

@@ -3,6 +3,7 @@
 use std::io;
 
 use carillon_proto::resp::{Value, ValueDecoder};
+use carillon_system::os::Poller;
 
 use super::{
     clock::Times,
@@ -10,7 +11,6 @@ use super::{
     link::Link,
     nats,
     plan::{Dialect, Plan},
-    poller::Poller,
     publisher::Publisher,
     subscriber::Subscriber,
 };

@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use carillon_system::os::Poller;
+
 use super::{
     client::{Client, Role, State, Trouble},
     clock::Times,
@@ -14,9 +16,11 @@ use super::{
     frame::{self, Frame},
     histogram::{Latencies, latencies},
     plan::Plan,
-    poller::{Poller, WAIT_MAX},
     publisher::{Making, UNWRITTEN_BYTES_MAX},
 };
+
+/// Longest wait, after which the thread checks for the end of the run.
+const WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// Size of a read.
 const READ_BYTES: usize = 256 * 1024;
@@ -109,11 +113,12 @@ impl Driver {
             let times = self.control.times.get().copied();
             let due_ns = self.run_due(now_ns, times.as_ref());
             let now_ns = self.control.clock.now_ns();
-            self.poller.wait(due_ns.map(|due_ns| Duration::from_nanos(due_ns.saturating_sub(now_ns))))?;
+            let due_in = due_ns.map(|due_ns| Duration::from_nanos(due_ns.saturating_sub(now_ns)));
+            self.poller.wait(due_in, WAIT_MAX)?;
             self.note_stall(now_ns);
             // The times may have been set while this thread waited.
             let times = self.control.times.get().copied();
-            for at in 0..self.poller.len() {
+            for at in 0..self.poller.event_count() {
                 let Some(ready) = self.poller.ready(at) else { continue };
                 let mut done = Ok(());
                 if ready.write {
@@ -122,7 +127,7 @@ impl Driver {
                 if ready.read && done.is_ok() {
                     done = self.read(ready.client, times.as_ref());
                 }
-                if let Err(trouble) = done {
+                if let Err(trouble) = done.and_then(|()| self.rearm(ready.client)) {
                     self.trouble(ready.client, trouble, times.as_ref());
                 }
             }
@@ -218,6 +223,11 @@ impl Driver {
             Role::Subscriber(_) => true,
         };
         self.gauge().is_idle.store(self.clients.iter().all(is_idle), Relaxed);
+    }
+
+    fn rearm(&self, index: usize) -> Result<(), Trouble> {
+        let Some(link) = &self.clients[index].link else { return Ok(()) };
+        Ok(link.rearm(&self.poller, index)?)
     }
 
     fn flush(&mut self, index: usize) -> Result<(), Trouble> {

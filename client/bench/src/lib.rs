@@ -19,7 +19,6 @@ mod nats;
 mod outcome;
 mod payload;
 mod plan;
-mod poller;
 mod procs;
 mod progress;
 mod publisher;

@@ -5,10 +5,9 @@ use std::{
     sync::Arc,
 };
 
+use carillon_system::os::Poller;
 use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
 use socket2::{Domain, SockAddr, Socket, Type};
-
-use super::poller::Poller;
 
 /// Size of the plaintext that is encrypted before the kernel accepts it: a TLS record.
 const RECORD_BYTES: usize = 16 * 1024;
@@ -76,6 +75,11 @@ impl Link {
         Ok(())
     }
 
+    /// Asks for the next event, after one was handled.
+    pub(super) fn rearm(&self, poller: &Poller, client: usize) -> io::Result<()> {
+        poller.rearm(&self.socket, client, self.waits_to_write)
+    }
+
     /// Writes until all is written or the kernel is full. Returns whether it is full. Output that waits for
     /// the other side's part of a handshake does not count.
     fn write(&mut self) -> io::Result<bool> {
@@ -92,6 +96,8 @@ impl Link {
             match wrote {
                 Ok(count) => self.written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
+                // What macOS returns while the socket still connects.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected => return Ok(true),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,6 @@
-//! CPU time and memory of processes, from `/proc`.
+//! CPU time and memory of processes.
 
-use std::{fs, path::Path};
-
+use carillon_system::os;
 use serde::Serialize;
 
 /// The usage of processes up to a time.
@@ -30,7 +29,7 @@ pub(super) struct Machine {
 
 /// CPU time and memory of all `pids` together. Ended processes count as zero.
 pub(super) fn usage(pids: &[u32]) -> Usage {
-    pids.iter().filter_map(|pid| usage_of(&pid.to_string())).fold(Usage::default(), |sum, usage| Usage {
+    pids.iter().copied().filter_map(usage_of).fold(Usage::default(), |sum, usage| Usage {
         cpu_us: sum.cpu_us + usage.cpu_us,
         rss_bytes: sum.rss_bytes + usage.rss_bytes,
     })
@@ -38,56 +37,27 @@ pub(super) fn usage(pids: &[u32]) -> Usage {
 
 /// CPU time of this process.
 pub(super) fn own_usage() -> Usage {
-    usage_of("self").unwrap_or_default()
+    usage_of(std::process::id()).unwrap_or_default()
 }
 
 /// Whether the process exists.
 pub(super) fn exists(pid: u32) -> bool {
-    usage_of(&pid.to_string()).is_some()
+    usage_of(pid).is_some()
 }
 
-/// CPU time of all processes on this machine, in microseconds.
+/// CPU time of all processes on this machine, in microseconds; 0 on macOS.
 pub(super) fn machine_cpu_us() -> f64 {
-    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let fields = stat.lines().next().unwrap_or_default().split_whitespace().skip(1);
-    let ticks: Vec<f64> = fields.filter_map(|field| field.parse().ok()).collect();
-    // user, nice and system. Interrupts belong to no process.
-    ticks.iter().take(3).sum::<f64>() * tick_us()
+    os::machine_cpu_time().unwrap_or_default().as_micros() as f64
 }
 
-fn tick_us() -> f64 {
-    1e6 / rustix::param::clock_ticks_per_second() as f64
-}
-
-fn usage_of(process: &str) -> Option<Usage> {
-    let folder = Path::new("/proc").join(process);
-    let stat = fs::read_to_string(folder.join("stat")).ok()?;
-    let (user, system) = ticks(&stat)?;
-    let statm = fs::read_to_string(folder.join("statm")).ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(Usage {
-        cpu_us: (user + system) as f64 * tick_us(),
-        rss_bytes: pages * rustix::param::page_size() as u64,
-    })
-}
-
-/// Ticks in user and system mode, from the text of a `stat` file (proc(5), fields 14 and 15).
-fn ticks(stat: &str) -> Option<(u64, u64)> {
-    // The second field is a name in parentheses, which can contain any character.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace().skip(11);
-    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
+fn usage_of(pid: u32) -> Option<Usage> {
+    let usage = os::process_usage(pid)?;
+    Some(Usage { cpu_us: usage.cpu.as_micros() as f64, rss_bytes: usage.resident_bytes })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn cpu_ticks_are_parsed_after_any_process_name() {
-        let stat = "7 (a) b (c) S 1 1 1 0 -1 4194560 9 0 0 0 123 45 0 0 20 0 5 0 100 1000 200";
-        assert_eq!(ticks(stat), Some((123, 45)));
-    }
 
     #[test]
     fn this_process_uses_memory() {

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use carillon_system::{Tasks, lock::lock};
+use carillon_system::{Tasks, lock::lock, os};
 use quinn::{
     AckFrequencyConfig, EndpointConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
@@ -207,16 +207,13 @@ fn transport(settings: EndpointSettings) -> TransportConfig {
 }
 
 fn size_buffers(socket: &UdpSocket) {
-    let socket = socket2::SockRef::from(socket);
-    let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
-    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
-    // Linux reports twice the size, and limits it to net.core.rmem_max.
-    let granted = socket.recv_buffer_size().unwrap_or_default() / 2;
+    let granted = os::size_buffers(socket, SOCKET_BUFFER_BYTES);
     if granted < SOCKET_BUFFER_BYTES {
         tracing::info!(
             granted,
             wanted = SOCKET_BUFFER_BYTES,
-            "small UDP buffers may drop packets between nodes; raise net.core.rmem_max and wmem_max"
+            "small UDP buffers may drop packets between nodes; raise {}",
+            os::BUFFER_LIMITS
         );
     }
 }

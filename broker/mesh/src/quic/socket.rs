@@ -2,13 +2,12 @@
 //!
 //! When a process has ended, its system answers datagrams with *port unreachable* (ICMP, RFC 792). Only the answers to the flow of the links
 //! prove that. Linux sends about six answers to each host and then one a second, and the links use them up. A firewall or NAT can also
-//! reject a new flow to a running peer. With `IP_RECVERR` (ip(7)), this socket gets those answers.
+//! reject a new flow to a running peer. With `IP_RECVERR` (ip(7)), this socket gets those answers. macOS does not report them.
 
 use std::{
     collections::VecDeque,
     io::{self, IoSliceMut},
     net::{SocketAddr, UdpSocket},
-    os::fd::AsRawFd as _,
     pin::Pin,
     sync::{
         Arc, Mutex,
@@ -18,13 +17,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::lock::lock;
-use nix::{
-    errno::Errno,
-    sys::socket::{
-        ControlMessageOwned::{Ipv4RecvErr, Ipv6RecvErr},
-        MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt,
-    },
+use carillon_system::{
+    lock::lock,
+    os::{self, DatagramError},
 };
 use quinn::{
     AsyncUdpSocket, UdpPoller,
@@ -37,12 +32,6 @@ use tokio::{
 
 /// Limit for the addresses whose rejections are remembered: more than a cluster has nodes.
 const REJECTIONS_MAX: usize = 64;
-
-/// Limit for the errors that are read at a time, so that a flood of them does not hold the thread.
-const ERRORS_MAX: usize = 256;
-
-/// Room for the control messages of an error.
-const CONTROL_BYTES: usize = 512;
 
 /// Attempts to send a datagram. The system reports the error of an earlier datagram, for any peer, instead of sending the next one.
 const SEND_ATTEMPTS: usize = 3;
@@ -69,12 +58,7 @@ pub(super) struct PeerSocket {
 impl PeerSocket {
     /// Registers a socket with the current runtime.
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
-        // A socket for IPv6 can have peers with IPv4, too.
-        let mut reports = setsockopt(&socket, sockopt::Ipv4RecvErr, &true);
-        if socket.local_addr()?.is_ipv6() {
-            reports = setsockopt(&socket, sockopt::Ipv6RecvErr, &true);
-        }
-        if let Err(error) = reports {
+        if let Err(error) = os::keep_datagram_errors(&socket) {
             tracing::info!(%error, "the system reports no closed ports; replacing a killed leader takes an election");
         }
         Ok(Self {
@@ -119,35 +103,16 @@ impl PeerSocket {
 
     /// Empties the queue of errors, which shares its memory with received datagrams.
     fn read_errors(&self) {
-        let mut control = vec![0; CONTROL_BYTES];
-        for _ in 0..ERRORS_MAX {
-            let (socket, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_ERRQUEUE);
-            let Ok(error) = recvmsg::<SockaddrStorage>(socket, &mut [], Some(&mut control), flags) else {
-                return;
-            };
-            let cause = error.cmsgs().into_iter().flatten().find_map(|message| match message {
-                Ipv4RecvErr(cause, _) | Ipv6RecvErr(cause, _) => Some(cause),
-                _ => None,
-            });
-            let Some(cause) = cause else { continue };
-            let addr = error.address.as_ref().and_then(destination);
-            if cause.ee_errno == Errno::EMSGSIZE as u32 {
-                self.report_mtu(cause.ee_info, addr);
-            } else if cause.ee_errno == Errno::ECONNREFUSED as u32
-                && let Some(addr) = addr
-            {
+        os::read_datagram_errors(self.socket.get_ref(), |error| match error {
+            DatagramError::TooLarge { mtu, peer } => self.report_mtu(mtu, peer),
+            DatagramError::PortClosed(addr) => {
                 let mut rejections = lock(&self.rejections);
                 rejections.retain(|(by, _)| *by != addr);
                 rejections.push_front((addr, Instant::now()));
                 rejections.truncate(REJECTIONS_MAX);
             }
-        }
+        });
     }
-}
-
-fn destination(addr: &SockaddrStorage) -> Option<SocketAddr> {
-    let v4 = addr.as_sockaddr_in().map(|addr| (addr.ip(), addr.port()).into());
-    v4.or_else(|| addr.as_sockaddr_in6().map(|addr| canonical((addr.ip(), addr.port()).into())))
 }
 
 fn canonical(addr: SocketAddr) -> SocketAddr {

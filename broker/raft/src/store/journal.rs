@@ -13,7 +13,7 @@ use std::{
     path::Path,
 };
 
-use rustix::fs::{Advice, fadvise};
+use carillon_system::os;
 
 use super::private;
 
@@ -69,7 +69,7 @@ impl Journal {
             }
         }
         // The kernel caches a file that is read or written at once in large pieces, and walks a whole piece for each block that it syncs.
-        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        os::drop_cached_pages(&file);
         Ok((Self { file, half: 0, next_block: 0 }, records(&bytes)))
     }
 

@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use carillon_system::os;
 use futures_util::future;
 use rustix::io::Errno;
 use socket2::SockRef;
@@ -80,7 +81,10 @@ impl ClientAddrs {
         for addr in [&mut self.tls, &mut self.sentinel].into_iter().flatten() {
             sockets.push(bind(addr, |addr| bind_socket(addr, false))?);
         }
-        Ok(ReservedPorts { addrs: self, _sockets: sockets })
+        Ok(ReservedPorts {
+            addrs: self,
+            _sockets: sockets.into_iter().filter_map(os::reserve_port).collect(),
+        })
     }
 
     /// The port for clients: the one without TLS, if it exists.
@@ -100,8 +104,7 @@ impl ClientAddrs {
 pub struct ReservedPorts {
     /// The addresses, with the assigned ports if the configuration has port 0.
     pub addrs: ClientAddrs,
-    /// Bound sockets that do not listen. Linux allows another socket to listen on the same address, because
-    /// both may reuse it.
+    /// Bound sockets that do not listen. Empty on macOS, which cannot reserve a port.
     _sockets: Vec<socket2::Socket>,
 }
 

@@ -8,10 +8,9 @@ use std::{
 use carillon_config::{Settings, StringsWhenFull};
 use carillon_keys::{Applied, ChosenLimits, Evicted, Keyspace, Proposal};
 use carillon_proto::resp::Protocol;
-use carillon_system::chores;
+use carillon_system::{chores, os};
 use tokio::sync::oneshot;
 
-use super::machine;
 use crate::Node;
 
 /// Redis's names for evicting the keys that did not change for the longest time, and for refusing.
@@ -95,7 +94,7 @@ pub(crate) fn report(node: Arc<Node>) -> impl Future<Output = ()> {
                     "the limits for keys have changed"
                 );
                 let (needed, available) =
-                    (MEMORY_FACTOR * (strings_bytes_max + streams_bytes_max), machine::memory());
+                    (MEMORY_FACTOR * (strings_bytes_max + streams_bytes_max), os::memory_bytes());
                 if needed as u64 > available {
                     tracing::warn!(
                         needed,

@@ -15,33 +15,32 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::chores;
-
-use crate::{
-    CloseReason, Shard,
-    connection::Connection,
-    shard::sock_diag::{QUESTIONS_MAX, SockDiag, TcpState},
-    transport::Liveness,
+use carillon_system::{
+    chores,
+    os::{
+        self,
+        sock_diag::{QUESTIONS_MAX, SockDiag, TcpState},
+    },
 };
 
-impl TcpState {
-    /// Whether the host owes an acknowledgement for data after its last one, or an answer to a probe.
-    fn is_waiting(&self) -> bool {
-        self.probes > 0 || self.unacked > 0 && self.sent_ms <= self.acked_ms
-    }
+use crate::{CloseReason, Shard, connection::Connection, transport::Liveness};
 
-    /// Since when the host has owed one without interruption, as far as is known.
-    fn silent_since(&self, before: Option<Instant>, now: Instant) -> Option<Instant> {
-        let has_answered =
-            |since: &Instant| now.duration_since(*since) > Duration::from_millis(self.acked_ms.into());
-        self.is_waiting().then(|| before.filter(|since| !has_answered(since)).unwrap_or(now))
-    }
+/// Whether the host owes an acknowledgement for data after its last one, or an answer to a probe.
+fn is_waiting(state: &TcpState) -> bool {
+    state.probes > 0 || state.unacked > 0 && state.sent_ms <= state.acked_ms
+}
+
+/// Since when the host has owed one without interruption, as far as is known.
+fn silent_since(state: &TcpState, before: Option<Instant>, now: Instant) -> Option<Instant> {
+    let has_answered =
+        |since: &Instant| now.duration_since(*since) > Duration::from_millis(state.acked_ms.into());
+    is_waiting(state).then(|| before.filter(|since| !has_answered(since)).unwrap_or(now))
 }
 
 /// Disconnects clients whose hosts have acknowledged nothing for the configured time.
 pub(crate) async fn watch(shard: Rc<Shard>) {
-    let patience = Duration::from_millis(shard.node.settings.user_timeout_ms);
-    if patience.is_zero() {
+    let timeout = Duration::from_millis(shard.node.settings.user_timeout_ms);
+    if timeout.is_zero() || !os::REPORTS_SILENT_HOSTS {
         return;
     }
     let diag = match SockDiag::open() {
@@ -61,7 +60,7 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
         let is_watched = |one: &Rc<Connection>| one.may_be_unacknowledged.get() && !one.is_closing();
         let watched: Vec<_> = shard.connections.all().into_iter().filter(is_watched).collect();
         for some in watched.chunks(QUESTIONS_MAX) {
-            shard.look_at_hosts(&diag, some, patience);
+            shard.look_at_hosts(&diag, some, timeout);
             // Checking thousands at once would delay messages.
             tokio::task::yield_now().await;
         }
@@ -79,7 +78,7 @@ impl Shard {
         }
     }
 
-    fn look_at_hosts(&self, diag: &SockDiag, connections: &[Rc<Connection>], patience: Duration) {
+    fn look_at_hosts(&self, diag: &SockDiag, connections: &[Rc<Connection>], timeout: Duration) {
         let with_addrs = |one: &Rc<Connection>| Some((Rc::clone(one), one.stream.addrs()?));
         let (connections, addrs): (Vec<Rc<Connection>>, Vec<(SocketAddr, SocketAddr)>) =
             connections.iter().filter_map(with_addrs).unzip();
@@ -92,13 +91,13 @@ impl Shard {
             let Some(state) = state else {
                 // The connection has ended, or belongs to another network namespace: use the kernel's
                 // timeout.
-                connection.stream.give_up_after(patience);
+                connection.stream.give_up_after(timeout);
                 continue;
             };
-            let since = state.silent_since(connection.silent_since.get(), now);
+            let since = silent_since(&state, connection.silent_since.get(), now);
             connection.silent_since.set(since);
             connection.may_be_unacknowledged.set(state.queued > 0);
-            if since.is_some_and(|since| now.duration_since(since) >= patience) {
+            if since.is_some_and(|since| now.duration_since(since) >= timeout) {
                 self.cut_off(connection, CloseReason::ClientSilent);
             }
         }
@@ -115,19 +114,23 @@ mod tests {
         let at = |ms: u64| start + Duration::from_millis(ms);
         let dead = |ms| TcpState { queued: 9, unacked: 1, sent_ms: 100, acked_ms: ms, probes: 0 };
         assert_eq!(
-            dead(900).silent_since(None, at(1000)),
+            silent_since(&dead(900), None, at(1000)),
             Some(at(1000)),
             "it may only just have been asked"
         );
-        assert_eq!(dead(5900).silent_since(Some(at(1000)), at(6000)), Some(at(1000)));
-        assert_eq!(dead(400).silent_since(Some(at(1000)), at(6000)), Some(at(6000)), "it has answered since");
+        assert_eq!(silent_since(&dead(5900), Some(at(1000)), at(6000)), Some(at(1000)));
+        assert_eq!(
+            silent_since(&dead(400), Some(at(1000)), at(6000)),
+            Some(at(6000)),
+            "it has answered since"
+        );
         // A closed window: the last probe was answered, and the next is not due.
         let standing = TcpState { queued: 9, unacked: 0, probes: 0, sent_ms: 60_000, acked_ms: 20_000 };
-        assert_eq!(standing.silent_since(None, at(60_000)), None);
+        assert_eq!(silent_since(&standing, None, at(60_000)), None);
         // Data that did not fit was sent again and rejected again.
         let refusing = TcpState { unacked: 3, sent_ms: 20_001, ..standing };
-        assert_eq!(refusing.silent_since(None, at(60_000)), None);
+        assert_eq!(silent_since(&refusing, None, at(60_000)), None);
         let unanswered = TcpState { probes: 1, ..standing };
-        assert_eq!(unanswered.silent_since(Some(at(50_000)), at(60_000)), Some(at(50_000)));
+        assert_eq!(silent_since(&unanswered, Some(at(50_000)), at(60_000)), Some(at(50_000)));
     }
 }

@@ -14,7 +14,6 @@ pub(crate) mod memory_account;
 pub(crate) mod pause;
 pub(crate) mod publish;
 mod rest;
-pub(crate) mod sock_diag;
 pub(crate) mod turn;
 
 use std::{

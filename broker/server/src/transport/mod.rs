@@ -12,6 +12,7 @@ use std::{
 };
 
 use carillon_proto::pipe::NodeEnd;
+use carillon_system::os;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::Interest,
@@ -167,7 +168,7 @@ impl Stream {
     pub(crate) fn give_up_after(&self, time: Duration) {
         if let Some(socket) = self.tcp().filter(|_| !time.is_zero()) {
             // Fails if the connection has ended.
-            let _ = SockRef::from(socket).set_tcp_user_timeout(Some(time));
+            let _ = os::set_user_timeout(socket, time);
         }
     }
 
@@ -281,14 +282,11 @@ fn or_ask_kernel(
 
 /// The kernel takes this much for a client that does not read, instead of 4 MiB. A container's limit counts that memory, and the budget
 /// of the clients cannot. Data in flight has no such limit.
-#[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 
 fn new_tcp(socket: std::net::TcpStream, liveness: Liveness) -> io::Result<TcpStream> {
     socket.set_nodelay(true)?;
-    // A sandbox may lack this option.
-    #[cfg(target_os = "linux")]
-    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+    os::limit_unsent(&socket, UNSENT_BYTES_MAX);
     set_liveness(&SockRef::from(&socket), liveness)?;
     TcpStream::from_std(socket)
 }
@@ -304,7 +302,7 @@ fn set_liveness(socket: &SockRef<'_>, liveness: Liveness) -> io::Result<()> {
         socket.set_tcp_keepalive(&keepalive)?;
     }
     if liveness.is_left_to_kernel && liveness.user_timeout_ms > 0 {
-        socket.set_tcp_user_timeout(Some(Duration::from_millis(liveness.user_timeout_ms)))?;
+        os::set_user_timeout(&**socket, Duration::from_millis(liveness.user_timeout_ms))?;
     }
     Ok(())
 }

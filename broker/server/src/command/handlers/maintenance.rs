@@ -2,10 +2,11 @@
 //! every Redis, and stop at an error.
 
 use carillon_proto::{command::Fixed, resp::parse_integer};
+use carillon_system::os;
 
 use crate::command::{
     dispatch::{Call, Flow},
-    handlers::{keys, process},
+    handlers::keys,
     unknown,
 };
 
@@ -76,7 +77,7 @@ pub(super) fn memory_usage(call: &Call<'_>) -> Flow {
 
 /// The fields that apply to a broker, with Redis's names.
 pub(super) fn memory_stats(call: &Call<'_>) -> Flow {
-    let [peak, total] = ["VmHWM:", "VmRSS:"].map(|name| process::memory_bytes(name).unwrap_or_default());
+    let [peak, total] = [os::resident_bytes_max(), os::resident_bytes()].map(Option::unwrap_or_default);
     let fields =
         [("peak.allocated", peak), ("total.allocated", total), ("keys.count", 0), ("dataset.bytes", 0)];
     call.reply(|reply| {

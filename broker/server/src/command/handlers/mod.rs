@@ -21,7 +21,6 @@ use carillon_hub::{ChannelKind, Message, SubscriptionKind as Kind};
 use carillon_proto::command::CommandId as Id;
 
 pub(crate) use crate::command::handlers::client::{describe as describe_client, encoded};
-pub use crate::command::handlers::process::cpu_seconds;
 pub(crate) use crate::command::handlers::sentinel::run as run_on_sentinel_port;
 
 use crate::command::dispatch::{Call, Flow};

@@ -10,7 +10,7 @@ use std::{
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// Queries that are sent together. Their answers fit into the socket's buffer.
-pub(crate) const QUESTIONS_MAX: usize = 32;
+pub const QUESTIONS_MAX: usize = 32;
 
 const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
@@ -33,25 +33,26 @@ const ANSWER_BYTES: usize = 72;
 
 /// The state of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TcpState {
+pub struct TcpState {
     /// Unacknowledged bytes, sent or not.
-    pub(crate) queued: u32,
+    pub queued: u32,
     /// Sent segments without an acknowledgement.
-    pub(crate) unacked: u32,
+    pub unacked: u32,
     /// Unanswered probes, because of a closed window or a silent host.
-    pub(crate) probes: u8,
+    pub probes: u8,
     /// Milliseconds since data was last sent.
-    pub(crate) sent_ms: u32,
+    pub sent_ms: u32,
     /// Milliseconds since the last acknowledgement.
-    pub(crate) acked_ms: u32,
+    pub acked_ms: u32,
 }
 
 /// A socket to the kernel.
 #[derive(Debug)]
-pub(crate) struct SockDiag(Socket);
+pub struct SockDiag(Socket);
 
 impl SockDiag {
-    pub(crate) fn open() -> io::Result<Self> {
+    /// Call it only if the system [reports silent hosts](super::REPORTS_SILENT_HOSTS).
+    pub fn open() -> io::Result<Self> {
         let protocol = Some(Protocol::from(NETLINK_SOCK_DIAG));
         let socket = Socket::new(Domain::from(AF_NETLINK), Type::RAW, protocol)?;
         // The answer is ready when the send call returns.
@@ -61,7 +62,7 @@ impl SockDiag {
 
     /// The state of up to [`QUESTIONS_MAX`] connections, each given by its own address and that of the
     /// client. `None` if the kernel does not know the connection.
-    pub(crate) fn ask(&self, connections: &[(SocketAddr, SocketAddr)]) -> io::Result<Vec<Option<TcpState>>> {
+    pub fn ask(&self, connections: &[(SocketAddr, SocketAddr)]) -> io::Result<Vec<Option<TcpState>>> {
         let mut questions = Vec::with_capacity(connections.len() * QUESTION_BYTES as usize);
         for (number, (local, peer)) in (0..).zip(connections) {
             write_question(&mut questions, number, *local, *peer);
@@ -142,6 +143,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use std::{

@@ -9,27 +9,16 @@ use rustix::{
     time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime},
 };
 
+use crate::os::reports::Ready;
+
 /// The key of the timer's events. Clients have lower ones.
 const TIMER: u64 = u64::MAX;
 
 /// Limit for the events of one wait.
 const EVENTS_MAX: usize = 1024;
 
-/// Longest wait, after which the thread checks for the end of the run.
-pub(super) const WAIT_MAX: Duration = Duration::from_millis(20);
-
-/// An event of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Ready {
-    /// The client.
-    pub(super) client: usize,
-    /// There is input, the end of the stream, or an error.
-    pub(super) read: bool,
-    /// The socket is writable.
-    pub(super) write: bool,
-}
-
-pub(super) struct Poller {
+/// Waits for the sockets of the load generator.
+pub struct Epoll {
     epoll: rustix::fd::OwnedFd,
     timer: rustix::fd::OwnedFd,
     is_armed: bool,
@@ -40,8 +29,9 @@ fn interest(write: bool) -> epoll::EventFlags {
     if write { epoll::EventFlags::IN | epoll::EventFlags::OUT } else { epoll::EventFlags::IN }
 }
 
-impl Poller {
-    pub(super) fn new() -> io::Result<Self> {
+impl Epoll {
+    /// A poller without sockets.
+    pub fn new() -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let timer =
             timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
@@ -50,20 +40,25 @@ impl Poller {
     }
 
     /// Watches a client's socket until it is closed.
-    pub(super) fn add(&self, socket: impl AsFd, client: usize, write: bool) -> io::Result<()> {
+    pub fn add(&self, socket: impl AsFd, client: usize, write: bool) -> io::Result<()> {
         Ok(epoll::add(&self.epoll, socket, epoll::EventData::new_u64(client as u64), interest(write))?)
     }
 
     /// Sets whether to report that the socket is writable.
-    pub(super) fn set_write(&self, socket: impl AsFd, client: usize, write: bool) -> io::Result<()> {
+    pub fn set_write(&self, socket: impl AsFd, client: usize, write: bool) -> io::Result<()> {
         Ok(epoll::modify(&self.epoll, socket, epoll::EventData::new_u64(client as u64), interest(write))?)
     }
 
-    /// Waits for events, at most for `due_in` or [`WAIT_MAX`].
-    pub(super) fn wait(&mut self, due_in: Option<Duration>) -> io::Result<()> {
+    /// Call it after each event of a socket. epoll needs nothing: it reports a socket for as long as it is ready.
+    pub fn rearm(&self, _socket: impl AsFd, _client: usize, _write: bool) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Waits for events, at most for `due_in` or `wait_max`, which must be less than a second.
+    pub fn wait(&mut self, due_in: Option<Duration>, wait_max: Duration) -> io::Result<()> {
         let is_due = due_in.is_some_and(|due| due.is_zero());
-        self.arm(due_in.filter(|due| !due.is_zero() && *due < WAIT_MAX))?;
-        let wait = if is_due { Duration::ZERO } else { WAIT_MAX };
+        self.arm(due_in.filter(|due| !due.is_zero() && *due < wait_max))?;
+        let wait = if is_due { Duration::ZERO } else { wait_max };
         let wait = Timespec { tv_sec: 0, tv_nsec: i64::from(wait.subsec_nanos()) };
         self.events.clear();
         match epoll::wait(&self.epoll, spare_capacity(&mut self.events), Some(&wait)) {
@@ -86,12 +81,14 @@ impl Poller {
         Ok(())
     }
 
-    pub(super) fn len(&self) -> usize {
+    /// The number of events of the last wait.
+    pub fn event_count(&self) -> usize {
         self.events.len()
     }
 
     /// Event number `at` of the last wait; `None` for the timer.
-    pub(super) fn ready(&self, at: usize) -> Option<Ready> {
+    #[inline]
+    pub fn ready(&self, at: usize) -> Option<Ready> {
         let event = self.events[at];
         let (data, flags) = (event.data, event.flags);
         (data.u64() != TIMER).then(|| Ready {
