@@ -12,7 +12,7 @@ usage='./test.sh           the part usual: under 45 minutes on two cores from an
 ./test.sh PART...   only these:
 
   quick       format, linters, type checks, clippy, unit tests, doctests, 20 seeds; needs no root and no apt
-  lint        the static checks of quick, documentation, cargo-deny, the oldest supported Rust
+  lint        the static checks of quick, documentation, cargo-deny, the oldest supported Rust, a type check for macOS
   unit        the tests of all libraries, the simulation, and the instructions of the hot path
   cluster     the release binary as one node and as a cluster, beside Redis and Valkey; chaos; a rolling upgrade
   clients     the Node client, and real client packages from npm, PyPI, crates.io and Debian
@@ -152,6 +152,11 @@ oldest_rust() {
     --package carillon --package carillon-node
 }
 
+macos() {
+  step 'type check for macOS'
+  cluster-tests/macos.sh
+}
+
 instructions() {
   step 'instructions of the core paths'
   need valgrind valgrind
@@ -226,6 +231,7 @@ lint() {
   dependencies
   documentation
   oldest_rust
+  macos
 }
 
 unit() {
@@ -308,7 +314,7 @@ usual() {
   nextest -E "($integration) & ($without_binary)"
   wait_for_background
 
-  in_background 19 last_release_build instructions simulation manifests
+  in_background 19 last_release_build instructions simulation manifests macos
   step 'integration tests of the binary'
   nextest -E "($integration) - ($without_binary)"
   in_background 0 chaos
