@@ -11,10 +11,14 @@ use toml::de::{DeTable, DeValue};
 
 use super::{
     ConfigError, Given, Origin, Row, TABLE,
+    entry::{Entry, wrong_value},
     error::told_again,
     retired::row_or_retired,
-    sources::{Entry, wrong_value},
 };
+
+/// The flag with the path of the file. Its variable is `CARILLON_CONFIG`. It is not a setting, because a file
+/// cannot contain it.
+pub const CONFIG: &str = "config";
 
 /// Limit for the size of the file: a hundred times the sample. It also detects a device instead of a file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -117,7 +121,7 @@ fn advice(key: &str, value: &DeValue<'_>) -> String {
     if matches!(value, DeValue::Table(_)) {
         return ": settings stand at the top level, without [tables]".to_owned();
     }
-    if key == super::sources::CONFIG {
+    if key == CONFIG {
         return ": a file cannot name another".to_owned();
     }
     nearest(key).map(|row| format!("; did you mean '{}'?", row.name)).unwrap_or_default()

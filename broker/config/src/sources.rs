@@ -7,27 +7,16 @@ use carillon_system::Contents;
 
 use super::{
     ConfigError, Given, Origin, Row, Settings, TABLE, Value,
+    entry::{Entry, place, wrong_value},
     error::told_again,
-    file,
+    file::{self, CONFIG},
     redis::RedisSettings,
     retired::{RETIRED, is_retired, row_or_retired},
     row::PREFIX,
 };
 
-/// The flag with the path of the file. Its variable is `CARILLON_CONFIG`. It is not a setting, because a file
-/// cannot contain it.
-pub const CONFIG: &str = "config";
-
 /// The variable with the path of the file.
 pub const CONFIG_VARIABLE: &str = "CARILLON_CONFIG";
-
-/// A setting from a source.
-#[derive(Clone)]
-pub(super) struct Entry {
-    pub(super) row: &'static Row,
-    pub(super) given: Given,
-    pub(super) origin: Origin,
-}
 
 /// Settings from the command line, the environment and a file. Each call of [`load`](Self::load) reads the
 /// file again.
@@ -252,19 +241,6 @@ impl Configuration {
         let is_told = !matches!(origin, Origin::Flag);
         is_told.then(|| format!("{name}: {}", origin.of(row)))
     }
-}
-
-/// Where a setting is, with its name.
-fn place(row: &Row, origin: &Origin) -> String {
-    match origin {
-        Origin::File { .. } => format!("{}: {}", origin.of(row), row.name),
-        _ => origin.of(row).to_string(),
-    }
-}
-
-/// The error for an invalid value.
-pub(super) fn wrong_value(row: &Row, origin: &Origin, given: &Given) -> ConfigError {
-    ConfigError::Value { place: place(row, origin), value: told_again(&given.text()), allowed: row.allowed() }
 }
 
 #[cfg(test)]

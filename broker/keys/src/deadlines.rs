@@ -1,7 +1,7 @@
 //! Counts the keys that have expired at any time, without reading them. Only an entry of the log removes such keys, and there may be
 //! none for hours.
 
-use crate::{keyspace::Item, tree::Tree};
+use crate::{item::Item, tree::Tree};
 
 /// Enough for the milliseconds until the year 2500. Later deadlines never count as passed.
 const TIME_BITS: u32 = 44;

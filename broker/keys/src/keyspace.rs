@@ -2,12 +2,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use carillon_hub::digest;
 use carillon_script::Publish;
 
 use crate::{
-    ChosenLimits, KeyLimits, Rules, StreamId, compiled::CompiledScripts, creations::Creations,
-    deadlines::Deadlines, orders::Orders, stream::Stream, tree::Tree,
+    ChosenLimits, KeyLimits, Rules, StreamId,
+    compiled::CompiledScripts,
+    creations::Creations,
+    deadlines::Deadlines,
+    item::{Handle, Item, KEY_BYTES, Value, place},
+    orders::Orders,
+    stream::Stream,
+    tree::Tree,
 };
 
 /// Numbers about the keys, for operators.
@@ -38,85 +43,6 @@ pub struct Evicted {
     pub strings: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
-    Text(Arc<[u8]>),
-    Stream(Arc<Stream>),
-}
-
-impl Value {
-    fn stream_mut(&mut self) -> Option<&mut Stream> {
-        match self {
-            Self::Text(_) => None,
-            Self::Stream(stream) => Some(Arc::make_mut(stream)),
-        }
-    }
-
-    /// Its [type](https://redis.io/docs/latest/commands/type/).
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Self::Text(_) => "string",
-            Self::Stream(_) => "stream",
-        }
-    }
-}
-
-/// Finds a key until its next change. The key that changed first has the lowest one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Handle {
-    revision: u64,
-    place: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Item {
-    pub(crate) database: u8,
-    pub(crate) key: Arc<[u8]>,
-    /// The [`place`] of both.
-    pub(crate) place: u64,
-    pub(crate) value: Value,
-    /// When it expires, in milliseconds since 1970.
-    pub(crate) deadline: Option<u64>,
-    /// The number of its last change.
-    pub(crate) revision: u64,
-}
-
-/// Memory for a key besides its name and its value.
-pub(crate) const KEY_BYTES: usize = 160;
-
-impl Item {
-    pub(crate) fn new(database: u8, key: &[u8], value: Value, deadline: Option<u64>, revision: u64) -> Self {
-        Self { database, key: key.into(), place: place(database, key), value, deadline, revision }
-    }
-
-    fn is(&self, database: u8, key: &[u8]) -> bool {
-        self.database == database && *self.key == *key
-    }
-
-    pub(crate) fn handle(&self) -> Handle {
-        Handle { revision: self.revision, place: self.place }
-    }
-
-    /// Whether it has not expired.
-    pub(crate) fn is_live(&self, now_ms: u64) -> bool {
-        self.deadline.is_none_or(|deadline| deadline > now_ms)
-    }
-
-    pub(crate) fn string_bytes(&self) -> usize {
-        match &self.value {
-            Value::Text(text) => KEY_BYTES + 2 * self.key.len() + text.len(),
-            Value::Stream(_) => 0,
-        }
-    }
-
-    pub(crate) fn stream_bytes(&self) -> usize {
-        match &self.value {
-            Value::Text(_) => 0,
-            Value::Stream(stream) => KEY_BYTES + 2 * self.key.len() + stream.bytes(),
-        }
-    }
-}
-
 /// What the requests of a transaction or a script may read together, in bytes. All nodes run them, and the changes of others wait
 /// meanwhile.
 pub(crate) const READ_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -127,11 +53,6 @@ const GROUPS: usize = 256;
 
 /// Expired keys that are removed before a request.
 const EXPIRED_AT_ONCE: usize = 1000;
-
-/// The order of SCAN: by the digests of the names.
-pub(crate) fn place(database: u8, key: &[u8]) -> u64 {
-    digest(key) ^ (u64::from(database) << 56)
-}
 
 /// Sums over all keys. INFO returns them, and some clients send it on every new connection.
 #[derive(Clone, Debug, Default)]

@@ -11,6 +11,7 @@ mod deadlines;
 mod error;
 mod eviction;
 mod id;
+mod item;
 mod keyspace;
 mod limits;
 mod node;

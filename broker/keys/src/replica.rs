@@ -421,7 +421,7 @@ mod tests {
             }
             written = nodes.iter().map(|node| copies[0].last_of(*node)).sum();
         }
-        let Some(crate::keyspace::Value::Stream(stream)) = copies[0].keys().get(b"s").map(|item| &item.value)
+        let Some(crate::item::Value::Stream(stream)) = copies[0].keys().get(b"s").map(|item| &item.value)
         else {
             panic!("there is a stream");
         };

@@ -10,7 +10,7 @@ use prost::Message as _;
 use crate::{
     ChosenLimits, KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
     creations::StoredCreations,
-    keyspace::{Item, Value},
+    item::{Item, Value},
     stream::{ENTRY_BYTES, Stream},
 };
 

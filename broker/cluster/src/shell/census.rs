@@ -15,7 +15,7 @@ use carillon_proto::{
     peer::{Counts, Names, NamesPart, Refusal, Reply, encode_frame, reply},
 };
 
-use super::{ClusterNode, Subscriptions, rpc_server::refuse};
+use super::{ClusterNode, Subscriptions};
 
 /// A part is sent when its names reach this size.
 const PART_BYTES: usize = 64 * 1024;
@@ -158,7 +158,7 @@ impl ClusterNode {
                     bytes += part.names.iter().map(|name| name.len() + NAME_OVERHEAD).sum::<usize>();
                     names.extend(part.names);
                     let kind = if bytes > PEER_FRAME_BYTES_MAX - PART_BYTES {
-                        refuse(Refusal::lasting(
+                        reply::Kind::Refusal(Refusal::lasting(
                             "the subscription names do not fit into one answer; upgrade the node that asks",
                         ))
                     } else if part.is_last {
@@ -183,7 +183,7 @@ impl ClusterNode {
         let counted = tokio::task::spawn_blocking(move || clients.subscribers(kind, &names)).await;
         match counted {
             Ok(counts) => reply::Kind::Counts(Counts { counts }),
-            Err(error) => refuse(Refusal::temporary(error.to_string())),
+            Err(error) => reply::Kind::Refusal(Refusal::temporary(error.to_string())),
         }
     }
 }

@@ -133,6 +133,6 @@ impl ClusterNode {
     }
 }
 
-pub(super) fn refuse(refusal: Refusal) -> reply::Kind {
+fn refuse(refusal: Refusal) -> reply::Kind {
     reply::Kind::Refusal(refusal)
 }

@@ -13,7 +13,7 @@ use std::{
 use carillon_system::Contents;
 
 use self::{directive::Directive, table::Effect};
-use super::{ConfigError, Given, Kind, Origin, error::told_again, row, sources::Entry};
+use super::{ConfigError, Given, Kind, Origin, entry::Entry, error::told_again, row};
 
 const PROGRAM: &str = "redis-server";
 const PORT_DEFAULT: u16 = 6379;

@@ -3,7 +3,7 @@
 use carillon_proto::resp::{Encoder, Request};
 
 use super::{Done, id, integer, is};
-use crate::{KeyError, Keyspace, Rules, StreamId, id::number, keyspace::Value, stream::Stream};
+use crate::{KeyError, Keyspace, Rules, StreamId, id::number, item::Value, stream::Stream};
 
 /// How many entries approximate trimming removes at most, if the request has no LIMIT.
 const TRIMMED_MAX: u64 = 10_000;

@@ -6,7 +6,7 @@ use carillon_proto::resp::{Encoder, Request};
 use super::{Done, View, integer, is};
 use crate::{
     KeyError, Keyspace, Rules, database,
-    keyspace::{Item, KEY_BYTES, Value},
+    item::{Item, KEY_BYTES, Value},
 };
 
 /// Keys in a reply of SCAN without COUNT.

@@ -4,6 +4,7 @@
 
 mod add;
 mod counters;
+mod eval;
 mod generic;
 mod inspect;
 mod old_script;
@@ -22,7 +23,7 @@ use carillon_proto::{
 pub use self::read::Reading;
 use crate::{
     KeyError, Keyspace, Rules, StreamId, Watched,
-    keyspace::{Item, KEY_BYTES, Value, place},
+    item::{Item, KEY_BYTES, Value, place},
     limits::adds_to_strings,
     stream::{ENTRY_BYTES, Entry, Stream},
 };
@@ -104,7 +105,7 @@ impl Keyspace {
             Id::Rename => generic::rename(self, request, reply),
             Id::Renamenx => generic::renamenx(self, request, reply),
             Id::Copy => generic::copy(self, request, reply),
-            Id::Eval | Id::EvalRo => script::eval(self, request, reply),
+            Id::Eval | Id::EvalRo => eval::eval(self, request, reply),
             Id::Flushall => generic::flush(self, request, reply, Keyspace::clear),
             Id::Flushdb => generic::flush(self, request, reply, Keyspace::clear_database),
             other => {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use carillon_proto::resp::{Encoder, Protocol, Request, Value, ValueDecoder, parse_integer};
 use carillon_script::{Publish, Run, RunOptions, RunState};
 
-use super::{Done, is, old_script};
-use crate::{KeyError, Keyspace, Rules, database, keyspace::KEY_BYTES};
+use super::{Done, is};
+use crate::{KeyError, Keyspace, database, item::KEY_BYTES};
 
 /// Limit for the steps of a script. All nodes run it, and nothing else meanwhile.
 const STEPS_MAX: usize = 500_000;
@@ -22,25 +22,12 @@ const PUBLISHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A counter or the token of a lock fits into this.
 const SHORT_REPLY_BYTES: usize = 64;
 
-/// Runs a script as a whole.
-pub(super) fn eval(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let selected = keys.database();
-    let done = if keys.rules < Rules::Third {
-        old_script::run(keys, request, reply)
-    } else {
-        run(keys, request, reply)
-    };
-    // SELECT in a script has no effect on its client.
-    keys.select(selected);
-    done
-}
-
 pub(super) fn number_of_keys(request: Request<'_>) -> Result<usize, KeyError> {
     let count = parse_integer(request.arg(2)).and_then(|count| usize::try_from(count).ok());
     count.filter(|count| *count <= request.len() - 3).ok_or(KeyError::Syntax)
 }
 
-fn run(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+pub(super) fn run(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     let script = keys.scripts.get(request.arg(1)).map_err(|error| KeyError::Script(error.to_string()))?;
     let count = number_of_keys(request)?;
     let copied = |from: usize| request.args(from).map(Bytes::copy_from_slice);

@@ -3,10 +3,7 @@
 use carillon_proto::resp::{Encoder, Request};
 
 use super::{Done, View, integer, is};
-use crate::{
-    KeyError, Keyspace,
-    keyspace::{READ_BYTES_MAX, Value},
-};
+use crate::{KeyError, Keyspace, item::Value, keyspace::READ_BYTES_MAX};
 
 /// Limit for a string that grows: the longest that SET stores.
 const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -1,31 +1,8 @@
 //! What is removed when keys need more memory than the limits allow. All nodes remove the same.
 
 mod first_rules;
-mod streams;
-mod strings;
 
-pub(crate) use self::{streams::StreamOrder, strings::StringOrder};
-use crate::{
-    Keyspace, Rules,
-    keyspace::{Item, KEY_BYTES},
-    stream::Stream,
-};
-
-/// A string above this part of the memory is long: 32 KiB of 32 MiB.
-const LONG_PART: usize = 1024;
-
-/// A stream is long if its name and newest entry need more than this part of the memory for all of those: 768 KiB of 24 MiB.
-const LONG_STREAM_PART: usize = 32;
-
-/// Memory that a stream needs even without its history: its name, and its newest entry.
-fn kept_bytes(stream: &Stream, item: &Item) -> usize {
-    item.stream_bytes() - stream.history_bytes()
-}
-
-/// The length of a string and its name.
-fn length(item: &Item) -> usize {
-    item.string_bytes() - KEY_BYTES
-}
+use crate::{Keyspace, Rules, stream::Stream};
 
 impl Keyspace {
     /// Removes what exceeds the limits, and no more. The time depends on what it removes, not on what stays.

@@ -6,60 +6,17 @@
 use std::{collections::BTreeSet, io, sync::Arc};
 
 use carillon_system::Contents;
-use rustls::{RootCertStore, crypto::CryptoProvider, server::WebPkiClientVerifier, sign::CertifiedKey};
+use rustls::{RootCertStore, server::WebPkiClientVerifier, sign::CertifiedKey};
 
 use super::{
-    identity::Identity,
+    credentials_error::{CredentialsError, SECRET_BYTES_MIN},
+    identity::{Identity, provider},
     peer_name::{NodesOnly, check_name},
     secret::{Minted, NAME},
 };
 
-/// Shortest secret, in bytes: 128 random bits in base64.
-const SECRET_BYTES_MIN: usize = 22;
-
 /// Minimum number of different bytes in a secret, and of different steps between neighbouring bytes.
 const SECRET_VARIETY_MIN: usize = 8;
-
-/// Why a node has no valid credentials.
-#[derive(Debug, thiserror::Error)]
-pub enum CredentialsError {
-    /// A file is unreadable or invalid.
-    #[error("{setting} {file}: {what}")]
-    File {
-        /// Its setting.
-        setting: &'static str,
-        /// The file.
-        file: Contents,
-        /// The problem.
-        what: String,
-    },
-    /// The secret is too short.
-    #[error(
-        "{setting} {file} has {len} bytes; it needs at least {SECRET_BYTES_MIN} (openssl rand -hex 32 makes one)"
-    )]
-    ShortSecret {
-        /// Its setting.
-        setting: &'static str,
-        /// The file.
-        file: Contents,
-        /// Its length without surrounding white space.
-        len: usize,
-    },
-    /// The secret has too little variety.
-    #[error(
-        "{setting} {file} has a weak secret: it repeats itself or has \
-         few different characters; create a random one (openssl rand -hex 32)"
-    )]
-    WeakSecret {
-        /// Its setting.
-        setting: &'static str,
-        /// The file.
-        file: Contents,
-    },
-    /// The TLS library rejects them.
-    #[error("cannot use the peer certificates: {0}")]
-    Tls(String),
-}
 
 /// A node's certificate and key, and its trusted authority.
 #[derive(Debug)]
@@ -215,11 +172,6 @@ fn is_weak(secret: &[u8]) -> bool {
 
 fn wrong(setting: &'static str, file: &Contents, what: String) -> CredentialsError {
     CredentialsError::File { setting, file: file.clone(), what }
-}
-
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 #[cfg(test)]

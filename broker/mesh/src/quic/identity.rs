@@ -6,9 +6,15 @@ use carillon_proto::peer::{ALPN, ALPN_OLD};
 use rustls::{
     SignatureScheme,
     client::ResolvesClientCert,
+    crypto::CryptoProvider,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
+
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// A node's certificate, and the one for nodes with older versions.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! QUIC, with quinn. No other folder uses quinn's types.
 
 mod certificates;
+mod credentials_error;
 mod endpoint;
 mod error;
 mod handshakes;
@@ -13,7 +14,8 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use certificates::{Credentials, CredentialsError};
+pub use certificates::Credentials;
+pub use credentials_error::CredentialsError;
 pub use endpoint::{EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint};
 pub use error::{PeerError, StreamEnd, Violation};
 pub use stream::{Channel, Incoming, Link, PeerIdentity, Receiver};

@@ -13,7 +13,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::{CredentialsError, certificates::provider};
+use super::{CredentialsError, identity::provider};
 
 /// The name in the nodes' certificates.
 pub(super) const NAME: &str = "carillon";

@@ -1,17 +1,17 @@
 //! [INFO](https://redis.io/docs/latest/commands/info/), TIME and ROLE.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use carillon_hub::SubscriptionKind;
 use carillon_keys::Keyspace;
 use carillon_proto::command;
-use carillon_system::clock::unix_time;
+use carillon_system::{clock::unix_time, os};
 
 use crate::{
     CloseReason, CommandStats, Counter, Node,
     command::{
         dispatch::{Call, Flow},
-        handlers::{process, session::REDIS_VERSION},
+        handlers::session::REDIS_VERSION,
     },
     settings::key_limits,
 };
@@ -26,7 +26,7 @@ const SECTIONS: [(&str, WriteFields); 11] = [
     ("Persistence", persistence),
     ("Stats", stats),
     ("Replication", replication),
-    ("CPU", |_, text| process::cpu(text)),
+    ("CPU", cpu),
     (COMMANDSTATS, commandstats),
     ("Errorstats", errorstats),
     ("Cluster", |node, text| field(text, "cluster_enabled", u8::from(node.settings.discovery.is_cluster))),
@@ -87,7 +87,7 @@ fn clients(node: &Node, text: &mut String) {
 }
 
 fn memory(node: &Node, text: &mut String) {
-    process::memory(text);
+    resident_memory(text);
     node.keys.read(|keys| {
         let (strings, streams) = keys.bytes_by_type();
         field(text, "used_memory_strings", strings);
@@ -164,6 +164,29 @@ fn errorstats(node: &Node, text: &mut String) {
         // These characters separate fields, as in Redis.
         let code = code.replace(['#', ':', '\r', '\n'], "_");
         field(text, &format!("errorstat_{code}"), format_args!("count={count}"));
+    }
+}
+
+/// CPU time of all threads, in the kernel and outside. There are no child processes.
+fn cpu(_: &Node, text: &mut String) {
+    let Some(used) = os::cpu_time() else { return };
+    for (name, time) in [
+        ("used_cpu_sys", used.system),
+        ("used_cpu_user", used.user),
+        ("used_cpu_sys_children", Duration::ZERO),
+        ("used_cpu_user_children", Duration::ZERO),
+    ] {
+        field(text, name, format_args!("{}.{:06}", time.as_secs(), time.subsec_micros()));
+    }
+}
+
+/// Resident memory. Redis reports what its allocator has allocated instead.
+fn resident_memory(text: &mut String) {
+    let (now, peak) = (os::resident_bytes(), os::resident_bytes_max());
+    for (name, bytes) in [("used_memory", now), ("used_memory_rss", now), ("used_memory_peak", peak)] {
+        if let Some(bytes) = bytes {
+            field(text, name, bytes);
+        }
     }
 }
 

@@ -9,7 +9,6 @@ mod describe;
 mod info;
 pub(crate) mod keys;
 mod maintenance;
-mod process;
 mod pubsub;
 mod script;
 mod sentinel;

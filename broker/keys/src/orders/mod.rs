@@ -1,11 +1,15 @@
 //! The orders in which keys expire and are evicted. They follow from the keys alone, so snapshots and readers do without them.
 
+pub(crate) mod lengths;
+mod streams;
+mod strings;
+
 use std::{collections::BTreeSet, sync::Arc};
 
+use self::{streams::StreamOrder, strings::StringOrder};
 use crate::{
     KeyLimits,
-    eviction::{StreamOrder, StringOrder},
-    keyspace::{Item, Value},
+    item::{Item, Value},
 };
 
 /// The orders of all keys.

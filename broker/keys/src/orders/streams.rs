@@ -2,9 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{LONG_STREAM_PART, kept_bytes};
+use super::lengths::{LONG_STREAM_PART, kept_bytes};
 use crate::{
-    keyspace::{Handle, Item},
+    item::{Handle, Item},
     stream::Stream,
 };
 
@@ -21,7 +21,7 @@ pub(crate) struct StreamOrder {
     /// Those whose name or newest entry is long.
     long: BTreeSet<Handle>,
     /// Those for which they alone exceed `kept_bytes_max`.
-    pub(super) too_long: BTreeSet<Handle>,
+    pub(crate) too_long: BTreeSet<Handle>,
     long_history_bytes: usize,
     /// By their bytes above a long one.
     histories: BTreeSet<(Reverse<usize>, Handle)>,
@@ -65,19 +65,19 @@ impl StreamOrder {
     }
 
     /// The stream that did not change for the longest time.
-    pub(super) fn oldest(&self) -> Option<Handle> {
+    pub(crate) fn oldest(&self) -> Option<Handle> {
         self.all.first().copied()
     }
 
     /// The next to go if names and newest entries alone need too much memory. Long ones go first, and the one that changed last goes last.
-    pub(super) fn without_room(&self) -> Option<Handle> {
+    pub(crate) fn without_room(&self) -> Option<Handle> {
         let long = self.long.first().filter(|long| Some(*long) != self.all.last());
         long.or(self.all.first()).copied().filter(|_| self.kept_bytes > self.kept_bytes_max)
     }
 
     /// The stream that loses the next entry, and for how many bytes it stays the next one at least. The longest history comes first. If none is
     /// long, it is the stream that did not change for the longest time: the readers of a busy one may not have its entries yet.
-    pub(super) fn next_to_shorten(&self) -> Option<(Handle, usize)> {
+    pub(crate) fn next_to_shorten(&self) -> Option<(Handle, usize)> {
         let mut histories = self.histories.iter();
         let (Reverse(bytes), first) = histories.next()?;
         Some((*first, bytes - histories.next().map_or(0, |(Reverse(next), _)| *next)))

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{LONG_PART, length};
-use crate::keyspace::{Handle, Item};
+use super::lengths::{LONG_PART, length};
+use crate::item::{Handle, Item};
 
 /// Strings of twice the length are this many classes higher. There are about a hundred classes in all.
 const CLASSES_PER_DOUBLING: u32 = 4;
@@ -57,7 +57,7 @@ impl StringOrder {
     }
 
     /// A string that needs about all of the memory, or more.
-    pub(super) fn too_long(&self) -> Option<Handle> {
+    pub(crate) fn too_long(&self) -> Option<Handle> {
         let mut classes = [&self.lasting, &self.with_deadline]
             .into_iter()
             .flat_map(|group| group.classes.range(class(self.bytes_max)..));
@@ -66,7 +66,7 @@ impl StringOrder {
 
     /// The next to go. Strings with and without a deadline each keep half of the memory, so that many sessions do not remove what is meant to
     /// stay.
-    pub(super) fn next(&self) -> Option<Handle> {
+    pub(crate) fn next(&self) -> Option<Handle> {
         let mut groups = [&self.lasting, &self.with_deadline];
         if self.with_deadline.bytes > self.bytes_max / 2 {
             groups.reverse();
