@@ -21,9 +21,9 @@ pub use keys::{KeysReply, KeysRequest};
 pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
 pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
-    CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, EnterRequest, JoinReply, JoinRequest,
-    LeaseReply, LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, RaftPayload,
-    RaftRequest, Refusal, Reply, StreamHead, WhoReply, query_request, reply, request, stream_head,
+    CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, JoinReply, JoinRequest, LeaseReply,
+    LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, RaftPayload, RaftRequest,
+    Refusal, Reply, StreamHead, ViewChangeRequest, WhoReply, query_request, reply, request, stream_head,
 };
 pub use users::{UsersReply, UsersRequest};
 

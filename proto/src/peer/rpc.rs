@@ -79,10 +79,10 @@ pub mod request {
         Lease(super::LeaseRequest),
         /// Asks to add this incarnation to the view.
         #[prost(message, tag = "5")]
-        Enter(super::EnterRequest),
+        Enter(super::ViewChangeRequest),
         /// Asks to remove this incarnation from the view.
         #[prost(message, tag = "6")]
-        Leave(super::EnterRequest),
+        Leave(super::ViewChangeRequest),
         /// Reports a lagging member.
         #[prost(message, tag = "7")]
         Accuse(super::AccuseRequest),
@@ -383,7 +383,7 @@ pub struct LeaseReply {
 
 /// Asks for a change of the view.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct EnterRequest {
+pub struct ViewChangeRequest {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,

@@ -2,8 +2,8 @@
 
 use carillon_keys::{Batch, Proposal, Rules};
 use carillon_proto::peer::{
-    DoneReply, EnterRequest, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply,
-    UsersRequest, VERSION, VERSION_WITH_KEYS, VERSION_WITH_USERS, reply, request,
+    DoneReply, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply, UsersRequest, VERSION,
+    VERSION_WITH_KEYS, VERSION_WITH_USERS, ViewChangeRequest, reply, request,
 };
 use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_entries};
 use prost::Message as _;
@@ -44,10 +44,10 @@ pub(super) fn answer<A>(
                 Err(refusal) => refuse(asker, refusal),
             }
         }
-        request::Kind::Leave(EnterRequest { node, incarnation, is_fenced: true, .. }) => {
+        request::Kind::Leave(ViewChangeRequest { node, incarnation, is_fenced: true, .. }) => {
             write(Command::Leave { node, incarnation, by_itself: false }, Purpose::Leave(asker))
         }
-        request::Kind::Leave(request @ EnterRequest { node, incarnation, .. }) => {
+        request::Kind::Leave(request @ ViewChangeRequest { node, incarnation, .. }) => {
             match leader.let_leave(&request, cx) {
                 Ok(()) => write(Command::Leave { node, incarnation, by_itself: true }, Purpose::Leave(asker)),
                 Err(refusal) => refuse(asker, refusal),
@@ -86,7 +86,7 @@ pub(super) fn finish<A>(
         Purpose::Admit(asker) => match result {
             Ok(Outcome::Admitted(node)) => {
                 tracing::info!(node, name = state.name_of(node), "admitted a new member");
-                Output::Write(LogChange::Replicate(node), PendingWrite(Purpose::Replicate(asker, node)))
+                Output::Write(LogChange::AddLearner(node), PendingWrite(Purpose::Replicate(asker, node)))
             }
             Ok(outcome) => refuse(asker, Refusal::temporary(outcome.to_string())),
             Err(error) => refuse(asker, Refusal::temporary(error.to_string())),
@@ -113,13 +113,13 @@ pub(super) fn finish<A>(
         Purpose::Reject { asker, node, reason } => refuse(asker, older_disk(node, reason)),
         Purpose::Leave(asker) => view_changed(asker, result, cx.facts),
         Purpose::Keys { asker, now_ms, bytes } => {
-            let (index, output) = tell_index(asker, result, now_ms);
+            let (index, output) = index_reply(asker, result, now_ms);
             admission.end(bytes, index.unwrap_or_default());
             authority.end_change(index, cx.facts.now);
             output
         }
         Purpose::Read { asker, now_ms, began } => {
-            let (index, output) = tell_index(asker, result, now_ms);
+            let (index, output) = index_reply(asker, result, now_ms);
             index.into_iter().for_each(|index| authority.confirm(began, index));
             output
         }
@@ -138,7 +138,7 @@ pub(super) fn finish<A>(
             }
             return;
         }
-        Purpose::Trial => return leader.into_iter().for_each(|leader| leader.end_trial(result.is_ok())),
+        Purpose::Probe => return leader.into_iter().for_each(|leader| leader.end_probe(result.is_ok())),
     };
     cx.outputs.push(output);
 }
@@ -173,8 +173,12 @@ fn admit<A>(JoinRequest { name, addr }: JoinRequest, cx: &Context<'_, A>) -> Res
 /// Adds a node to the view. Rejects one with an older disk, which must join as a new node. Also rejects one that a member of the view cannot
 /// reach, or that lacks much of the log: it would have to leave again, and disconnect its clients each time. Older versions do not send what
 /// these checks need.
-fn enter<A>(leader: &mut Leader, request: EnterRequest, cx: &Context<'_, A>) -> Result<Command, Refusal> {
-    let EnterRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
+fn enter<A>(
+    leader: &mut Leader,
+    request: ViewChangeRequest,
+    cx: &Context<'_, A>,
+) -> Result<Command, Refusal> {
+    let ViewChangeRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
     let Facts { state, role, links, logs, now, .. } = *cx.facts;
     let is_own = node == cx.settings.node;
     if let Some(reason) =
@@ -204,14 +208,15 @@ fn read<A>(asker: A, authority: &Authority, facts: &Facts<'_>) -> Output<A> {
     let now_ms = facts.unix_ms;
     match authority.get(facts) {
         Some(known) => Output::Reply(asker, reply::Kind::Keys(KeysReply { index: known.index, now_ms })),
-        None => {
-            Output::Write(LogChange::Nothing, PendingWrite(Purpose::Read { asker, now_ms, began: facts.now }))
-        }
+        None => Output::Write(
+            LogChange::ReadIndex,
+            PendingWrite(Purpose::Read { asker, now_ms, began: facts.now }),
+        ),
     }
 }
 
 /// The index of a successful request about keys, and the answer.
-fn tell_index<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) -> (Option<u64>, Output<A>) {
+fn index_reply<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) -> (Option<u64>, Output<A>) {
     match result {
         Ok(Outcome::At(index)) => {
             (Some(index), Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })))

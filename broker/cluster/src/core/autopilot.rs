@@ -21,14 +21,14 @@ pub(super) const VOTERS_LEFT_MIN: usize = 3;
 const LAG_MAX: u64 = 100;
 
 /// The members, as seen by the leader `me`.
-struct Sight<'a> {
+struct Roster<'a> {
     me: u64,
     state: &'a ClusterState,
     role: &'a Role,
     leavers: &'a Leavers,
 }
 
-impl Sight<'_> {
+impl Roster<'_> {
     /// Another member has the same name and is newer.
     fn is_superseded(&self, node: u64) -> bool {
         let newest = self.state.members.get(&node).and_then(|member| self.state.named(&member.name));
@@ -99,31 +99,31 @@ impl Sight<'_> {
 /// A single voter of three or five that restarts keeps its vote, because removing it gains nothing. Nodes
 /// that crashed or are unreachable keep their votes until they are removed as dead, unless another one must
 /// go to make the number odd.
-fn relief(sight: &Sight<'_>, heirs: impl Iterator<Item = u64>) -> Option<BTreeSet<u64>> {
-    let Sight { role, leavers, .. } = sight;
-    if !role.voters.all().iter().any(|node| sight.stops(*node)) {
+fn relief(roster: &Roster<'_>, successors: impl Iterator<Item = u64>) -> Option<BTreeSet<u64>> {
+    let Roster { role, leavers, .. } = roster;
+    if !role.voters.all().iter().any(|node| roster.stops(*node)) {
         return None;
     }
-    let firm = role.voters.all().iter().copied().filter(|node| !sight.stops(*node));
-    let mut wanted: Vec<u64> = firm.chain(heirs).collect();
+    let firm = role.voters.all().iter().copied().filter(|node| !roster.stops(*node));
+    let mut wanted: Vec<u64> = firm.chain(successors).collect();
     if wanted.len() == VOTERS_LEFT_MIN - 1 {
         // Two that stay are a majority of three.
         wanted.extend(role.voters.all().iter().copied().find(|node| leavers.is_stopping(*node)));
     }
-    sight.sort(&mut wanted);
+    roster.sort(&mut wanted);
     // More voters are a step of their own, which may have to wait.
     wanted.truncate(role.voters.all().len().max(VOTERS_LEFT_MIN));
     if wanted.len().is_multiple_of(2) {
         wanted.pop();
     }
-    let is_gain = sight.deaths_survived(&wanted) > sight.deaths_survived(role.voters.all());
+    let is_gain = roster.deaths_survived(&wanted) > roster.deaths_survived(role.voters.all());
     (wanted.len() >= VOTERS_LEFT_MIN && is_gain).then(|| wanted.into_iter().collect())
 }
 
 /// Whether stopping voters will lose their votes, now or when the learners have caught up.
 pub(super) fn is_relief_due(me: u64, state: &ClusterState, role: &Role, leavers: &Leavers) -> bool {
-    let sight = Sight { me, state, role, leavers };
-    relief(&sight, sight.learners()).is_some()
+    let roster = Roster { me, state, role, leavers };
+    relief(&roster, roster.learners()).is_some()
 }
 
 /// The next change, as seen by the leader `me`. `absent` are members that have been absent for too long.
@@ -139,21 +139,21 @@ pub(super) fn next_step(
         // both majorities are needed.
         return Some(LogChange::Voters(wanted.clone()));
     }
-    let (sight, voters) = (Sight { me, state, role, leavers }, role.voters.all());
+    let (roster, voters) = (Roster { me, state, role, leavers }, role.voters.all());
     let is_dead = |node: &u64| absent.contains(node) || leavers.is_retiring(*node);
-    let is_alive = |node: &u64| sight.is_alive(*node);
-    let is_gone = |node: &u64| sight.is_superseded(*node) && !is_alive(node) || is_dead(node);
+    let is_alive = |node: &u64| roster.is_alive(*node);
+    let is_gone = |node: &u64| roster.is_superseded(*node) && !is_alive(node) || is_dead(node);
     // Also for members outside the view: they need the log to learn who the leader is.
     if let Some(node) = state.members.keys().find(|node| !role.replicated_to.contains(node) && !is_gone(node))
     {
-        return Some(LogChange::Replicate(*node));
+        return Some(LogChange::AddLearner(*node));
     }
-    if let Some(voters) = relief(&sight, sight.candidates()) {
+    if let Some(voters) = relief(&roster, roster.candidates()) {
         return Some(LogChange::Voters(voters));
     }
     // Current voters keep their votes as long as they may return.
     let kept: Vec<u64> = voters.iter().filter(|node| !is_gone(node)).copied().collect();
-    let candidates = sight.candidates().filter(|node| !absent.contains(node));
+    let candidates = roster.candidates().filter(|node| !absent.contains(node));
     let mut wanted: Vec<u64> = kept.iter().copied().chain(candidates).collect();
     // A dead node's vote is kept until its successor can inherit it: fewer voters survive fewer failures.
     let heirless = voters.iter().filter(|node| is_gone(node) && !is_dead(node));
@@ -165,7 +165,7 @@ pub(super) fn next_step(
     let missing = staying.min(VOTERS_LEFT_MIN).saturating_sub(wanted.len());
     wanted.extend(voters.iter().filter(|node| absent.contains(node)).take(missing));
     // If one must go to make the number odd, it is not the leader, and preferably an absent one.
-    sight.sort(&mut wanted);
+    roster.sort(&mut wanted);
     if wanted.len().is_multiple_of(2) && (wanted.len() > voters.len() || given_up > 0) {
         wanted.pop();
     } else if wanted.len().is_multiple_of(2) {
@@ -173,12 +173,12 @@ pub(super) fn next_step(
         wanted = voters.iter().copied().collect();
     }
     let wanted: BTreeSet<u64> = wanted.into_iter().collect();
-    let alive = wanted.iter().filter(|node| is_alive(node) && sight.is_linked(**node)).count();
+    let alive = wanted.iter().filter(|node| is_alive(node) && roster.is_linked(**node)).count();
     if wanted != *voters && alive * 2 > wanted.len() {
         return Some(LogChange::Voters(wanted));
     }
     if let Some(node) = role.replicated_to.iter().find(|node| !voters.contains(node) && is_gone(node)) {
-        return Some(LogChange::Unlearn(*node));
+        return Some(LogChange::RemoveLearner(*node));
     }
     state
         .members
@@ -202,7 +202,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use carillon_mesh::{View, Voters};
-    use carillon_proto::peer::EnterRequest;
+    use carillon_proto::peer::ViewChangeRequest;
     use carillon_raft::Member;
 
     use super::*;
@@ -244,11 +244,11 @@ mod tests {
     }
 
     fn stop(world: &mut World, node: u64) {
-        world.leavers.note(&EnterRequest { node, incarnation: 1, ..EnterRequest::default() });
+        world.leavers.note(&ViewChangeRequest { node, incarnation: 1, ..ViewChangeRequest::default() });
     }
 
     fn retire(world: &mut World, node: u64) {
-        world.leavers.note(&EnterRequest { node, is_final: true, ..EnterRequest::default() });
+        world.leavers.note(&ViewChangeRequest { node, is_final: true, ..ViewChangeRequest::default() });
     }
 
     fn voters(nodes: &[u64]) -> LogChange {
@@ -286,7 +286,7 @@ mod tests {
 
     /// A new leader does not know yet who serves, and a node with a new disk needs its vote before the next one is replaced.
     #[test]
-    fn a_vote_moves_to_an_heir_that_does_not_serve_yet() {
+    fn a_vote_moves_to_an_successor_that_does_not_serve_yet() {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (4, "d")], &[1, 2, 3, 4], &[1, 2, 3]);
         retire(&mut world, 3);
         assert_eq!(step(&world), Some(voters(&[1, 2, 4])));
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(step(&world), None, "it is in the view still, and its log was complete");
         let mut world = self::world(&[(1, "a"), (2, "b"), (3, "c"), (9, "c")], &[1, 2, 9], &[1, 2, 3]);
         world.role.reachable.remove(&9);
-        assert_eq!(step(&world), None, "nor as an heir");
+        assert_eq!(step(&world), None, "nor as a successor");
     }
 
     #[test]
@@ -325,7 +325,7 @@ mod tests {
         world.absent.insert(5);
         assert_eq!(step(&world), Some(voters(&[1, 2, 3])), "four voters survive no more deaths than three");
         world.role.voters = [1, 2, 3].into();
-        assert_eq!(step(&world), Some(LogChange::Unlearn(5)));
+        assert_eq!(step(&world), Some(LogChange::RemoveLearner(5)));
         world.role.replicated_to.remove(&5);
         assert_eq!(step(&world), Some(LogChange::State(Command::Remove { node: 5 })));
     }
@@ -356,7 +356,7 @@ mod tests {
         retire(&mut world, 1);
         assert_eq!(step(&world), Some(voters(&[2])));
         world.role.voters = [2].into();
-        assert_eq!(step(&world), Some(LogChange::Unlearn(1)), "it does not take the vote back");
+        assert_eq!(step(&world), Some(LogChange::RemoveLearner(1)), "it does not take the vote back");
     }
 
     #[test]
@@ -364,7 +364,7 @@ mod tests {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c"), (9, "c")], &[1, 2, 9], &[1, 2, 3]);
         assert_eq!(step(&world), Some(voters(&[1, 2, 9])));
         world.role.voters = [1, 2, 9].into();
-        assert_eq!(step(&world), Some(LogChange::Unlearn(3)));
+        assert_eq!(step(&world), Some(LogChange::RemoveLearner(3)));
     }
 
     /// The vote was once removed before the successor had caught up, which left a single voter.
@@ -395,7 +395,7 @@ mod tests {
     fn a_member_without_replication_is_handled_first() {
         let mut world = world(&[(1, "a"), (2, "b"), (3, "c")], &[1, 2, 3], &[1]);
         world.role.replicated_to.remove(&2);
-        assert_eq!(step(&world), Some(LogChange::Replicate(2)));
+        assert_eq!(step(&world), Some(LogChange::AddLearner(2)));
     }
 
     /// After a change from five nodes to three, the cluster could not lose any of the three for ten minutes.
@@ -450,7 +450,7 @@ mod tests {
         assert!(is_relief_due(1, &world.state, &world.role, &world.leavers));
     }
 
-    /// A change with such heirs waited for them to serve, and nobody could leave meanwhile.
+    /// A change with such successors waited for them to serve, and nobody could leave meanwhile.
     #[test]
     fn a_retiring_learner_inherits_no_vote() {
         let five = [(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")];

@@ -1,7 +1,7 @@
 //! A stopping node asks to leave the view, until the leader agrees or the time is over.
 
 use carillon_mesh::{Nanos, quic::PeerError};
-use carillon_proto::peer::{EnterRequest, reply, request};
+use carillon_proto::peer::{ViewChangeRequest, reply, request};
 
 use super::{
     Context, Output, Question,
@@ -26,7 +26,7 @@ const PAUSE: Nanos = 50_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Departure {
     /// `None` before and after it.
-    request: Option<EnterRequest>,
+    request: Option<ViewChangeRequest>,
     /// The next attempt; `None` while a reply is pending.
     next: Option<Nanos>,
     until: Nanos,
@@ -42,8 +42,12 @@ impl Departure {
             // It is fenced, and has reported that.
             return self.end(false, cx);
         }
-        let request =
-            EnterRequest { node: cx.settings.node, incarnation, is_final, ..EnterRequest::default() };
+        let request = ViewChangeRequest {
+            node: cx.settings.node,
+            incarnation,
+            is_final,
+            ..ViewChangeRequest::default()
+        };
         let until = cx.facts.now + if is_final { FINAL_TIME_MAX } else { TIME_MAX };
         let needed_until = cx.facts.now + NEEDED_MAX * cx.settings.times.eviction;
         *self = Self { request: Some(request), next: Some(cx.facts.now), until, needed_until, reason: None };

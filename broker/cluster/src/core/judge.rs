@@ -1,7 +1,7 @@
 //! Decides which member must leave the view, from the [`Evidence`] of all members. Pure.
 //!
 //! A complaint has two ends, and either can be its cause. Each complaint counts against one of them. The member with the most is the
-//! suspect, if a majority of the voters has fewer. The leader then writes an empty entry, the trial. When that majority has it on disk,
+//! suspect, if a majority of the voters has fewer. The leader then writes an empty entry, the probe. When that majority has it on disk,
 //! the cluster can do without the suspect, and can commit its eviction. Otherwise nobody leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,7 +109,7 @@ impl Suspect {
 
 /// What the leader must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ruling {
+pub(super) enum Decision {
     /// Write an empty entry.
     Try,
     /// This member must leave, for this reason.
@@ -119,7 +119,7 @@ pub(super) enum Ruling {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Trial {
+struct Probe {
     suspect: u64,
     /// No entry from before the suspicion has this index.
     index: u64,
@@ -127,7 +127,7 @@ struct Trial {
 
 /// The judge of one leader.
 #[derive(Debug, Default)]
-pub(super) struct Judge(Option<Trial>);
+pub(super) struct Judge(Option<Probe>);
 
 impl Judge {
     /// Looks at the evidence. The leader's log ends at `log_end`.
@@ -137,26 +137,26 @@ impl Judge {
         leader: u64,
         log_end: u64,
         voters: &Voters,
-    ) -> Option<Ruling> {
-        let (trial, suspect) = (self.0.take(), evidence.suspect(leader, voters)?);
+    ) -> Option<Decision> {
+        let (probe, suspect) = (self.0.take(), evidence.suspect(leader, voters)?);
         if suspect.node == leader {
-            return Some(Ruling::HandOver(suspect.reason()));
+            return Some(Decision::HandOver(suspect.reason()));
         }
-        let Some(trial) = trial.filter(|trial| trial.suspect == suspect.node) else {
-            self.0 = Some(Trial { suspect: suspect.node, index: log_end + 1 });
-            return Some(Ruling::Try);
+        let Some(probe) = probe.filter(|probe| probe.suspect == suspect.node) else {
+            self.0 = Some(Probe { suspect: suspect.node, index: log_end + 1 });
+            return Some(Decision::Try);
         };
         let commits =
-            |voter: u64| suspect.rest.contains(&voter) && evidence.stored.get(&voter) >= Some(&trial.index);
+            |voter: u64| suspect.rest.contains(&voter) && evidence.stored.get(&voter) >= Some(&probe.index);
         if voters.have_majority(commits) {
-            return Some(Ruling::Condemn(suspect.node, suspect.reason()));
+            return Some(Decision::Condemn(suspect.node, suspect.reason()));
         }
-        self.0 = Some(trial);
+        self.0 = Some(probe);
         None
     }
 
     /// Raft has not accepted the empty entry.
-    pub(super) fn abandon_trial(&mut self) {
+    pub(super) fn abandon_probe(&mut self) {
         self.0 = None;
     }
 }
@@ -192,9 +192,9 @@ mod tests {
     fn culprit(voters: &[u64], evidence: &Evidence) -> Option<u64> {
         let (mut judge, voters) = (Judge::default(), voters.iter().copied().collect());
         (0..2).find_map(|_| match judge.rule(evidence, LEADER, LOG_END, &voters)? {
-            Ruling::Try => None,
-            Ruling::Condemn(node, _) => Some(node),
-            Ruling::HandOver(_) => Some(LEADER),
+            Decision::Try => None,
+            Decision::Condemn(node, _) => Some(node),
+            Decision::HandOver(_) => Some(LEADER),
         })
     }
 

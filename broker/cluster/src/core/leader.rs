@@ -3,18 +3,19 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use carillon_mesh::{Nanos, NodeIncarnation, View};
-use carillon_proto::peer::{AccuseRequest, EnterRequest, LeaseReply, LeaseRequest, Refusal, request};
+use carillon_proto::peer::{AccuseRequest, LeaseReply, LeaseRequest, Refusal, ViewChangeRequest, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
 use super::{
     Context, Facts, LogChange, Output, PendingWrite, Question, SlowLeader, Versions, Views,
     absences::Absences,
-    autopilot, heirs, is_removed,
-    judge::{Evidence, Judge, Ruling},
+    autopilot, is_removed,
+    judge::{Decision, Evidence, Judge},
     lease::{Asking, Denial, LeaderLeases},
     leavers::Leavers,
     questions,
     reports::Reports,
+    successors,
     views::to_wire,
 };
 
@@ -56,7 +57,7 @@ pub(super) enum Purpose<A> {
     Round {
         term: u64,
     },
-    Trial,
+    Probe,
 }
 
 /// The write of a round.
@@ -159,14 +160,14 @@ impl Leader {
         evidence.condemned = self.leases.condemned(&state.view).map(|(node, _)| node).collect();
         self.judge(&evidence, cx);
         if self.reports.lags(cx.facts.log.applied, now) || cx.facts.write_time >= cx.settings.times.eviction {
-            self.step_aside(&evidence, "it does not keep up with the log", cx);
+            self.step_down(&evidence, "it does not keep up with the log", cx);
         } else if slowness.is_too_slow(self.is_unfit(&evidence, cx), cx.settings.times.eviction, now) {
-            self.step_aside(&evidence, "it is slow or out of reach for other nodes", cx);
+            self.step_down(&evidence, "it is slow or out of reach for other nodes", cx);
         }
         if self.duty.is_some() {
             return;
         }
-        let next = expired.map(|key| self.evict(key)).or_else(|| self.look_after_voters(cx));
+        let next = expired.map(|key| self.evict(key)).or_else(|| self.run_autopilot(cx));
         self.is_calm =
             next.is_none() && evidence.complaints.is_empty() && self.leases.are_fresh(&state.view, now);
         if let Some((duty, change)) = next {
@@ -216,39 +217,41 @@ impl Leader {
         let Facts { role, state, .. } = *cx.facts;
         match self.judge.rule(evidence, cx.settings.node, role.last_log_index, &role.voters) {
             None => {}
-            Some(Ruling::Try) => {
+            Some(Decision::Try) => {
                 cx.outputs
-                    .push(Output::Write(LogChange::State(Command::NOTHING), PendingWrite(Purpose::Trial)));
+                    .push(Output::Write(LogChange::State(Command::NOTHING), PendingWrite(Purpose::Probe)));
             }
-            Some(Ruling::Condemn(node, reason)) => {
+            Some(Decision::Condemn(node, reason)) => {
                 tracing::warn!(node, reason, "removing a node from the view: its lease is not extended");
                 self.leases.condemn((node, state.view.members[&node]), &reason);
             }
-            Some(Ruling::HandOver(reason)) => self.step_aside(evidence, &reason, cx),
+            Some(Decision::HandOver(reason)) => self.step_down(evidence, &reason, cx),
         }
     }
 
-    /// The write of a trial has ended.
-    pub(super) fn end_trial(&mut self, is_committed: bool) {
-        if is_committed { self.hurry() } else { self.judge.abandon_trial() }
+    /// The write of a probe has ended.
+    pub(super) fn end_probe(&mut self, is_committed: bool) {
+        if is_committed { self.hurry() } else { self.judge.abandon_probe() }
     }
 
     /// Whether this leader can grant no lease, is not in the view, makes changes slow for most members, or has poor links to a majority.
     fn is_unfit<A>(&self, evidence: &Evidence, cx: &Context<'_, A>) -> bool {
         let (Facts { role, state, now, .. }, me) = (*cx.facts, cx.settings.node);
         let is_far = !role.voters.have_majority(|voter| !evidence.is_poor(me, voter));
-        let is_nearer = |heir: u64| evidence.poor_links_of(heir) < evidence.poor_links_of(me);
+        let is_nearer = |successor: u64| evidence.poor_links_of(successor) < evidence.poor_links_of(me);
         self.leases.own_until(&role.voters, now) <= now
             || !state.view.members.contains_key(&me)
             || self.reports.are_changes_slow(now)
-            || is_far && self.heir(evidence, cx.facts).is_some_and(is_nearer)
+            || is_far && self.successor(evidence, cx.facts).is_some_and(is_nearer)
     }
 
     /// Transfers leadership, unless the next leader's disk would make the election slow.
-    fn step_aside<A>(&mut self, evidence: &Evidence, reason: &str, cx: &mut Context<'_, A>) {
+    fn step_down<A>(&mut self, evidence: &Evidence, reason: &str, cx: &mut Context<'_, A>) {
         let now = cx.facts.now;
-        let is_fit = |heir: u64| cx.facts.links.contains_key(&heir) && !self.reports.has_slow_disk(heir);
-        if now >= self.next_transfer && self.heir(evidence, cx.facts).is_some_and(is_fit) {
+        let is_fit = |successor: u64| {
+            cx.facts.links.contains_key(&successor) && !self.reports.has_slow_disk(successor)
+        };
+        if now >= self.next_transfer && self.successor(evidence, cx.facts).is_some_and(is_fit) {
             self.next_transfer = now + cx.settings.times.eviction;
             tracing::warn!(reason, "this node should not lead");
             self.hand_over(cx);
@@ -257,15 +260,15 @@ impl Leader {
 
     /// Transfers leadership, if another node can take it.
     pub(super) fn hand_over<A>(&self, cx: &mut Context<'_, A>) {
-        if let Some(heir) = self.heir(&self.reports.evidence(cx.facts), cx.facts) {
-            tracing::info!(to = heir, "transferring leadership");
-            cx.outputs.push(Output::Transfer(heir));
+        if let Some(successor) = self.successor(&self.reports.evidence(cx.facts), cx.facts) {
+            tracing::info!(to = successor, "transferring leadership");
+            cx.outputs.push(Output::Transfer(successor));
         }
     }
 
     /// The best next leader.
-    fn heir(&self, evidence: &Evidence, Facts { role, state, .. }: &Facts<'_>) -> Option<u64> {
-        heirs(role, &state.view).max_by_key(|voter| {
+    fn successor(&self, evidence: &Evidence, Facts { role, state, .. }: &Facts<'_>) -> Option<u64> {
+        successors(role, &state.view).max_by_key(|voter| {
             let (has_link, has_quick_disk) =
                 (role.reachable.contains(voter), !self.reports.has_slow_disk(*voter));
             (
@@ -289,7 +292,7 @@ impl Leader {
         )
     }
 
-    fn look_after_voters<A>(&mut self, cx: &Context<'_, A>) -> Option<(Duty, LogChange)> {
+    fn run_autopilot<A>(&mut self, cx: &Context<'_, A>) -> Option<(Duty, LogChange)> {
         let Facts { role, state, links, now, .. } = *cx.facts;
         if role.last_applied < self.reports.inherited() {
             // It would take members that it does not know yet for removed ones.
@@ -298,7 +301,7 @@ impl Leader {
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);
         let step = autopilot::next_step(cx.settings.node, state, role, &absent, &self.leavers)?;
         let is_early = match step {
-            LogChange::Unlearn(node) => self.leavers.needs_log(node, &self.reports, cx),
+            LogChange::RemoveLearner(node) => self.leavers.needs_log(node, &self.reports, cx),
             _ => autopilot::must_wait(&step, role, &self.reports.serving()),
         };
         if is_early {
@@ -367,7 +370,7 @@ impl Leader {
         })
     }
 
-    /// Records a report about a lagging member. Publishers may be waiting for the ruling.
+    /// Records a report about a lagging member. Publishers may be waiting for the decision.
     pub(super) fn note_lag(&mut self, report: &AccuseRequest, view: &View, now: Nanos) {
         if self.reports.note_accusation(report, view, now) {
             self.hurry();
@@ -393,7 +396,7 @@ impl Leader {
     /// Decides whether a member may leave gracefully now; otherwise it asks again.
     pub(super) fn let_leave<A>(
         &mut self,
-        request: &EnterRequest,
+        request: &ViewChangeRequest,
         cx: &Context<'_, A>,
     ) -> Result<(), Refusal> {
         self.leavers.note(request);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_proto::peer::EnterRequest;
+use carillon_proto::peer::ViewChangeRequest;
 use carillon_raft::ClusterState;
 
 use super::{Context, Facts, autopilot, reports::Reports};
@@ -20,7 +20,7 @@ pub(super) struct Leavers {
 }
 
 impl Leavers {
-    pub(super) fn note(&mut self, request: &EnterRequest) {
+    pub(super) fn note(&mut self, request: &ViewChangeRequest) {
         if request.is_final {
             self.retiring.insert(request.node, request.incarnation);
         } else {
@@ -57,11 +57,11 @@ impl Leavers {
         cx: &Context<'_, A>,
     ) -> Option<&'static str> {
         let Facts { role, state, .. } = *cx.facts;
-        let has_heirs =
+        let has_successors =
             state.view.members.len() > 1 || state.members.keys().any(|member| !self.is_retiring(*member));
         if role.last_applied < reports.inherited() {
             Some("the leader has not applied its log yet")
-        } else if self.is_retiring(node) && role.voters.contains(node) && has_heirs {
+        } else if self.is_retiring(node) && role.voters.contains(node) && has_successors {
             // Without its last voter, the cluster is lost.
             Some("another node must take over its vote first")
         } else if role.voters.is_joint() || autopilot::is_relief_due(cx.settings.node, state, role, self) {

@@ -342,7 +342,7 @@ impl Lifecycle {
             Event::Vouch { incarnation, voter, voters, asked, reply } if incarnation == self.incarnation => {
                 return Ok(self.take_vouch((voter, &voters), asked, &reply, now, actions));
             }
-            Event::Plane(event) => return Ok(self.take_finding(event, now, actions)),
+            Event::Plane(event) => return Ok(self.take_plane_event(event, now, actions)),
             Event::Progress(progress) => self.progress = progress,
             Event::Drain => self.is_draining = true,
             // Time has passed, or the event belongs to an earlier incarnation.
@@ -475,7 +475,12 @@ impl Lifecycle {
         None
     }
 
-    fn take_finding(&mut self, event: PlaneEvent, now: Nanos, actions: &mut Vec<Action>) -> Option<Leaving> {
+    fn take_plane_event(
+        &mut self,
+        event: PlaneEvent,
+        now: Nanos,
+        actions: &mut Vec<Action>,
+    ) -> Option<Leaving> {
         let Phase::In(stay) = &self.phase else { return None };
         match event {
             PlaneEvent::Hole { by, .. } | PlaneEvent::Lags { by, .. } | PlaneEvent::Stranded { by }

@@ -38,7 +38,7 @@ use carillon_mesh::{Nanos, NodeIncarnation, PlaneEvent, PlaneProgress, View, Vot
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
-pub(crate) use self::reports::heirs;
+pub(crate) use self::reports::successors;
 use self::{
     admission::Admission,
     authority::Authority,
@@ -197,13 +197,13 @@ pub enum LogChange {
     /// Change the replicated state.
     State(Command),
     /// Confirm the leadership, and return [the index](Outcome::At) up to which a reader must have applied the log.
-    Nothing,
+    ReadIndex,
     /// Replicate the log to this member.
-    Replicate(u64),
+    AddLearner(u64),
     /// Set the voters. Nodes that lose their vote stay learners.
     Voters(BTreeSet<u64>),
     /// Stop replicating to a node that has no vote and will not return.
-    Unlearn(u64),
+    RemoveLearner(u64),
 }
 
 /// Why a member has asked.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carillon_mesh::{Nanos, NodeIncarnation, View, quic::PeerError};
-use carillon_proto::peer::{AccuseRequest, DoneReply, EnterRequest, Nodes, Refusal, reply, request};
+use carillon_proto::peer::{AccuseRequest, DoneReply, Nodes, Refusal, ViewChangeRequest, reply, request};
 
 use super::{Context, Event, Facts, LeaderTerm, Output, PendingQuestion, vouching};
 
@@ -65,7 +65,7 @@ pub(super) fn reachable_voters<A>(cx: &Context<'_, A>) -> Vec<u64> {
 
 /// Asks to enter the view. Returns the result if it is known at once.
 pub(super) fn enter<A>(incarnation: u64, cx: &mut Context<'_, A>) -> Option<Event> {
-    let request = EnterRequest {
+    let request = ViewChangeRequest {
         node: cx.settings.node,
         incarnation,
         addr: cx.settings.addr.clone(),
@@ -73,7 +73,7 @@ pub(super) fn enter<A>(incarnation: u64, cx: &mut Context<'_, A>) -> Option<Even
         log_end: Some(cx.facts.log.end),
         kept: cx.facts.log.durable,
         applied: Some(cx.facts.log.applied),
-        ..EnterRequest::default()
+        ..ViewChangeRequest::default()
     };
     let is_asked = ask_leader(Question::Enter(incarnation), request::Kind::Enter(request), cx);
     (!is_asked)
@@ -105,7 +105,7 @@ pub(super) fn accuse<A>(
 /// Sent once, through the voters if the leader is out of reach. If it is lost, the leader evicts the incarnation after its lease.
 pub(super) fn report_fence<A>(incarnation: u64, cx: &mut Context<'_, A>) {
     let (Facts { role, links, .. }, node) = (*cx.facts, cx.settings.node);
-    let request = EnterRequest { node, incarnation, is_fenced: true, ..EnterRequest::default() };
+    let request = ViewChangeRequest { node, incarnation, is_fenced: true, ..ViewChangeRequest::default() };
     let leader = role.leader.filter(|leader| *leader == node || links.contains_key(leader));
     for to in leader.map_or_else(|| reachable_voters(cx), |leader| vec![leader]) {
         ask(to, Question::Report, request::Kind::Leave(request.clone()), cx);

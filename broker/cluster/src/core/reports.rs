@@ -217,10 +217,10 @@ impl Reports {
 }
 
 /// The nodes that can become the next leader: the other voters in the view. None unless this node leads.
-pub(crate) fn heirs<'a>(role: &'a Role, view: &'a View) -> impl Iterator<Item = u64> + 'a {
-    let is_heir =
+pub(crate) fn successors<'a>(role: &'a Role, view: &'a View) -> impl Iterator<Item = u64> + 'a {
+    let is_successor =
         |voter: &u64| role.is_leader && role.leader != Some(*voter) && view.members.contains_key(voter);
-    role.voters.all().iter().copied().filter(is_heir)
+    role.voters.all().iter().copied().filter(is_successor)
 }
 
 #[cfg(test)]

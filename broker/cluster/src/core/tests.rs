@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carillon_keys::{Batch, NodeKeys, Proposal, Proposer, Rules};
 use carillon_mesh::Holdings;
 use carillon_proto::peer::{
-    EnterRequest, KeysReply, KeysRequest, LeaseRequest, Refusal, VERSION, VERSION_WITH_KEYS,
+    KeysReply, KeysRequest, LeaseRequest, Refusal, VERSION, VERSION_WITH_KEYS, ViewChangeRequest,
 };
 use carillon_raft::{ClusterState, DurableLogs, Member, Role};
 use prost::Message as _;
@@ -157,13 +157,18 @@ impl TestLeader {
 }
 
 fn leave(node: u64, is_final: bool) -> Input<()> {
-    let request = EnterRequest { node, incarnation: 10 * node, is_final, ..EnterRequest::default() };
+    let request =
+        ViewChangeRequest { node, incarnation: 10 * node, is_final, ..ViewChangeRequest::default() };
     Input::Request((), request::Kind::Leave(request))
 }
 
 fn enter(node: u64, log_end: u64) -> Input<()> {
-    let request =
-        EnterRequest { node, incarnation: 10 * node + 1, log_end: Some(log_end), ..EnterRequest::default() };
+    let request = ViewChangeRequest {
+        node,
+        incarnation: 10 * node + 1,
+        log_end: Some(log_end),
+        ..ViewChangeRequest::default()
+    };
     Input::Request((), request::Kind::Enter(request))
 }
 
@@ -187,7 +192,7 @@ fn a_retiring_member_gets_the_log_until_it_has_left() {
         leader.outputs(leave(3, true)).into_iter().filter(|output| matches!(output, Output::Write(..)));
     assert_eq!(writes.count(), 1, "only its departure");
     leader.state.view.members.remove(&3);
-    assert_eq!(leader.writes(Input::Role).0, LogChange::Unlearn(3));
+    assert_eq!(leader.writes(Input::Role).0, LogChange::RemoveLearner(3));
 }
 
 #[test]
@@ -263,7 +268,7 @@ fn the_first_key_waits_for_a_member_of_unknown_version() {
     let mut leader = TestLeader::established();
     leader.links.remove(&3);
     assert!(leader.refuses(change(proposals(10))).text.contains("that of '3' is older"));
-    assert_eq!(leader.writes(change(Vec::new())).0, LogChange::Nothing, "reads do not");
+    assert_eq!(leader.writes(change(Vec::new())).0, LogChange::ReadIndex, "reads do not");
     leader.links.insert(3, VERSION);
     leader.handle(Input::Links);
     leader.links.remove(&3);

@@ -108,7 +108,7 @@ impl ClusterNode {
         tokio::time::sleep(PAUSE.mul_f64(rand::random_range(0.75..1.25))).await;
     }
 
-    fn wish(&self) -> JoinRequest {
+    fn join_request(&self) -> JoinRequest {
         JoinRequest { name: self.settings.name.clone(), addr: self.settings.advertise.clone() }
     }
 
@@ -130,7 +130,7 @@ impl ClusterNode {
             let answer = if link.peer.version < VERSION_WITH_CONSENT {
                 Ok(())
             } else {
-                link.call(request::Kind::Form(self.wish()), ANSWER_TIME_MAX).await.map(drop)
+                link.call(request::Kind::Form(self.join_request()), ANSWER_TIME_MAX).await.map(drop)
             };
             link.close("asked");
             answer
@@ -181,12 +181,12 @@ impl ClusterNode {
 
     async fn join(&self, mut addr: String) -> JoinResult {
         // Until the answer is here, this node must not agree to another cluster.
-        let wish = self.wish();
-        let _ = self.consent.give(&wish.name, Instant::now());
+        let join_request = self.join_request();
+        let _ = self.consent.give(&join_request.name, Instant::now());
         for _ in 0..REDIRECTIONS_MAX {
             let answer = async {
                 let link = self.visit(&addr).await?;
-                let answer = link.call(request::Kind::Join(wish.clone()), JOIN_TIME_MAX).await;
+                let answer = link.call(request::Kind::Join(join_request.clone()), JOIN_TIME_MAX).await;
                 link.close("asked");
                 answer
             };

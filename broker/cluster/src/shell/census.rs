@@ -118,7 +118,7 @@ impl ClusterNode {
 
     /// Sends names in parts. If it must wait for its turn, it first sends a part without names: a node that
     /// sends nothing in time counts as one without subscribers.
-    pub(super) async fn tell_in_parts(
+    pub(super) async fn reply_in_parts(
         &self,
         mut cursor: DirectoryCursor,
         channel: &mut Channel,
@@ -145,7 +145,7 @@ impl ClusterNode {
     }
 
     /// Sends all names in one frame, for older versions, or an error if they do not fit.
-    pub(super) async fn tell_at_once(
+    pub(super) async fn reply_at_once(
         &self,
         cursor: DirectoryCursor,
         channel: &mut Channel,

@@ -306,9 +306,9 @@ impl ClusterNode {
             let cursor =
                 DirectoryCursor::new(Arc::clone(&self.clients) as _, kind_of(*kind), pattern, *as_digests);
             return if *in_parts {
-                self.tell_in_parts(cursor, channel).await
+                self.reply_in_parts(cursor, channel).await
             } else {
-                self.tell_at_once(cursor, channel).await
+                self.reply_at_once(cursor, channel).await
             };
         }
         // A hung disk never answers Raft. The streams of abandoned requests would use up all that the peer may open.

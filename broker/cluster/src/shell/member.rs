@@ -16,7 +16,7 @@ use carillon_system::{clock, lock::lock};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ClusterNode, Membership};
-use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Output, heirs};
+use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Output, successors};
 
 /// Timeout for a transfer of leadership.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -151,10 +151,11 @@ impl ClusterNode {
             }
             // Some may have left.
             Output::Read(readers, now_ms) => readers.into_iter().for_each(|reader| _ = reader.send(now_ms)),
-            Output::Transfer(heir) => {
+            Output::Transfer(successor) => {
                 let raft = raft.clone();
-                self.tasks()
-                    .spawn("transfer of leadership", async move { raft.transfer_leadership(heir).await });
+                self.tasks().spawn("transfer of leadership", async move {
+                    raft.transfer_leadership(successor).await
+                });
             }
             Output::NoteDurable { node, index } => raft.logs().note(node, index),
             Output::LogAccepted => raft.entered(),
@@ -208,7 +209,7 @@ impl ClusterNode {
         self.condition.send_replace(Condition::Draining);
         self.input(Input::Drain);
         if let Some(membership) = self.membership.get()
-            && heirs(&self.role(), &self.view()).next().is_some()
+            && successors(&self.role(), &self.view()).next().is_some()
         {
             let mut role = membership.role.clone();
             let follows = role.wait_for(|role| !role.is_leader && role.leader.is_some());
@@ -232,13 +233,13 @@ impl ClusterNode {
 async fn write(raft: &RaftNode, change: LogChange) -> Result<Outcome, WriteError> {
     match change {
         LogChange::State(command) => return raft.write(command).await,
-        LogChange::Nothing => return raft.read_index().await.map(Outcome::At),
-        LogChange::Replicate(node) => {
+        LogChange::ReadIndex => return raft.read_index().await.map(Outcome::At),
+        LogChange::AddLearner(node) => {
             let name = raft.state().borrow().name_of(node).to_owned();
             raft.add_learner(node, name).await?;
         }
         LogChange::Voters(voters) => raft.set_voters(voters, true).await?,
-        LogChange::Unlearn(node) => raft.remove_learner(node).await?,
+        LogChange::RemoveLearner(node) => raft.remove_learner(node).await?,
     }
     Ok(Outcome::Done)
 }

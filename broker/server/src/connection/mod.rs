@@ -30,7 +30,7 @@ use crate::{
     connection::{
         held::HeldPublishes,
         in_flight::{InFlight, Kind, Pending, PendingResult},
-        patience::{Patience, TRIAL_TIME},
+        patience::{PROBE_TIME, Patience},
         session::{Queued, Session},
     },
     listen::per_address::AddressSlot,
@@ -300,9 +300,9 @@ impl Connection {
         let (receivers, mut parts_left) =
             shard.publish(message, PublishOptions { publication, is_patient }, ticket);
         self.wait_for_subscribers(shard.backpressure.take());
-        if shard.node.is_member && wants_reply && self.patience.borrow_mut().wants_trial(came) {
+        if shard.node.is_member && wants_reply && self.patience.borrow_mut().wants_probe(came) {
             parts_left += 1;
-            shard.complete_part_after(ticket, TRIAL_TIME);
+            shard.complete_part_after(ticket, PROBE_TIME);
         }
         if parts_left == 0 && in_flight.len() == 0 {
             drop(in_flight);

@@ -1,37 +1,38 @@
 //! Finds out whether a publisher waits for its replies. Pure.
 //!
 //! A client that waits has a limit for its publishes without a reply, often one, and reaches it again and again. Any delay lowers its rate.
-//! A client that does not wait, such as a Socket.IO server, sets its record in a burst and is usually below it. A *round* ends when
-//! replies are written.
+//! A client that does not wait, such as a Socket.IO server, sets its high-water mark in a burst and is usually below it. A *round*
+//! ends when replies are written.
 //!
-//! A client that publishes steadily may get each reply before its next publish, whether it waits or not. A *trial* tells the two apart: the
+//! A client that publishes steadily may get each reply before its next publish, whether it waits or not. A *probe* tells the two apart: the
 //! node holds one reply back.
 
 use std::time::{Duration, Instant};
 
-/// How long a trial delays a reply: for a record that the client does not reach in each short stall.
-pub(super) const TRIAL_TIME: Duration = Duration::from_millis(12);
+/// How long a probe delays a reply: for a high-water mark that the client does not reach in each short stall.
+pub(super) const PROBE_TIME: Duration = Duration::from_millis(12);
 
-/// A client with longer gaps between its publishes gets no trial: acknowledgements would not wait for its next one.
+/// A client with longer gaps between its publishes gets no probe: acknowledgements would not wait for its next one.
 const GAP_MAX: Duration = Duration::from_millis(4);
 
-/// Trials begin this long after the first publish. A connection for one web request gets none.
+/// Probes begin this long after the first publish. A connection for one web request gets none.
 const AGE_MIN: Duration = Duration::from_millis(250);
 
-/// A trial follows this many single publishes, and the next one this many times more. A client that waits has four slow replies in its first
+/// A probe follows this many single publishes, and the next one this many times more. A client that waits has four slow replies in its first
 /// million.
-const TRIAL_AFTER: u64 = 16;
+const PROBE_AFTER: u64 = 16;
 
-/// A client counts as waiting until it has stayed below its record for this many rounds.
+/// A client counts as waiting until it has stayed below its high-water mark for this many rounds.
 const WAITING_ROUNDS: u16 = 64;
 
-/// A patient client counts as waiting when it has reached a new record in this many rounds in a row.
-const RECORD_REPEATS: u8 = 2;
+/// A patient client counts as waiting when it has reached a new high-water mark in this many rounds in a row.
+const MARK_REPEATS: u8 = 2;
 
-/// A record is forgotten after this many rounds: a client may send a burst, and then one message at a time.
-const RECORD_ROUNDS: u16 = 1024;
+/// A high-water mark is forgotten after this many rounds: a client may send a burst, and then one message at a time.
+const MARK_ROUNDS: u16 = 1024;
 
-/// Replaces [`RECORD_REPEATS`] once a record was forgotten. The next one is then an ordinary round, which a steady client often repeats.
+/// Replaces [`MARK_REPEATS`] once a high-water mark was forgotten. The next one is then an ordinary round, which a steady client
+/// often repeats.
 const REPEATS_AFTER_FORGETTING: u8 = 12;
 
 /// The recent publishes of a connection.
@@ -40,8 +41,8 @@ pub(super) struct Patience {
     /// Publishes whose replies have not been written.
     unanswered: u16,
     /// The highest number of them.
-    record: u16,
-    /// Rounds since the record was last reached.
+    high_water_mark: u16,
+    /// Rounds since the high-water mark was last reached.
     rounds_below: u16,
     /// Rounds in a row in which it was reached.
     repeats: u8,
@@ -57,7 +58,7 @@ impl Default for Patience {
     fn default() -> Self {
         Self {
             unanswered: 0,
-            record: 1,
+            high_water_mark: 1,
             rounds_below: 0,
             repeats: 0,
             has_forgotten: false,
@@ -76,16 +77,16 @@ impl Patience {
     }
 
     /// Whether to delay the reply to the publish that was just counted, which arrived at this time.
-    pub(super) fn wants_trial(&mut self, came: Instant) -> bool {
+    pub(super) fn wants_probe(&mut self, came: Instant) -> bool {
         let (first, last) = self.span.unwrap_or((came, came));
         self.span = Some((first, came));
         let is_quick = came < last + GAP_MAX && came >= first + AGE_MIN;
-        if self.record > 1 || self.unanswered > 1 {
+        if self.high_water_mark > 1 || self.unanswered > 1 {
             self.singles = 0;
             return false;
         }
         self.singles += u64::from(is_quick);
-        is_quick && self.singles > 1 && TRIAL_AFTER.pow(self.singles.ilog(TRIAL_AFTER)) == self.singles
+        is_quick && self.singles > 1 && PROBE_AFTER.pow(self.singles.ilog(PROBE_AFTER)) == self.singles
     }
 
     /// All replies are written, except those of this many requests.
@@ -94,16 +95,16 @@ impl Patience {
             return;
         }
         let reached = std::mem::replace(&mut self.unanswered, in_flight as u16);
-        if reached < self.record && self.rounds_below < RECORD_ROUNDS {
+        if reached < self.high_water_mark && self.rounds_below < MARK_ROUNDS {
             (self.rounds_below, self.repeats) = (self.rounds_below + 1, 0);
             self.waits &= self.rounds_below < WAITING_ROUNDS;
         } else {
-            let is_repeat = reached == self.record;
+            let is_repeat = reached == self.high_water_mark;
             self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 1 };
-            self.has_forgotten |= reached < self.record;
-            let needed = if self.has_forgotten { REPEATS_AFTER_FORGETTING } else { RECORD_REPEATS };
+            self.has_forgotten |= reached < self.high_water_mark;
+            let needed = if self.has_forgotten { REPEATS_AFTER_FORGETTING } else { MARK_REPEATS };
             self.waits = is_repeat && (self.waits || self.repeats >= needed);
-            (self.record, self.rounds_below) = (reached, 0);
+            (self.high_water_mark, self.rounds_below) = (reached, 0);
         }
     }
 }
@@ -138,9 +139,9 @@ mod tests {
         assert_eq!(patient_rounds(repeat_n(100_000, 5)), 1, "more than can be counted");
     }
 
-    /// Such a client once counted as waiting whenever its record was forgotten, and the shards of all nodes stopped resting.
+    /// Such a client once counted as waiting whenever its high-water mark was forgotten, and the shards of all nodes stopped resting.
     #[test]
-    fn a_steady_client_stays_patient_when_its_record_is_forgotten() {
+    fn a_steady_client_stays_patient_when_its_mark_is_forgotten() {
         let steady = [2, 2, 2, 1, 2, 2, 3, 2, 3, 3, 2].repeat(1000);
         assert_eq!(patient_rounds([9].into_iter().chain(steady)), 11_000);
     }
@@ -150,31 +151,31 @@ mod tests {
         assert_eq!(patient_rounds([3, 1, 1, 2, 1].repeat(1000)), 4999);
     }
 
-    /// The trials and the patient publishes of a client with this gap between its publishes. Other replies come before the next one.
+    /// The probes and the patient publishes of a client with this gap between its publishes. Other replies come before the next one.
     fn steady(publishes: usize, gap: Duration, waits: bool) -> (usize, usize) {
         let (mut patience, mut now) = (Patience::default(), Instant::now());
-        let (mut trials, mut patient) = (0, 0);
+        let (mut probes, mut patient) = (0, 0);
         for _ in 0..publishes {
             now += gap;
             patient += usize::from(patience.publish());
-            let is_trial = patience.wants_trial(now);
-            trials += usize::from(is_trial);
-            if waits || !is_trial {
+            let is_probe = patience.wants_probe(now);
+            probes += usize::from(is_probe);
+            if waits || !is_probe {
                 patience.written(0);
             }
         }
-        (trials, patient)
+        (probes, patient)
     }
 
     /// Such a client once counted as waiting, and each of its messages needed two datagrams more.
     #[test]
-    fn a_steady_client_that_does_not_wait_is_found_by_a_trial() {
-        let (trials, patient) = steady(10_000, Duration::from_millis(3), false);
-        assert!(trials <= 10 && patient > 9700, "{trials} trials, {patient} patient");
+    fn a_steady_client_that_does_not_wait_is_found_by_a_probe() {
+        let (probes, patient) = steady(10_000, Duration::from_millis(3), false);
+        assert!(probes <= 10 && patient > 9700, "{probes} probes, {patient} patient");
     }
 
     #[test]
-    fn trials_of_a_client_that_waits_become_rare() {
+    fn probes_of_a_client_that_waits_become_rare() {
         assert_eq!(steady(1_000_000, Duration::from_millis(1), true), (4, 0));
         assert_eq!(steady(1000, GAP_MAX, true), (0, 0));
         assert_eq!(steady(100, Duration::from_millis(1), true), (0, 0), "a short connection");
@@ -183,6 +184,6 @@ mod tests {
     #[test]
     fn a_burst_is_forgotten() {
         let rounds = patient_rounds([500].into_iter().chain(repeat_n(1, 10_000)));
-        assert_eq!(rounds, usize::from(RECORD_ROUNDS) + usize::from(REPEATS_AFTER_FORGETTING));
+        assert_eq!(rounds, usize::from(MARK_ROUNDS) + usize::from(REPEATS_AFTER_FORGETTING));
     }
 }

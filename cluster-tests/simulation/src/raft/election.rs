@@ -246,9 +246,9 @@ impl<C> Raft<C> {
     /// becomes a candidate at once, if its log is as long. If this fails, the followers elect a leader after
     /// their usual timeouts.
     pub fn transfer(&mut self, now: Nanos, id: u64, to: u64) -> bool {
-        let (node, heir) = (self.index(id), self.find(to));
+        let (node, successor) = (self.index(id), self.find(to));
         let (vote, last) = (self.nodes[node].vote, self.nodes[node].last());
-        let Some((leader, heir)) = self.nodes[node].leader.as_mut().zip(heir) else { return false };
+        let Some((leader, successor)) = self.nodes[node].leader.as_mut().zip(successor) else { return false };
         leader.transfer_to = Some(to);
         leader.alone_since.get_or_insert(now);
         self.nodes[node].has_lease = false;
@@ -256,7 +256,7 @@ impl<C> Raft<C> {
             let peer_id = self.id(peer);
             let is_voter = self.nodes[node].config().is_some_and(|config| config.is_voter(peer_id));
             if peer != node && is_voter && self.reaches(node, peer) {
-                self.send(node, peer, 100, Body::Transfer { vote, to: heir, last });
+                self.send(node, peer, 100, Body::Transfer { vote, to: successor, last });
             }
         }
         self.leave_followers(now, node);
@@ -286,12 +286,12 @@ impl<C> Raft<C> {
         }
         let voters =
             followers.iter().filter(|id| self.nodes[node].config().is_some_and(|all| all.is_voter(**id)));
-        let Some((last, heir)) = voters.map(|id| (self.node(*id).last(), *id)).max() else { return };
-        let heir = self.index(heir);
-        if heir == node {
+        let Some((last, successor)) = voters.map(|id| (self.node(*id).last(), *id)).max() else { return };
+        let successor = self.index(successor);
+        if successor == node {
             self.elect(now, node, true);
         } else {
-            self.send(node, heir, 100, Body::Transfer { vote: leader, to: heir, last });
+            self.send(node, successor, 100, Body::Transfer { vote: leader, to: successor, last });
         }
     }
 

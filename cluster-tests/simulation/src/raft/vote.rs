@@ -53,7 +53,7 @@ impl<C> Raft<C> {
             Body::AnswerAppend { vote, id, sent, result } => {
                 self.append_answered(now, to, from, vote, (id, sent), result);
             }
-            Body::Transfer { vote, to: heir, last } => self.take_over(now, to, vote, heir, last),
+            Body::Transfer { vote, to: successor, last } => self.take_over(now, to, vote, successor, last),
         }
     }
 
@@ -179,13 +179,13 @@ impl<C> Raft<C> {
         }
     }
 
-    fn take_over(&mut self, now: Nanos, node: usize, vote: Vote, heir: usize, last: (LeaderId, u64)) {
+    fn take_over(&mut self, now: Nanos, node: usize, vote: Vote, successor: usize, last: (LeaderId, u64)) {
         let of = &mut self.nodes[node];
         if of.vote != vote {
             return;
         }
         of.has_lease = false;
-        if node == heir && self.settings.term_rule.compare(of.last(), last).is_ge() {
+        if node == successor && self.settings.term_rule.compare(of.last(), last).is_ge() {
             self.elect(now, node, true);
         } else {
             self.plan_election(now, node);

@@ -123,9 +123,9 @@ impl World {
                 process.awaited_index = Some(index);
                 self.tell_applied(host);
             }
-            Output::Transfer(heir) => {
-                trace_line!(self.trace, now, id, "hands over leadership to {heir}");
-                self.raft.transfer(now, id, heir);
+            Output::Transfer(successor) => {
+                trace_line!(self.trace, now, id, "hands over leadership to {successor}");
+                self.raft.transfer(now, id, successor);
             }
             Output::NoteDurable { node, index } => process.logs.note(node, index),
             Output::LogAccepted => process.own_log.entered(),

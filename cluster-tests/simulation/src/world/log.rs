@@ -19,11 +19,11 @@ impl World {
         }
         let proposed = match change {
             LogChange::State(command) => self.raft.propose(now, id, command),
-            LogChange::Nothing => {
+            LogChange::ReadIndex => {
                 let result = self.confirm_leader(host);
                 return self.input(host, Input::Written(pending, result));
             }
-            LogChange::Replicate(node) => {
+            LogChange::AddLearner(node) => {
                 let name = self.hosts[host].running().state.name_of(node);
                 if let (Ok(of), false) = (name.parse(), self.host_of.contains_key(&node)) {
                     // The admitted node does not know it yet, and may never learn it.
@@ -44,7 +44,7 @@ impl World {
                 self.moment(Moment::VotersChange);
                 self.raft.change_voters(now, id, &voters, true)
             }
-            LogChange::Unlearn(node) => self.raft.remove_learner(now, id, node),
+            LogChange::RemoveLearner(node) => self.raft.remove_learner(now, id, node),
         };
         let error = match proposed {
             Ok(index) => {

@@ -168,14 +168,14 @@ fn a_paused_leader_steps_down_when_it_resumes() {
 fn leadership_is_handed_over_immediately() {
     let mut cluster = five();
     let old = cluster.leader().expect("a leader");
-    let heir = (1..=5).find(|node| *node != old).expect("others");
-    assert!(cluster.change(|raft, now| raft.transfer(now, old, heir)));
+    let successor = (1..=5).find(|node| *node != old).expect("others");
+    assert!(cluster.change(|raft, now| raft.transfer(now, old, successor)));
     assert_eq!(
         cluster.change(|raft, now| raft.propose(now, old, 1)),
-        Err(Refused::NotLeader(Some(heir))),
+        Err(Refused::NotLeader(Some(successor))),
         "it takes nothing more"
     );
-    let took = cluster.wait("the heir to lead", SECOND, |cluster| cluster.raft.is_leader(heir));
+    let took = cluster.wait("the successor to lead", SECOND, |cluster| cluster.raft.is_leader(successor));
     assert!(took <= 20 * MILLISECOND, "{took}");
     commit(&mut cluster, &[1, 2, 3, 4, 5]);
 }
@@ -184,9 +184,9 @@ fn leadership_is_handed_over_immediately() {
 fn a_hand_over_to_a_crashed_node_causes_an_election() {
     let mut cluster = three(5);
     let old = cluster.leader().expect("a leader");
-    let heir = (1..=3).find(|node| *node != old).expect("others");
-    cluster.crash(heir);
-    cluster.change(|raft, now| raft.transfer(now, old, heir));
+    let successor = (1..=3).find(|node| *node != old).expect("others");
+    cluster.crash(successor);
+    cluster.change(|raft, now| raft.transfer(now, old, successor));
     cluster.wait("a leader that takes proposals", 3 * SECOND, |cluster| {
         let leader = cluster.leader().expect("there is one always");
         cluster.change(|raft, now| raft.propose(now, leader, 1)).is_ok()
