@@ -3,7 +3,7 @@
 # Exits with 0 when all were found. Not part of test.sh: it builds the simulation once for each fault.
 #
 #   ./simulate.sh                     every fault: see simulation/*.patch
-#   ./simulate.sh d1-completion ...   those whose names begin so
+#   ./simulate.sh slow-member ...     those whose names begin so
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 

@@ -11,7 +11,7 @@ use crate::{
 /// When nothing has arrived for this long, missing messages count as lost.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// Longest interruption among surviving nodes, and longest wait for an answer (P4).
+/// Longest interruption among surviving nodes, and longest wait for an answer.
 pub const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// How long after the end of its lease a node may take to close its clients on a busy machine.
@@ -211,7 +211,7 @@ pub fn assert_all_answered(history: &History, start: Instant, why: &str) {
     assert!(unanswered.is_empty(), "{why}; these were not answered:\n{}", unanswered.join("\n"));
 }
 
-/// Panics when clients of surviving nodes were interrupted (P4).
+/// Panics when clients of surviving nodes were interrupted.
 pub fn assert_no_pause(history: &History, survivors: &[usize], from: Instant, to: Instant) {
     let Pauses { gap, wait } = history.pauses(survivors, from, to);
     eprintln!("among survivors: longest pause {gap:?}, longest wait {wait:?}");

@@ -1,4 +1,4 @@
-//! A client that adds numbered entries to a stream. Each acknowledged one must stay, once and in order, on every node (P6).
+//! A client that adds numbered entries to a stream. Each acknowledged one must stay, once and in order, on every node.
 
 use std::{
     collections::BTreeSet,

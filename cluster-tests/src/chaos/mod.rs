@@ -42,7 +42,7 @@ const LONG_CUT_MS: std::ops::Range<u64> = 45_000..75_000;
 /// run.
 const LONG_CUT_STEPS: std::ops::Range<u32> = 10..30;
 
-/// How long nodes may report different numbers of subscribers after a subscriber has come or gone (P5).
+/// How long nodes may report different numbers of subscribers after a subscriber has come or gone.
 const COUNTS_DIFFER_MAX: Duration = Duration::from_secs(1);
 
 /// In one of this many faults, two nodes join and leave.

@@ -1,4 +1,4 @@
-//! P1, P2 and the second half of P3: who must have received which message, and by when.
+//! Who must have received which message, and by when.
 
 use std::{
     collections::{BTreeMap, HashSet},

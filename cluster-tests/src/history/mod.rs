@@ -2,7 +2,7 @@
 //! they sent a message and when it was answered, subscribers record when they were subscribed, received a
 //! message and were disconnected, and the check uses only these records.
 //!
-//! P1 as it is checked: a subscriber receives every answered message that was *sent* after its SUBSCRIBE was
+//! Delivery as it is checked: a subscriber receives every answered message that was *sent* after its SUBSCRIBE was
 //! answered. A message that was sent before that and answered after it may be received or not.
 //!
 //! All times are from the monotonic clock of one machine, read in the clients' process: "sent" is recorded

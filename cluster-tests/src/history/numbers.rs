@@ -1,4 +1,4 @@
-//! The first half of P3, and P5: the numbers of subscribers that nodes report.
+//! The numbers of subscribers that nodes report.
 
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,7 @@ impl History {
         }
     }
 
-    /// P5: while there is no fault, each node answers and reports the number of open subscriptions.
+    /// While there is no fault, each node answers and reports the number of open subscriptions.
     pub(super) fn judge_counts(&self, verdict: &mut Verdict) {
         for count in &self.counts {
             verdict.counted += 1;

@@ -1,4 +1,4 @@
-//! P4: for how long the service was interrupted.
+//! For how long the service was interrupted.
 
 use std::time::{Duration, Instant};
 

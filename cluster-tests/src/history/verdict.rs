@@ -16,31 +16,31 @@ const KEPT_MAX: usize = 100;
 #[allow(missing_docs, reason = "the names of the fields are the same everywhere")]
 pub enum Violation {
     /// Answered, sent after the subscription was confirmed, but never received on a connection that stayed
-    /// open (P1, P2).
+    /// open.
     Lost { subscription: usize, publisher: usize, sequence: usize },
-    /// Not received, although a later message of the same publishing connection was (P1).
+    /// Not received, although a later message of the same publishing connection was.
     Hole { subscription: usize, publisher: usize, sequence: usize },
-    /// Received more than once (P1).
+    /// Received more than once.
     Twice { subscription: usize, publisher: usize, sequence: usize },
-    /// Received after a later message of the same publishing connection (P1).
+    /// Received after a later message of the same publishing connection.
     OutOfOrder { subscription: usize, publisher: usize, sequence: usize, before: usize },
-    /// Received on a connection that should have been closed by then (P2).
+    /// Received on a connection that should have been closed by then.
     Late { subscription: usize, publisher: usize, sequence: usize, late: Duration },
     /// Received, but never sent, or not to this subscription.
     Invented { subscription: usize, publisher: usize, sequence: usize },
-    /// Never answered, and received by one subscriber but not by another (P3).
+    /// Never answered, and received by one subscriber but not by another.
     Split { publisher: usize, sequence: usize, with: usize, without: usize },
-    /// Answered with an impossible number of receivers (P3).
+    /// Answered with an impossible number of receivers.
     Miscounted { publisher: usize, sequence: usize, answered: i64, possible: (i64, i64) },
-    /// Answered after clients give up (P7).
+    /// Answered after clients give up.
     AnsweredLate { publisher: usize, sequence: usize, waited: Duration },
-    /// Not answered on a connection that stayed open until clients give up (P2, P7).
+    /// Not answered on a connection that stayed open until clients give up.
     NeverAnswered { publisher: usize, sequence: usize, waited: Duration },
-    /// A PUBLISH answered with an error (P7).
+    /// A PUBLISH answered with an error.
     PublishRefused { publisher: usize, sequence: usize, text: String },
-    /// A SUBSCRIBE answered with an error (P7).
+    /// A SUBSCRIBE answered with an error.
     SubscribeRefused { subscription: usize, text: String },
-    /// While there was no fault, a node reported a wrong number of subscribers, or none (P5).
+    /// While there was no fault, a node reported a wrong number of subscribers, or none.
     WrongCount { node: usize, told: Option<i64>, possible: (i64, i64) },
 }
 

@@ -1,4 +1,4 @@
-//! PUBSUB reports the numbers of the whole cluster on every node (P5).
+//! PUBSUB reports the numbers of the whole cluster on every node.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

@@ -207,7 +207,7 @@ fn a_majority_that_returns_within_the_lease_answers_waiting_publishes() {
     scenario.finish();
 }
 
-/// What Raft has committed survives a crash of all nodes at the same time (P6).
+/// What Raft has committed survives a crash of all nodes at the same time.
 #[test]
 fn all_nodes_crash_and_return_with_their_ids() {
     let mut scenario = Scenario::start(ClusterSettings::of(3));

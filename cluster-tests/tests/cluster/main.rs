@@ -60,7 +60,7 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// A node without a lease refuses connections, and has closed its existing ones in time (P2).
+/// A node without a lease refuses connections, and has closed its existing ones in time.
 fn assert_fenced(cluster: &Cluster, history: &History, node: usize, cut: Instant) {
     let until = cut + cluster.settings.lease + FENCE_MARGIN;
     let open = history.still_open(node, cut, until);

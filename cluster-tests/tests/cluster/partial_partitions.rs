@@ -12,7 +12,7 @@ use crate::ms;
 /// Tolerance on the protocol's timeouts, for a busy machine.
 const MARGIN: Duration = Duration::from_secs(2);
 
-/// How long the numbers of subscribers may differ after a node has left or entered the view (P5).
+/// How long the numbers of subscribers may differ after a node has left or entered the view.
 const COUNTS_DIFFER_MAX: Duration = Duration::from_millis(1500);
 
 /// How often all nodes together may lose their lease during [`LONG_CUT`]: once at the start, and for some
