@@ -7,7 +7,10 @@ use carillon_client_options::{LoginSettings, TrustSettings};
 use carillon_config::{Given, Kind, Value};
 use clap::Args;
 
-use super::{BenchError, payload::HEAD_BYTES, target::NATS};
+use super::{BenchError, payload::HEAD_BYTES};
+
+/// The prefix of addresses with the NATS protocol.
+pub(super) const NATS: &str = "nats://";
 
 /// Default number of rounds of a comparison: the median of five tolerates two disturbed ones.
 const ROUNDS_OF_COMPARISON: u32 = 5;

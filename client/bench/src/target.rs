@@ -14,11 +14,14 @@ use rustls::{
 use socket2::SockAddr;
 
 use super::{
-    BenchError, link::ServerAddress, nats, plan::Dialect, procs, sentinel::Sentinels, settings::BenchSettings,
+    BenchError,
+    link::ServerAddress,
+    nats,
+    plan::Dialect,
+    procs,
+    sentinel::Sentinels,
+    settings::{BenchSettings, NATS},
 };
-
-/// The prefix of addresses with the NATS protocol.
-pub(super) const NATS: &str = "nats://";
 
 /// Servers that are loaded together, like the nodes of a cluster.
 #[derive(Debug)]
