@@ -4,7 +4,7 @@
 #   docker build --file deploy/Dockerfile --tag carillon .
 #
 # It contains the binary, public authorities, and sh, cat, grep and stat with their libraries. It has no package manager.
-# A static binary with musl would deliver more slowly, because of musl's allocator.
+# The binary is the dynamic one, because these programs need glibc anyway.
 
 FROM docker.io/library/rust:1.90-bookworm AS build
 WORKDIR /build

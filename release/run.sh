@@ -42,6 +42,7 @@ case ${1:-} in
     ;;
   prove)
     install_tools
+    need ip iproute2
     # Packages without a chart need no helm.
     cluster-tests/conda-forge.sh kubectl-helm || [[ $? == 69 ]]
     PYTHONPATH+=:$PWD/cluster-tests/not-checked "$tools/bin/pytest" -p not_checked release/proofs "${@:2}"

@@ -10,6 +10,7 @@ from packages.project import PACKAGES
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--packages", default=PACKAGES, help="the folder that release/run.sh build has made")
+    parser.addoption("--static", help="for test_static.py: this binary instead of a packed one")
     parser.addoption("--from-source", action="store_true", help="also prove cargo, which compiles everything anew")
 
 
