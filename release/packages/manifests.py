@@ -26,6 +26,15 @@ BEFORE_VERSION = {
 # The compiler, and the types that the client's source imports.
 BUILD_DEPENDENCIES = ["@types/node", "ioredis", "socket.io-adapter", "typescript"]
 
+# For `npx carillon`, which compiles the broker. Cargo reads the manifest and lists the targets of every member of the workspace.
+BROKER_SOURCE = [
+    "/.cargo",
+    "/Cargo.*",
+    "/broker",
+    "/proto",
+    *(f"/{folder}/**/{name}" for folder in ["client", "cluster-tests", "fuzz"] for name in ["Cargo.toml", "*.rs"]),
+]
+
 
 def client_manifest() -> dict[str, object]:
     """The client's package.json without the fields for its development."""
@@ -40,7 +49,7 @@ def root_manifest() -> dict[str, object]:
         "//": "For npm install from a git address. Written by release/run.sh sync, from client/node/package.json.",
         **client_manifest(),
         "private": True,
-        "files": ["/dist", "/LICENSE-*"],
+        "files": ["/dist", "/LICENSE-*", *BROKER_SOURCE],
         "scripts": {"prepare": "tsc --project client/node --outDir dist"},
         "devDependencies": {name: locked[f"node_modules/{name}"]["version"] for name in BUILD_DEPENDENCIES},
     }

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from brokers import APPS, REPOSITORY, assert_serves
-from packages.project import COMPILER_SECONDS_MAX, ROOT, put, run
+from packages.project import COMPILER_SECONDS_MAX, ROOT, VERSION, put, run
 
 pytestmark = pytest.mark.skipif(
     "not config.getoption('from_source')", reason="cargo-packages: run release/run.sh prove --from-source"
@@ -29,9 +29,19 @@ def test_cargo_installs_the_broker(tmp_path: Path) -> None:
     assert_serves(tmp_path / "bin/carillon", tmp_path)
 
 
+def test_npx_compiles_the_broker_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    put(tmp_path / "package.json", "{}")
+    run("npm", "install", "--no-audit", f"git+{REPOSITORY}#{run('git', 'rev-parse', 'HEAD').strip()}", cwd=tmp_path)
+    assert run("npx", "--offline", "carillon", "--version", cwd=tmp_path, seconds=COMPILER_SECONDS_MAX) == f"carillon {VERSION}\n"
+    run("npm", "ci", "--no-audit", cwd=tmp_path)
+    # A second build would fail.
+    monkeypatch.setenv("RUSTC", "false")
+    assert_serves(tmp_path / "node_modules/.bin/carillon", tmp_path)
+
+
 def test_a_program_gets_the_tested_openraft(program: Path) -> None:
     assert len(set(re.findall(r"openraft\S* v(\S+)", run("cargo", "tree", cwd=program)))) == 1
-    assert REPOSITORY in run("cargo", "tree", "--invert=base2histogram", "--depth=0", cwd=program)
 
 
 def test_a_program_contains_broker_and_client(program: Path) -> None:

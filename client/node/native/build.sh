@@ -32,4 +32,4 @@ folder=$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_director
 mkdir -p ../prebuilt
 cp "$folder/$target/release/$library" "../prebuilt/carillon-$platform.node"
 [[ $target == *-apple-darwin ]] || strip "../prebuilt/carillon-$platform.node" 2> /dev/null || true
-ls -l "../prebuilt/carillon-$platform.node"
+echo "$(cd ../prebuilt && pwd)/carillon-$platform.node"

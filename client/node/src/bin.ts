@@ -2,8 +2,9 @@
 // The command `carillon`: runs the binary for this platform.
 
 import { spawn } from 'node:child_process';
-import { constants } from 'node:os';
-import { missingBroker, platformFile } from './platform.js';
+import { missingBinary, platform, platformFile } from './platform.js';
+import { exitCode, FORWARDED_SIGNALS } from './signals.js';
+import { canCompile, compiledBinary } from './source-build.js';
 
 /** `EX_UNAVAILABLE` of sysexits.h. */
 const EXIT_UNAVAILABLE = 69;
@@ -13,9 +14,15 @@ function fail(text: string): never {
   process.exit(EXIT_UNAVAILABLE);
 }
 
-const binary = platformFile('carillon') ?? fail(missingBroker());
-const child = spawn(binary, process.argv.slice(2), { stdio: 'inherit' });
-// A supervisor signals only this process, and the node must drain its clients.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => child.kill(signal));
-child.on('error', (error) => fail(`cannot run ${binary}: ${error.message}; install its package again`));
-child.on('exit', (code, signal) => process.exit(signal ? 128 + constants.signals[signal] : code));
+function run(binary: string): void {
+  const child = spawn(binary, process.argv.slice(2), { stdio: 'inherit' });
+  // The node must drain its clients.
+  for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal));
+  child.on('error', (error) => fail(`cannot run ${binary}: ${error.message}; remove it and install the package again`));
+  child.on('exit', (code, signal) => process.exit(exitCode(code, signal)));
+}
+
+const released = platformFile('carillon');
+if (released) run(released);
+else if (canCompile()) compiledBinary().then(run, (error: Error) => fail(error.message));
+else fail(missingBinary(`no broker for ${platform()} is installed`));

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { CarillonError } from './error.js';
-import { missingBroker, platform, platformFile } from './platform.js';
+import { isMusl, missingModule, platform, platformFile } from './platform.js';
 
 export interface NativeSetting {
   name: string;
@@ -44,7 +44,8 @@ interface Native {
 /** A module that `native/build.sh` has compiled comes before that of the platform's package. */
 function moduleFile(): string | undefined {
   const compiled = path.join(__dirname, '..', 'prebuilt', `carillon-${platform()}.node`);
-  return existsSync(compiled) ? compiled : platformFile('carillon.node');
+  if (existsSync(compiled)) return compiled;
+  return isMusl() ? undefined : platformFile('carillon.node');
 }
 
 let loaded: Native | undefined;
@@ -52,7 +53,7 @@ let loaded: Native | undefined;
 export function native(): Native {
   if (loaded) return loaded;
   const file = process.env.CARILLON_NATIVE ?? moduleFile();
-  if (file === undefined) throw new CarillonError('INVALID', missingBroker());
+  if (file === undefined) throw new CarillonError('INVALID', missingModule());
   if (!existsSync(file)) {
     throw new CarillonError(
       'INVALID',
