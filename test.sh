@@ -202,6 +202,12 @@ real_clients() {
   [[ $1 == all ]] || left_to_release client-variants 'older clients for Node.js, their other protocol, Sentinel and Cluster, the bridge'
 }
 
+static_binary() {
+  step 'the static binary in a root without a C library'
+  release/static.sh
+  release/run.sh prove -k test_static --static=target/static/release/carillon
+}
+
 manifests() {
   step 'manifests and chart'
   deploy/check.sh
@@ -285,7 +291,8 @@ packages() {
   release_build
   step 'packages'
   native_build
-  local options=(--binary "$CARILLON_BIN" --native target/debug/libcarillon_node.so)
+  release/static.sh
+  local options=(--binary "$CARILLON_BIN" --static target/static/release/carillon --native target/debug/libcarillon_node.so)
   # buildah needs namespaces.
   unshare --mount true 2> /dev/null || options+=(--without-image)
   has_tool kubectl-helm || options+=(--without-chart)
@@ -314,7 +321,7 @@ usual() {
   nextest -E "($integration) & ($without_binary)"
   wait_for_background
 
-  in_background 19 last_release_build instructions simulation manifests macos
+  in_background 19 last_release_build instructions simulation manifests static_binary macos
   step 'integration tests of the binary'
   nextest -E "($integration) - ($without_binary)"
   in_background 0 chaos

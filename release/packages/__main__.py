@@ -19,13 +19,14 @@ def arguments() -> Namespace:
     parser.add_argument("--out", type=Path, default=PACKAGES, help="a new folder (default: target/packages)")
     parser.add_argument("--target", choices=TARGETS, action="append", default=[], help="also cross-compile for this platform")
     parser.add_argument("--binary", type=Path, help="use this binary for this machine's platform, and do not compile")
+    parser.add_argument("--static", type=Path, help="with --binary: the binary that release/static.sh has made")
     parser.add_argument("--native", type=Path, help="with --binary: the module for Node.js, libcarillon_node.so")
     parser.add_argument("--maintainer", default="Carillon <carillon@example.invalid>", help="of the Debian package")
     parser.add_argument("--without-image", action="store_true", help="for machines on which buildah cannot run")
     parser.add_argument("--without-chart", action="store_true", help="for machines without micromamba, which installs helm")
     given = parser.parse_args()
-    if (given.binary is None) != (given.native is None):
-        parser.error("give both --binary and --native, or neither")
+    if not (given.binary is None) == (given.static is None) == (given.native is None):
+        parser.error("give all of --binary, --static and --native, or none")
     if given.out.exists():
         parser.error(f"{given.out} exists: remove it, or choose another --out")
     return given
@@ -33,10 +34,11 @@ def arguments() -> Namespace:
 
 def build(given: Namespace, work: Path, out: Path) -> None:
     targets = list(dict.fromkeys([host(), *(TARGETS[triple] for triple in given.target)]))
-    binary, native = (given.binary, given.native) if given.binary else compile_for(host())
-    own = prepare(host(), binary, native, work / "host")
-    if (found := run(own.binary, "--version").strip()) != f"carillon {VERSION}":
-        raise ReleaseError(f"the binary is {found}, and Cargo.toml has {VERSION}: compile it again")
+    binary, static, native = (given.binary, given.static, given.native) if given.binary else compile_for(host())
+    own = prepare(host(), binary, static, native, work / "host")
+    for program in own.binary, own.static:
+        if (found := run(program, "--version").strip()) != f"carillon {VERSION}":
+            raise ReleaseError(f"the binary {program.name} is {found}, and Cargo.toml has {VERSION}: compile it again")
     # Compression takes most of the time.
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         jobs = []

@@ -60,7 +60,7 @@ def crates(target: Target) -> list[Crate]:
     return sorted(used, key=lambda crate: (crate.name, crate.version))
 
 
-def sbom(crates: list[Crate]) -> str:
+def sbom(crates: list[Crate], glibc: Component) -> str:
     components = {
         crate: Component(
             name=crate.name,
@@ -72,12 +72,12 @@ def sbom(crates: list[Crate]) -> str:
         )
         for crate in crates
     }
-    bom = Bom(components=components.values())
+    bom = Bom(components=[glibc, *components.values()])
     release = Component(
         name="Carillon", version=VERSION, type=ComponentType.APPLICATION, bom_ref="release", licenses=[LicenseExpression(LICENCE)]
     )
     bom.metadata.component = release
-    bom.register_dependency(release, [components[crate] for crate in crates if crate.name in PRODUCTS])
+    bom.register_dependency(release, [glibc, *(components[crate] for crate in crates if crate.name in PRODUCTS)])
     for crate, component in components.items():
         bom.register_dependency(component, [components[other] for other in crate.dependencies])
     return JsonV1Dot5(bom).output_as_string(indent=2)

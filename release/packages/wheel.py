@@ -7,9 +7,12 @@ from shutil import copytree
 from .broker import Broker
 from .project import LICENCE, SUMMARY, VERSION, put, run
 
+# The static binary needs no C library, so these are the oldest tags that exist for both processors.
+SYSTEMS = ["manylinux_2_17", "musllinux_1_1"]
+
 
 def pack(broker: Broker, stage: Path, out: Path) -> None:
-    put(stage / f"carillon-{VERSION}.data/scripts/carillon", broker.binary, 0o755)
+    put(stage / f"carillon-{VERSION}.data/scripts/carillon", broker.static, 0o755)
     about = stage / f"carillon-{VERSION}.dist-info"
     copytree(broker.notices, about / "licenses")
     metadata = [
@@ -24,6 +27,6 @@ def pack(broker: Broker, stage: Path, out: Path) -> None:
         "`carillon` starts a node at `redis://localhost:6379`, `carillon dev` a cluster, and `carillon demo` shows a failover.\n",
     ]
     put(about / "METADATA", "\n".join(metadata))
-    tag = f"py3-none-manylinux_2_{broker.glibc_minor()}_{broker.target.processor}"
-    put(about / "WHEEL", f"Wheel-Version: 1.0\nGenerator: carillon\nRoot-Is-Purelib: false\nTag: {tag}\n")
+    tags = "".join(f"Tag: py3-none-{system}_{broker.target.processor}\n" for system in SYSTEMS)
+    put(about / "WHEEL", f"Wheel-Version: 1.0\nGenerator: carillon\nRoot-Is-Purelib: false\n{tags}")
     run(sys.executable, "-m", "wheel", "pack", "--dest-dir", out, stage)

@@ -20,5 +20,5 @@ def test_the_sbom_is_valid_and_lists_only_shipped_crates(packages: Path) -> None
     text = (packages / f"carillon-{VERSION}-{host().triple}.cdx.json").read_text()
     assert JsonStrictValidator(SchemaVersion.V1_5).validate_str(text) is None
     names = {component["name"] for component in json.loads(text)["components"]}
-    assert names >= {"openraft", "ring", "napi", "tikv-jemalloc-sys"}
+    assert names >= {"openraft", "ring", "napi", "glibc", "tikv-jemalloc-sys"}
     assert not names & {"proptest", "redis", "syn"}

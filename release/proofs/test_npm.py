@@ -48,7 +48,7 @@ def assert_works(project: Path) -> None:
 
 
 def test_packed_files_survive_a_killed_node(packages: Path, project: Path) -> None:
-    install(project, "--offline", *(packages / f"npm/{name}-{VERSION}.tgz" for name in ["carillon", host().npm_package]))
+    install(project, "--offline", *packages.glob("npm/*.tgz"))
     assert_works(project)
     assert "](../" not in (project / "node_modules/carillon/README.md").read_text()
     with reserved_ports() as ports:
@@ -59,7 +59,18 @@ def test_packed_files_survive_a_killed_node(packages: Path, project: Path) -> No
 
 def test_a_git_address_survives_a_killed_node(packages: Path, project: Path) -> None:
     install(project, "--prefer-offline", f"git+{REPOSITORY}#{run('git', 'rev-parse', 'HEAD').strip()}")
-    with pytest.raises(ReleaseError, match=f"code 69:\n.*install the file {host().npm_package}"):
-        run(project / "node_modules/.bin/carillon", "--version", cwd=project)
-    install(project, "--offline", packages / f"npm/{host().npm_package}-{VERSION}.tgz")
+    # The package has a complete workspace, and would compile it.
+    run(
+        "cargo",
+        "metadata",
+        "--locked",
+        "--format-version=1",
+        "--filter-platform",
+        host().triple,
+        cwd=project / "node_modules/carillon",
+    )
+    node = run("node", "--print", "process.execPath").strip()
+    with pytest.raises(ReleaseError, match="code 69:\n.*cargo is not on the PATH"):
+        run(node, "node_modules/.bin/carillon", cwd=project, env={"PATH": str(project), "XDG_CACHE_HOME": str(project)})
+    install(project, "--offline", packages / f"npm/registry/{host().npm_package}-{VERSION}.tgz")
     assert_works(project)

@@ -11,6 +11,7 @@ from aiohttp.test_utils import TestServer as WebServer
 
 from brokers import PATIENCE_SECONDS, assert_serves, reserved_ports, started
 from packages.project import run
+from packages.target import host
 
 
 async def relayed_event(sender_url: str, receiver_url: str) -> object:
@@ -26,6 +27,12 @@ async def relayed_event(sender_url: str, receiver_url: str) -> object:
             await sender.emit("news", "hello")
             await asyncio.wait([event], timeout=0.1)
         return event.result()
+
+
+def test_pip_accepts_the_wheel_for_alpine(packages: Path, tmp_path: Path) -> None:
+    # On Alpine, pip also accepts the tags of older versions of musl.
+    alpine = [f"--platform=musllinux_1_{minor}_{host().processor}" for minor in [2, 1]]
+    run(sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", "-f", packages, *alpine, "carillon", cwd=tmp_path)
 
 
 def test_python_socketio_works_on_carillon_dev(packages: Path, tmp_path: Path) -> None:
