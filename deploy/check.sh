@@ -53,7 +53,7 @@ say 'charts'
 say "schemas of Kubernetes ${versions[*]}"
 rm -rf "$out/rendered" "$out/kustomize"
 mkdir -p "$out/rendered"
-cp -r deploy/kustomize "$out/kustomize"
+cp -R deploy/kustomize "$out/kustomize"
 "$out/kustomize/secrets.sh" > "$out/secrets.log"
 for overlay in deploy/kustomize/overlays/*/; do
   name=$(basename "$overlay")

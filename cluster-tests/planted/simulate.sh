@@ -38,6 +38,7 @@ for fault in "${faults[@]}"; do
   # Each range is run to its end: the first failing seed is printed, without the search for fewer faults.
   found=''
   for ((from = 0; from < seeds; from += 100)); do
+    # shellcheck disable=SC2337 # The first match ends the run, and the exit code is ignored.
     found=$("$target/release/simulate" --seeds "$from..$((from + 100))" --keep-going 2>&1 | grep --max-count=1 '^seed ' || true)
     [[ -z $found ]] || break
   done

@@ -14,7 +14,7 @@ fi
 
 # systemd considers the service started when the node has notified it.
 systemctl start carillon
-carillon status | grep -q '^condition *serving'
+carillon status | grep '^condition *serving' > /dev/null
 pid=$(property MainPID)
 [[ $(stat --format %u "/proc/$pid") != 0 ]]
 grep -q '^CapEff:\s0*$' "/proc/$pid/status"
@@ -27,13 +27,13 @@ printf '[Service]\nLoadCredential=password:/etc/carillon/password\n' > /etc/syst
 echo 'password-file = "/run/credentials/carillon.service/password"' >> /etc/carillon/carillon.toml
 systemctl daemon-reload
 systemctl restart carillon
-CARILLON_PASSWORD=a-good-one carillon pub channel message | grep -q '^0$'
+CARILLON_PASSWORD=a-good-one carillon pub channel message | grep '^0$' > /dev/null
 [[ $(CARILLON_PASSWORD=wrong carillon pub channel message 2>&1 || true) == *WRONGPASS* ]]
 
 # Reloads its files.
 echo 'client-idle-s = 600' >> /etc/carillon/carillon.toml
 systemctl reload carillon
-is_read() { journalctl --unit carillon --no-pager | grep -q 'client-idle-s.*600'; }
+is_read() { journalctl --unit carillon --no-pager | grep 'client-idle-s.*600' > /dev/null; }
 until_so is_read
 
 # After a crash it is restarted, with its data.

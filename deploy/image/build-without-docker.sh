@@ -13,7 +13,7 @@ context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
 "$here/rootfs.sh" "$binary" "$context/image"
 if [ $# -gt 2 ]; then
-  cp -r "$3" "$context/image/usr/share/doc/carillon"
+  cp -R "$3" "$context/image/usr/share/doc/carillon"
 fi
 # The lines above replace the first stage.
 sed -n '/^FROM scratch$/,$p' "$here/../Dockerfile" | sed 's|--from=build ||; s|^\(COPY.*\) /image/|\1 image/|' > "$context/Dockerfile"
