@@ -70,7 +70,7 @@ def test_a_git_address_survives_a_killed_node(packages: Path, project: Path) -> 
         cwd=project / "node_modules/carillon",
     )
     node = run("node", "--print", "process.execPath").strip()
-    with pytest.raises(ReleaseError, match="code 69:\n.*cargo is not on the PATH"):
+    with pytest.raises(ReleaseError, match=r"code 69:\n.*cargo is not on the PATH"):
         run(node, "node_modules/.bin/carillon", cwd=project, env={"PATH": str(project), "XDG_CACHE_HOME": str(project)})
     install(project, "--offline", packages / f"npm/registry/{host().npm_package}-{VERSION}.tgz")
     assert_works(project)

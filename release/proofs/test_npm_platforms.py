@@ -72,7 +72,7 @@ def test_a_project_from_debian_runs_on_alpine(source: list[str], project: Path, 
     pretend(monkeypatch, "linux", host().npm)
     image = install_elsewhere(project)
     assert_serves(image / "node_modules/.bin/carillon", image)
-    with pytest.raises(ReleaseError, match="(?s)needs glibc, and this system has musl.*npx carillon"):
+    with pytest.raises(ReleaseError, match=r"(?s)needs glibc, and this system has musl.*npx carillon"):
         run("node", "embedded.mjs", cwd=image)
 
 
