@@ -16,9 +16,10 @@ BEFORE_VERSION = {
     "deploy/helm/carillon/Chart.yaml": r"\nversion: |\nappVersion: ",
     "deploy/helm/carillon-sidecar/Chart.yaml": r"\nversion: |\nappVersion: ",
     "deploy/kustomize/components/sidecar/container.yaml": r"image: carillon:",
-    "deploy/kustomize/base/kustomization.yaml": r"newTag: ",
+    "deploy/kustomize/base/kustomization.yaml": r"newTag: |/carillon:",
     "deploy/examples/bridge.yaml": r"image: carillon:",
-    "deploy/README.md": r"/carillon:|newTag: |\n  tag: |\n    version: ",
+    "deploy/examples/kubernetes-chat/chat.yaml": r"image: carillon-chat:",
+    "deploy/README.md": r"/carillon(?:-chat)?:|newTag: |\n  tag: |\n    version: ",
     "docs/COMPATIBILITY.md": r"\| carillon(?:/ioredis)?(?: \([^)]*\))? ",
     "docs/INSTALL.md": r"carillon[-_:]",
 }

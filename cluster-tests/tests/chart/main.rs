@@ -140,7 +140,7 @@ fn the_overlays_in_the_readme_render() {
     for set in [named, combined].map(|objects| find(objects, "StatefulSet")) {
         assert_eq!(
             set["spec"]["template"]["spec"]["containers"][0]["image"],
-            "registry.example/carillon:0.1.0"
+            concat!("registry.example/carillon:", env!("CARGO_PKG_VERSION"))
         );
         assert_eq!(set["metadata"]["namespace"], "app");
     }
@@ -150,9 +150,12 @@ fn the_overlays_in_the_readme_render() {
     let clients = find(combined, "NetworkPolicy")["spec"]["ingress"][0]["from"].clone();
     assert_eq!(clients.as_array().map(Vec::len), Some(2), "{clients}");
     let chat = serde_json::to_string(&chat[&("Deployment".to_owned(), "chat".to_owned())]).expect("JSON");
-    for part in
-        ["registry.example/carillon-chat:0.1.0", "registry.example/carillon:0.1.0", "rediss://", "localhost"]
-    {
+    for part in [
+        concat!("registry.example/carillon-chat:", env!("CARGO_PKG_VERSION")),
+        concat!("registry.example/carillon:", env!("CARGO_PKG_VERSION")),
+        "rediss://",
+        "localhost",
+    ] {
         assert!(chat.contains(part), "no {part} in {chat}");
     }
 }
