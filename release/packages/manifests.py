@@ -20,7 +20,7 @@ BEFORE_VERSION = {
     "deploy/examples/bridge.yaml": r"image: carillon:",
     "deploy/examples/kubernetes-chat/chat.yaml": r"image: carillon-chat:",
     "deploy/README.md": r"/carillon(?:-chat)?:|newTag: |\n  tag: |\n    version: ",
-    "docs/COMPATIBILITY.md": r"\| carillon(?:/ioredis)?(?: \([^)]*\))? ",
+    "docs/OPERATION.md": r"image: carillon:",
     "docs/INSTALL.md": r"carillon[-_:]",
 }
 

@@ -63,3 +63,6 @@ pub const ALPN: &[u8] = b"carillon-peer/2";
 
 /// The name for older versions, which derive another authority from the cluster's secret.
 pub const ALPN_OLD: &[u8] = b"carillon-peer/1";
+
+/// The name of [`ViewChangeRequest`] in version 0.1.0.
+pub type EnterRequest = ViewChangeRequest;
