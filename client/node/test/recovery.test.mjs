@@ -129,6 +129,22 @@ for (const mode of ['static', 'dynamic']) {
       assert.ok(await returnTo(second, user));
     });
 
+    test('a return waits for a keeper whose publisher is back first', async (t) => {
+      const [application, proxies] = [new Application(t), await Promise.all([0, 1, 2].map(() => Proxy.start(t, broker.port)))];
+      const clients = proxies.map(({ address }) => connect(address, { backoffMsMin: 10, backoffMsMax: 20 }).on('error', () => {}));
+      t.after(() => Promise.all(clients.map((client) => client.close())));
+      const split = Object.create(clients[0], { sub: { value: clients[1].sub }, close: { value: () => clients[0].close() } });
+      const [first, second] = await Promise.all([split, clients[2]].map((carillon) => application.add(mode, '', { carillon })));
+      for (const { io } of [first, second]) io.of(/^\/tenant/);
+      const user = await first.connectTo('/tenant');
+      for (const proxy of proxies) proxy.cut();
+      // The report of its end waits. With it, the second server has the session, but not the events before.
+      await leave(user);
+      proxies[2].heal();
+      second.io.on('new_namespace', () => [0, 1].forEach((index) => setTimeout(() => proxies[index].heal(), 100 + 400 * index)));
+      assert.ok(await returnTo(second, user));
+    });
+
     test('closing the connection of an absent user ends all its sessions', async (t) => {
       const { first, second } = await start(t);
       for (const { io } of [first, second]) await synchronize(io.of('/other'));

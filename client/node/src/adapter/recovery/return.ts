@@ -118,9 +118,9 @@ export class Return {
     const { progress, members, peers, wire } = this.#context;
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
-    // The keeper that has the session may just be reconnecting.
-    if (session === 'unknown' && wire.isInFailover) return 'later';
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);
+    // The keeper that has the session, or its events, may just be reconnecting.
+    if (refusal === 'unknown' && wire.isInFailover) return 'later';
     if (refusal !== 'unknown' || !members.hasOldStatic || (session as Session).stay) return refusal;
 
     const restored = await restoreFromOld(peers, this.pid, offset);
