@@ -72,7 +72,7 @@ pub(crate) fn prepare(
     let Some(spec) = named.or_else(|| allowed(name).filter(is_free)) else {
         let name = name[..name.len().min(SHOWN_NAME_BYTES)].escape_ascii();
         return Err(format!(
-            "'{name}' is not supported in this script, whose text must name each command; see docs/REDIS.md"
+            "'{name}' is not supported in this script, whose text must name each command"
         ));
     };
     if !spec.accepts(args.len()) {
