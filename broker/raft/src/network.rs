@@ -133,7 +133,7 @@ impl Network {
     }
 
     pub(super) fn client(&self, target: NodeId) -> Client {
-        Client { network: self.clone(), target }
+        Client { network: self.clone(), target, append_time_min: APPEND_TIME_MAX }
     }
 
     pub(super) fn logs(&self) -> Arc<DurableLogs> {
@@ -151,6 +151,8 @@ impl std::fmt::Debug for Network {
 pub struct Client {
     network: Network,
     target: NodeId,
+    /// Extends openraft's timeout for append requests.
+    append_time_min: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -158,6 +160,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, _: &RaftMember) -> Client {
         self.client(target)
+    }
+
+    /// openraft sends the next heartbeat only when the previous one has ended. A late answer must not make the leader seem silent.
+    async fn new_heartbeat_client(&mut self, target: NodeId, _: &RaftMember) -> Client {
+        Client { append_time_min: Duration::ZERO, ..self.client(target) }
     }
 }
 
@@ -251,7 +258,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let body = serde_json::to_vec(&rpc).map_err(network_error)?;
         let batches = rpc.entries.iter().filter_map(keys::batch_of).cloned().collect();
         let append = async {
-            let timeout = option.hard_ttl().max(APPEND_TIME_MAX);
+            let timeout = option.hard_ttl().max(self.append_time_min);
             let answer: AppendAnswer = self.send("append", body, batches, timeout).await?;
             answer.into_result(&rpc).map_err(network_error)
         };

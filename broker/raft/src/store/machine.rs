@@ -172,11 +172,7 @@ impl StateMachine {
             })
             .await;
         }
-        let start = Instant::now();
         self.keys.apply(&batch, is_in(&state.view));
-        if start.elapsed() > TURN_TIME_MAX {
-            tokio::task::yield_now().await;
-        }
         Ok(())
     }
 
@@ -228,6 +224,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
+        let mut turn_start = Instant::now();
         while let Some((entry, responder)) = entries.try_next().await? {
             let log_id = entry.log_id;
             let outcome = match entry.payload {
@@ -255,6 +252,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.applied = Some(log_id);
             if let Some(responder) = responder {
                 responder.send(outcome);
+            }
+            // openraft passes a backlog in one call, and its stream never waits.
+            if turn_start.elapsed() > TURN_TIME_MAX {
+                tokio::task::yield_now().await;
+                turn_start = Instant::now();
             }
         }
         Ok(())

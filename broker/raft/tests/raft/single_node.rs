@@ -19,9 +19,10 @@ use carillon_raft::{
 use carillon_system::Tasks;
 use futures_util::{StreamExt as _, future::BoxFuture};
 use openraft::{
-    RaftNetworkFactory as _,
+    RaftNetworkFactory as _, Vote,
     async_runtime::watch::WatchReceiver as _,
     network::{RPCOption, RaftNetworkV2 as _},
+    raft::AppendEntriesRequest,
 };
 use prost::Message as _;
 use tokio::sync::oneshot;
@@ -31,8 +32,8 @@ const TIME_MAX: Duration = Duration::from_secs(10);
 struct NoPeers;
 
 impl Peers for NoPeers {
-    fn call(&self, node: u64, _: RaftRequest, _: Duration) -> BoxFuture<'_, Result<Bytes, Unanswered>> {
-        Box::pin(async move { Err(Unanswered { node, reason: "there is none".to_owned() }) })
+    fn call(&self, node: u64, _: RaftRequest, timeout: Duration) -> BoxFuture<'_, Result<Bytes, Unanswered>> {
+        Box::pin(async move { Err(Unanswered { node, reason: format!("no answer within {timeout:?}") }) })
     }
 
     fn is_reachable(&self, _: u64) -> bool {
@@ -172,4 +173,16 @@ async fn a_stream_may_end_before_its_first_request() {
     let requests = futures_util::stream::unfold((), |()| async { None }).boxed();
     let answers = client.stream_append(requests, RPCOption::new(TIME_MAX)).await;
     assert_eq!(answers.expect("nothing was sent").count().await, 0);
+}
+
+/// The next heartbeat waits for it. With the timeout of entries, the follower would start an election meanwhile.
+#[tokio::test]
+async fn an_unanswered_heartbeat_ends_after_its_interval() {
+    let mut client = Network::new(Arc::new(NoPeers)).new_heartbeat_client(2, &RaftMember::default()).await;
+    let vote = Vote::new_committed(1, 1);
+    let heartbeat =
+        AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let answer = client.append_entries(heartbeat, RPCOption::new(Duration::from_millis(240))).await;
+    let error = answer.expect_err("there is no peer").to_string();
+    assert!(error.contains("within 240ms"), "{error}");
 }
