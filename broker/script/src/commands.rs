@@ -71,9 +71,7 @@ pub(crate) fn prepare(
         |spec: &&CommandSpec| spec.id == CommandId::Select || !(spec.is_about_keys() || script.uses_keys());
     let Some(spec) = named.or_else(|| allowed(name).filter(is_free)) else {
         let name = name[..name.len().min(SHOWN_NAME_BYTES)].escape_ascii();
-        return Err(format!(
-            "'{name}' is not supported in this script, whose text must name each command"
-        ));
+        return Err(format!("'{name}' is not supported in this script, whose text must name each command"));
     };
     if !spec.accepts(args.len()) {
         return Err("Wrong number of args calling Redis command from script".into());

@@ -111,8 +111,9 @@ impl<'a> Compiler<'a> {
     }
 
     fn unsupported(&self, name: &str) -> CompileError {
-        let text =
-            format!("'{name}' is not supported: use local variables, and the functions that the manual lists");
+        let text = format!(
+            "'{name}' is not supported: use local variables, and the functions that the manual lists"
+        );
         CompileError { line: self.line, text, command: None }
     }
 

@@ -130,11 +130,12 @@ mod tests {
 
     /// The documentation of all reasons, in Markdown.
     fn reference() -> String {
-        let mut page = "| at a node | meaning |\n|---|---|\n".to_owned();
+        let mut page = "| at a node | meaning | settings |\n|---|---|---|\n".to_owned();
         for reason in CloseReason::ALL {
-            let settings: Vec<_> = reason.settings().iter().map(|name| format!(" `--{name}`")).collect();
+            let settings: Vec<_> = reason.settings().iter().map(|name| format!("`--{name}`")).collect();
             // Writing to a string cannot fail.
-            let _ = writeln!(page, "| `{}` | {}{} |", reason.label(), reason.meaning(), settings.join(","));
+            let _ =
+                writeln!(page, "| `{}` | {} | {} |", reason.label(), reason.meaning(), settings.join(", "));
         }
         page
     }

@@ -104,7 +104,7 @@ export interface BrokerSettings {
   clusterSecretFile?: string | Uint8Array;
   /** File with a second valid cluster secret, for the time of a change of the secret. The file may be missing or empty. */
   previousClusterSecretFile?: string | Uint8Array;
-  /** Reject nodes of older versions. As long as a node accepts them, its certificate allows fast guesses of a weak cluster secret. Enable it when all nodes are upgraded; the next version always rejects them. Default: `false`. */
+  /** Reject nodes from before version 0.1.0. As long as a node accepts them, its certificate allows fast guesses of a weak cluster secret. Enable it when all nodes are upgraded. Default: `false`. */
   refuseOldPeers?: boolean;
   /** PEM file with the authorities that sign the certificates of the nodes, instead of a cluster secret. */
   peerCaFile?: string | Uint8Array;
@@ -114,9 +114,9 @@ export interface BrokerSettings {
   peerKeyFile?: string | Uint8Array;
   /** DNS name in the certificates of all nodes. Default: `carillon`. */
   peerCertName?: string;
-  /** Milliseconds for which a node serves without contact to the majority. Must be more than six times `election-ms`. Default: `2500`. */
+  /** Milliseconds for which a node serves without contact to the majority. Default: `2500`. */
   leaseMs?: number;
-  /** Milliseconds of silence after which the leader removes a node from the view. Must be below 5000, and exceed `lease-ms` by 10 % or by 200, whichever is more. Default: `3500`. */
+  /** Milliseconds of silence after which the leader removes a node from the view. Default: `3500`. */
   evictionMs?: number;
   /** Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer one, which tolerates disk syncs of up to 200 ms. Default: `150`. */
   electionMs?: number;

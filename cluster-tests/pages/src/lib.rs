@@ -70,9 +70,9 @@ fn check(path: &str, updated: impl FnOnce(&str) -> String) {
 
 /// A table of the metrics with this prefix in an `OpenMetrics` text. A metric without a sample shows no labels.
 pub fn metrics_table(scraped: &str, prefix: &str) -> String {
-    let mut table = format!("| `{prefix}…` | meaning |\n|---|---|\n");
-    for (name, help) in scraped.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' ')) {
-        let Some(short) = name.strip_prefix(prefix) else { continue };
+    let mut table = "| metric | meaning |\n|---|---|\n".to_owned();
+    let metrics = scraped.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
+    for (name, help) in metrics.filter(|(name, _)| name.starts_with(prefix)) {
         let after = |start: String| scraped.lines().find_map(|line| line.strip_prefix(&start));
         let suffix = match after(format!("# TYPE {name} ")) {
             Some("counter") => "_total",
@@ -84,7 +84,7 @@ pub fn metrics_table(scraped: &str, prefix: &str) -> String {
             format!("{{{}}}", names.join(","))
         });
         // Writing to a string cannot fail.
-        let _ = writeln!(table, "| `{short}{suffix}{labels}` | {} |", help.trim_end_matches('.'));
+        let _ = writeln!(table, "| `{name}{suffix}{labels}` | {} |", help.trim_end_matches('.'));
     }
     table
 }
