@@ -15,7 +15,8 @@ printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/layers"\nrunroot = "%s/run"\n
 add_chat chat "$repository/deploy/examples/socketio-chat"
 # A second application shares the image, because each copy of Node.js takes seconds to build and import.
 cp "$repository/cluster-tests/tests/kube/unchanged.mjs" chat/app
-cp -R "$repository/cluster-tests/compat/node_modules/redis6" chat/app/node_modules/redis
+node_redis=$(jq --raw-output .version "$repository/cluster-tests/compat/node_modules/redis6/package.json")
+(cd chat/app && npm install --no-save --omit dev --no-audit --no-fund "redis@$node_redis" > /dev/null)
 build_chat_image chat carillon-chat
 add_program pause sleep
 printf 'USER 65535\nENTRYPOINT ["sleep", "infinity"]\n' | build_image pause pause
