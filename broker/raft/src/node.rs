@@ -274,9 +274,20 @@ impl RaftNode {
         })
     }
 
-    /// Transfers leadership to another voter.
+    /// Transfers leadership to another voter. Returns when another election has begun, or this node may begin one.
+    ///
+    /// If the transfer fails, openraft campaigns after one timeout, and often wins with its longer log. But this node is stopping or
+    /// unfit, so it lets the others try first.
     pub fn transfer_leadership(&self, to: NodeId) -> BoxFuture<'_, Result<(), WriteError>> {
-        Box::pin(async move { self.raft.trigger().transfer_leader(to).await.map_err(failed) })
+        Box::pin(async move {
+            self.raft.runtime_config().elect(false);
+            let result = self.raft.trigger().transfer_leader(to).await.map_err(failed);
+            let wait = self.raft.wait(Some(self.times.two_elections()));
+            // After a timeout, only this node may be able to win.
+            let _ = wait.metrics(|metrics| metrics.state != ServerState::Leader, "transfer").await;
+            self.raft.runtime_config().elect(true);
+            result
+        })
     }
 
     /// The current role of this node.

@@ -90,6 +90,11 @@ impl RaftTimes {
         }
     }
 
+    /// The time in which followers without a leader become candidates, and do so again after a failed election.
+    pub fn two_elections(&self) -> Duration {
+        Duration::from_millis(3 * self.election_max_ms)
+    }
+
     /// Whether the answer to a heartbeat may come too late. A leader with such links to a majority can write nothing.
     pub fn is_too_far(&self, round_trip: Duration) -> bool {
         round_trip >= Duration::from_millis(self.heartbeat_ms) * 3 / 4

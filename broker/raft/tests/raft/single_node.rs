@@ -186,3 +186,22 @@ async fn an_unanswered_heartbeat_ends_after_its_interval() {
     let error = answer.expect_err("there is no peer").to_string();
     assert!(error.contains("within 240ms"), "{error}");
 }
+
+/// A stopping leader took its leadership back after one timeout, before another node was elected.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_failed_transfer_the_leader_campaigns_last() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (node, _keys) = start(folder.path(), 10).await;
+    let (term, mut role) = (node.role().term, node.watch_role());
+    let start = std::time::Instant::now();
+    let elected = async {
+        role.wait_for(|role| role.is_leader && role.term > term).await.expect("it runs");
+        start.elapsed()
+    };
+    let (transfer, elected) =
+        tokio::join!(node.transfer_leadership(2), tokio::time::timeout(TIME_MAX, elected));
+    transfer.expect("it leads");
+    let waited = elected.expect("it leads again, because no other node can");
+    assert!(waited >= node.times().two_elections(), "it campaigned after {waited:?}");
+    node.stop().await;
+}
