@@ -41,7 +41,8 @@ def test_npx_compiles_the_broker_once(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 def test_a_program_gets_the_tested_openraft(program: Path) -> None:
-    assert len(set(re.findall(r"openraft\S* v(\S+)", run("cargo", "tree", cwd=program)))) == 1
+    tested, resolved = (run("cargo", "tree", "--invert=openraft", "--depth=0", cwd=folder) for folder in [ROOT, program])
+    assert resolved == tested
 
 
 def test_a_program_contains_broker_and_client(program: Path) -> None:
