@@ -35,8 +35,9 @@ fi
 # Two runs must not install into the same folder at the same time.
 exec 9<"$PWD"
 flock 9
-[[ -d node_modules/playwright-core ]] || npm ci --no-audit --no-fund
-[[ -d $demo/node_modules/socket.io ]] || npm ci --no-audit --no-fund --prefix "$demo"
+for folder in . "$demo"; do
+  npm ls --prefix "$folder" > /dev/null 2>&1 || npm ci --no-audit --no-fund --prefix "$folder"
+done
 flock -u 9
 
 # One file after the other: each starts a broker, instances and a browser, which is enough for two cores.
