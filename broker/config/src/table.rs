@@ -339,7 +339,7 @@ settings! {
         group: Group::Cluster,
         kind: Kind::List(PEERS),
     }
-    /// Number of nodes that form a new cluster. The default is the number of entries in `--peers`, plus this node. It
+    /// Number of nodes that form a new cluster. The default is the number of other entries in `--peers`, plus this node. It
     /// requires that all entries are IP addresses, or that the list contains this node's `--advertise-addr`.
     expect: Option<u32> = None, {
         group: Group::Cluster,

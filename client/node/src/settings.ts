@@ -96,7 +96,7 @@ export interface BrokerSettings {
   advertiseAddr?: string;
   /** Addresses of the other nodes: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name can stand for several nodes. */
   peers?: string | readonly string[];
-  /** Number of nodes that form a new cluster. The default is the number of entries in `peers`, plus this node. It requires that all entries are IP addresses, or that the list contains this node's `advertiseAddr`. */
+  /** Number of nodes that form a new cluster. The default is the number of other entries in `peers`, plus this node. It requires that all entries are IP addresses, or that the list contains this node's `advertiseAddr`. */
   expect?: number;
   /** Name of the host that this node runs on. If voters share a host whose loss would leave no majority, `carillon status` and the metric `carillon_critical_host` report it. */
   machine?: string;
