@@ -42,9 +42,25 @@ fn is_single_node(status: &Value) -> bool {
     status["role"].is_null() && status["in_view"] == true
 }
 
-/// Prints the nodes of a cluster.
+/// Prints the nodes of a cluster. Warnings go to standard error, because scripts read the table.
 pub fn nodes(settings: &AdminSettings) -> ExitCode {
-    show(settings, "/nodes", nodes_table)
+    show(settings, "/nodes", |status| {
+        for warning in warnings(status) {
+            eprintln!("carillon: {warning}");
+        }
+        nodes_table(status)
+    })
+}
+
+/// What the table hides: a dead node stays in the view for some seconds, and without a majority the view cannot change.
+fn warnings(status: &Value) -> Vec<String> {
+    let members = status["members"].as_array().into_iter().flatten();
+    let silent = members.filter(|member| member["in_view"] == true && member["status"].is_null());
+    let own = status["reason"].as_str().map(|why| {
+        let (name, why) = (text(&status["name"]), line::printable(why));
+        format!("{name} does not serve, so its table can be outdated: {why}")
+    });
+    own.into_iter().chain(silent.map(|member| format!("{} does not answer", text(&member["name"])))).collect()
 }
 
 /// Drains a node.
@@ -269,6 +285,18 @@ mod tests {
         let body = escape_json(&status.to_string());
         assert!(!body.contains(char::is_control), "{body:?}");
         assert_eq!(serde_json::from_str::<Value>(&body).expect("JSON as before"), status);
+    }
+
+    #[test]
+    fn dead_nodes_and_a_lost_majority_do_not_look_healthy() {
+        let mut status = json!({"name": "a", "reason": null, "members": [
+            {"name": "a", "in_view": true, "status": {}},
+            {"name": "b", "in_view": true, "status": null},
+            {"name": "c", "in_view": false, "status": null},
+        ]});
+        assert_eq!(warnings(&status), ["b does not answer"]);
+        status["reason"] = json!("no lease");
+        assert_eq!(warnings(&status)[0], "a does not serve, so its table can be outdated: no lease");
     }
 
     #[test]
