@@ -118,7 +118,8 @@ fn clients_max(settings: &Settings) -> usize {
             clients_max,
             wanted,
             open_files,
-            "the limit on open files (ulimit -n) is too low for --clients-max"
+            "this sidecar accepts only {clients_max} clients, because each needs {each} open files; \
+             for more, raise the limit on open files (ulimit -n)"
         );
     }
     clients_max as usize
