@@ -14,6 +14,8 @@ pub(super) type TopicId = usize;
 #[derive(Debug)]
 struct Topic {
     name: Box<[u8]>,
+    /// Of the name, so that the removal need not compute it again. It takes the place of padding.
+    hash: u32,
     seats: IdSet,
     /// Messages since the last query. Stored next to data that a publish reads anyway.
     messages: Cell<u32>,
@@ -70,6 +72,7 @@ impl Topics {
         }
         let id = self.topics.insert(Topic {
             name: name.into(),
+            hash,
             seats: IdSet::default(),
             messages: Cell::default(),
         });
@@ -113,7 +116,7 @@ impl Topics {
         let topic = &mut self.topics[id];
         topic.seats.remove(seat);
         if topic.seats.is_empty() {
-            let hash = self.hash(&self.topics[id].name);
+            let hash = topic.hash;
             if let Ok(entry) = self.by_name.find_entry(Entry::spread(hash), |other| other.id as usize == id) {
                 entry.remove();
             }
