@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use carillon_mesh::quic::PeerError;
-use hickory_resolver::{TokioResolver, proto::rr::RData};
+
+use crate::name_servers::NameServers;
 
 /// The resolved addresses, and the names without one.
 #[derive(Debug, Default)]
@@ -21,8 +22,8 @@ pub(super) async fn resolve(names: &[String]) -> Found {
     let mut found = Found::default();
     for name in names {
         let hosts = if is_service(name) {
-            match system_resolver() {
-                Ok(resolver) => services(&resolver, name).await,
+            match NameServers::of_system() {
+                Ok(servers) => servers.services(name).await,
                 Err(error) => Err(error),
             }
         } else {
@@ -51,33 +52,6 @@ async fn resolve_hosts(hosts: Vec<String>, found: &mut Found) {
     }
 }
 
-/// A resolver with the system's current settings.
-fn system_resolver() -> Result<TokioResolver, String> {
-    TokioResolver::builder_tokio()
-        .and_then(|mut builder| {
-            // Cached records may already be outdated.
-            builder.options_mut().cache_size = 0;
-            builder.build()
-        })
-        .map_err(|error| error.to_string())
-}
-
-/// The targets of a service, as `host:port`.
-async fn services(resolver: &TokioResolver, name: &str) -> Result<Vec<String>, String> {
-    let answer = resolver.srv_lookup(name).await.map_err(|error| error.to_string())?;
-    let targets: Vec<String> = answer
-        .answers()
-        .iter()
-        .filter_map(|record| match &record.data {
-            RData::SRV(service) => {
-                Some(format!("{}:{}", service.target.to_utf8().trim_end_matches('.'), service.port))
-            }
-            _ => None,
-        })
-        .collect();
-    if targets.is_empty() { Err("it has no SRV record".to_owned()) } else { Ok(targets) }
-}
-
 /// Resolves one name to one address.
 pub(super) async fn resolve_one(name: &str) -> Result<SocketAddr, PeerError> {
     let mut found = resolve(&[name.to_owned()]).await;
@@ -89,59 +63,7 @@ pub(super) async fn resolve_one(name: &str) -> Result<SocketAddr, PeerError> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::UdpSocket;
-
-    use hickory_resolver::{
-        config::{ConnectionConfig, NameServerConfig, ResolverConfig},
-        net::runtime::TokioRuntimeProvider,
-    };
-
     use super::*;
-
-    /// A minimal DNS server that answers every query with these services (RFC 1035, RFC 2782).
-    fn name_server(services: Vec<(u16, &'static str)>) -> SocketAddr {
-        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let addr = socket.local_addr().unwrap();
-        std::thread::spawn(move || {
-            let mut buffer = [0; 512];
-            while let Ok((len, client)) = socket.recv_from(&mut buffer) {
-                let end = 12 + buffer[12..len].iter().position(|byte| *byte == 0).unwrap() + 5;
-                let mut answer = buffer[..2].to_vec();
-                answer.extend([0x81, 0x80, 0, 1, 0, services.len() as u8, 0, 0, 0, 0]);
-                answer.extend(&buffer[12..end]);
-                for (port, host) in &services {
-                    let mut data = vec![0, 0, 0, 0];
-                    data.extend(port.to_be_bytes());
-                    for label in host.split('.') {
-                        data.push(label.len() as u8);
-                        data.extend(label.bytes());
-                    }
-                    data.push(0);
-                    answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 5, 0, data.len() as u8]);
-                    answer.extend(data);
-                }
-                socket.send_to(&answer, client).unwrap();
-            }
-        });
-        addr
-    }
-
-    #[tokio::test]
-    async fn a_service_name_resolves_to_targets_and_ports() {
-        let addr = name_server(vec![(7379, "n1.peers.example"), (7380, "n2.peers.example")]);
-        let mut connection = ConnectionConfig::udp();
-        connection.port = addr.port();
-        let config = ResolverConfig::from_parts(
-            None,
-            Vec::new(),
-            vec![NameServerConfig::new(addr.ip(), true, vec![connection])],
-        );
-        let resolver =
-            TokioResolver::builder_with_config(config, TokioRuntimeProvider::default()).build().unwrap();
-        let mut targets = services(&resolver, "_peer._udp.peers.example.").await.unwrap();
-        targets.sort_unstable();
-        assert_eq!(targets, ["n1.peers.example:7379", "n2.peers.example:7380"]);
-    }
 
     #[tokio::test]
     async fn a_failed_lookup_names_the_host() {

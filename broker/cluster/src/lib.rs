@@ -5,6 +5,7 @@
 mod core;
 mod discovery;
 mod identity;
+mod name_servers;
 mod own_addr;
 mod shell;
 mod status;
