@@ -31,7 +31,7 @@ pub fn run(
     fs::create_dir_all(&settings.data_dir)?;
     let secret = secret_file(&settings.data_dir.join("secret"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(async {
+    carillon_system::block_on(&runtime, async {
         let stop = stop_signal()?;
         let (mut nodes, mut ends) = (Vec::new(), JoinSet::new());
         for index in 0..settings.nodes {

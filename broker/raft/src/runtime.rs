@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use carillon_system::Tasks;
+use futures_util::FutureExt as _;
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 
 tokio::task_local! {
@@ -40,7 +41,7 @@ impl AsyncRuntime for WatchedRuntime {
         T::Output: OptionalSend + 'static,
     {
         let tasks = TASKS.try_with(Tasks::clone).unwrap_or_default();
-        tasks.spawn("Raft", with_tasks(tasks.clone(), Box::pin(future)))
+        tasks.spawn("Raft", with_tasks(tasks.clone(), future.boxed()))
     }
 
     fn sleep(time: Duration) -> Self::Sleep {

@@ -33,7 +33,9 @@ impl ClusterThread {
         let run = move || {
             chores::start();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let running = AssertUnwindSafe(|| runtime.block_on(run(&member, &settings, disk, aborted)));
+            let running = AssertUnwindSafe(|| {
+                carillon_system::block_on(&runtime, run(&member, &settings, disk, aborted))
+            });
             let result = catch_unwind(running).unwrap_or_else(|_| {
                 member.node.fence();
                 member.forget_cluster();

@@ -1,6 +1,7 @@
 //! What the layers of the broker need from the operating system.
 
 pub mod bind;
+mod block_on;
 pub mod chores;
 pub mod clock;
 mod contents;
@@ -10,5 +11,6 @@ pub mod open_files;
 pub mod os;
 mod tasks;
 
+pub use block_on::block_on;
 pub use contents::Contents;
 pub use tasks::Tasks;

@@ -3,6 +3,8 @@
 //! The runtime catches the panic of a task, and the others continue. Without this, a node that has lost its Raft or the task that writes to
 //! its clients would still report that it is ready.
 
+use std::pin::Pin;
+
 use tokio::{sync::watch, task::JoinHandle};
 
 /// Watches the tasks of a node. If one fails, the node has to end.
@@ -16,6 +18,7 @@ struct Guard {
     has_ended: bool,
 }
 
+// Each task is boxed: otherwise the compiler would repeat tokio's code around it for each type of future.
 #[expect(clippy::disallowed_methods, reason = "the only place that may start tasks")]
 impl Tasks {
     /// Starts a task that ends at some time. Only its panic is a failure.
@@ -23,7 +26,7 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        tokio::spawn(self.watch(name, task))
+        tokio::spawn(self.watch::<dyn Future<Output = _> + Send>(name, Box::pin(task), true))
     }
 
     /// Starts a task that must run until it is aborted.
@@ -31,7 +34,8 @@ impl Tasks {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        tokio::spawn(self.watch_endless(name, task))
+        let task = Box::pin(async { drop(task.await) });
+        tokio::spawn(self.watch::<dyn Future<Output = ()> + Send>(name, task, false))
     }
 
     /// Like [`spawn`](Self::spawn), on this thread.
@@ -39,7 +43,7 @@ impl Tasks {
     where
         F: Future<Output: 'static> + 'static,
     {
-        tokio::task::spawn_local(self.watch(name, task))
+        tokio::task::spawn_local(self.watch::<dyn Future<Output = _>>(name, Box::pin(task), true))
     }
 
     /// Like [`spawn_endless`](Self::spawn_endless), on this thread.
@@ -47,23 +51,22 @@ impl Tasks {
     where
         F: Future + 'static,
     {
-        tokio::task::spawn_local(self.watch_endless(name, task))
+        let task = Box::pin(async { drop(task.await) });
+        tokio::task::spawn_local(self.watch::<dyn Future<Output = ()>>(name, task, false))
     }
 
-    fn watch<F: Future>(&self, name: &'static str, task: F) -> impl Future<Output = F::Output> + use<F> {
-        let guard = Guard { tasks: self.clone(), name, has_ended: false };
-        async move {
-            let _guard = guard;
-            task.await
-        }
-    }
-
-    fn watch_endless<F: Future>(&self, name: &'static str, task: F) -> impl Future<Output = ()> + use<F> {
+    fn watch<F: Future + ?Sized>(
+        &self,
+        name: &'static str,
+        task: Pin<Box<F>>,
+        may_end: bool,
+    ) -> impl Future<Output = F::Output> + use<F> {
         let guard = Guard { tasks: self.clone(), name, has_ended: false };
         async move {
             let mut guard = guard;
-            task.await;
-            guard.has_ended = true;
+            let output = task.await;
+            guard.has_ended = !may_end;
+            output
         }
     }
 

@@ -160,7 +160,7 @@ pub fn run<E: Into<CliError>>(name: &str, command: impl Future<Output = Result<(
     std::thread::spawn(move || end_on_signal(watching));
     // The other end of the channel is dropped when the thread is ready or has failed.
     let _ = watched.recv();
-    let result = runtime.block_on(command);
+    let result = carillon_system::block_on(&runtime, command);
     // A DNS lookup in progress must not delay the end.
     runtime.shutdown_background();
     match result.map_err(Into::into) {
@@ -184,7 +184,7 @@ pub fn run<E: Into<CliError>>(name: &str, command: impl Future<Output = Result<(
 fn end_on_signal(watching: std::sync::mpsc::Sender<()>) {
     use tokio::signal::unix::{SignalKind, signal};
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
-    runtime.block_on(async {
+    carillon_system::block_on(&runtime, async {
         let signals = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
         // Without handlers, the kernel's default action applies.
         let (Ok(mut interrupt), Ok(mut terminate)) = signals else { return };

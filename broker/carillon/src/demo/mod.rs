@@ -69,7 +69,8 @@ pub enum DemoError {
 
 /// Runs the demo until SIGINT or SIGTERM. Leaves no process and no file.
 pub fn run(settings: DemoSettings) -> Result<(), DemoError> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    carillon_system::block_on(&runtime, async {
         let stop = stop_signal()?;
         tokio::select! {
             () = stop => Ok(()),

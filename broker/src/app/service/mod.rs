@@ -36,7 +36,7 @@ pub fn serve_here_with(
     started: impl FnOnce(Option<SocketAddr>, SocketAddr),
 ) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(serve(settings, sources, log, started));
+    let ended = carillon_system::block_on(&runtime, serve(settings, sources, log, started));
     runtime.shutdown_timeout(super::cluster_thread::LAST_LOOKUPS_TIME_MAX);
     ended
 }

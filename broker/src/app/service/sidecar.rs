@@ -22,7 +22,7 @@ const OWN_FILES: u64 = 256;
 /// optional.
 pub fn sidecar_here(settings: &Settings, has_admin_port: bool) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(serve(settings, has_admin_port));
+    let ended = carillon_system::block_on(&runtime, serve(settings, has_admin_port));
     // A DNS lookup in progress must not delay the end.
     runtime.shutdown_background();
     ended
