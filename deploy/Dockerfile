@@ -9,8 +9,8 @@
 FROM docker.io/library/rust:1.90-bookworm AS build
 WORKDIR /build
 COPY . .
-RUN cargo build --release --locked --package carillon --bin carillon \
-    && deploy/image/rootfs.sh target/release/carillon /image
+RUN cargo build --profile dist --locked --package carillon --bin carillon \
+    && deploy/image/rootfs.sh target/dist/carillon /image
 
 FROM scratch
 COPY --from=build /image/ /

@@ -25,7 +25,8 @@ def program(tmp_path: Path) -> Path:
 
 
 def test_cargo_installs_the_broker(tmp_path: Path) -> None:
-    run("cargo", "install", "--locked", "--git", REPOSITORY, "--root=.", "carillon", cwd=tmp_path, seconds=COMPILER_SECONDS_MAX)
+    install = ["cargo", "install", "--locked", "--profile=dist", "--git", REPOSITORY]
+    run(*install, "--root=.", "carillon", cwd=tmp_path, seconds=COMPILER_SECONDS_MAX)
     assert_serves(tmp_path / "bin/carillon", tmp_path)
 
 

@@ -27,9 +27,9 @@ esac
 
 # A shared library needs the system's C library, also with musl.
 [[ $target != *-musl ]] || export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=-crt-static"
-cargo build --release --locked --package carillon-node --target "$target"
+cargo build --profile dist --locked --package carillon-node --target "$target"
 folder=$(cargo metadata --format-version 1 --no-deps | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
 mkdir -p ../prebuilt
-cp "$folder/$target/release/$library" "../prebuilt/carillon-$platform.node"
+cp "$folder/$target/dist/$library" "../prebuilt/carillon-$platform.node"
 [[ $target == *-apple-darwin ]] || strip "../prebuilt/carillon-$platform.node" 2> /dev/null || true
 echo "$(cd ../prebuilt && pwd)/carillon-$platform.node"

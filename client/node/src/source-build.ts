@@ -62,10 +62,10 @@ async function runCargo(folder: string, isDone: () => boolean): Promise<number> 
   }
   console.error(`carillon: compiling the broker once, into ${folder}. This takes several minutes.`);
   const folders = ['--path', 'broker/carillon', '--root', folder, '--target-dir', path.join(folder, 'target')];
-  const cargo = spawn('cargo', ['install', '--locked', '--force', ...folders], {
+  const cargo = spawn('cargo', ['install', '--locked', '--profile=dist', '--force', ...folders], {
     cwd: PACKAGE,
     // Without this PATH, cargo advises the user to extend it.
-    env: { CARGO_PROFILE_RELEASE_DEBUG: 'false', ...process.env, PATH: `${process.env.PATH}:${path.join(folder, 'bin')}` },
+    env: { CARGO_PROFILE_DIST_DEBUG: 'false', ...process.env, PATH: `${process.env.PATH}:${path.join(folder, 'bin')}` },
     // Standard input and output belong to the broker.
     stdio: ['ignore', process.stderr, process.stderr],
     // A process group: cargo does not pass signals to its compilers.

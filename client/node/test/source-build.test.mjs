@@ -13,7 +13,7 @@ const MAIN = 'broker/carillon/src/main.rs';
 const printing = (text) => `fn main() { print!("${text} {}", std::env::args().nth(1).unwrap()); }`;
 
 const FILES = {
-  'Cargo.toml': '[workspace]\nmembers = ["broker/carillon"]',
+  'Cargo.toml': '[workspace]\nmembers = ["broker/carillon"]\n[profile.dist]\ninherits = "dev"',
   'Cargo.lock': 'version = 4\n\n[[package]]\nname = "carillon"\nversion = "0.0.0"\n',
   '.cargo/config.toml': '',
   'client/lib.rs': '',
