@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { within } from '../../../../cluster-tests/compat/lib/wait.mjs';
 import { LocalServer } from './local-server.mjs';
+import { roleIn } from './role.mjs';
 import { WAIT_MS_MAX, until } from './until.mjs';
 
 export class Application {
@@ -32,9 +33,9 @@ export class Application {
     const server = await LocalServer.start(address, { prefix: this.prefix, subscriptionMode, ...adapter }, this.#recovery, more);
     server.channels = [];
     server.carillon.sub.on('message', (channel, text) => {
-      const { uid, data } = text.startsWith('{') ? JSON.parse(text) : {};
+      const { data } = text.startsWith('{') ? JSON.parse(text) : {};
       if (data?.packet) server.channels.push(channel.split('#/#')[1]);
-      if ((data?.keeper ?? data?.role) && uid === server.io.sockets.adapter.uid) server.role = data.keeper ?? data.role;
+      server.role = roleIn(text, server.io) ?? server.role;
     });
     this.#started.push(server);
     this.servers.push(server);

@@ -15,7 +15,7 @@ const USERS_TOGETHER = 100;
 export async function rollingUpdate({ before, after = before, userCount, rate, client, signal = 'SIGTERM', patienceMs = 30_000 }) {
   const [started, serving, users] = [[], [], []];
   const start = async (settings) => {
-    const pod = await Pod.start(settings);
+    const pod = await Pod.start({ ...settings, notesRole: signal === 'SIGKILL' });
     started.push(pod);
     return pod;
   };
@@ -39,6 +39,9 @@ export async function rollingUpdate({ before, after = before, userCount, rate, c
       await until('the new server is ready', async () => (await next.ask('serverCount')) >= SERVERS + 2);
       serving.push(next);
       const old = serving.shift();
+      // Sessions survive a kill only at another keeper. Servers of version 0.1.0 know only their own.
+      const heirs = index < SERVERS - 1 && before.dist !== after.dist ? serving.slice(0, SERVERS - 1 - index) : [...serving, emitter];
+      if (await old.ask('isKeeper')) await until('another server is a keeper', async () => (await Promise.all(heirs.map((pod) => pod.ask('isKeeper')))).includes(true));
       await old.stop(signal);
       await awaitAll(({ socket }) => socket.connected && socket.io.uri !== old.url);
     }

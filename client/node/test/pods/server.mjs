@@ -5,10 +5,12 @@ import { createServer } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Server } from 'socket.io';
 import { load } from './builds.mjs';
+import { roleIn } from './role.mjs';
 
-const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining, dist } = JSON.parse(process.argv[2]);
+const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining, dist, notesRole } = JSON.parse(process.argv[2]);
 const own = await load(dist);
 let messages = 0;
+let role;
 
 async function openAdapter() {
   if (adapter === 'carillon') {
@@ -30,6 +32,7 @@ async function start() {
   for (const event of ['messageBuffer', 'pmessageBuffer', 'smessageBuffer']) sub?.on(event, () => (messages += 1));
   const http = createServer();
   const io = new Server(http, { adapter, serveClient: false, connectionStateRecovery: recovery ? {} : undefined });
+  if (notesRole) sub?.on('message', (_, text) => (role = roleIn(text, io) ?? role));
   io.on('connection', async (socket) => {
     socket.on('state', (answer) => answer({ data: socket.data, rooms: [...socket.rooms].filter((room) => room !== socket.id) }));
     if (socket.recovered) return;
@@ -60,6 +63,7 @@ const operations = {
     return emitted;
   },
   stopTicking: () => (isTicking = false),
+  isKeeper: () => role?.isReady === true,
   serverCount: () => all[0].io.sockets.adapter.serverCount(),
   usage: () => ({ messages, us: process.cpuUsage().user + process.cpuUsage().system }),
 };
