@@ -8,8 +8,8 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import Redlock from 'redlock';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { LoneRedis } from '../../../cluster-tests/compat/lib/node.mjs';
 import { connect } from '../dist/index.js';
-import { LoneRedis } from './judge/lone-redis.mjs';
 
 let broker, redis;
 before(async () => ([broker, redis] = await Promise.all([Broker.start(), LoneRedis.start()])));

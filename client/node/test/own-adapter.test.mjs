@@ -5,10 +5,10 @@ import { once } from 'node:events';
 import { after, before, test } from 'node:test';
 import { Emitter } from '@socket.io/redis-emitter';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { countUsers, createAdapter, synchronize } from '../dist/adapter.js';
 import { createEmitter } from '../dist/emitter.js';
 import { connect } from '../dist/index.js';
-import { Proxy } from './lib/proxy.mjs';
 import { Application, leave, returnTo, tell } from './pods/application.mjs';
 import { until } from './pods/until.mjs';
 

@@ -7,9 +7,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { Emitter } from '@socket.io/redis-emitter';
 import { io as connectUser } from 'socket.io-client';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { synchronize } from '../dist/adapter.js';
 import { connect, drain } from '../dist/index.js';
-import { Proxy } from './lib/proxy.mjs';
 import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
 import { until } from './pods/until.mjs';
 

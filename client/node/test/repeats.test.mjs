@@ -8,11 +8,11 @@ import { Redis as Redis6 } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import { Server } from 'socket.io';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { eventually, within } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { connectorTo } from '../dist/connector.js';
 import { connect } from '../dist/index.js';
 import { effectOf } from '../dist/repeats.js';
-import { Proxy } from './lib/proxy.mjs';
 
 test('only commands with the same effect and reply are repeatable', () => {
   const examples = {

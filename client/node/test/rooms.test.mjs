@@ -6,14 +6,14 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { Server } from 'socket.io';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { LoneRedis } from '../../../cluster-tests/compat/lib/node.mjs';
+import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { RespConnection } from '../../../cluster-tests/compat/lib/resp.mjs';
 import { eventually, within } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { createAdapter } from '../dist/adapter.js';
 import { connectorTo } from '../dist/connector.js';
 import { connect } from '../dist/index.js';
-import { LoneRedis } from './judge/lone-redis.mjs';
 import { FakeServer } from './lib/fake-server.mjs';
-import { Proxy } from './lib/proxy.mjs';
 import { SEED, randomFrom } from './lib/random.mjs';
 
 function open(t, address) {

@@ -1,6 +1,6 @@
 // What every test needs: a broker, the demo, and a browser; stopped in reverse order, also after a failed setup.
 
-import { Broker } from './broker.mjs';
+import { Broker } from '../../compat/lib/broker.mjs';
 import { launchBrowser } from './browser.mjs';
 import { Demo } from './demo.mjs';
 

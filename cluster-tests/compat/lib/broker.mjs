@@ -6,18 +6,15 @@
 //
 // With COMPAT_SIDECAR=1, `port` and `url` are those of a sidecar in front of it, which keeps running when the broker restarts.
 
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { carillonBinary } from './binary.mjs';
+import { LoneRedis, Node } from './node.mjs';
 import { freePort } from './ports.mjs';
 import { RespConnection } from './resp.mjs';
 import { Sidecar, throughSidecar } from './sidecar.mjs';
-import { eventually } from './wait.mjs';
-
-const START_TIMEOUT_MS = 10_000;
 
 /** 'redis' or 'carillon': the broker that the results belong to. */
 export const brokerName = process.env.BROKER === 'redis' ? 'redis' : 'carillon';
@@ -29,28 +26,27 @@ export function brokerVersion() {
 }
 
 export class Broker {
-  #process;
+  #node;
   #control;
-  #ownPort;
   #sidecar;
   #folder = mkdtempSync(join(tmpdir(), 'carillon-compat-'));
-  #lastWords = '';
-
-  #flags;
 
   /** With additional flags of this broker. */
   static async start(flags = []) {
     const broker = new Broker();
-    broker.#flags = flags;
-    broker.#ownPort = await freePort();
-    await broker.#launch();
+    const [clientPort, folder] = [await freePort(), broker.#folder];
+    broker.#node =
+      brokerName === 'redis'
+        ? new LoneRedis({ name: 'redis', clientPort, args: ['--dir', folder, ...flags] })
+        : new Node({ name: 'carillon', clientPort, args: ['--data-dir', join(folder, 'data'), '--log-level', 'warn', ...flags] });
+    await broker.launch();
     if (throughSidecar) {
-      broker.#sidecar = await Sidecar.start([broker.#ownPort]).catch(async (error) => {
+      broker.#sidecar = await Sidecar.start([clientPort]).catch(async (error) => {
         await broker.stop();
         throw error;
       });
     }
-    broker.port = broker.#sidecar?.port ?? broker.#ownPort;
+    broker.port = broker.#sidecar?.port ?? clientPort;
     return broker;
   }
 
@@ -65,13 +61,13 @@ export class Broker {
 
   /** SIGKILL and a new process on the same port and folder: clients have to reconnect. */
   async restart() {
-    await this.#kill();
-    await this.#launch();
+    await this.kill();
+    await this.launch();
   }
 
   async stop() {
     try {
-      await this.#kill();
+      if (this.#control) await this.kill();
       this.#sidecar?.assertRunning();
     } finally {
       await this.#sidecar?.stop();
@@ -80,7 +76,7 @@ export class Broker {
   }
 
   get pid() {
-    return this.#process.pid;
+    return this.#node.pid;
   }
 
   /** One command over the suite's own connection, for instance `command('PUBSUB', 'NUMSUB', channel)`. */
@@ -88,60 +84,29 @@ export class Broker {
     return this.#control.command(...words);
   }
 
-  async #launch() {
-    const [binary, ...args] = commandLine(this.#ownPort, this.#folder, this.#flags);
-    const child = spawn(binary, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding('utf8').on('data', (text) => (this.#lastWords = (this.#lastWords + text).slice(-4_000)));
-    }
-    this.#process = child;
-    await eventually(`${binary} answers PING on port ${this.#ownPort}`, () => this.#answersPing(), {
-      timeoutMs: START_TIMEOUT_MS,
-      describe: () => `; it printed:\n${this.#lastWords}`,
-    }).catch((error) => {
-      child.kill('SIGKILL'); // a running child process keeps the test run from ending
-      throw error;
-    });
+  /** Starts the process, again on the same port and folder after a `kill`. */
+  async launch() {
+    this.#node.start();
+    this.#control = await this.#node.ready(() => this.#pinged());
   }
 
-  async #answersPing() {
-    if (this.#process.exitCode !== null) {
-      throw new Error(`the broker exited with code ${this.#process.exitCode}; it printed:\n${this.#lastWords}`);
-    }
+  /** SIGKILL, like a crash. */
+  kill() {
+    this.#control.close();
+    this.#control = undefined;
+    return this.#node.kill();
+  }
+
+  /** A connection that has answered PING. */
+  async #pinged() {
     let connection;
     try {
-      connection = await RespConnection.open(this.#ownPort);
+      connection = await RespConnection.open(this.#node.clientPort);
       await connection.command('PING');
-      this.#control = connection;
-      return true;
+      return connection;
     } catch {
       connection?.close();
-      return false;
+      return undefined;
     }
   }
-
-  async #kill() {
-    this.#control?.close();
-    if (this.#process.exitCode !== null || this.#process.signalCode !== null) {
-      throw new Error(`the broker died during the test; it printed:\n${this.#lastWords}`);
-    }
-    const exited = once(this.#process, 'exit');
-    this.#process.kill('SIGKILL');
-    await exited;
-  }
-}
-
-function commandLine(port, folder, flags) {
-  if (brokerName === 'redis') {
-    return ['redis-server', '--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no', '--dir', folder, ...flags];
-  }
-  return [
-    carillonBinary(),
-    'serve',
-    ...['--client-addr', `127.0.0.1:${port}`],
-    ...['--admin-addr', '127.0.0.1:0'],
-    ...['--data-dir', join(folder, 'data')],
-    ...['--log-level', 'warn'],
-    ...flags,
-  ];
 }

@@ -1,41 +1,38 @@
-// One node of a cluster under test: a separate process, killed only by its process id.
+// A server under test, which can be killed and started again: a node of Carillon, or redis-server.
 
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { carillonBinary } from './binary.mjs';
-import { eventually } from './wait.mjs';
+import { freePort } from './ports.mjs';
+import { Program } from './program.mjs';
+import { RespConnection } from './resp.mjs';
 
 /** A dead node refuses the connection immediately; a busy one may take a while. */
 const ADMIN_TIMEOUT_MS = 2_000;
-/** Two nodes that are started at the same time wait for each other's election. */
-const READY_TIMEOUT_MS = 20_000;
 const LOG_CHARS_MAX = 8_000;
 
-const running = new Set();
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
-});
-
 export class Node {
-  /** What it has printed, in all its runs. */
-  printed = '';
+  /** The program of each run. */
+  #runs = [];
   #args;
-  #process;
 
-  constructor({ name, peerPort, clientPort, adminPort, args }) {
+  constructor({ name, peerPort, clientPort, adminPort = 0, args = [] }) {
     Object.assign(this, { name, peerPort, clientPort, adminPort });
-    const own = ['--name', name, '--client-addr', `127.0.0.1:${clientPort}`, '--admin-addr', `127.0.0.1:${adminPort}`];
-    this.#args = ['serve', ...own, ...args];
+    this.#args = args;
+  }
+
+  /** The command without the additional arguments. */
+  get command() {
+    const addresses = ['--client-addr', `127.0.0.1:${this.clientPort}`, '--admin-addr', `127.0.0.1:${this.adminPort}`];
+    return [carillonBinary(), 'serve', '--name', this.name, ...addresses];
   }
 
   start() {
-    const child = spawn(carillonBinary(), this.#args, { stdio: ['ignore', 'pipe', 'pipe'] });
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.setEncoding('utf8').on('data', (text) => (this.printed += text));
-    }
-    running.add(child);
-    child.once('exit', () => running.delete(child));
-    this.#process = child;
+    const [file, ...args] = this.command;
+    this.#runs.push(new Program(file, [...args, ...this.#args]));
+  }
+
+  /** What it has printed, in all its runs. */
+  get printed() {
+    return this.#runs.map(({ printed }) => printed).join('');
   }
 
   /** What it printed last. */
@@ -44,12 +41,11 @@ export class Node {
   }
 
   get pid() {
-    return this.#process.pid;
+    return this.#program.pid;
   }
 
   get isRunning() {
-    const { exitCode, signalCode } = this.#process;
-    return exitCode === null && signalCode === null;
+    return this.#program.isRunning;
   }
 
   /** SIGKILL, like a crash. */
@@ -64,18 +60,11 @@ export class Node {
 
   /** SIGSTOP: the process is paused, and keeps its connections. */
   pause() {
-    this.#process.kill('SIGSTOP');
+    this.#program.signal('SIGSTOP');
   }
 
   resume() {
-    this.#process.kill('SIGCONT');
-  }
-
-  async #end(signal) {
-    if (!this.isRunning) throw new Error(`${this.name} died during the test; it printed:\n${this.log}`);
-    const exited = once(this.#process, 'exit');
-    this.#process.kill(signal);
-    await exited;
+    this.#program.signal('SIGCONT');
   }
 
   /** Whether it is ready, according to its readiness probe. */
@@ -83,15 +72,9 @@ export class Node {
     return (await this.#admin('readyz').catch(() => undefined))?.ok === true;
   }
 
-  async ready() {
-    await eventually(
-      `${this.name} is ready`,
-      () => {
-        if (!this.isRunning) throw new Error(`${this.name} ended while it started; it printed:\n${this.log}`);
-        return this.isReady();
-      },
-      { timeoutMs: READY_TIMEOUT_MS, describe: () => `; it printed:\n${this.log}` },
-    );
+  /** Waits until `probe` returns something, and returns that. */
+  ready(probe = () => this.isReady()) {
+    return this.#program.started(probe);
   }
 
   async status() {
@@ -104,7 +87,46 @@ export class Node {
     return Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)[1]);
   }
 
+  get #program() {
+    return this.#runs.at(-1);
+  }
+
+  async #end(signal) {
+    if (!this.isRunning) throw new Error(`${this.name} died during the test; it printed:\n${this.log}`);
+    await this.#program.stop(signal);
+  }
+
   #admin(page) {
     return fetch(`http://127.0.0.1:${this.adminPort}/${page}`, { signal: AbortSignal.timeout(ADMIN_TIMEOUT_MS) });
+  }
+}
+
+/** A single redis-server, as most applications use it. It can stand for a cluster. */
+export class LoneRedis extends Node {
+  nodes = [this];
+
+  static async start() {
+    const redis = new LoneRedis({ name: 'redis', clientPort: await freePort() });
+    redis.start();
+    await redis.complete();
+    return redis;
+  }
+
+  get command() {
+    return ['redis-server', '--port', this.clientPort, '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'];
+  }
+
+  async isReady() {
+    const connection = await RespConnection.open(this.clientPort).catch(() => undefined);
+    connection?.close();
+    return connection !== undefined;
+  }
+
+  complete() {
+    return this.ready();
+  }
+
+  stop() {
+    return this.kill();
   }
 }

@@ -58,10 +58,14 @@ export class Program {
     this.#process.stdin.write(`${line}\n`);
   }
 
-  async stop() {
+  signal(signal) {
+    this.#process.kill(signal);
+  }
+
+  async stop(signal = 'SIGKILL') {
     if (!this.isRunning) return;
     const closed = once(this.#process, 'close');
-    this.#process.kill('SIGKILL');
+    this.signal(signal);
     await closed;
   }
 }

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { unique } from './stage.mjs';
+import { Tally } from './tally.mjs';
 import { eventually } from './wait.mjs';
 
 /** A library that does not send again may lose the messages in flight when its connection breaks: consecutive ones, within this time. */
@@ -47,10 +48,8 @@ export class Traffic {
 
   /** After the end: how many broadcasts a server has sent, which of them a client misses, and how many it got more than once. */
   result(sender, listener) {
-    const numbers = listener.numbers(this.#events.get(sender));
-    const arrived = new Set(numbers);
-    const missing = this.#sent(sender).filter((number) => !arrived.has(number));
-    return { sent: this.#last.get(sender), missing, doubled: numbers.length - arrived.size };
+    const [tally, sent] = [new Tally(listener.numbers(this.#events.get(sender))), this.#last.get(sender)];
+    return { sent, missing: tally.missing(1, sent), doubled: tally.doubled.length };
   }
 
   /** Between servers that stayed connected to the broker: everything arrived once and in order. */

@@ -1,6 +1,7 @@
 // Two instances of an application that send each other numbered events, and the count of all that went wrong for them.
 
 import { readdirSync, readlinkSync } from 'node:fs';
+import { Tally } from '../lib/tally.mjs';
 import { eventually } from '../lib/wait.mjs';
 
 const START_TIMEOUT_MS = 15_000;
@@ -56,7 +57,7 @@ export class Application {
 
   /** Whether both instances have received this number or a later one. */
   hasReceived(number) {
-    return this.#inboxes.every(({ highest }) => highest >= number);
+    return this.#inboxes.every(({ highest, seen }) => seen.size > 0 && highest >= number);
   }
 
   /** The longest time between two events since the last call. */
@@ -81,9 +82,9 @@ export class Application {
     const sum = (count) => this.#inboxes.reduce((total, inbox) => total + count(inbox), 0);
     const reported = await Promise.all(this.#instances.map(async (instance) => instance.errors?.() ?? []));
     return {
-      lost: sum(({ seen }) => this.emitted - seen.size),
-      doubled: sum(({ doubled }) => doubled),
-      reordered: sum(({ reordered }) => reordered),
+      lost: sum((inbox) => inbox.missing(1, this.emitted).length),
+      doubled: sum(({ doubled }) => doubled.length),
+      reordered: sum(({ reordered }) => reordered.length),
       errors: [...this.#errors, ...reported.flat(), ...this.#printed()],
       reconnects: this.#processes.filter(({ isRunning }) => isRunning).flatMap(({ pid }) => this.#closedSockets(pid)).length,
       ended: this.#processes.filter(({ isRunning }) => !isRunning).length,
@@ -132,20 +133,14 @@ function socketsOf(pid) {
 }
 
 /** The numbers that one instance has received from the other. The number 0 is a greeting, which is repeated. */
-class Inbox {
-  seen = new Set();
-  highest = -1;
-  doubled = 0;
-  reordered = 0;
+class Inbox extends Tally {
   #lastAt;
   #pauseMs = 0;
 
   add(number) {
-    if (this.seen.has(number)) this.doubled += 1;
-    else if (number < this.highest) this.reordered += 1;
-    this.highest = Math.max(this.highest, number);
+    if (number === 0) this.seen.delete(0);
+    super.add(number);
     if (number === 0) return;
-    this.seen.add(number);
     const now = performance.now();
     this.#pauseMs = Math.max(this.#pauseMs, now - (this.#lastAt ?? now));
     this.#lastAt = now;

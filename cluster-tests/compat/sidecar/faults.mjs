@@ -48,9 +48,9 @@ export const faults = {
   'black-hole': {
     moves: true,
     async run({ route, flows }) {
-      route.cut();
+      route.stall();
       await flows();
-      route.restore();
+      route.heal();
     },
   },
   isolation: {

@@ -109,7 +109,7 @@ export class Judge {
   /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
   #victim() {
     const { cluster, routes } = this.#network;
-    const used = cluster.nodes.filter((node) => routes.get(node).isUsed);
+    const used = cluster.nodes.filter((node) => routes.get(node).targets.length > 0);
     const candidates = [used.filter((node) => !this.#emptied.has(node)), used, cluster.nodes].find((nodes) => nodes.length > 0);
     return candidates[this.#random(candidates.length)];
   }

@@ -1,8 +1,8 @@
 // A cluster of three nodes, a route to each of them, and a TCP balancer in front of the routes.
 
 import { Cluster } from '../lib/cluster.mjs';
+import { Proxy } from '../lib/proxy.mjs';
 import { Service } from '../lib/service.mjs';
-import { Route } from './route.mjs';
 
 const PROBE_INTERVAL_MS = 1_000;
 
@@ -10,7 +10,7 @@ export class Network {
   cluster;
   /** The route to each node. */
   routes = new Map();
-  /** Uses the ready nodes in turn. Like a Kubernetes Service, it notices a failed node late, and a cut route never. */
+  /** Uses the ready nodes in turn. Like a Kubernetes Service, it notices a failed node late, and a stalled route never. */
   balancer;
   #unready = new Set();
   #probing;
@@ -20,7 +20,7 @@ export class Network {
     const network = new Network();
     network.cluster = await Cluster.start({ hasLinks: true });
     const { nodes } = network.cluster;
-    for (const node of nodes) network.routes.set(node, await Route.start(node.clientPort));
+    for (const node of nodes) network.routes.set(node, await new Proxy().listen(() => node.clientPort, { allowHalfOpen: true }));
     network.balancer = await Service.start(nodes, {
       portOf: (node) => network.routes.get(node).port,
       choose: () => network.#next(),

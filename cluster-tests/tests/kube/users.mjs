@@ -8,6 +8,7 @@ import { statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
 import { setTimeout as pause } from 'node:timers/promises';
+import { Tally } from '../../compat/lib/tally.mjs';
 
 statSync('/run/carillon-kubernetes'); // Outside of the test's cluster, the addresses could lead anywhere.
 const { io } = createRequire(new URL('../../compat/', import.meta.url))('socket.io-client');
@@ -28,10 +29,8 @@ async function converse([name, addresses], index) {
   const room = `room-${index}`;
   const [speaker, listener] = await Promise.all(addresses.map((address) => enter(name, address, room)));
   const refused = new Set();
-  const heard = new Set();
-  const count = { sent: 0, twice: 0, reordered: 0, pauseMs: 0 };
-  let lowest = Infinity;
-  let highest = 0;
+  const heard = new Tally();
+  const count = { sent: 0, pauseMs: 0 };
   let heardAt;
 
   setInterval(() => {
@@ -39,17 +38,13 @@ async function converse([name, addresses], index) {
     speaker.emit('say', { id: randomUUID(), room, text: String(number) }, ({ ok }) => ok || refused.add(number));
   }, INTERVAL_MS);
   listener.on('message', ({ text }) => {
-    const [number, now] = [Number(text), Math.round(performance.now())];
-    if (heard.has(number)) count.twice += 1;
-    else if (number < highest) count.reordered += 1;
-    heard.add(number);
-    lowest = Math.min(lowest, number);
-    highest = Math.max(highest, number);
+    const now = Math.round(performance.now());
+    heard.add(Number(text));
     count.pauseMs = Math.max(count.pauseMs, now - (heardAt ?? now));
     heardAt = now;
   });
 
-  const hasHeardAfter = (number) => highest > number;
+  const hasHeardAfter = (number) => heard.highest > number;
   return async () => {
     const [{ sent }, start] = [count, performance.now()];
     while (!hasHeardAfter(sent)) {
@@ -57,9 +52,8 @@ async function converse([name, addresses], index) {
       await pause(100);
     }
     // From the first number that arrived: before it, the server may not have subscribed yet.
-    let lost = 0;
-    for (let number = lowest; number < highest; number += 1) lost += Number(!heard.has(number) && !refused.has(number));
-    const result = { ...count, lost };
+    const lost = heard.missing(Math.min(...heard.seen), heard.highest).filter((number) => !refused.has(number)).length;
+    const result = { ...count, lost, twice: heard.doubled.length, reordered: heard.reordered.length };
     count.pauseMs = 0;
     return [name, result];
   };

@@ -2,9 +2,9 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { Cluster } from '../../../../cluster-tests/compat/lib/cluster.mjs';
+import { LoneRedis } from '../../../../cluster-tests/compat/lib/node.mjs';
 import { Service } from '../../../../cluster-tests/compat/lib/service.mjs';
 import { knowsAllNodes } from './clients.mjs';
-import { LoneRedis } from './lone-redis.mjs';
 
 export class Brokers {
   /** The addresses of the brokers for each server. */

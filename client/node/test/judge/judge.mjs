@@ -2,6 +2,7 @@
 // of all servers, and the replies to them, with the events that a browser of each server received.
 
 import { setTimeout as pause } from 'node:timers/promises';
+import { Tally } from '../../../../cluster-tests/compat/lib/tally.mjs';
 import { eventually } from '../../../../cluster-tests/compat/lib/wait.mjs';
 import { randomFrom } from '../lib/random.mjs';
 import { AppServer } from './app-server.mjs';
@@ -104,19 +105,12 @@ function verdict(servers) {
     result.resumed += stats?.resumed ?? 0;
     result.gaps += stats?.gaps ?? 0;
     for (const receiver of servers) {
-      const seen = new Set();
-      let last = 0;
-      for (const number of receiver.received.get(sender.name) ?? []) {
-        if (seen.has(number)) result[interrupted.has(number) ? 'doubledByClient' : 'doubled'] += 1;
-        else if (number < last) result[answered.has(number) ? 'reordered' : 'unknownLate'] += 1;
-        seen.add(number);
-        last = Math.max(last, number);
-      }
+      const tally = new Tally(receiver.received.get(sender.name));
+      for (const number of tally.doubled) result[interrupted.has(number) ? 'doubledByClient' : 'doubled'] += 1;
+      for (const number of tally.reordered) result[answered.has(number) ? 'reordered' : 'unknownLate'] += 1;
       // The browser of a killed server may miss the last events, and that of a new server the first ones.
-      const end = receiver.hasExited ? last : emitted;
-      for (let number = (receiver.since.get(sender.name) ?? 0) + 1; number <= end; number += 1) {
-        if (!seen.has(number)) result[answered.has(number) ? 'lost' : 'unknownLost'] += 1;
-      }
+      const missing = tally.missing((receiver.since.get(sender.name) ?? 0) + 1, receiver.hasExited ? tally.highest : emitted);
+      for (const number of missing) result[answered.has(number) ? 'lost' : 'unknownLost'] += 1;
     }
   }
   return result;

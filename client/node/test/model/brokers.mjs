@@ -2,7 +2,7 @@
 
 import { Broker } from '../../../../cluster-tests/compat/lib/broker.mjs';
 import { Cluster } from '../../../../cluster-tests/compat/lib/cluster.mjs';
-import { LoneRedis } from '../judge/lone-redis.mjs';
+import { LoneRedis } from '../../../../cluster-tests/compat/lib/node.mjs';
 
 export const BROKERS = { node, cluster, redis };
 

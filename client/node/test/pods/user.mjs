@@ -1,12 +1,11 @@
 // A Socket.IO client of server.mjs that records what it experiences.
 
 import { io } from 'socket.io-client';
+import { Tally } from '../../../../cluster-tests/compat/lib/tally.mjs';
 import { sum } from './figures.mjs';
 
 export class User {
   signIns = 0;
-  doubled = 0;
-  reordered = 0;
   longestAwayMs = 0;
   /** The time of each reconnect. */
   returns = [];
@@ -33,17 +32,22 @@ export class User {
   }
 
   #note(name, number, offset) {
-    if (!this.#streams.has(name)) this.#streams.set(name, { numbers: new Set(), last: 0 });
-    const stream = this.#streams.get(name);
-    if (stream.numbers.has(number)) this.doubled += 1;
-    else if (number < stream.last) this.reordered += 1;
-    stream.numbers.add((stream.last = number));
+    if (!this.#streams.has(name)) this.#streams.set(name, new Tally());
+    this.#streams.get(name).add(number);
     if (offset) this.addedBytes = Math.max(this.addedBytes, offset.length + 3);
+  }
+
+  get doubled() {
+    return sum([...this.#streams.values()].map(({ doubled }) => doubled.length));
+  }
+
+  get reordered() {
+    return sum([...this.#streams.values()].map(({ reordered }) => reordered.length));
   }
 
   /** How many events of a pod have arrived. */
   received(pod) {
-    return sum(this.rooms.map((room) => this.#streams.get(`${pod.pid} ${room}`)?.numbers.size ?? 0));
+    return sum(this.rooms.map((room) => this.#streams.get(`${pod.pid} ${room}`)?.seen.size ?? 0));
   }
 
   /** `emitted` is the result of the pod's operation `tick`. */
