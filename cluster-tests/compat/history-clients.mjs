@@ -1,5 +1,5 @@
 // Publishers and subscribers that use ioredis like applications do, and record what they see for the check in
-// cluster-tests/src/history; controlled by cluster-tests/src/ioredis.rs over standard input and output.
+// cluster-tests/traffic/src/history; controlled by cluster-tests/src/ioredis.rs over standard input and output.
 //
 //   node history-clients.mjs '{"publishers": [{"publisher": 3, "module": "ioredis", "port": 6379}],
 //                              "subscribers": [{"module": "ioredis6", "port": 6380, "pattern": "ne*"}], ...}'

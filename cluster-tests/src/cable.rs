@@ -2,7 +2,7 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicBool, Ordering::SeqCst},
@@ -24,6 +24,8 @@ struct State {
     open: Vec<Weak<Ends>>,
     /// Bytes from the server after which a connection is cut.
     cut_after: Option<usize>,
+    /// Connections from this address are closed at once.
+    refused: Option<IpAddr>,
 }
 
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl Cable {
     pub fn to(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let addr = listener.local_addr().expect("an address");
-        let state = Arc::new(Mutex::new(State { to, open: Vec::new(), cut_after: None }));
+        let state = Arc::new(Mutex::new(State { to, open: Vec::new(), cut_after: None, refused: None }));
         let shared = Arc::clone(&state);
         thread::spawn(move || listener.incoming().flatten().for_each(|client| connect(client, &shared)));
         Self { addr, state }
@@ -53,6 +55,12 @@ impl Cable {
     /// Closes the open connections.
     pub fn cut(&self) {
         self.each(Ends::cut);
+    }
+
+    /// Closes the connections from an address, and refuses new ones until the next call.
+    pub fn refuse(&self, from: Option<IpAddr>) {
+        lock(&self.state).refused = from;
+        self.each(|ends| ends.cut_if_from(from));
     }
 
     /// Closes a connection after `bytes` more bytes from the server. Returns whether the previous cut has happened.
@@ -76,6 +84,12 @@ impl Cable {
 }
 
 impl Ends {
+    fn cut_if_from(&self, from: Option<IpAddr>) {
+        if self.client.peer_addr().is_ok_and(|addr| Some(addr.ip()) == from) {
+            self.cut();
+        }
+    }
+
     fn cut(&self) {
         let _ = (self.client.shutdown(Shutdown::Both), self.server.shutdown(Shutdown::Both));
     }
@@ -90,6 +104,7 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let ends = Arc::new(Ends { client, server, drops_requests: false.into(), drops_replies: false.into() });
     lock(state).open.push(Arc::downgrade(&ends));
+    ends.cut_if_from(lock(state).refused);
     let (state, same) = (Arc::clone(state), Arc::clone(&ends));
     thread::spawn(move || pass(&same.client, &same.server, &same.drops_requests, |len| len));
     thread::spawn(move || {

@@ -2,13 +2,10 @@
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
-    process::{Child, ChildStderr, ChildStdout, Command, Stdio},
+    process::{ChildStderr, ChildStdout, Command, Stdio},
 };
 
-use crate::{
-    not_checked,
-    server::{carillon_binary, signal},
-};
+use crate::{Process, Signal, carillon_binary, not_checked, process::without_own_variables};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -24,7 +21,7 @@ pub struct Ended {
 /// A command that runs until it is stopped or dropped.
 #[derive(Debug)]
 pub struct Running {
-    process: Child,
+    process: Process,
     output: Option<BufReader<ChildStdout>>,
     errors: BufReader<ChildStderr>,
 }
@@ -45,12 +42,11 @@ fn command(args: &[&str]) -> Command {
 }
 
 fn with_pipes(mut command: Command, args: &[&str]) -> Command {
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("CARILLON_") {
-            command.env_remove(name);
-        }
-    }
-    command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    without_own_variables(&mut command)
+        .args(args)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     command
 }
 
@@ -85,9 +81,9 @@ impl Running {
     }
 
     fn spawn(command: &mut Command) -> Self {
-        let mut process = command.spawn().expect("the binary can be run");
-        let output = process.stdout.take().map(BufReader::new);
-        let errors = BufReader::new(process.stderr.take().expect("is a pipe"));
+        let mut process = Process::spawn(command);
+        let output = process.0.stdout.take().map(BufReader::new);
+        let errors = BufReader::new(process.0.stderr.take().expect("is a pipe"));
         Self { process, output, errors }
     }
 
@@ -130,7 +126,7 @@ impl Running {
 
     /// Writes to standard input.
     pub fn write(&mut self, bytes: &[u8]) {
-        self.process.stdin.as_mut().expect("is a pipe").write_all(bytes).expect("is read");
+        self.process.0.stdin.as_mut().expect("is a pipe").write_all(bytes).expect("is read");
     }
 
     /// Stops reading standard output.
@@ -138,20 +134,13 @@ impl Running {
         self.output = None;
     }
 
-    /// Sends a signal, by its name.
-    pub fn signal(&self, name: &str) {
-        signal(self.process.id(), name);
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     /// Waits until it exits, and returns the exit code.
     pub fn code(&mut self) -> Option<i32> {
-        self.process.wait().expect("ends").code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.process.0.wait().expect("ends").code()
     }
 }

@@ -1,26 +1,21 @@
 //! A server under test as a separate process on a free loopback port.
 
 use std::{
-    io,
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Child, ChildStderr, Command, Stdio},
-    time::{Duration, Instant},
+    process::{ChildStderr, Command, Stdio},
 };
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
-use crate::{eventually, http, ports::Ports};
-
-/// How long a server may take to accept its first connection.
-const START_TIME_MAX: Duration = Duration::from_secs(10);
+use crate::{Ports, Process, START_TIME_MAX, Signal, eventually, http};
 
 /// A running server; killed when dropped.
 #[derive(Debug)]
 pub struct Server {
     command: Command,
-    process: Child,
+    process: Process,
     /// Address for clients.
     pub addr: SocketAddr,
     /// Carillon's admin port.
@@ -35,39 +30,28 @@ impl Server {
     /// Starts `carillon serve` with additional `flags`. The binary is the release build, or the one in
     /// `CARILLON_BIN`.
     pub fn carillon(flags: &[&str]) -> Self {
-        let binary = carillon_binary();
-        Self::start(|addr, admin| {
-            let mut command = Command::new(&binary);
-            // It runs in its own folder, so that the default data folder is in there, too.
-            command.args(["serve", "--log-level", "warn", "--admin-addr", &admin.to_string()]);
-            command.args(["--client-addr", &addr.to_string()]).args(flags);
-            command
-        })
-        .answering()
+        Self::serve("--client-addr", "warn", flags, Stdio::inherit)
     }
 
     /// Starts `carillon serve` at the most detailed log level, with its log in a pipe that only the caller
     /// reads.
     pub fn carillon_with_log_pipe(flags: &[&str]) -> (Self, ChildStderr) {
-        let binary = carillon_binary();
-        let mut server = Self::start(|addr, admin| {
-            let mut command = Command::new(&binary);
-            command.args(["serve", "--log-level", "debug", "--admin-addr", &admin.to_string()]);
-            command.args(["--client-addr", &addr.to_string()]).args(flags).stderr(Stdio::piped());
-            command
-        })
-        .answering();
-        let log = server.process.stderr.take().expect("it is a pipe");
+        let mut server = Self::serve("--client-addr", "debug", flags, Stdio::piped);
+        let log = server.process.0.stderr.take().expect("it is a pipe");
         (server, log)
     }
 
     /// Starts `carillon serve` with a TLS address only and additional `flags`.
     pub fn carillon_tls_only(flags: &[&str]) -> Self {
-        let binary = carillon_binary();
+        Self::serve("--tls-addr", "warn", flags, Stdio::inherit)
+    }
+
+    /// It runs in its own folder, so that the default data folder is in there, too.
+    fn serve(addr_flag: &str, level: &str, flags: &[&str], log: fn() -> Stdio) -> Self {
         Self::start(|addr, admin| {
-            let mut command = Command::new(&binary);
-            command.args(["serve", "--log-level", "warn", "--admin-addr", &admin.to_string()]);
-            command.args(["--tls-addr", &addr.to_string()]).args(flags);
+            let mut command = Command::new(carillon_binary());
+            command.args(["serve", "--log-level", level, "--admin-addr", &admin.to_string()]);
+            command.args([addr_flag, &addr.to_string()]).args(flags).stderr(log());
             command
         })
         .answering()
@@ -144,8 +128,7 @@ impl Server {
             let mut ports = Ports::take();
             let (addr, admin) = (ports.next_addr(), ports.next_addr());
             let mut command = command(addr, admin);
-            let mut process = command.current_dir(&folder).spawn().expect("the server's binary can be run");
-            if wait_until_ready(&mut process, addr).is_ok() {
+            if let Some(process) = Process::listening(command.current_dir(&folder), addr) {
                 return Self { command, process, addr, admin, _folder: folder, _ports: ports };
             }
         }
@@ -154,7 +137,7 @@ impl Server {
 
     /// The process id, for signals and measurements.
     pub fn pid(&self) -> u32 {
-        self.process.id()
+        self.process.pid()
     }
 
     /// The value of a metric, by name and labels as printed.
@@ -192,38 +175,24 @@ impl Server {
 
     /// Kills it with SIGKILL, like a crash.
     pub fn kill(&mut self) {
-        self.process.kill().expect("runs until now");
-        self.process.wait().expect("ends");
+        self.process.kill();
     }
 
     /// Starts it again on the same port, after [`kill`](Self::kill).
     pub fn start_again(&mut self) {
-        self.process = self.command.spawn().expect("the server's binary can be run");
-        wait_until_ready(&mut self.process, self.addr).expect("it starts as it did before");
+        self.process = Process::listening(&mut self.command, self.addr).expect("it starts as it did before");
     }
 
-    /// Sends a signal, by its name.
-    pub fn signal(&self, name: &str) {
-        signal(self.pid(), name);
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     /// Sends SIGTERM and waits until it exits. Returns whether it succeeded.
     pub fn terminate(mut self) -> bool {
-        self.signal("TERM");
-        self.process.wait().is_ok_and(|status| status.success())
+        self.signal(Signal::TERM);
+        self.process.0.wait().is_ok_and(|status| status.success())
     }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-pub(crate) fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill").args([&format!("-{name}"), &pid.to_string()]).status();
-    assert!(status.is_ok_and(|status| status.success()), "kill -{name}");
 }
 
 /// The release build, or the binary in `CARILLON_BIN`.
@@ -240,18 +209,4 @@ pub fn carillon_binary() -> PathBuf {
 pub fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("up to the hard limit");
-}
-
-fn wait_until_ready(process: &mut Child, addr: SocketAddr) -> io::Result<()> {
-    let start = Instant::now();
-    while start.elapsed() < START_TIME_MAX {
-        if process.try_wait()?.is_some() {
-            return Err(io::Error::other("the server ended"));
-        }
-        if TcpStream::connect(addr).is_ok() {
-            return Ok(());
-        }
-        std::thread::yield_now();
-    }
-    Err(io::ErrorKind::TimedOut.into())
 }

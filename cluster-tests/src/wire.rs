@@ -7,6 +7,7 @@ use std::{
 };
 
 use carillon_proto::resp::{Value, ValueDecoder};
+use carillon_traffic::command;
 
 /// How long a reply may take.
 const REPLY_TIME_MAX: Duration = Duration::from_secs(10);
@@ -17,17 +18,6 @@ pub struct Wire {
     /// The socket itself.
     pub socket: TcpStream,
     received: Vec<u8>,
-}
-
-/// A request as an array of bulk strings.
-pub fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
-    for arg in args {
-        bytes.extend_from_slice(format!("${}\r\n", arg.as_ref().len()).as_bytes());
-        bytes.extend_from_slice(arg.as_ref());
-        bytes.extend_from_slice(b"\r\n");
-    }
-    bytes
 }
 
 fn words(value: &Value) -> String {

@@ -59,7 +59,7 @@ def started(*command: str | Path, cwd: Path) -> Iterator[Started]:
 
 @contextmanager
 def reserved_ports() -> Iterator[range]:
-    """Ports that no other test takes: a listener on the first port of a block reserves it, as in cluster-tests/src/ports.rs."""
+    """Ports that no other test takes: a listener on the first port of a block reserves it, as in the tests in Rust."""
     for first in range(12_000, 31_200, 32):
         with socket.socket() as lock:
             ports = range(first + 1, first + 7)

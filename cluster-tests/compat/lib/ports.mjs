@@ -1,6 +1,6 @@
 // Ports that are reserved for a node during a whole test, in which it is killed and started again. They are below Linux's range
 // for outgoing connections, so that no client's connection takes the port of a node that is down for a moment, and above those of
-// the Rust tests (../../src/ports.rs).
+// the Rust tests (../../traffic/src/ports.rs).
 
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';

@@ -17,7 +17,6 @@ mod sentinel;
 mod server_process;
 mod single;
 mod table;
-mod tcp_proxy;
 
 use std::{
     env, io, iter,

@@ -6,9 +6,9 @@ use tempfile::TempDir;
 
 use super::{
     contender::{NODES, Process, Servers, VICTIM},
-    server_process::{START_TIME_MAX, ServerProcess},
+    server_process::ServerProcess,
 };
-use carillon_cluster_tests::{Ports, eventually, http};
+use carillon_cluster_tests::{Ports, START_TIME_MAX, eventually, http};
 
 /// Its processes.
 #[derive(Debug)]

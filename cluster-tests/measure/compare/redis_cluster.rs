@@ -1,16 +1,18 @@
 //! Redis Cluster: three primaries that share the slots, without replicas, as Carillon has none.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::Path,
+};
 
 use carillon_proto::resp::Value;
 use tempfile::TempDir;
 
 use super::{
     contender::{NODES, Process, Purpose, Servers, VICTIM},
-    server_process::{START_TIME_MAX, ServerProcess},
-    tcp_proxy::{TcpProxy, source},
+    server_process::ServerProcess,
 };
-use carillon_cluster_tests::{Ports, eventually};
+use carillon_cluster_tests::{Cable, Ports, START_TIME_MAX, eventually};
 
 /// Slots of a cluster, by the Redis Cluster specification.
 const SLOTS: usize = 16_384;
@@ -27,8 +29,8 @@ const NODE_TIMEOUT_MS_DEFAULT: &str = "15000";
 #[derive(Debug)]
 pub(super) struct RedisCluster {
     nodes: Vec<ServerProcess>,
-    /// Declared after the nodes, so that it is dropped after them.
-    proxy: Option<TcpProxy>,
+    /// One in front of the cluster bus of each node, or none.
+    cables: Vec<Cable>,
     _folder: TempDir,
     _ports: Ports,
 }
@@ -42,8 +44,8 @@ impl RedisCluster {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let clients: Vec<SocketAddr> = (0..NODES).map(|_| ports.next_addr()).collect();
         let buses: Vec<SocketAddr> = (0..NODES).map(|_| ports.next_addr()).collect();
-        let gates: Vec<SocketAddr> = (0..NODES).map(|_| ports.next_addr()).collect();
-        let proxy = is_breakable.then(|| TcpProxy::start(gates.clone(), &buses));
+        let cables: Vec<Cable> = buses.iter().filter(|_| is_breakable).copied().map(Cable::to).collect();
+        let gates: Vec<SocketAddr> = cables.iter().map(|cable| cable.addr).collect();
         let announced = if is_breakable { &gates } else { &buses };
         let node = |index: usize| {
             let (bus, announced) = (buses[index].port().to_string(), announced[index].port().to_string());
@@ -69,8 +71,13 @@ impl RedisCluster {
         };
         let formed = eventually(START_TIME_MAX, || nodes.iter().all(is_formed).then_some(()));
         assert!(formed.is_some(), "the Redis Cluster has not formed within {START_TIME_MAX:?}");
-        Self { nodes, proxy, _folder: folder, _ports: ports }
+        Self { nodes, cables, _folder: folder, _ports: ports }
     }
+}
+
+/// Each node connects from its own loopback address, by which a cable recognises it.
+fn source(index: usize) -> IpAddr {
+    Ipv4Addr::new(127, 0, 0, 10 + index as u8).into()
 }
 
 fn ok() -> Value {
@@ -92,15 +99,15 @@ impl Servers for RedisCluster {
     }
 
     fn cut(&mut self) -> bool {
-        if let Some(proxy) = &self.proxy {
-            proxy.cut(0, VICTIM);
+        if self.cables.is_empty() {
+            return false;
         }
-        self.proxy.is_some()
+        self.cables[0].refuse(Some(source(VICTIM)));
+        self.cables[VICTIM].refuse(Some(source(0)));
+        true
     }
 
     fn heal(&mut self) {
-        if let Some(proxy) = &self.proxy {
-            proxy.heal();
-        }
+        self.cables.iter().for_each(|cable| cable.refuse(None));
     }
 }

@@ -6,9 +6,9 @@ use tempfile::TempDir;
 
 use super::{
     contender::{Process, Servers},
-    server_process::{START_TIME_MAX, ServerProcess},
+    server_process::ServerProcess,
 };
-use carillon_cluster_tests::{Ports, eventually};
+use carillon_cluster_tests::{Ports, START_TIME_MAX, eventually};
 
 /// The name of the primary in the Sentinels' configuration.
 const NAME: &str = "primary";

@@ -2,25 +2,20 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
+    process::{Command, Stdio},
 };
 
 use carillon_proto::resp::Value;
-use rustix::process::{Pid, Signal, kill_process};
 
-use super::contender::Process;
-use carillon_cluster_tests::{Wire, eventually};
-
-/// How long a server may take to accept connections, and a cluster to form.
-pub(super) const START_TIME_MAX: Duration = Duration::from_secs(20);
+use super::contender;
+use carillon_cluster_tests::{Process, Signal, Wire};
 
 /// A running server; killed when dropped.
 #[derive(Debug)]
 pub(super) struct ServerProcess {
-    process: Child,
+    process: Process,
     /// Where it listens.
     pub(super) addr: SocketAddr,
 }
@@ -50,19 +45,12 @@ impl ServerProcess {
     /// Starts this command in a folder, and waits until it accepts connections.
     pub(super) fn spawn(mut command: Command, addr: SocketAddr, folder: &Path) -> Self {
         command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let process = command.spawn().unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"));
-        let process = Self { process, addr };
-        let ready = eventually(START_TIME_MAX, || TcpStream::connect(addr).ok());
-        assert!(ready.is_some(), "{command:?} does not accept connections");
-        process
+        let process = Process::listening(&mut command, addr);
+        Self { process: process.unwrap_or_else(|| panic!("{command:?} does not accept connections")), addr }
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.process.id()
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).expect("a child of this process");
+        self.process.pid()
     }
 
     /// Sends a request on a new connection.
@@ -76,23 +64,16 @@ impl ServerProcess {
     }
 }
 
-impl Process for ServerProcess {
+impl contender::Process for ServerProcess {
     fn kill(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.process.kill();
     }
 
     fn stop(&mut self) {
-        self.signal(Signal::STOP);
+        self.process.signal(Signal::STOP);
     }
 
     fn go_on(&mut self) {
-        self.signal(Signal::CONT);
-    }
-}
-
-impl Drop for ServerProcess {
-    fn drop(&mut self) {
-        self.kill();
+        self.process.signal(Signal::CONT);
     }
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use carillon_proto::resp::Value;
+use carillon_traffic::Tally;
 
 use crate::{PATIENCE, Wire, eventually};
 
@@ -57,8 +58,10 @@ impl Ledger {
                 return Err(format!("node {node} does not return the stream"));
             };
             let stored: Vec<u64> = entries.iter().filter_map(number_of).collect();
-            let is_once = stored.iter().collect::<BTreeSet<_>>().len() == stored.len();
-            if !is_once || !stored.iter().filter(|number| acknowledged.contains(number)).eq(&acknowledged) {
+            let mut tally = Tally::default();
+            let is_flawed =
+                stored.iter().any(|number| tally.add(*number, acknowledged.get(number).map(|_| 0)).is_some());
+            if is_flawed || !acknowledged.iter().all(|number| tally.has(*number)) {
                 return Err(format!(
                     "node {node} has the entries {stored:?}; acknowledged were {acknowledged:?}"
                 ));

@@ -15,12 +15,15 @@ pub use node::Node;
 pub use status::{MemberStatus, Status};
 
 use crate::{
-    Ports, ProcessorWait, SlowDisk, UdpProxy, eventually,
+    Ports, ProcessorWait, Signal, SlowDisk, UdpProxy, eventually,
     history::{Bounds, Period},
 };
 
 /// Time limit of everything that waits for the cluster.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Longest pause between two questions for the statuses.
+const STATUS_PAUSE_MAX: Duration = Duration::from_millis(45);
 
 /// Most voters.
 const VOTERS_MAX: usize = 5;
@@ -146,7 +149,7 @@ impl Cluster {
             |addrs: &[SocketAddr]| addrs.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
         let ms = |duration: Duration| duration.as_millis().to_string();
         let node = |index: usize| {
-            let mut flags = vec![
+            let flags = [
                 ("--advertise-addr", advertised[index].to_string()),
                 ("--peers", list(advertised)),
                 ("--expect", settings.size.to_string()),
@@ -161,11 +164,8 @@ impl Cluster {
                 ("--unacked-bytes-max", settings.unacked_bytes_max.to_string()),
                 ("--shards", settings.shards.to_string()),
                 ("--dead-after-s", settings.dead_after.as_secs().to_string()),
+                ("--flush-interval-ms", ms(settings.flush_interval)),
             ];
-            // Unknown to older versions, with which the test of rolling upgrades starts.
-            if !settings.flush_interval.is_zero() {
-                flags.push(("--flush-interval-ms", ms(settings.flush_interval)));
-            }
             Node::new(&format!("n{}", index + 1), addrs[index], folder.path(), &flags)
         };
         let mut nodes: Vec<Node> = (0..count).map(node).collect();
@@ -256,7 +256,7 @@ impl Cluster {
     pub fn wait_until_serving(&self, nodes: &[usize]) {
         let mut names: Vec<&str> = nodes.iter().map(|index| self.nodes[*index].name.as_str()).collect();
         names.sort_unstable();
-        self.wait(&format!("only {names:?} are in the view and serve"), || {
+        self.wait_for_statuses(&format!("only {names:?} are in the view and serve"), || {
             let statuses: Option<Vec<Status>> = nodes.iter().map(|index| self.status(*index)).collect();
             let statuses = statuses?;
             let is_agreed = statuses
@@ -270,7 +270,7 @@ impl Cluster {
     /// Waits until no node has a backlog: until then, replies may count fewer subscribers than there are.
     pub fn wait_until_caught_up(&self, nodes: &[usize]) {
         let mut last_behind = Instant::now();
-        self.wait("all nodes have caught up", || {
+        self.wait_for_statuses("all nodes have caught up", || {
             let statuses: Option<Vec<Status>> = nodes.iter().map(|index| self.status(*index)).collect();
             let members = statuses?.into_iter().flat_map(|status| status.members);
             let busy: Vec<MemberStatus> = members.filter(|member| member.lag > Some(CAUGHT_UP)).collect();
@@ -285,7 +285,7 @@ impl Cluster {
 
     /// Waits until a majority of `nodes` follows one leader. Returns the leader's index.
     pub fn wait_for_leader(&self, nodes: &[usize]) -> usize {
-        self.wait("they follow one leader", || {
+        self.wait_for_statuses("they follow one leader", || {
             let statuses: Option<Vec<Status>> = nodes.iter().map(|index| self.status(*index)).collect();
             let statuses = statuses?;
             let newest = statuses.iter().max_by_key(|status| status.term)?;
@@ -307,9 +307,18 @@ impl Cluster {
         eventually(PATIENCE, found).unwrap_or_else(|| panic!("after {PATIENCE:?} it is not so that {what}"))
     }
 
+    /// Like [`wait`](Self::wait), but a long wait asks less often: the statuses of all nodes cost as much processor time as the load.
+    fn wait_for_statuses<T>(&self, what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+        let start = Instant::now();
+        self.wait(what, || {
+            std::thread::sleep((start.elapsed() / 20).min(STATUS_PAUSE_MAX));
+            found()
+        })
+    }
+
     /// Sends SIGTERM to these nodes, and waits until each has exited with success.
     pub fn terminate_at_once(&mut self, nodes: &[usize]) {
-        nodes.iter().for_each(|node| self.nodes[*node].signal(rustix::process::Signal::TERM));
+        nodes.iter().for_each(|node| self.nodes[*node].signal(Signal::TERM));
         for &node in nodes {
             assert_eq!(self.nodes[node].wait(), Some(0), "SIGTERM ends node {node} with success");
         }

@@ -6,17 +6,16 @@ use std::{
     io::{Read as _, Seek as _, SeekFrom, Write as _},
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use super::status::Status;
 use crate::{
-    GateSwitch, SlowDisk, SmallDisk, Throttle, eventually,
+    GateSwitch, Process, Signal, SlowDisk, SmallDisk, Throttle,
     http::{self, get},
     preload,
+    process::without_own_variables,
     server::carillon_binary,
 };
 
@@ -43,7 +42,7 @@ pub struct Node {
     log_before: u64,
     flags: Vec<String>,
     environment: Vec<(&'static str, OsString)>,
-    process: Option<Child>,
+    process: Option<Process>,
     /// Its port, as other nodes see it, is closed while it does not run.
     gate: Option<GateSwitch>,
     stopped: Option<Instant>,
@@ -103,12 +102,12 @@ impl Node {
 
     /// Whether its process exists; a paused process does.
     pub fn is_running(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
+        self.process.as_mut().is_some_and(Process::is_running)
     }
 
     /// Its process id; `None` while it does not run.
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
+        self.process.as_ref().map(Process::pid)
     }
 
     /// Starts it with its existing data folder.
@@ -117,20 +116,15 @@ impl Node {
         let log = OpenOptions::new().create(true).append(true).open(&self.log).expect("a log file");
         self.log_before = log.metadata().expect("a file").len();
         let mut command = Command::new(self.binary.clone().unwrap_or_else(carillon_binary));
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("CARILLON_") {
-                command.env_remove(name);
-            }
-        }
         let level = std::env::var("CARILLON_LOG_LEVEL").unwrap_or_else(|_| "info,openraft=error".to_owned());
-        command.args(["serve", "--log-level", &level]).args(&self.flags);
+        without_own_variables(&mut command).args(["serve", "--log-level", &level]).args(&self.flags);
         command.envs(self.environment.iter().cloned());
         let libraries =
             self.environment.iter().filter(|(name, _)| *name == "LD_PRELOAD").map(|(_, path)| path);
         command.env("LD_PRELOAD", std::env::join_paths(libraries).expect("paths without a colon"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         self.set_gate_open(true);
-        self.process = Some(command.spawn().expect("the binary can be run"));
+        self.process = Some(Process::spawn(&mut command));
     }
 
     /// Changes the value of a flag, from the next start on.
@@ -212,11 +206,7 @@ impl Node {
 
     /// Kills it as if its machine had crashed: nothing rejects datagrams to its port.
     pub fn vanish(&mut self) {
-        (self.stopped, self.throttle) = (None, None);
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        (self.stopped, self.throttle, self.process) = (None, None, None);
     }
 
     /// Pauses its process, which keeps all its connections.
@@ -240,20 +230,13 @@ impl Node {
 
     /// Waits until it exits. Returns the exit code.
     pub fn wait(&mut self) -> Option<i32> {
-        let mut process = self.process.take()?;
-        let ended = eventually(END_TIME_MAX, || process.try_wait().expect("a child of this process"));
-        if ended.is_none() {
-            let _ = process.kill();
-            let _ = process.wait();
-            panic!("{} has not ended within {END_TIME_MAX:?}", self.name);
-        }
+        let ended = self.process.take()?.wait_for(END_TIME_MAX);
         self.set_gate_open(false);
-        ended.and_then(|status| status.code())
+        ended.unwrap_or_else(|| panic!("{} has not ended within {END_TIME_MAX:?}", self.name)).code()
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        let process = self.process.as_ref().expect("runs");
-        kill_process(Pid::from_child(process), signal).expect("a child of this process");
+        self.process.as_ref().expect("runs").signal(signal);
     }
 
     /// Deletes its data folder.

@@ -1,9 +1,8 @@
 //! Checks that a subscriber received every message once and in order, or was told about a gap.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::SystemTime,
-};
+use std::{collections::HashMap, time::SystemTime};
+
+use carillon_traffic::{Flaw, Tally};
 
 /// A message that was published.
 #[derive(Clone, Debug)]
@@ -67,7 +66,7 @@ pub struct Verdict {
     pub missing: usize,
     /// Missing messages that are not covered by a gap.
     pub uncovered: usize,
-    /// Messages that it received more than once.
+    /// Messages that it received again.
     pub doubled: usize,
     /// Answered messages that it received after a later one of the same publisher.
     pub reordered: usize,
@@ -104,67 +103,50 @@ impl Verdict {
 
 /// Checks what a subscriber received.
 pub fn judge(sent: &[Sent], heard: &[Heard]) -> Verdict {
-    let mut verdict = Verdict::default();
-    let mut times: BTreeMap<(usize, u64), usize> = BTreeMap::new();
+    let answered = sent.iter().filter(|sent| sent.answered.is_some());
+    let answered: HashMap<_, _> = answered.map(|sent| ((sent.publisher, sent.number), sent)).collect();
+    let mut verdict =
+        Verdict { answered: answered.len(), unanswered: sent.len() - answered.len(), ..Verdict::default() };
+    // For each publisher: as if it had one connection, and with its real ones.
+    let mut tallies: HashMap<usize, (Tally, Tally)> = HashMap::new();
     let mut gaps = Vec::new();
-    let answered: HashMap<(usize, u64), &Sent> = sent
-        .iter()
-        .filter(|sent| sent.answered.is_some())
-        .map(|sent| ((sent.publisher, sent.number), sent))
-        .collect();
-    let mut last: HashMap<usize, u64> = HashMap::new();
-    let mut note = |example: String| {
-        verdict.example.get_or_insert(example);
-    };
-    let (mut reordered, mut interrupted, mut resumed) = (0, 0, 0);
-    let (mut last_on_connection, mut reordered_on_one_connection) = (HashMap::new(), 0);
     for item in heard {
-        match item {
+        match *item {
             Heard::Message { publisher, number } => {
-                let count = times.entry((*publisher, *number)).or_default();
-                *count += 1;
-                if *count > 1 {
-                    note(format!("message {number} of publisher {publisher} came {count} times"));
-                } else if let Some(sent) = answered.get(&(*publisher, *number)) {
-                    if let Some(connection) = sent.connection {
-                        let last = last_on_connection.entry((*publisher, connection)).or_insert(*number);
-                        reordered_on_one_connection += usize::from(number < last);
-                        *last = (*last).max(*number);
-                    }
-                    let last = last.entry(*publisher).or_default();
-                    if number < last {
-                        reordered += 1;
-                        note(format!("message {number} of publisher {publisher} came behind {last}"));
-                    }
-                    *last = (*last).max(*number);
+                let (as_one, by_connection) = tallies.entry(publisher).or_default();
+                let sent = answered.get(&(publisher, number));
+                if let Some(Flaw::Reordered(_)) =
+                    by_connection.add(number, sent.and_then(|sent| sent.connection))
+                {
+                    verdict.reordered_on_one_connection += 1;
                 }
+                let Some(flaw) = as_one.add(number, sent.map(|_| 0)) else { continue };
+                match flaw {
+                    Flaw::Doubled => verdict.doubled += 1,
+                    Flaw::Reordered(_) => verdict.reordered += 1,
+                }
+                verdict
+                    .example
+                    .get_or_insert_with(|| format!("message {number} of publisher {publisher}: {flaw:?}"));
             }
-            Heard::Gap { since, until, .. } => gaps.push((*since, *until)),
-            Heard::Interrupted => interrupted += 1,
-            Heard::Resumed => resumed += 1,
+            Heard::Gap { since, until, .. } => gaps.push((since, until)),
+            Heard::Interrupted => verdict.interrupted += 1,
+            Heard::Resumed => verdict.resumed += 1,
         }
     }
-    let (mut missing, mut uncovered) = (0, 0);
-    for (key, sent) in &answered {
-        if times.contains_key(key) {
-            continue;
-        }
-        missing += 1;
+    let has_arrived =
+        |sent: &Sent| tallies.get(&sent.publisher).is_some_and(|(tally, _)| tally.has(sent.number));
+    for sent in answered.values().filter(|sent| !has_arrived(sent)) {
+        verdict.missing += 1;
         let covers = |(since, until): &(SystemTime, SystemTime)| {
             sent.answered.is_some_and(|answered| *since <= answered) && sent.sent <= *until
         };
         if !gaps.iter().any(covers) {
-            uncovered += 1;
-            note(format!("{sent:?} is missing and in no gap of {gaps:?}"));
+            verdict.uncovered += 1;
+            verdict.example.get_or_insert_with(|| format!("{sent:?} is missing and in no gap of {gaps:?}"));
         }
     }
-    verdict.answered = answered.len();
-    verdict.unanswered = sent.len() - answered.len();
-    verdict.doubled = times.values().filter(|count| **count > 1).count();
-    (verdict.missing, verdict.uncovered, verdict.reordered) = (missing, uncovered, reordered);
-    verdict.reordered_on_one_connection = reordered_on_one_connection;
-    (verdict.gaps, verdict.interrupted, verdict.resumed) = (gaps.len(), interrupted, resumed);
-    verdict
+    Verdict { gaps: gaps.len(), ..verdict }
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ fn links_return_while_no_name_can_be_resolved() {
 fn a_reordering_network_loses_nothing() {
     let mut scenario = Scenario::start(ClusterSettings::of(3));
     scenario.cluster.network.set_all(Path { loss: 0.02, reorder: 0.25, duplicate: 0.25, ..Path::default() });
-    scenario.work_for(ms(3000));
+    scenario.wait_for_answers(3000);
     scenario.recover();
     let start = scenario.start;
     let (_cluster, history) = scenario.finish();
@@ -66,7 +66,7 @@ fn the_duration_of_a_publish_includes_the_network_latency() {
     };
     let before = mean(&scenario, "publish");
     scenario.cluster.network.set_all(Path { delay: ms(15), ..Path::default() });
-    scenario.work_for(ms(3000));
+    scenario.wait_for_answers(1500);
     let (publish, delivery) = (mean(&scenario, "publish"), mean(&scenario, "delivery"));
     let published = (publish.0 - before.0) / (publish.1 - before.1);
     assert!((0.03..0.2).contains(&published), "a PUBLISH takes {published} s, after {before:?} {publish:?}");

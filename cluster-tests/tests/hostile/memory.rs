@@ -3,7 +3,7 @@
 
 use std::{io::Write as _, net::TcpStream};
 
-use carillon_cluster_tests::{Wire, command, eventually};
+use carillon_cluster_tests::{Signal, Wire, command, eventually};
 use carillon_proto::resp::Value;
 use socket2::SockRef;
 
@@ -214,10 +214,10 @@ fn long_replies_to_hundreds_of_clients_are_sent_in_turn() {
         (0..CLIENTS).map(|_| TcpStream::connect(siege.server.addr).expect("the node accepts")).collect();
     let mut last = Wire::connect(siege.server.addr);
     siege.wait_until_alone_but(CLIENTS as u32 + 1);
-    siege.server.signal("STOP");
+    siege.server.signal(Signal::STOP);
     sockets.iter_mut().for_each(|socket| socket.write_all(&requests).expect("the kernel takes it"));
     last.send(&command(&["info", "stats"]));
-    siege.server.signal("CONT");
+    siege.server.signal(Signal::CONT);
     let Value::Bulk(info) = last.receive() else { panic!("INFO is a text") };
     let stats = String::from_utf8_lossy(&info);
     let count = stats.lines().find_map(|line| line.strip_prefix("total_commands_processed:"));

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
 use carillon_client::{Client, Event};
-use carillon_cluster_tests::{Ports, Running, Server, Wire, eventually, http};
+use carillon_cluster_tests::{Ports, Running, Server, Signal, Wire, eventually, http};
 use carillon_proto::resp::Value;
 use tokio::time::timeout;
 
@@ -123,7 +123,7 @@ async fn a_second_bridge_takes_over_without_a_lost_or_doubled_message() {
     let kill = async {
         tokio::time::sleep(pause * COUNT / 3).await;
         assert!(second.is_active().is_none(), "one is enough");
-        first.process.signal("KILL");
+        first.process.signal(Signal::KILL);
         first.process.code();
     };
     tokio::join!(

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Server, Wire, burst, command};
+use carillon_cluster_tests::{Server, Signal, Wire, burst, command};
 use carillon_proto::resp::Value;
 
 fn integer(value: &Value) -> i64 {
@@ -247,9 +247,9 @@ fn a_transaction_with_long_replies_runs_to_its_end_after_its_client_has_left() {
     let [mut subscriber, mut client] = [(); 2].map(|()| Wire::connect(server.addr));
     subscriber.say("subscribe c");
     client.ask(&["set", "k", &"x".repeat(70_000)]);
-    server.signal("STOP");
+    server.signal(Signal::STOP);
     client.tell("multi;get k;get k;get k;get k;publish c last;exec");
     drop(client);
-    server.signal("CONT");
+    server.signal(Signal::CONT);
     assert!(subscriber.hear(1).contains("last"));
 }

@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::TcpListener};
 
-use carillon_cluster_tests::{Running, Server, free_addr, run};
+use carillon_cluster_tests::{Running, Server, Signal, free_addr, run};
 
 /// Every server that the commands work with, with the name to print when a test fails.
 fn servers() -> [(&'static str, Server); 3] {
@@ -261,7 +261,7 @@ fn a_closed_output_ends_the_command_quietly() {
 fn signals_end_it_with_the_usual_exit_code() {
     let server = Server::carillon(&[]);
     let addr = server.addr.to_string();
-    for (signal, code) in [("INT", 130), ("TERM", 143)] {
+    for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
         let mut sub = Running::subscribed(&["--server", &addr, "news"]);
         publish(&server, &["news"], &vec![b'x'; 1_000_000]);
         sub.signal(signal);
@@ -270,7 +270,7 @@ fn signals_end_it_with_the_usual_exit_code() {
     let mut sub = Running::subscribed(&["--server", &addr, "news"]);
     assert!(server.terminate());
     sub.error_line();
-    sub.signal("INT");
+    sub.signal(Signal::INT);
     assert_eq!(sub.code(), Some(130));
 }
 

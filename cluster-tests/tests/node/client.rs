@@ -6,7 +6,7 @@ use carillon_client::{
     Address, Connection, ConnectionLost, ConnectionSettings, LossCause, Protocol, RequestError,
     SubscriptionKind, Value,
 };
-use carillon_cluster_tests::Server;
+use carillon_cluster_tests::{Server, Signal};
 
 /// Short enough for a test, long enough for a busy machine.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -120,10 +120,10 @@ async fn a_silent_server_is_disconnected() {
         let mut subscriber = connection.subscribe(["a"]).await.expect("may subscribe");
         // Idle for longer than the limit, but PING is answered meanwhile.
         tokio::time::timeout(SILENCE * 2, subscriber.next()).await.expect_err("an idle connection lives");
-        server.signal("STOP");
+        server.signal(Signal::STOP);
         let lost = subscriber.next().await.expect_err("is silent");
         assert!(matches!(lost.cause, LossCause::Silent(_)), "{lost}");
-        server.signal("CONT");
+        server.signal(Signal::CONT);
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::{io::Write as _, net::SocketAddr, time::Duration};
 
-use carillon_cluster_tests::{Ports, Running, Wire, eventually, http};
+use carillon_cluster_tests::{Ports, Running, Signal, Wire, eventually, http};
 use carillon_proto::resp::Value;
 
 /// Time limit for everything that is awaited.
@@ -95,7 +95,7 @@ fn every_close_is_counted_and_logged_with_its_client() {
     loses_its_rights(&mut node);
     reads_too_slowly(&mut node);
     let mut seen = std::mem::take(&mut node.seen);
-    node.running.signal("TERM");
+    node.running.signal(Signal::TERM);
     node.running.errors_until(&["reason=\"shutdown\"", &addr(&node.operator)]);
     seen.push("shutdown");
 

@@ -3,7 +3,7 @@
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 
-use carillon_cluster_tests::{Ended, Running, Wire, free_addr, run};
+use carillon_cluster_tests::{Ended, Running, Signal, Wire, free_addr, run};
 use carillon_proto::resp::Value;
 use tempfile::TempDir;
 
@@ -132,7 +132,7 @@ impl Node {
 
     /// Makes the node reload its file. Returns its log up to "reloaded" or "rejected the configuration".
     fn reload(&mut self) -> String {
-        self.running.signal("HUP");
+        self.running.signal(Signal::HUP);
         self.log_until("ed the configuration")
     }
 }

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use carillon_cluster_tests::{PATIENCE, Running, carillon_binary, eventually, free_addr, run};
+use carillon_cluster_tests::{PATIENCE, Running, Signal, carillon_binary, eventually, free_addr, run};
 
 /// Starts the binary with the words of `line`, and a data folder.
 fn start(line: &str, folder: &Path) -> Running {
@@ -47,7 +47,7 @@ fn services_print_only_their_log() {
         let folder = tempfile::tempdir().expect("a folder");
         let mut node = start(&format!("{words} {ANY_PORTS}"), folder.path());
         node.errors_until(&["ready for clients"]);
-        node.signal("TERM");
+        node.signal(Signal::TERM);
         assert_eq!((node.line().as_str(), node.code()), ("", Some(0)), "{words}");
     }
 }
@@ -71,7 +71,7 @@ fn dev_continues_without_a_drained_node() {
         || (run(&["pub", "--server", &clients, "news", "hello"], &[], b"").code == Some(0)).then_some(());
     eventually(PATIENCE, publish).expect("the other nodes serve");
     assert_eq!(sub.line(), "news hello\n");
-    dev.signal("INT");
+    dev.signal(Signal::INT);
     assert_eq!(dev.code(), Some(0));
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
     net::TcpStream,
     os::unix::{fs::symlink, net::UnixDatagram},
     path::{Path, PathBuf},
@@ -72,7 +72,7 @@ fn a_password_change_always_accepts_one_of_both() {
     let mut files = Mounted::new(&[("password", "old"), ("previous", "")]);
     let (password, previous) = (files.text("password"), files.text("previous"));
     let flags = ["--password-file", &password, "--previous-password-file", &previous];
-    let server = Server::carillon(&flags);
+    let (server, log) = Server::carillon_with_log_pipe(&flags);
     let mut connected = Wire::connect(server.addr);
     assert_eq!(connected.ask(&["auth", "old"]), ok());
     assert_eq!(connected.ask(&["config", "set", "maxclients", "500"]), ok());
@@ -92,7 +92,12 @@ fn a_password_change_always_accepts_one_of_both() {
     // An invalid password changes nothing.
     files.exchange(&[("password", ""), ("previous", "")]);
     files.exchange(&[("password", ""), ("previous", "other")]);
-    std::thread::sleep(Duration::from_secs(5));
+    assert!(
+        BufReader::new(log)
+            .lines()
+            .map_while(Result::ok)
+            .any(|line| line.contains("cannot use the new passwords"))
+    );
     assert!(takes(&server, "new") && !takes(&server, "other"));
 }
 

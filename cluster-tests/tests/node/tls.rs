@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Authority, Server, Wire, command, eventually, free_addr, run};
+use carillon_cluster_tests::{Authority, Server, Signal, Wire, command, eventually, free_addr, run};
 use carillon_proto::resp::Value;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
@@ -242,11 +242,11 @@ fn certificates_change_on_sighup_and_open_connections_continue() {
     let (cert, key) = sign(&new, "server");
     // First an unusable one: the key of another certificate. Nothing changes.
     fs::copy(&key, &files.1).expect("copies");
-    server.signal("HUP");
+    server.signal(Signal::HUP);
     expect(&mut open, &["ping"], b"+PONG\r\n");
     expect(&mut connect(tls, &client(&old, None)), &["ping"], b"+PONG\r\n");
     fs::copy(&cert, &files.0).expect("copies");
-    server.signal("HUP");
+    server.signal(Signal::HUP);
     let accepts = |authority: &Authority| {
         let mut client = connect(tls, &client(authority, None));
         client.write_all(&command(&["ping"])).and_then(|()| client.read_exact(&mut [0; 7])).is_ok()

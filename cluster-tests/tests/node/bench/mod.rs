@@ -4,7 +4,7 @@ mod faulty;
 
 use std::{thread, time::Duration};
 
-use carillon_cluster_tests::{Ended, Running, Server, run};
+use carillon_cluster_tests::{Ended, Running, Server, Signal, run};
 use serde_json::Value;
 
 use faulty::Faulty;
@@ -76,9 +76,9 @@ fn a_paused_server_delays_every_message_due_meanwhile() {
     let mut load = Running::start(&words);
     assert!(load.error_line().contains("measuring"));
     thread::sleep(Duration::from_millis(700));
-    server.signal("STOP");
+    server.signal(Signal::STOP);
     thread::sleep(Duration::from_millis(300));
-    server.signal("CONT");
+    server.signal(Signal::CONT);
     let line = load.line();
     assert_eq!(load.code(), Some(0), "nothing is lost: {line}");
     let report: Value = serde_json::from_str(&line).expect("is JSON");

@@ -1,6 +1,6 @@
 //! `--keys-at`: pub/sub at a node, and everything else at a Redis.
 
-use carillon_cluster_tests::{Cable, PATIENCE, Running, Server, Wire, eventually, free_addr, run};
+use carillon_cluster_tests::{Cable, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run};
 
 use super::{expect_close, wait_for, wait_for_close};
 
@@ -65,13 +65,15 @@ fn only_users_of_the_redis_see_it_fail() {
     };
     let (mut user, mut publisher, mut subscribers) = (greeted(), greeted(), Vec::new());
     assert_eq!(user.say("hset h f v"), "1");
-    for signal in ["CONT", "STOP", "KILL"] {
+    for signal in [Signal::CONT, Signal::STOP, Signal::KILL] {
         redis.signal(signal);
         let mut subscriber = greeted();
         subscriber.say("subscribe a");
         subscribers.push(subscriber);
-        publisher.say(&format!("publish a {signal}"));
-        subscribers.iter_mut().for_each(|one| assert_eq!(one.hear(1), format!("message a {signal}")));
+        publisher.say(&format!("publish a {}", signal.as_raw()));
+        subscribers
+            .iter_mut()
+            .for_each(|one| assert_eq!(one.hear(1), format!("message a {}", signal.as_raw())));
     }
     expect_close(&sidecar, &mut user, "redis_lost");
 
@@ -111,7 +113,7 @@ fn commands_of_a_library_with_an_offline_queue_wait_for_the_redis() {
         redis.start_again();
         assert_eq!([first.hear(4), second.hear(2)], ["OK;QUEUED;1;0", "OK;1"]);
         assert_eq!(first.say("get n"), "null");
-        redis.signal("KILL");
+        redis.signal(Signal::KILL);
         expect_close(&sidecar, &mut first, "redis_lost");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::TcpListener, thread};
 
-use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually, raise_open_files_limit};
+use carillon_cluster_tests::{PATIENCE, Server, Signal, Wire, command, eventually, raise_open_files_limit};
 
 use super::{expect_close, wait_for, wait_for_close};
 
@@ -29,13 +29,13 @@ fn a_subscriber_that_never_reads_is_closed_in_bounded_memory() {
 fn a_publisher_waits_while_there_is_no_node() {
     let (node, sidecar) = start(&[]);
     let mut publisher = Wire::connect(sidecar.addr);
-    node.signal("STOP");
+    node.signal(Signal::STOP);
     let mut socket = publisher.socket.try_clone().expect("a socket");
     let request = command(&["publish", "a", &"x".repeat(10_000)]);
     let writer = thread::spawn(move || (0..10_000).try_for_each(|_| socket.write_all(&request)));
     let is_full = || (sidecar.metric("carillon_sidecar_clients_bytes") >= MIB as f64).then_some(());
     eventually(PATIENCE, is_full).expect("the queue fills");
-    node.signal("CONT");
+    node.signal(Signal::CONT);
     assert_eq!(publisher.hear(10_000), ["0"].repeat(10_000).join(";"));
     writer.join().expect("ends").expect("writes all");
     assert!(sidecar.resident_bytes_peak() < 32 * MIB, "{}", sidecar.resident_bytes_peak());

@@ -1,6 +1,6 @@
 //! What a client keeps when the sidecar loses its node.
 
-use carillon_cluster_tests::{Cable, PATIENCE, Server, Wire, eventually};
+use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
 
 use super::{expect_close, wait_for, wait_for_close};
 
@@ -182,10 +182,10 @@ fn a_stalled_node_is_kept_while_no_other_one_answers() {
         })
     };
     wait_for_ready(true).expect("it finds the node");
-    stage.node.signal("STOP");
+    stage.node.signal(Signal::STOP);
     client.tell("incr n");
     wait_for_ready(false).expect("it notices");
-    stage.node.signal("CONT");
+    stage.node.signal(Signal::CONT);
     assert_eq!(client.hear(1), "1");
 }
 
@@ -239,9 +239,9 @@ fn a_pause_of_the_sidecar_uses_none_of_its_patience() {
     let sidecar = Server::sidecar(&[node.addr], &["--patience-s", "2"]);
     let mut client = Wire::connect(sidecar.addr);
     client.say("subscribe a");
-    sidecar.signal("STOP");
+    sidecar.signal(Signal::STOP);
     std::thread::sleep(std::time::Duration::from_secs(3));
-    sidecar.signal("CONT");
+    sidecar.signal(Signal::CONT);
     assert_eq!(client.say("unsubscribe"), "unsubscribe a 0");
 }
 

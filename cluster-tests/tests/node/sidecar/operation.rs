@@ -1,6 +1,8 @@
 //! Starting, stopping, configuring and observing a sidecar.
 
-use carillon_cluster_tests::{Authority, PATIENCE, Running, Server, Wire, eventually, free_addr, http, run};
+use carillon_cluster_tests::{
+    Authority, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, http, run,
+};
 
 use super::expect_close;
 
@@ -55,7 +57,7 @@ fn after_sigterm_it_ends_with_its_last_client() {
     sidecar.errors_until(&["ready"]);
     let mut client = Wire::connect(addr);
     client.say("ping");
-    sidecar.signal("TERM");
+    sidecar.signal(Signal::TERM);
     sidecar.errors_until(&["stop requested"]);
     client.tell("set last word");
     drop(client);

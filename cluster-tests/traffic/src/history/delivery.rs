@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{Answer, Bounds, Closed, History, Publication, Subscription, Verdict, Violation};
+use crate::tally::{Flaw, Tally};
 
 impl History {
     /// Checks each connection: every answered message arrived once, in order and in time.
@@ -46,9 +47,7 @@ impl History {
 
     /// Checks what arrived: published, matching, once and in order.
     fn judge_receipts(&self, index: usize, subscription: &Subscription, verdict: &mut Verdict) {
-        let mut seen = self.nothing_seen();
-        // By publisher: connection and number of its last message.
-        let mut last: Vec<Option<(u32, usize)>> = vec![None; self.publications.len()];
+        let mut tallies = vec![Tally::default(); self.publications.len()];
         for receipt in &subscription.received {
             let (publisher, sequence) = (receipt.publisher, receipt.sequence);
             let publication = self.publication(publisher, sequence).filter(|publication| {
@@ -58,15 +57,19 @@ impl History {
                 verdict.add(Violation::Invented { subscription: index, publisher, sequence });
                 continue;
             };
-            if seen[publisher][sequence].replace(receipt.at).is_some() {
-                verdict.add(Violation::Twice { subscription: index, publisher, sequence });
-                continue;
-            }
-            match last[publisher] {
-                Some((connection, before)) if connection == publication.connection && before > sequence => {
-                    verdict.add(Violation::OutOfOrder { subscription: index, publisher, sequence, before });
+            match tallies[publisher].add(sequence as u64, Some(publication.connection as usize)) {
+                Some(Flaw::Doubled) => {
+                    verdict.add(Violation::Twice { subscription: index, publisher, sequence });
                 }
-                _ => last[publisher] = Some((publication.connection, sequence)),
+                Some(Flaw::Reordered(before)) => {
+                    verdict.add(Violation::OutOfOrder {
+                        subscription: index,
+                        publisher,
+                        sequence,
+                        before: before as usize,
+                    });
+                }
+                None => {}
             }
         }
     }
@@ -159,12 +162,9 @@ impl History {
         (0..self.subscriptions.len()).filter(|index| is_open(&self.subscriptions[*index])).collect()
     }
 
-    fn nothing_seen(&self) -> Vec<Vec<Option<Instant>>> {
-        self.publications.iter().map(|publications| vec![None; publications.len()]).collect()
-    }
-
     fn seen_by(&self, subscription: &Subscription) -> Vec<Vec<Option<Instant>>> {
-        let mut seen = self.nothing_seen();
+        let mut seen: Vec<_> =
+            self.publications.iter().map(|publications| vec![None; publications.len()]).collect();
         for receipt in &subscription.received {
             let slot = seen.get_mut(receipt.publisher).and_then(|seen| seen.get_mut(receipt.sequence));
             if let Some(slot) = slot {
