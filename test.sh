@@ -4,15 +4,17 @@ set -euo pipefail
 cd "$(dirname "$0")"
 . cluster-tests/need.sh
 . cluster-tests/background.sh
-export CARILLON_BIN="$PWD/target/release/carillon"
+# The profile of the binary under test. That of the packages is dist.
+export BUILD_PROFILE=${BUILD_PROFILE:-release}
+export CARILLON_BIN=$PWD/target/$BUILD_PROFILE/carillon
 # Incremental compilation helps the next build, and slows the first one down. Used if you have used it in this target folder.
 compgen -G 'target/debug/incremental/*' > /dev/null || export CARGO_INCREMENTAL=0
 
-usage='./test.sh           the part usual: under 45 minutes on two cores from an empty target folder
+usage='./test.sh           the part usual
 ./test.sh PART...   only these:
 
   quick       format, linters, type checks, clippy, unit tests, doctests, 20 seeds; needs no root and no apt
-  lint        the static checks of quick, documentation, cargo-deny, the oldest supported Rust, a type check for macOS
+  lint        the static checks of quick, documentation, cargo-deny, the workflow, the oldest Rust, fuzz targets, macOS
   unit        the tests of all libraries, the simulation, and the instructions of the hot path
   cluster     the release binary as one node and as a cluster, beside Redis and Valkey; chaos; a rolling upgrade
   clients     the Node client, and real client packages from npm, PyPI, crates.io and Debian
@@ -21,17 +23,12 @@ usage='./test.sh           the part usual: under 45 minutes on two cores from an
   kubernetes  manifests, chart and runbooks on a real Kubernetes
   packages    the packages of a release, each installed in an empty folder
   usual       quick, then most of the above
-  release     all that usual leaves out: browser, packages, long tests, more seeds, clients, upgrades and Kubernetes'
-
-# All packages are built together in every part: another selection would build their dependencies with other features. The only
-# default feature is jemalloc, which takes minutes to compile. The release binary under test has it.
-debug_build=(--workspace --no-default-features --locked)
+  release     all that usual leaves out: browser, packages, long tests, more seeds, clients and Kubernetes'
 
 # Filters of nextest.
 quick_tests='kind(lib) | binary(tidy)'
 without_binary='not package(carillon-cluster-tests) | binary(chart)'
-# Some cases of the simulation have the name of a test with real processes.
-long_tests="(test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/) - (binary(simulation) & test(service::)))"
+long_tests="test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/)"
 left_out='none()'
 
 # ---- Tools
@@ -42,11 +39,37 @@ step() {
 
 nextest() {
   cargo nextest --version > /dev/null 2>&1 || cargo install --locked cargo-nextest
-  cargo nextest run "${debug_build[@]}" "$@"
+  cluster-tests/cargo.sh nextest run "$@"
 }
 
 left_to_release() {
   [[ $parts == *' release '* ]] || cluster-tests/not-checked.sh "$1" "$2: run ./test.sh release"
+}
+
+# if_changed STEP FILE...: runs a step, unless it has passed with these files.
+if_changed() {
+  local record=cluster-tests/passed.txt line skips
+  line="$1 $(find "${@:2}" -type f | LC_ALL=C sort --unique | xargs sha256sum | sha256sum | cut -c1-16)"
+  if grep -qxF "$line" "$record" && [[ $parts != *' release '* ]]; then
+    cluster-tests/not-checked.sh unchanged-inputs "$1: run ./test.sh release"
+    return
+  fi
+  skips=$(mktemp)
+  CARILLON_NOT_CHECKED=$skips "$1"
+  if [[ ! -s $skips ]] && ! grep -qxF "$line" "$record"; then
+    sed -i "/^$1 /d" "$record"
+    echo "$line" >> "$record"
+    echo "$record has changed: commit it"
+  fi
+  cat "$skips" >> "$CARILLON_NOT_CHECKED"
+  rm "$skips"
+}
+
+# Lints and counts of instructions differ between compilers. A new Rust must not fail an unchanged commit.
+needs_pinned_rust() {
+  has_pinned_rust && return
+  cluster-tests/not-checked.sh other-rust "$1: use Rust $(cat .ci/rust-version)"
+  return 1
 }
 
 announce_installations() {
@@ -55,6 +78,7 @@ announce_installations() {
   echo '  packages from npm and PyPI, inside this checkout'
   [[ $parts != ' quick ' ]] || return 0
   echo '  programs from conda-forge, into target/tools, if you have micromamba (cluster-tests/conda-forge.sh lists them)'
+  echo '  a build of the last release, into ~/.cache/carillon-tests'
   local missing
   missing=$(missing_packages test.sh cluster-tests/*/*.sh deploy/check.sh release/run.sh)
   echo "  Debian packages, with apt-get as root or through sudo: ${missing:-none is missing}"
@@ -82,18 +106,14 @@ need_for_clients() {
 
 release_build() {
   step 'release build'
-  cargo build --release --package carillon --locked
+  cargo build --profile "$BUILD_PROFILE" --locked
 }
 
-# Also builds chaos, and the examples that tests run.
+# Everything that the tests need besides the release binary: also chaos, the examples, and the broker for Node.js.
 test_build() {
-  step 'build of the tests'
-  nextest --no-run
-}
-
-# The broker for Node.js. With an example, the dependencies have the same features as for the tests, and are not built again.
-native_build() {
-  cargo build "${debug_build[@]}" --lib --example instance
+  step 'clippy, and the build of the tests'
+  needs_pinned_rust 'warnings of clippy' || true
+  cluster-tests/cargo.sh build --lib --bins --tests --examples
 }
 
 static_checks() {
@@ -113,23 +133,17 @@ static_checks() {
     echo 'carillon-broker depends on these crates, which only the binary needs'
     exit 1
   fi
-
-  step 'clippy'
-  if ! command -v c++ > /dev/null; then
-    cluster-tests/not-checked.sh fuzz-targets 'libFuzzer needs a C++ compiler (Debian: g++)'
-    debug_build+=(--exclude carillon-fuzz)
-  fi
-  cargo clippy "${debug_build[@]}" --all-targets -- -D warnings
 }
 
 doctests() {
   step 'doctests'
-  cargo test "${debug_build[@]}" --doc --quiet
+  cluster-tests/cargo.sh test --doc --quiet
 }
 
 documentation() {
   step 'documentation'
-  RUSTDOCFLAGS='-D warnings' cargo doc "${debug_build[@]}" --no-deps
+  needs_pinned_rust 'warnings of rustdoc' || return 0
+  RUSTDOCFLAGS='-D warnings' cluster-tests/cargo.sh doc --no-deps
 }
 
 dependencies() {
@@ -142,6 +156,19 @@ dependencies() {
   else
     cluster-tests/not-checked.sh advisories 'the list of known vulnerabilities cannot be fetched from GitHub'
   fi
+}
+
+workflow() {
+  step 'the workflow for GitHub'
+  has_tool actionlint || return 0
+  target/tools/actionlint/bin/actionlint -shellcheck target/release-tools/bin/shellcheck .github/workflows/*.yml
+}
+
+fuzz_targets() {
+  step 'fuzz targets'
+  needs_pinned_rust 'fuzz targets' || return 0
+  need c++ g++
+  cargo clippy --locked --package carillon-fuzz --no-deps --target-dir target/fuzz-lint -- -D warnings
 }
 
 oldest_rust() {
@@ -159,8 +186,9 @@ macos() {
 
 instructions() {
   step 'instructions of the core paths'
+  needs_pinned_rust 'instructions of the core paths' || return 0
   need valgrind valgrind
-  cargo run --release --locked -p carillon-hub --example instructions
+  cargo run --profile "$BUILD_PROFILE" --locked -p carillon-hub --example instructions
 }
 
 simulation() {
@@ -185,12 +213,10 @@ last_release_build() {
 upgrade() {
   step 'rolling upgrade from the last release'
   cluster-tests/upgrade.sh test
-  left_to_release older-upgrades 'rolling upgrades from earlier releases'
 }
 
 node_client() {
   step 'the Node client'
-  native_build
   client/node/test.sh
 }
 
@@ -205,7 +231,19 @@ real_clients() {
 static_binary() {
   step 'the static binary in a root without a C library'
   release/static.sh
-  release/run.sh prove -k test_static --static=target/static/release/carillon
+  release/run.sh prove -k test_static "--static=target/static/$BUILD_PROFILE/carillon"
+}
+
+# These compile everything once more, and few files can break them.
+other_builds() {
+  local everywhere=(Cargo.toml Cargo.lock .cargo .ci/rust-version) by_system
+  mapfile -t by_system < <(grep -rlE --include='*.rs' --exclude-dir=node_modules 'target_os|rustix|nix::|socket2|os::linux' broker client proto)
+  if_changed macos "${everywhere[@]}" cluster-tests/{macos,conda-forge}.sh broker/system "${by_system[@]}"
+  if_changed fuzz_targets "${everywhere[@]}" fuzz/Cargo.toml fuzz/targets cluster-tests/properties/src
+}
+
+static_binary_if_changed() {
+  if_changed static_binary Cargo.toml Cargo.lock .cargo release/static.* release/proofs/{bare_root,test_static}.py broker/system
 }
 
 manifests() {
@@ -223,24 +261,26 @@ without_kubernetes() {
 
 quick() {
   static_checks
+  test_build
   step 'unit tests'
-  nextest --lib --test tidy -E "$quick_tests"
+  nextest -E "$quick_tests"
   doctests
   step '20 seeds of the simulation'
-  # The example is there for the features, as in native_build.
-  cargo build "${debug_build[@]}" --bin simulate --example instructions
   target/debug/simulate --seeds 0..20
 }
 
 lint() {
   static_checks
+  test_build
   dependencies
+  workflow
   documentation
   oldest_rust
-  macos
+  other_builds
 }
 
 unit() {
+  test_build
   step 'tests of the libraries'
   nextest -E 'not (package(carillon-cluster-tests) | binary(simulation))'
   doctests
@@ -251,6 +291,7 @@ unit() {
 cluster() {
   need_for_cluster
   release_build
+  test_build
   step 'one node and a cluster'
   nextest -E 'package(carillon-cluster-tests)'
   chaos
@@ -260,6 +301,7 @@ cluster() {
 clients() {
   need_for_clients
   release_build
+  test_build
   node_client
   real_clients main
 }
@@ -276,6 +318,7 @@ deploy() {
   release_build
   manifests
   without_kubernetes
+  static_binary_if_changed
   nextest -E 'binary(chart)'
 }
 
@@ -289,10 +332,10 @@ kubernetes() {
 
 packages() {
   release_build
+  test_build
   step 'packages'
-  native_build
   release/static.sh
-  local options=(--binary "$CARILLON_BIN" --static target/static/release/carillon --native target/debug/libcarillon_node.so)
+  local options=(--binary "$CARILLON_BIN" --static "target/static/$BUILD_PROFILE/carillon" --native target/debug/libcarillon_node.so)
   # buildah needs namespaces.
   unshare --mount true 2> /dev/null || options+=(--without-image)
   has_tool kubectl-helm || options+=(--without-chart)
@@ -304,30 +347,33 @@ packages() {
 # The steps of the parts above, in an order that keeps two cores busy: most tests wait, and compilers and the simulation do not.
 usual() {
   local left_out=$long_tests
-  need c++ g++
-  in_background 19 release_build
+  in_background 10 release_build
+  in_background 19 last_release_build
   quick
   # Now, because only one apt-get can run at a time.
   need_for_cluster
   need_for_clients
   need valgrind valgrind
+  need c++ g++
+  need systemd-analyze systemd
   dependencies
-  test_build
-  # The release build still runs, and uses the time in which these steps wait.
+  workflow
   step 'programs and packages for clients and Kubernetes'
   cluster-tests/kubernetes/run.sh install
   local integration="not ($quick_tests | binary(simulation) | $left_out)"
   step 'integration tests of the libraries and charts'
   nextest -E "($integration) & ($without_binary)"
-  wait_for_background
+  in_background 19 simulation manifests
+  # Waits for the one in the background.
+  release_build
 
-  in_background 19 last_release_build instructions simulation manifests static_binary macos
+  in_background 19 instructions other_builds static_binary_if_changed
   step 'integration tests of the binary'
   nextest -E "($integration) - ($without_binary)"
+  real_clients main
   in_background 0 chaos
   upgrade
   node_client
-  real_clients main
   kubernetes
   wait_for_background
 
@@ -339,8 +385,11 @@ release() {
   need_for_cluster
   need_for_clients
   release_build
+  test_build
   documentation
   oldest_rust
+  other_builds
+  static_binary
   without_kubernetes
   browser
   packages
@@ -348,9 +397,10 @@ release() {
   nextest -E "$long_tests"
   # Every test with #[ignore], but those that upgrade.sh and compat/run.sh prepare and run.
   nextest --run-ignored only --test-threads num-cpus \
-    -E 'not (test(rolling_upgrade) | test(keys_follow_the_first_rules) | test(ioredis_clients))'
-  step 'rolling upgrades from all releases'
-  cluster-tests/upgrade.sh test all
+    -E 'not (test(rolling_upgrade) | test(ioredis_clients))'
+  upgrade
+  # A release needs the whole history.
+  if grep '^history:' "$CARILLON_NOT_CHECKED"; then exit 1; fi
   real_clients all
   step 'Kubernetes, all scenarios'
   cluster-tests/kubernetes/run.sh all

@@ -12,6 +12,7 @@ case ${1:-} in
   redis) packages=(redis-server=8.8) ;;
   valkey) packages=(valkey-server=9.1) ;;
   etcd) packages=(etcd) ;;
+  actionlint) packages=(actionlint=1.7) ;;
   cargo-deny) packages=(cargo-deny) ;;
   oldest-rust) packages=("rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)") ;;
   macos-rust) packages=(rust=1.94 rust-std-aarch64-apple-darwin=1.94 zig) ;;

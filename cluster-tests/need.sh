@@ -39,3 +39,8 @@ has_tool() {
   esac
   return 1
 }
+
+# Whether this is the Rust for which lints and counts of instructions hold. Call it in the root of the checkout.
+has_pinned_rust() {
+  [[ $(rustc --version) == "rustc $(cat .ci/rust-version) "* ]]
+}

@@ -8,7 +8,9 @@ name=$1 reason=$2
 
 echo "NOT CHECKED: $name: $reason" >&2
 echo "$name: $reason" >> "${CARILLON_NOT_CHECKED:-/dev/null}"
-if [[ ${CI:-} == true ]] && ! cut -d: -f1 "$(dirname "$0")/not-checked.txt" | grep -xF -- "$name" > /dev/null; then
+allowed=(-e "$name")
+[[ $(id -u) == 0 ]] || allowed+=(-e "$name without root")
+if [[ ${CI:-} == true ]] && ! cut -d: -f1 "$(dirname "$0")/not-checked.txt" | grep -xF "${allowed[@]}" > /dev/null; then
   echo "With CI=true this is a failure. Provide what is missing, or list '$name' with a reason in cluster-tests/not-checked.txt." >&2
   exit 1
 fi

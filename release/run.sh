@@ -30,7 +30,7 @@ case ${1:-} in
       echo 'all writes to target/packages: remove that folder, and give no --out' >&2
       exit 64 # EX_USAGE
     fi
-    ./test.sh usual release
+    BUILD_PROFILE=dist ./test.sh usual release
     release/run.sh build "${@:2}"
     release/run.sh prove --from-source
     ;;

@@ -13,7 +13,7 @@ if [[ ! -x $binary ]]; then
 fi
 native=${CARILLON_NATIVE:-../../target/debug/libcarillon_node.so}
 if [[ ! -e $native ]]; then
-  echo "No broker for Node.js at $native. Run cargo build --workspace --no-default-features --lib, or set CARILLON_NATIVE." >&2
+  echo "No broker for Node.js at $native. Run cluster-tests/cargo.sh build --lib --example instance, or set CARILLON_NATIVE." >&2
   exit 69
 fi
 CARILLON_BIN=$(realpath "$binary")

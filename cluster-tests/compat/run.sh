@@ -10,9 +10,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 
 ./install.sh
 
-# The broker for Node.js, and programs in Rust. Built with the whole workspace and the features of test.sh, so that nothing is built
-# twice.
-cargo build --locked --quiet --workspace --no-default-features --lib --example instance --bin carillon-socketioxide-app --bin access
+# The broker for Node.js, and programs in Rust.
+../cargo.sh build --quiet --lib --example instance --bin carillon-socketioxide-app --bin access
 export CARILLON_NATIVE=${CARILLON_NATIVE:-$(realpath ../../target/debug/libcarillon_node.so)}
 
 mkdir -p results
@@ -32,8 +31,7 @@ PYTHONPATH=../not-checked .venv/bin/pytest -p not_checked -q python || failed=1
 # The sidecar, and the cluster scenario with ioredis; redis-server has nothing comparable.
 if [[ ${BROKER-} != redis ]]; then
   ./through-sidecar.sh || failed=1
-  cargo nextest run --locked --workspace --no-default-features --run-ignored only \
-    --filterset 'binary(cluster) & test(ioredis_clients)' || failed=1
+  ../cargo.sh nextest run --run-ignored only --filterset 'binary(cluster) & test(ioredis_clients)' || failed=1
 fi
 
 node collect.mjs || failed=1

@@ -59,9 +59,8 @@ clean_up() {
   rm -rf "$work"
 }
 
-# With the features of ./test.sh, so that nothing is built twice.
 build_scenarios() {
-  cargo test --workspace --no-default-features --locked --test kube --no-run --message-format json-render-diagnostics |
+  cluster-tests/cargo.sh test --test kube --no-run --message-format json-render-diagnostics |
     jq --raw-output 'select(.target.name == "kube").executable'
 }
 

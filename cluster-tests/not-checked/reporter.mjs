@@ -1,4 +1,4 @@
-// Node's reporter `spec`, which also passes each skipped test to ../not-checked.sh.
+// Node's reporter `spec`, which also passes each skipped test to ../not-checked.sh. A reason of the form `name: what is missing` names the check.
 
 import { spawnSync } from 'node:child_process';
 import { Readable } from 'node:stream';
@@ -14,7 +14,8 @@ async function* recordSkips(events) {
   for await (const event of events) {
     const reason = ['test:pass', 'test:fail'].includes(event.type) && (event.data.skip || event.data.todo);
     if (reason && reason !== NOT_SELECTED) {
-      const { status } = spawnSync(RECORDER, [event.data.name, reason === true ? 'no reason given' : reason], { stdio: 'inherit' });
+      const skip = /^([a-z-]+): (.*)/.exec(reason)?.slice(1) ?? [event.data.name, reason === true ? 'no reason given' : reason];
+      const { status } = spawnSync(RECORDER, skip, { stdio: 'inherit' });
       if (status !== 0) process.exitCode = 1;
     }
     yield event;

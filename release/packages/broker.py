@@ -29,13 +29,13 @@ class Broker:
 def compile_for(target: Target) -> tuple[Path, Path, Path]:
     """Returns the dynamic binary, the static one, and the module for Node.js."""
     folder = ROOT / "target"
-    command = ["cargo", "build", "--release", "--locked", "--target-dir", str(folder), "-p", "carillon", "-p", "carillon-node"]
-    env = {}
+    command = ["cargo", "build", "--profile=dist", "--locked", f"--target-dir={folder}", "-p", "carillon", "-p", "carillon-node"]
+    env = {"BUILD_PROFILE": "dist"}
     cross = []
-    release = Path("release")
+    built = Path("dist")
     if target != host():
         cross = ["--target", target.triple]
-        release = target.triple / release
+        built = target.triple / built
         env[f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}_LINKER"] = target.tool("gcc")
     if target.processor == "aarch64":
         # Some kernels have pages of 64 KiB, and jemalloc does not start with larger pages than it was built for.
@@ -43,7 +43,7 @@ def compile_for(target: Target) -> tuple[Path, Path, Path]:
     print(f"compiling for {target.triple}, which takes minutes", flush=True)
     run(*command, *cross, env=env, seconds=COMPILER_SECONDS_MAX)
     run(ROOT / "release/static.sh", *cross, env=env, seconds=COMPILER_SECONDS_MAX)
-    return folder / release / "carillon", folder / "static" / release / "carillon", folder / release / "libcarillon_node.so"
+    return folder / built / "carillon", folder / "static" / built / "carillon", folder / built / "libcarillon_node.so"
 
 
 def prepare(target: Target, binary: Path, static: Path, native: Path, folder: Path) -> Broker:

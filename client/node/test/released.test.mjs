@@ -19,7 +19,7 @@ before(async () => (broker = await Broker.start()));
 after(() => broker?.stop());
 
 for (const [commit, modes] of Object.entries(RELEASES)) {
-  describe(`from ${commit}`, { skip: !hasCommit(commit) && 'this checkout lacks the commit' }, () => {
+  describe(`from ${commit}`, { skip: !hasCommit(commit) && `history: this checkout lacks the commit ${commit}: use a clone with the whole history` }, () => {
     let folder, dist;
     before(() => (dist = build(commit, (folder = mkdtempSync(join(tmpdir(), 'carillon-release-'))))));
     after(() => rmSync(folder, { recursive: true }));

@@ -1,0 +1,3 @@
+#!/bin/sh
+# The compiler of cargo.sh.
+exec clippy-driver "$@" --deny warnings
