@@ -22,7 +22,7 @@ pub use check::Denied;
 pub use file::{FileError, parse_file, write_file};
 pub use log::{AclLog, Context, LogEntry, Reason};
 pub use password::PasswordHash;
-pub use rule::{Known, RuleError, merge_selectors, without_all_databases, without_plain_passwords};
+pub use rule::{Known, RuleError, merge_selectors, without_plain_passwords};
 pub use selector::Selector;
 pub use table::{Change, ChangeError, Changed, USER_BYTES_MAX, UserTable, from_text, to_text};
 pub use user::{User, is_valid_name};

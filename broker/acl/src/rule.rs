@@ -87,11 +87,3 @@ pub fn without_plain_passwords(rule: Vec<u8>) -> Vec<u8> {
 
 /// Valkey's rule that allows all databases, which every user has here.
 pub(super) const ALL_DATABASES: &[u8] = b"alldbs";
-
-/// Removes `alldbs` from a valid rule, because nodes of older versions would reject the change that the others apply.
-pub fn without_all_databases(rule: Vec<u8>) -> Option<Vec<u8>> {
-    let has_effect = |word: &[u8]| !word.eq_ignore_ascii_case(ALL_DATABASES);
-    let [b'(', selector @ .., b')'] = &*rule else { return has_effect(&rule).then_some(rule) };
-    let words: Vec<_> = selector.split(u8::is_ascii_whitespace).filter(|word| has_effect(word)).collect();
-    Some([b"(", &*words.join(&b' '), b")"].concat())
-}

@@ -38,12 +38,8 @@ fn a_new_user_may_only_authenticate() {
 }
 
 #[test]
-fn alldbs_does_not_reach_older_nodes() {
-    for (rule, sent) in
-        [("ALLDBS", None), ("(~a alldbs +get)", Some("(~a +get)")), (">a alldbs", Some(">a alldbs"))]
-    {
-        assert_eq!(without_all_databases(rule.into()), sent.map(Vec::from));
-    }
+fn alldbs_of_valkey_changes_nothing() {
+    assert_eq!(user("on ALLDBS ~a +get").describe(), user("on ~a +get").describe());
 }
 
 #[test]

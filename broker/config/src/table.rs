@@ -362,12 +362,10 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Path,
     }
-    /// Reject nodes from before version 0.1.0. As long as a node accepts them, its certificate allows fast guesses of a weak cluster
-    /// secret. Enable it when all nodes are upgraded.
+    /// Has no effect: a node always rejects nodes from before version 0.2.0.
     refuse_old_peers: bool = false, {
         group: Group::Cluster,
         kind: Kind::Bool,
-        why: Some("a cluster is upgraded node by node"),
     }
     /// PEM file with the authorities that sign the certificates of the nodes, instead of a cluster secret.
     peer_ca_file: Option<Contents> = None, {

@@ -1,9 +1,6 @@
 //! The versions of what an entry of the log does to the keys.
 
-use carillon_proto::{
-    command::{CommandId as Id, CommandSpec},
-    peer::{VERSION_WITH_KEYS, VERSION_WITH_SECOND_RULES, VERSION_WITH_THIRD_RULES},
-};
+use carillon_proto::command::{CommandId as Id, CommandSpec};
 
 use crate::KeyError;
 
@@ -65,18 +62,6 @@ impl Rules {
     /// The rules of this version.
     pub const NEWEST: Self = Self::Third;
 
-    /// All rules, from the oldest to the newest.
-    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
-
-    /// The first version of the peer protocol that has these rules.
-    pub fn first_version(self) -> u32 {
-        match self {
-            Self::First => VERSION_WITH_KEYS,
-            Self::Second => VERSION_WITH_SECOND_RULES,
-            Self::Third => VERSION_WITH_THIRD_RULES,
-        }
-    }
-
     /// Fails unless these rules have the command.
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
         match self {
@@ -96,6 +81,6 @@ mod tests {
     fn a_new_command_needs_new_rules() {
         let count =
             |rules: Rules| carillon_proto::command::all().filter(|row| rules.admit(row).is_ok()).count();
-        assert_eq!(Rules::ALL.map(count), [37, 57, 57]);
+        assert_eq!([Rules::First, Rules::Second, Rules::Third].map(count), [37, 57, 57]);
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 pub(super) struct SnapshotTransfer {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMetaOf<TypeConfig>,
-    /// The state as JSON, which is the whole snapshot for older versions.
+    /// The state without the keys, as JSON.
     pub(super) data: Vec<u8>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keys: Option<SentKeys>,

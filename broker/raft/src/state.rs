@@ -65,7 +65,7 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_itself: bool,
     },
-    /// Changes users. Only written when every member supports this entry.
+    /// Changes users.
     Users {
         /// Stays the same if the request is repeated because its result is unknown.
         number: u64,

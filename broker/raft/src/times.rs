@@ -21,7 +21,7 @@ const ANSWER_MARGIN_MS: u64 = 20;
 /// Elections that may fail before leases expire, for instance because there are two candidates.
 const FAILED_ELECTIONS: u64 = 1;
 
-/// A node of version 0.1.0 checks its timers this many times in a heartbeat interval. For later versions this time is a reserve.
+/// This fraction of a heartbeat interval is a reserve for late timers.
 const TICKS_PER_HEARTBEAT: u64 = 4;
 
 /// Raft's times, in milliseconds.

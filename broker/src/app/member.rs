@@ -266,8 +266,7 @@ impl MemberNode {
 pub(super) fn credentials(settings: &Settings) -> Result<Credentials, RunError> {
     if let Some(secret) = &settings.cluster_secret_file {
         let previous = settings.previous_cluster_secret_file.as_ref();
-        let takes_old = !settings.refuse_old_peers;
-        return Ok(Credentials::from_secret_files(secret, previous, takes_old).map_err(EndpointError::from)?);
+        return Ok(Credentials::from_secret_files(secret, previous).map_err(EndpointError::from)?);
     }
     match (&settings.peer_ca_file, &settings.peer_cert_file, &settings.peer_key_file) {
         (Some(ca), Some(cert), Some(key)) => {

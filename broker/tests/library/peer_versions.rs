@@ -4,14 +4,15 @@
 use std::{
     net::{SocketAddr, UdpSocket},
     path::Path,
+    process::Command,
     time::{Duration, Instant},
 };
 
 use carillon_broker::{Broker, config::Settings};
 use carillon_mesh::quic::{Credentials, EndpointKeys, EndpointSettings, Link, PeerEndpoint, PeerError};
 use carillon_proto::peer::{
-    Hello, Names, NamesPart, PeerRequest, QueryRequest, Reply, StreamHead, VERSION, VERSION_OLDEST,
-    VERSION_WITH_KEYS, query_request, reply, request, stream_head,
+    Hello, NamesPart, PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION, VERSION_OLDEST,
+    query_request, reply, request, stream_head,
 };
 use carillon_system::Tasks;
 use prost::Message as _;
@@ -23,24 +24,31 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Fields 98 (a number) and 99 (a string), which no message of this build has.
 const UNKNOWN_FIELDS: [u8; 9] = [0x90, 0x06, 0x01, 0x9a, 0x06, 0x03, b'n', b'e', b'w'];
 
-/// Starts a node of this build.
-async fn start_node(folder: &Path, secret: &Path) -> (Broker, SocketAddr) {
+const WAYS_TO_UPGRADE: &str = "upgrade all nodes to version 0.2.0 first, or stop all nodes";
+
+/// The settings of a node of this build, and its address for peers.
+fn node_settings(data: &Path, secret: &Path) -> (Settings, SocketAddr) {
     // This port was free a moment ago.
     let addr = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a free port");
     let settings = Settings::default()
         .client_addr(([127, 0, 0, 1], 0))
         .admin_addr(([127, 0, 0, 1], 0))
         .peer_addr(addr)
-        .expect(1)
         .cluster_secret_file(secret)
-        .data_dir(folder.join("data"));
-    (Broker::start(settings).await.expect("starts"), addr)
+        .data_dir(data);
+    (settings, addr)
+}
+
+/// Starts a cluster of one.
+async fn start_node(folder: &Path, secret: &Path) -> (Broker, SocketAddr) {
+    let (settings, addr) = node_settings(&folder.join("data"), secret);
+    (Broker::start(settings.expect(1)).await.expect("starts"), addr)
 }
 
 /// The endpoint of another node with the same secret.
 fn peer_endpoint(secret: &Path) -> PeerEndpoint {
     let credentials =
-        Credentials::from_secret_file(&secret.to_path_buf().into(), false).expect("a good secret");
+        Credentials::from_secret_files(&secret.to_path_buf().into(), None).expect("a good secret");
     let times = EndpointSettings { idle: Duration::from_secs(2), keep_alive: Duration::from_millis(500) };
     let keys = EndpointKeys::random().expect("random numbers");
     let local = "127.0.0.1:0".parse().expect("an address");
@@ -104,46 +112,78 @@ async fn the_next_protocol_version_is_compatible_and_later_ones_are_rejected() {
     assert!(channel.receive::<Reply>().await.is_err());
     assert!(is_answered(&link).await, "the link is as good as before");
 
-    // Versions without a common one, newer or older: the error says in one line what to do.
-    for (oldest, newest) in [(VERSION + 1, VERSION + 2), (VERSION_OLDEST - 1, VERSION_OLDEST - 1)] {
-        match dial(&endpoint, addr, &hello(oldest, newest)).await {
-            Err(PeerError::Refused(refusal)) => {
-                assert!(!refusal.is_temporary, "{}", refusal.text);
-                let expected =
-                    format!("the connecting node speaks versions {oldest} to {newest} of the peer protocol");
-                assert!(refusal.text.starts_with(&expected), "{}", refusal.text);
-                assert!(refusal.text.contains("upgrade one version at a time"), "{}", refusal.text);
-            }
-            other => panic!("versions {oldest} to {newest}: {other:?}"),
+    // Without a common version, the error says in one line what to do.
+    let to_older = dial(&endpoint, addr, &hello(VERSION + 1, VERSION + 2)).await;
+    assert!(matches!(to_older, Err(PeerError::TooOld)), "{to_older:?}");
+    match dial(&endpoint, addr, &hello(1, VERSION_OLDEST - 1)).await {
+        Err(PeerError::Refused(Refusal { is_temporary: false, text, .. })) => {
+            assert!(
+                text.starts_with("the connecting node speaks versions 1 to 9 of the peer protocol"),
+                "{text}"
+            );
+            assert!(text.contains(WAYS_TO_UPGRADE), "{text}");
         }
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The node reported a lost majority, with the advice to form a new cluster, while the other nodes served.
+#[tokio::test]
+async fn a_member_that_skips_a_release_says_how_to_upgrade() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../cluster-tests/released/data-6584c1d.tar.gz");
+    let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(folder.path()).status();
+    assert!(unpacked.expect("tar can be run").success());
+    let secret = folder.path().join("secret");
+    let old = peer_endpoint(&secret);
+    let start = async |name: &str, peer: SocketAddr| {
+        let (settings, addr) = node_settings(&folder.path().join(name), &secret);
+        (Broker::start(settings.name(name).peers([peer.to_string()]).expect(3)).await.expect("starts"), addr)
+    };
+    let refusing = async {
+        while let Some(handshake) = old.accept().await {
+            let Ok(incoming) = handshake.await else { continue };
+            // The words of version 0.1.0.
+            incoming
+                .refuse(Refusal::lasting("this node speaks none of them; upgrade one version at a time"))
+                .await;
+        }
+    };
+    let reasons = async {
+        let (member, addr) = start("n0", old.addr().expect("bound")).await;
+        let (newcomer, _) = start("n3", addr).await;
+        for node in [&member, &newcomer] {
+            let reason = loop {
+                match node.status().await["reason"].as_str() {
+                    Some(reason) if reason.contains(WAYS_TO_UPGRADE) => break reason.to_owned(),
+                    _ => tokio::time::sleep(Duration::from_millis(50)).await,
+                }
+            };
+            assert!(!reason.contains("majority"), "{reason}");
+        }
+    };
+    tokio::select! {
+        () = refusing => unreachable!(),
+        found = tokio::time::timeout(6 * PATIENCE, reasons) => found.expect("both say how to upgrade"),
     }
 }
 
 #[tokio::test]
-async fn a_node_with_older_rules_for_keys_is_rejected_after_a_change() {
+async fn a_change_of_keys_raises_the_format_of_the_folder() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret that only this test's nodes know\n").expect("writes the secret");
-    let (broker, addr) = start_node(folder.path(), &secret).await;
+    let (broker, _) = start_node(folder.path(), &secret).await;
     broker.ready().await.expect("is a cluster of one");
-    let (endpoint, older) = (peer_endpoint(&secret), hello(VERSION_OLDEST, VERSION_WITH_KEYS));
-    dial(&endpoint, addr, &older).await.expect("welcome");
-
     let mut client =
         tokio::net::TcpStream::connect(broker.client_addr().expect("a port")).await.expect("it serves");
     client.write_all(b"set a b\r\n").await.expect("is taken");
     assert_eq!(client.read_u8().await.expect("a reply"), b'+');
-    let refused = dial(&endpoint, addr, &older).await;
-    assert!(
-        matches!(&refused, Err(PeerError::Refused(refusal)) if refusal.text.ends_with("upgrade it")),
-        "{refused:?}"
-    );
     assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "6\n");
 }
 
-/// Older versions do not support parts, and get all names in one answer.
 #[tokio::test]
-async fn names_are_sent_in_parts_only_on_request() {
+async fn only_members_get_names_or_their_digests() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "a secret that only this test's nodes know\n").expect("writes the secret");
@@ -156,11 +196,11 @@ async fn names_are_sent_in_parts_only_on_request() {
     let Ok(reply::Kind::Who(who)) = stranger.call(request::Kind::Who(()), PATIENCE).await else {
         panic!("it says who it is")
     };
-    let question = |in_parts, as_digests| {
+    let question = |as_digests| {
         let what = Some(query_request::What::Matching("a*".into()));
-        request::Kind::Query(QueryRequest { kind: 0, what, in_parts, as_digests })
+        request::Kind::Query(QueryRequest { kind: 0, what, in_parts: true, as_digests })
     };
-    let refused = stranger.call(question(true, false), PATIENCE).await;
+    let refused = stranger.call(question(false), PATIENCE).await;
     assert!(matches!(refused, Err(PeerError::Refused(_))), "{refused:?}");
 
     // As a member that this node does not know yet.
@@ -169,10 +209,9 @@ async fn names_are_sent_in_parts_only_on_request() {
     let names = vec![bytes::Bytes::from_static(b"abc")];
     let part = |names, digests| reply::Kind::Part(NamesPart { names, digests, is_last: true });
     for (question, expected) in [
-        (question(false, false), reply::Kind::Names(Names { names: names.clone() })),
-        (question(true, false), part(names, vec![])),
+        (question(false), part(names, vec![])),
         // The start of its SHA-256.
-        (question(true, true), part(vec![], vec![0xba78_16bf_8f01_cfea])),
+        (question(true), part(vec![], vec![0xba78_16bf_8f01_cfea])),
     ] {
         assert_eq!(link.call(question, PATIENCE).await.expect("an answer"), expected);
     }

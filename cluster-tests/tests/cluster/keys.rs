@@ -444,43 +444,6 @@ fn sessions_that_fill_the_memory_delay_no_messages() {
     assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
 }
 
-#[test]
-#[ignore = "needs a build of 1f8025e in CARILLON_PREVIOUS_BIN: `cluster-tests/upgrade.sh test all` runs this"]
-fn keys_follow_the_first_rules_until_all_nodes_are_upgraded() {
-    let previous = std::env::var_os("CARILLON_PREVIOUS_BIN").expect("CARILLON_PREVIOUS_BIN names a binary");
-    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
-    cluster.nodes.iter_mut().for_each(|node| node.binary = Some(previous.clone().into()));
-    cluster.start();
-    let (addrs, value) = (cluster.client_addrs(), "x".repeat(30_000));
-    let script = "redis.call('set', 'last', 'a') return redis.call('publish', 'news', 'a') + 1";
-    // The leader goes second, so that mixed clusters usually have leaders of both versions.
-    let leader = cluster.wait_for_leader(&[0, 1, 2]);
-    for (round, index) in [(leader + 1) % 3, leader, (leader + 2) % 3].into_iter().enumerate() {
-        assert_eq!(cluster.nodes[index].terminate(), Some(0));
-        cluster.nodes[index].binary = None;
-        cluster.nodes[index].start();
-        cluster.wait_until_serving(&[0, 1, 2]);
-        let mut client = Wire::connect(addrs[index]);
-        // More than the memory for strings.
-        for number in 0..1200 {
-            client.ask(&["set", &format!("{round}:{number}"), &value]);
-        }
-        for request in [&["incr", "n"][..], &["eval", script, "0"]] {
-            match client.ask(request) {
-                Value::Error(text) if round < 2 => assert!(text.contains("finish the upgrade"), "{text}"),
-                reply => assert_eq!((round, reply), (2, Value::Integer(1))),
-            }
-        }
-        wire_is(&addrs, &["keys", "*"], &client.ask(&["keys", "*"]));
-    }
-    let node = &mut cluster.nodes[leader];
-    assert_eq!(node.terminate(), Some(0));
-    node.binary = Some(previous.into());
-    node.start();
-    assert_ne!(node.wait(), Some(0));
-    assert!(node.log_since_start().contains("supports formats up to 4"));
-}
-
 fn wire_is(addrs: &[SocketAddr], request: &[&str], expected: &Value) {
     for addr in addrs {
         assert_eq!(Wire::connect(*addr).ask(request), *expected, "{request:?}");

@@ -1,19 +1,20 @@
 //! Data folders that released versions have written (`released/`): each opens whole in this version.
 
-use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{net::SocketAddr, path::Path, process::Command};
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, PATIENCE, Server, Wire, command, eventually};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Server, Wire};
 use carillon_proto::resp::Value;
 
-/// A released version.
+/// A released version, with its data format.
 struct Release {
     commit: &'static str,
-    /// It has streams and strings.
-    has_keys: bool,
+    format: u32,
 }
 
-const FIRST: Release = Release { commit: "e017cde", has_keys: false };
-const SECOND: Release = Release { commit: "1f8025e", has_keys: true };
+const FIRST: Release = Release { commit: "e017cde", format: 1 };
+const SECOND: Release = Release { commit: "1f8025e", format: 4 };
+const V0_1_0: Release = Release { commit: "6584c1d", format: 5 };
+const V0_2_0: Release = Release { commit: "7db205e", format: 6 };
 
 fn unpack(release: &Release, folder: &Path) {
     let archive = format!("{}/released/data-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), release.commit);
@@ -37,7 +38,7 @@ fn assert_whole(release: &Release, addr: SocketAddr) {
         assert!(matches!(&refused, Value::Error(error) if error.starts_with("NOPERM")), "{refused:?}");
     }
     let mut client = Wire::connect(addr);
-    if !release.has_keys {
+    if release.format < SECOND.format {
         return;
     }
     let Value::Array(entries) = client.ask(&["xrange", "socket.io", "-", "+"]) else { panic!("no entries") };
@@ -51,6 +52,17 @@ fn assert_whole(release: &Release, addr: SocketAddr) {
     assert!(fields.eq(expected), "{entries:?}");
     for number in 0..50 {
         assert_eq!(client.ask(&["get", &format!("session:{number}")]), text(&format!("v{number}")));
+    }
+    if release.format >= V0_1_0.format {
+        assert_eq!(client.ask(&["get", "counter"]), text("100"));
+        assert_eq!(client.ask(&["get", "scripted"]), text("20"));
+    }
+    if release.format >= V0_2_0.format {
+        assert_eq!(client.ask(&["get", "formatted"]), text("055"));
+        assert_eq!(
+            client.ask(&["config", "get", "maxmemory"]),
+            Value::Array([text("maxmemory"), text("67108864")].into())
+        );
     }
 }
 
@@ -100,6 +112,16 @@ fn data_of_a_single_node_of_1f8025e_opens_whole() {
 }
 
 #[test]
+fn data_of_a_single_node_of_0_1_0_opens_whole() {
+    opens_alone(&V0_1_0);
+}
+
+#[test]
+fn data_of_a_single_node_of_0_2_0_opens_whole() {
+    opens_alone(&V0_2_0);
+}
+
+#[test]
 fn data_of_a_cluster_of_e017cde_opens_whole() {
     opens_as_a_cluster(&FIRST);
 }
@@ -109,22 +131,33 @@ fn data_of_a_cluster_of_1f8025e_opens_whole() {
     opens_as_a_cluster(&SECOND);
 }
 
-/// The first key cannot be undone, so it must wait while a node may run a version that does not support keys.
 #[test]
-fn the_first_key_waits_until_the_versions_of_all_nodes_are_known() {
-    let mut cluster = prepare(&FIRST);
-    (0..2).for_each(|node| cluster.nodes[node].start());
-    cluster.wait_until_serving(&[0, 1]);
-    let mut client = Wire::connect(cluster.nodes[0].client);
-    client.send(&command(&["set", "key", "value"]));
-    let says = || {
-        cluster.nodes[0].log().contains("that of 'n2' is older, or unknown until it is online").then_some(())
-    };
-    eventually(Duration::from_secs(10), says).expect("the log says why the client waits");
-    cluster.nodes[2].start();
-    cluster.wait_until_serving(&[0, 1, 2]);
-    let answer = eventually(PATIENCE, || client.try_receive().ok());
-    assert_eq!(answer, Some(Value::Simple("OK".into())));
+fn data_of_a_cluster_of_0_1_0_opens_whole() {
+    opens_as_a_cluster(&V0_1_0);
+}
+
+#[test]
+fn data_of_a_cluster_of_0_2_0_opens_whole() {
+    opens_as_a_cluster(&V0_2_0);
+}
+
+/// The upgrade that stops all nodes. The log has older rules for keys, and says nothing about the new version of the absent node.
+#[test]
+fn a_majority_with_old_folders_takes_new_commands_before_the_rest_returns() {
+    for release in [FIRST, SECOND, V0_1_0] {
+        let mut cluster = prepare(&release);
+        (0..2).for_each(|node| cluster.nodes[node].start());
+        cluster.wait_until_serving(&[0, 1]);
+        let script = "return redis.call('incrby', KEYS[1], math.max(1, 7))";
+        assert_eq!(
+            Wire::connect(cluster.nodes[0].client).ask(&["eval", script, "1", "new"]),
+            Value::Integer(7)
+        );
+        cluster.nodes[2].start();
+        cluster.wait_until_serving(&[0, 1, 2]);
+        assert_eq!(Wire::connect(cluster.nodes[2].client).ask(&["get", "new"]), text("7"));
+        assert_whole(&release, cluster.nodes[2].client);
+    }
 }
 
 #[test]

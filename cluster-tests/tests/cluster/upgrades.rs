@@ -1,27 +1,42 @@
 //! Nodes of two builds in one cluster. `upgrade.sh` builds the other one.
 
-use std::{ops::Range, path::PathBuf, time::Instant};
+use std::path::PathBuf;
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, carillon_binary,
+    Cluster, ClusterSettings, PATIENCE, Wire, carillon_binary, eventually,
     scenario::{Scenario, assert_closed, clients_of},
 };
+use carillon_proto::resp::Value;
+
+/// Each node sees the changes of keys at the others, and their subscriptions.
+fn assert_one_cluster(cluster: &Cluster) {
+    let mut clients: Vec<Wire> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    let mut subscriber = Wire::connect(cluster.nodes[0].client);
+    subscriber.ask(&["subscribe", "own"]);
+    let Value::Integer(mut count) = clients[0].ask(&["incr", "count"]) else { panic!("no number") };
+    for client in &mut clients {
+        assert_eq!(client.ask(&["get", "count"]), Value::Bulk(count.to_string().into()));
+        count += 1;
+        assert_eq!(
+            client.ask(&["eval", "return redis.call('incr', KEYS[1])", "1", "count"]),
+            Value::Integer(count)
+        );
+        let is_listed = || (client.say("pubsub channels own") == "own").then_some(());
+        eventually(PATIENCE, is_listed).expect("it knows the subscription at another node");
+    }
+}
 
 /// Replaces the binary of every node, one after the other, under load. While both builds are running, one
 /// node of each is killed and restarted; the leader, if it still runs the old build.
-///
-/// Returns, for each node, the time from its SIGTERM to its exit.
-fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) -> Vec<Range<Instant>> {
-    let mut stopping = Vec::new();
+fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) {
     for index in scenario.all() {
-        let signalled = Instant::now();
         assert_eq!(scenario.cluster.nodes[index].terminate(), Some(0), "SIGTERM ends with success");
-        stopping.push(signalled..Instant::now());
         scenario.cluster.wait_until_serving(&scenario.others(&[index]));
         scenario.healthy_but(index);
         scenario.cluster.nodes[index].binary = binary.cloned();
         scenario.cluster.nodes[index].start();
         scenario.recover();
+        assert_one_cluster(&scenario.cluster);
         // From here on the two other nodes run the old build.
         if index == 0 {
             let leader = scenario.cluster.wait_for_leader(&scenario.all());
@@ -35,7 +50,6 @@ fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) -> Vec<Range<Instant>
             }
         }
     }
-    stopping
 }
 
 /// Upgrades to the build under test, and downgrades again.
@@ -55,16 +69,17 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
     let before = cluster.status(0).expect("answers");
     let (publishers, subscribers) = clients_of(&[0, 1, 2]);
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
-    // Up to version 0.1.0, nodes can fence themselves if the founder restarts within three eviction times of the cluster's formation.
-    scenario.work_for(4 * scenario.cluster.settings.eviction);
-    let previous_stopping = roll(&mut scenario, None);
+    roll(&mut scenario, None);
     roll(&mut scenario, Some(&previous));
     let after = scenario.cluster.status(0).expect("answers");
     assert_eq!((after.node, after.cluster_id), (before.node, before.cluster_id), "it is who it was");
+    assert_eq!(
+        Wire::connect(scenario.cluster.nodes[0].client).say("get count"),
+        "24",
+        "four changes after each of six steps"
+    );
     let start = scenario.start;
-    let (_cluster, mut history) = scenario.finish();
-    // Up to version 0.1.0, a stopping node can accept a client that it has just disconnected.
-    history.subscriptions.retain(|one| !previous_stopping[one.node].contains(&one.asked));
+    let (_cluster, history) = scenario.finish();
     // In each direction, the two subscribers of each node once, and those of two nodes that were killed.
     assert_closed(&history, 2 * (3 + 2) * 2, start, "only clients of nodes that went were disconnected");
 }

@@ -250,7 +250,7 @@ fn scripts_get_the_time_and_new_random_numbers() {
     }
 }
 
-/// Before its first change, a node has the first rules, like a cluster with an older node.
+/// Before its first change, a node has the first rules.
 #[test]
 fn a_comment_that_older_rules_run_needs_the_rights() {
     let server = Server::carillon(&[]);

@@ -54,14 +54,13 @@ pub struct DataStart {
     /// acknowledgements were lost with the previous stream.
     #[prost(uint64, optional, tag = "2")]
     pub acked: Option<u64>,
-    /// As in [`Publish`], if it applies to all messages from `first` on. Otherwise, and from older versions,
-    /// 0.
+    /// As in [`Publish`], if it applies to all messages from `first` on. Otherwise 0.
     #[prost(uint64, tag = "3")]
     pub voters: u64,
-    /// The origin's last message so far. Since version 9.
+    /// The origin's last message so far.
     #[prost(uint64, tag = "4")]
     pub last: u64,
-    /// As `voters`, for the messages after `last`. Since version 9.
+    /// As `voters`, for the messages after `last`.
     #[prost(uint64, tag = "5")]
     pub voters_after_last: u64,
 }
@@ -91,7 +90,7 @@ pub struct Publish {
     /// Every other node has acknowledged all messages up to this number. Sent now and then; otherwise 0.
     #[prost(uint64, tag = "7")]
     pub stable: u64,
-    /// The publisher continues without its reply, so the acknowledgement may wait for other frames. Older versions ignore it.
+    /// The publisher continues without its reply, so the acknowledgement may wait for other frames.
     #[prost(bool, tag = "8")]
     pub is_patient: bool,
 }
@@ -157,7 +156,7 @@ pub struct Ack {
     #[prost(uint64, repeated, tag = "2")]
     pub receivers: Vec<u64>,
     /// Subscribers of these messages are far behind: their publishers should wait for this time. 0 means no
-    /// wait. Older versions do not send it.
+    /// wait.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
 }

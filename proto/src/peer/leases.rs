@@ -1,4 +1,4 @@
-//! Leases from the voters, for a member that gets none from the leader. Since version 9.
+//! Leases from the voters, for a member that gets none from the leader.
 
 /// An incarnation of a node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]

@@ -18,16 +18,16 @@ pub mod stream_head {
         /// The origin's messages, as long as the link exists.
         #[prost(message, tag = "1")]
         Data(crate::peer::DataOpen),
-        /// A request; its answer comes back on the same stream. Since version 4, another request can follow.
+        /// A request; its answer comes back on the same stream. Another request can follow.
         #[prost(message, tag = "2")]
         Request(super::PeerRequest),
-        /// A client inside the other process. `ClientBytes` follow in both directions. Older nodes end the stream.
+        /// A client inside the other process. `ClientBytes` follow in both directions.
         #[prost(message, tag = "3")]
         Client(super::ClientOpen),
-        /// A request of Raft that gets no answer. Others can follow. Since version 10.
+        /// A request of Raft that gets no answer. Others can follow.
         #[prost(message, tag = "4")]
         Notice(super::RaftRequest),
-        /// Asks the same as a `KeysRequest` without changes. Only such questions can follow. Since version 10.
+        /// Asks the same as a `KeysRequest` without changes. Only such questions can follow.
         #[prost(message, tag = "5")]
         Read(()),
     }
@@ -36,7 +36,7 @@ pub mod stream_head {
 /// Begins the connection of a client.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ClientOpen {
-    /// The sender understands `answered`. Since version 8.
+    /// Always set: version 0.2.0 sends `answered` only then.
     #[prost(bool, tag = "1")]
     pub wants_answered: bool,
 }
@@ -47,7 +47,7 @@ pub struct ClientBytes {
     /// It can end within a value.
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: Bytes,
-    /// From the node, instead of bytes: it has sent all replies to this many parts. Since version 8.
+    /// From the node, instead of bytes: it has sent all replies to this many parts.
     #[prost(uint64, optional, tag = "2")]
     pub answered: Option<u64>,
 }
@@ -104,13 +104,13 @@ pub mod request {
         /// Asks to write requests about keys to the log.
         #[prost(message, tag = "13")]
         Keys(crate::peer::KeysRequest),
-        /// Asks a new node to agree that this one forms the cluster. Since version 6.
+        /// Asks a new node to agree that this one forms the cluster.
         #[prost(message, tag = "14")]
         Form(super::JoinRequest),
-        /// Asks a voter to vouch for this member. Since version 9.
+        /// Asks a voter to vouch for this member.
         #[prost(message, tag = "15")]
         Vouch(crate::peer::VouchRequest),
-        /// Asks a voter when it has last vouched for this incarnation. Since version 9.
+        /// Asks a voter when it has last vouched for this incarnation.
         #[prost(message, tag = "16")]
         LastVouch(crate::peer::Incarnation),
     }
@@ -150,7 +150,7 @@ pub mod reply {
         /// Numbers of subscribers, in the order of the requested names.
         #[prost(message, tag = "7")]
         Counts(super::Counts),
-        /// Names that have subscribers.
+        /// The text of a script.
         #[prost(message, tag = "8")]
         Names(super::Names),
         /// The messages of a departed node that it has.
@@ -165,7 +165,7 @@ pub mod reply {
         /// The users are changed.
         #[prost(message, tag = "12")]
         Users(crate::peer::UsersReply),
-        /// Some of the names with subscribers. Only for requests that accept parts.
+        /// Some of the names with subscribers.
         #[prost(message, tag = "13")]
         Part(super::NamesPart),
         /// The requests about keys are in the log.
@@ -195,7 +195,7 @@ pub struct Refusal {
     /// Whether the asking node was removed from the cluster.
     #[prost(bool, tag = "4")]
     pub is_removed: bool,
-    /// Whether it is certain that the request had no effect. Older versions do not send it.
+    /// Whether it is certain that the request had no effect.
     #[prost(bool, tag = "5")]
     pub is_untouched: bool,
 }
@@ -299,43 +299,43 @@ pub struct LeaseRequest {
     /// The leader's time stamp from its last answer in this term; 0 if there was none.
     #[prost(uint64, tag = "4")]
     pub echo_ns: u64,
-    /// Log index of the voters that the node knows. Older versions do not send it.
-    #[prost(uint64, optional, tag = "5")]
-    pub voters_index: Option<u64>,
+    /// Log index of the voters that the node knows.
+    #[prost(uint64, required, tag = "5")]
+    pub voters_index: u64,
     /// Members of the view without a link to this node for the eviction time.
     #[prost(uint64, repeated, tag = "6")]
     pub unlinked: Vec<u64>,
-    /// Index up to which the node's log is committed and on disk; 0 from older versions.
+    /// Index up to which the node's log is committed and on disk.
     #[prost(uint64, tag = "10")]
     pub kept: u64,
-    /// Index up to which the node has applied the log and has it on disk. Since version 8.
-    #[prost(uint64, optional, tag = "11")]
-    pub applied: Option<u64>,
-    /// Whether the latest changes of the node's clients were slow, if there were some. Since version 8.
+    /// Index up to which the node has applied the log and has it on disk.
+    #[prost(uint64, required, tag = "11")]
+    pub applied: u64,
+    /// Whether the latest changes of the node's clients were slow, if there were some.
     #[prost(bool, optional, tag = "12")]
     pub are_changes_slow: Option<bool>,
-    /// Whether clients of the node may resume at another one. Older versions do not send it, which counts as true.
-    #[prost(bool, optional, tag = "13")]
-    pub has_resuming_clients: Option<bool>,
-    /// Members of the view whose link to this node is slow, or was lost lately. Since version 9.
+    /// Whether clients of the node may resume at another one.
+    #[prost(bool, required, tag = "13")]
+    pub has_resuming_clients: bool,
+    /// Members of the view whose link to this node is slow, or was lost lately.
     #[prost(uint64, repeated, tag = "14")]
     pub poor_links: Vec<u64>,
-    /// How long a write to the node's disk takes. Since version 9.
+    /// How long a write to the node's disk takes.
     #[prost(uint64, tag = "15")]
     pub write_ns: u64,
-    /// Whether the voters can extend the node's lease instead. Since version 9.
+    /// Whether the voters can extend the node's lease instead.
     #[prost(bool, tag = "16")]
     pub can_ask_voters: bool,
-    /// The epoch of the node's view. Since version 9.
-    #[prost(uint64, optional, tag = "17")]
-    pub epoch: Option<u64>,
-    /// Whether it may still lack messages of a node that has left that view. Since version 9.
+    /// The epoch of the node's view.
+    #[prost(uint64, required, tag = "17")]
+    pub epoch: u64,
+    /// Whether it may still lack messages of a node that has left that view.
     #[prost(bool, tag = "18")]
     pub is_completing: bool,
-    /// Whether it accepts no clients: it enters or stops. Since version 9.
+    /// Whether it accepts no clients: it enters or stops.
     #[prost(bool, tag = "19")]
     pub is_closed: bool,
-    /// Log index of the oldest voters that it may need for a completion; `None` while it enters. Since version 9.
+    /// Log index of the oldest voters that it may need for a completion; `None` while it enters.
     #[prost(uint64, optional, tag = "20")]
     pub oldest_voters: Option<u64>,
 }
@@ -364,19 +364,19 @@ pub struct LeaseReply {
     /// Whether the incarnation must leave the view.
     #[prost(bool, tag = "7")]
     pub is_condemned: bool,
-    /// The leader's node id; 0 from older versions.
+    /// The leader's node id.
     #[prost(uint64, tag = "10")]
     pub leader: u64,
     /// Index up to which the leader's log is committed and on disk.
     #[prost(uint64, tag = "11")]
     pub kept: u64,
-    /// Whether any member has reported such clients. Older versions do not send it, which counts as true.
-    #[prost(bool, optional, tag = "12")]
-    pub has_resuming_clients: Option<bool>,
-    /// The members of the view that must leave it. Since version 9.
+    /// Whether any member has reported such clients.
+    #[prost(bool, required, tag = "12")]
+    pub has_resuming_clients: bool,
+    /// The members of the view that must leave it.
     #[prost(message, repeated, tag = "13")]
     pub condemned: Vec<crate::peer::Incarnation>,
-    /// The views after that of the request, in order. Since version 9.
+    /// The views after that of the request, in order.
     #[prost(message, repeated, tag = "14")]
     pub views: Vec<crate::peer::CommittedView>,
 }
@@ -393,25 +393,24 @@ pub struct ViewChangeRequest {
     /// The address for other nodes.
     #[prost(string, tag = "3")]
     pub addr: String,
-    /// The nodes to which it has a link. Older versions do not send it.
-    #[prost(message, optional, tag = "4")]
-    pub linked: Option<Nodes>,
-    /// For a request to leave: the incarnation is already fenced. Older versions do not send it.
+    /// The nodes to which it has a link.
+    #[prost(message, required, tag = "4")]
+    pub linked: Nodes,
+    /// For a request to leave: the incarnation is already fenced.
     #[prost(bool, tag = "5")]
     pub is_fenced: bool,
-    /// Index of the last entry of its log. If the process has not been in a view yet: at its start. Older
-    /// versions do not send it.
-    #[prost(uint64, optional, tag = "10")]
-    pub log_end: Option<u64>,
-    /// Index up to which its log is committed and on disk; 0 from older versions.
+    /// Index of the last entry of its log. If the process has not been in a view yet: at its start.
+    #[prost(uint64, required, tag = "10")]
+    pub log_end: u64,
+    /// Index up to which its log is committed and on disk.
     #[prost(uint64, tag = "11")]
     pub kept: u64,
-    /// For a request to leave: the node will not return. Older versions do not send it.
+    /// For a request to leave: the node will not return.
     #[prost(bool, tag = "12")]
     pub is_final: bool,
-    /// Index up to which the node has applied the log and has it on disk. Since version 8.
-    #[prost(uint64, optional, tag = "13")]
-    pub applied: Option<u64>,
+    /// Index up to which the node has applied the log and has it on disk.
+    #[prost(uint64, required, tag = "13")]
+    pub applied: u64,
 }
 
 /// Some nodes.
@@ -425,7 +424,7 @@ pub struct Nodes {
 /// A request is done.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct DoneReply {
-    /// For a change of the view: the epoch of the resulting view, or a later one. 0 from older versions.
+    /// For a change of the view: the epoch of the resulting view, or a later one.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
 }
@@ -442,10 +441,10 @@ pub struct AccuseRequest {
     /// Its incarnation.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
-    /// The incarnation of the reporting node in its own view; 0 if it has none. Since version 9.
-    #[prost(uint64, optional, tag = "4")]
-    pub by_incarnation: Option<u64>,
-    /// Whether publishers wait for the lagging member, which therefore has every message with a reply. Since version 9.
+    /// The incarnation of the reporting node in its own view; 0 if it has none.
+    #[prost(uint64, required, tag = "4")]
+    pub by_incarnation: u64,
+    /// Whether publishers wait for the lagging member, which therefore has every message with a reply.
     #[prost(bool, tag = "5")]
     pub is_awaited: bool,
 }
@@ -459,10 +458,10 @@ pub struct QueryRequest {
     /// The question.
     #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6")]
     pub what: Option<query_request::What>,
-    /// Whether the answer may have several parts, each a [`Reply`]. Older versions send all names at once.
+    /// Always set: version 0.2.0 sends names in parts, each a [`Reply`], only then.
     #[prost(bool, tag = "10")]
     pub in_parts: bool,
-    /// Whether the answer may contain digests instead of names, to count them. Only with `in_parts`.
+    /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
     pub as_digests: bool,
 }
@@ -485,8 +484,7 @@ pub mod query_request {
         /// The data for the console. The answer is a [`NodeStatus`](super::NodeStatus).
         #[prost(message, tag = "5")]
         Overview(()),
-        /// The text of the script with this digest. The answer has one name, or none. Older versions store no
-        /// scripts.
+        /// The text of the script with this digest. The answer has one name, or none.
         #[prost(string, tag = "6")]
         Script(String),
     }
@@ -545,7 +543,7 @@ pub struct CompletionQueryReply {
     /// The last sequence number without a gap before it.
     #[prost(uint64, tag = "2")]
     pub last: u64,
-    /// The next sequence number that the node may still deliver, also of an origin in the view. 0 if there is none, and from older versions.
+    /// The next sequence number that the node may still deliver, also of an origin in the view. 0 if there is none.
     #[prost(uint64, tag = "3")]
     pub awaited: u64,
 }

@@ -105,7 +105,9 @@ fn field(
     }
     let label = match () {
         () if option("repeated").is_some() => "repeated ",
-        () if option("optional").is_some() && option("message").is_none() => "optional ",
+        () if option("message").is_some() => "",
+        // prost sends a required field also with its default value, which proto3 does only for an optional one.
+        () if option("optional").or(option("required")).is_some() => "optional ",
         () => "",
     };
     let kind = match options[0].path().get_ident().expect("the type comes first").to_string() {

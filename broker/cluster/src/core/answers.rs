@@ -3,20 +3,23 @@
 use carillon_keys::{Batch, Proposal, Rules};
 use carillon_proto::peer::{
     DoneReply, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply, UsersRequest, VERSION,
-    VERSION_WITH_KEYS, VERSION_WITH_USERS, ViewChangeRequest, reply, request,
+    ViewChangeRequest, reply, request,
 };
 use carillon_raft::{Command, EncodedBatch, Member, Outcome, WriteError, lost_entries};
 use prost::Message as _;
 
 use super::{
-    Admission, Authority, Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Versions, Views,
+    Admission, Authority, Context, Facts, Leader, LogChange, Output, PendingWrite, Purpose, Views,
     authority::FIRST_CHANGE_AFTER, majority,
 };
+
+/// The rules of new entries: those of the oldest version that this one links with. Newer rules must wait until all members have them.
+const RULES: Rules = Rules::Third;
 
 /// Answers a request, or starts the write that it needs.
 pub(super) fn answer<A>(
     leader: Option<&mut Leader>,
-    (versions, views, admission, authority): (&Versions, &Views, &mut Admission, &mut Authority),
+    (views, admission, authority): (&Views, &mut Admission, &mut Authority),
     asker: A,
     request: request::Kind,
     cx: &mut Context<'_, A>,
@@ -57,14 +60,14 @@ pub(super) fn answer<A>(
         request::Kind::Keys(_) if cx.facts.now < leader.leases().started() + FIRST_CHANGE_AFTER => {
             refuse(asker, Refusal::temporary("the previous leader may still answer reads"))
         }
-        request::Kind::Keys(request) => match change_keys(&request, versions, admission, cx) {
+        request::Kind::Keys(request) => match change_keys(&request, admission, cx) {
             Ok(command) => {
                 authority.begin_change();
                 write(command, Purpose::Keys { asker, now_ms: cx.facts.unix_ms, bytes: request.batch.len() })
             }
             Err(why) => refuse(asker, Refusal::temporary(why)),
         },
-        request::Kind::Users(request) => match change_users(&request, versions, cx) {
+        request::Kind::Users(request) => match change_users(&request) {
             Ok(command) => write(command, Purpose::Users(asker)),
             Err(refusal) => refuse(asker, refusal),
         },
@@ -101,8 +104,8 @@ pub(super) fn finish<A>(
         Purpose::Enter { asker, key: (node, incarnation), log_end } => {
             leader.into_iter().for_each(|leader| leader.end_entry(node));
             // A new leader has now applied the reports to earlier ones. Reports in its memory can be newer than the request.
-            let logs = log_end.zip(state.durable.get(&node)).filter(|_| node != cx.settings.node);
-            match logs.and_then(|(end, durable)| lost_entries(node, end, *durable)) {
+            let durable = state.durable.get(&node).filter(|_| node != cx.settings.node);
+            match durable.and_then(|durable| lost_entries(node, log_end, *durable)) {
                 Some(reason) => write(
                     Command::Leave { node, incarnation, by_itself: false },
                     Purpose::Reject { asker, node, reason },
@@ -171,8 +174,7 @@ fn admit<A>(JoinRequest { name, addr }: JoinRequest, cx: &Context<'_, A>) -> Res
 }
 
 /// Adds a node to the view. Rejects one with an older disk, which must join as a new node. Also rejects one that a member of the view cannot
-/// reach, or that lacks much of the log: it would have to leave again, and disconnect its clients each time. Older versions do not send what
-/// these checks need.
+/// reach, or that lacks much of the log: it would have to leave again, and disconnect its clients each time.
 fn enter<A>(
     leader: &mut Leader,
     request: ViewChangeRequest,
@@ -181,12 +183,10 @@ fn enter<A>(
     let ViewChangeRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
     let Facts { state, role, links, logs, now, .. } = *cx.facts;
     let is_own = node == cx.settings.node;
-    if let Some(reason) =
-        log_end.filter(|_| !is_own).and_then(|end| logs.lost_to_leader(node, role.term, end))
-    {
+    if !is_own && let Some(reason) = logs.lost_to_leader(node, role.term, log_end) {
         return Err(older_disk(node, reason));
     }
-    let missing = linked.map(|linked| state.view.without_link(node, &linked.nodes)).unwrap_or_default();
+    let missing = state.view.without_link(node, &linked.nodes);
     if !missing.is_empty() && !state.view.has(node, incarnation) {
         let names: Vec<String> =
             missing.iter().map(|other| format!("node {other} ('{}')", state.name_of(*other))).collect();
@@ -198,7 +198,7 @@ fn enter<A>(
     leader.begin_entry(node, applied, now)?;
     // A node that has just started does not know how far its log is committed, but this leader may have a report. A delayed request can be
     // older than that report.
-    let durable = kept.max(logs.durable(node)).min(log_end.unwrap_or(u64::MAX));
+    let durable = kept.max(logs.durable(node)).min(log_end);
     let version = if is_own { VERSION } else { links.get(&node).copied().unwrap_or_default() };
     Ok(Command::Enter { node, incarnation, addr, durable, version })
 }
@@ -226,14 +226,13 @@ fn index_reply<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) ->
     }
 }
 
-/// The requests of a node about keys, with the leader's time and the newest rules that all members support.
+/// The requests of a node about keys, with the leader's time and the rules.
 fn change_keys<A>(
     request: &KeysRequest,
-    versions: &Versions,
     admission: &mut Admission,
     cx: &Context<'_, A>,
 ) -> Result<Command, String> {
-    let Facts { state, keys, unix_ms, .. } = *cx.facts;
+    let Facts { state, unix_ms, .. } = *cx.facts;
     // This copies no request. An entry that cannot be decoded would stop every node.
     let proposals = Batch::decode(request.batch.clone()).map_err(|error| error.to_string())?.proposals;
     let Proposal { proposer, .. } = proposals.first().ok_or("the batch has no requests")?;
@@ -241,29 +240,15 @@ fn change_keys<A>(
         // Every node would ignore them, and the sender would repeat them without a pause.
         return Err("the sender is not in the view".to_owned());
     }
-    if keys.is_new() {
-        versions.all_support(VERSION_WITH_KEYS, "keys", cx)?;
-    }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    let is_supported = |rules: &Rules| {
-        *rules <= keys.rules() || versions.all_support(rules.first_version(), "these rules", cx).is_ok()
-    };
-    let rules = Rules::ALL.into_iter().rfind(is_supported).unwrap_or_default();
     // Protobuf reads two messages in a row as one. Senders leave the time and the rules empty.
-    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: rules.into() }.encode_to_vec();
+    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: RULES.into() }.encode_to_vec();
     Ok(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into())))
 }
 
-fn change_users<A>(
-    request: &UsersRequest,
-    versions: &Versions,
-    cx: &Context<'_, A>,
-) -> Result<Command, Refusal> {
+fn change_users(request: &UsersRequest) -> Result<Command, Refusal> {
     let change = serde_json::from_slice(&request.change)
         .map_err(|error| Refusal::lasting(format!("the change cannot be decoded: {error}")))?;
-    if cx.facts.state.users.is_none() {
-        versions.all_support(VERSION_WITH_USERS, "users", cx).map_err(Refusal::temporary)?;
-    }
     Ok(Command::Users { number: request.number, change })
 }
 

@@ -4,7 +4,7 @@
 //! start of a round, only this node can therefore add changes to the log. That does not depend on when voters grant their votes, so it also holds
 //! across a transfer of leadership.
 
-use carillon_keys::{ReadAuthority, Rules};
+use carillon_keys::ReadAuthority;
 use carillon_mesh::Nanos;
 
 use super::Facts;
@@ -52,8 +52,6 @@ impl Authority {
         let (began, index) = self.round.filter(|(began, _)| facts.now < began + AUTHORITY)?;
         let is_settled =
             self.open_changes == 0 && self.failed_at < Some(began) && index <= facts.role.last_applied;
-        // An older version would change keys directly after its election. These rules exclude it from the cluster.
-        (is_settled && facts.keys.rules() >= Rules::Third)
-            .then(|| ReadAuthority { until_ns: began + AUTHORITY, index: index.max(self.last_change) })
+        is_settled.then(|| ReadAuthority { until_ns: began + AUTHORITY, index: index.max(self.last_change) })
     }
 }

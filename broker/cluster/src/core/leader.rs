@@ -7,7 +7,7 @@ use carillon_proto::peer::{AccuseRequest, LeaseReply, LeaseRequest, Refusal, Vie
 use carillon_raft::{Command, Outcome, WriteError};
 
 use super::{
-    Context, Facts, LogChange, Output, PendingWrite, Question, SlowLeader, Versions, Views,
+    Context, Facts, LogChange, Output, PendingWrite, Question, SlowLeader, Views,
     absences::Absences,
     autopilot, is_removed,
     judge::{Decision, Evidence, Judge},
@@ -32,7 +32,7 @@ pub(super) enum Purpose<A> {
     Enter {
         asker: A,
         key: NodeIncarnation,
-        log_end: Option<u64>,
+        log_end: u64,
     },
     /// A node has entered with an older disk, and leaves again.
     Reject {
@@ -139,12 +139,7 @@ impl Leader {
     }
 
     /// Performs a round, if it is due.
-    pub(super) fn proceed<A>(
-        &mut self,
-        slowness: &mut SlowLeader,
-        versions: &Versions,
-        cx: &mut Context<'_, A>,
-    ) {
+    pub(super) fn proceed<A>(&mut self, slowness: &mut SlowLeader, cx: &mut Context<'_, A>) {
         let Facts { role, state, now, .. } = *cx.facts;
         if now < self.next_round {
             return;
@@ -155,7 +150,7 @@ impl Leader {
         self.leases.forget(&state.view, &role.voters, now);
         self.announced.retain(|(node, incarnation)| state.view.has(*node, *incarnation));
         self.leavers.forget(state);
-        let expired = self.find_expired(versions, cx);
+        let expired = self.find_expired(cx);
         let mut evidence = self.reports.evidence(cx.facts);
         evidence.condemned = self.leases.condemned(&state.view).map(|(node, _)| node).collect();
         self.judge(&evidence, cx);
@@ -177,7 +172,7 @@ impl Leader {
     }
 
     /// A member of the view whose lease has certainly expired. Asks the voters about those whose lease may have.
-    fn find_expired<A>(&mut self, versions: &Versions, cx: &mut Context<'_, A>) -> Option<NodeIncarnation> {
+    fn find_expired<A>(&mut self, cx: &mut Context<'_, A>) -> Option<NodeIncarnation> {
         let Facts { role, state, now, .. } = *cx.facts;
         let mut expired = None;
         for member in self.leases.overdue(&state.view, now) {
@@ -187,12 +182,8 @@ impl Leader {
                 continue;
             }
             for voter in questions::reachable_voters(cx) {
-                if let Some(since) = versions.never_vouches_since(voter) {
-                    self.leases.note_quiet(member, voter, since..now);
-                } else {
-                    let question = Question::LastVouch { member, voter, asked: now };
-                    questions::ask(voter, question, request::Kind::LastVouch(to_wire(member)), cx);
-                }
+                let question = Question::LastVouch { member, voter, asked: now };
+                questions::ask(voter, question, request::Kind::LastVouch(to_wire(member)), cx);
             }
         }
         expired
@@ -343,11 +334,11 @@ impl Leader {
         }
         cx.outputs.push(Output::NoteDurable { node, index: request.kept });
         self.leases.note_voters(role.voters_index, role.voters_term, role.last_applied, now);
-        if request.has_resuming_clients != Some(false) {
+        if request.has_resuming_clients {
             self.resuming_until = now + cx.settings.times.lease;
         }
         let (by, is_in_view) = ((node, incarnation), state.view.has(node, incarnation));
-        let is_completing = request.is_completing || epoch.is_some_and(|epoch| epoch < state.view.epoch);
+        let is_completing = request.is_completing || epoch < state.view.epoch;
         if is_in_view {
             self.reports.note_request(request, now);
         }
@@ -364,9 +355,9 @@ impl Leader {
             lease_ns: grant.unwrap_or_default(),
             leader: cx.settings.node,
             kept: log.durable,
-            has_resuming_clients: Some(now < self.resuming_until),
+            has_resuming_clients: now < self.resuming_until,
             condemned: self.leases.condemned(&state.view).map(to_wire).collect(),
-            views: epoch.map(|epoch| views.after(epoch)).unwrap_or_default(),
+            views: views.after(epoch),
         })
     }
 
@@ -378,8 +369,8 @@ impl Leader {
     }
 
     /// Decides whether a node that has applied the log up to here may enter the view now; otherwise it asks again.
-    pub(super) fn begin_entry(&mut self, node: u64, applied: Option<u64>, now: Nanos) -> Result<(), Refusal> {
-        if let Some(lag) = applied.and_then(|applied| self.reports.lag_at_entry(applied, now)) {
+    pub(super) fn begin_entry(&mut self, node: u64, applied: u64, now: Nanos) -> Result<(), Refusal> {
+        if let Some(lag) = self.reports.lag_at_entry(applied, now) {
             return Err(Refusal::untouched(lag));
         }
         if !self.entering.insert(node) {

@@ -70,8 +70,8 @@ pub(super) struct Asking {
     pub(super) by: NodeIncarnation,
     /// The repeated time stamp of the leader.
     pub(super) echo: Nanos,
-    /// Log index of the voters that the member knows; `None` from older versions.
-    pub(super) voters_index: Option<u64>,
+    /// Log index of the voters that the member knows.
+    pub(super) voters_index: u64,
     /// A member has complained about it, or it lacks a link or the last messages of a departed node.
     pub(super) may_lack_messages: bool,
     /// The voters can extend its lease.
@@ -158,7 +158,7 @@ impl LeaderLeases {
         let patience = if can_ask_voters { 0 } else { self.times.eviction * 3 / 2 };
         if !view.has(by.0, by.1) {
             Err(Denial::NotInView)
-        } else if voters_index.is_some_and(|index| index < self.voters_index) {
+        } else if voters_index < self.voters_index {
             Err(Denial::VotersUnknown(self.voters_index))
         } else if until <= now {
             Err(Denial::NoMajority)
@@ -382,7 +382,7 @@ mod tests {
         let (view, voters) = (view(&[1, 2, 3]), Voters::from([1, 2, 3]));
         let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
         let ask = |leader: &mut LeaderLeases, index| {
-            leader.request(Asking { voters_index: Some(index), ..asking(2, 1) }, &view, &voters, 10)
+            leader.request(Asking { voters_index: index, ..asking(2, 1) }, &view, &voters, 10)
         };
         leader.note_voters(20, 7, 19, 0);
         assert!(ask(&mut leader, 5).is_ok(), "the change may come to nothing");

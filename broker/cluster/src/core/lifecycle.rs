@@ -60,7 +60,7 @@ pub(super) enum Event {
     Entered {
         /// The incarnation.
         incarnation: u64,
-        /// The epoch of the resulting view or a later one; 0 from older versions.
+        /// The epoch of the resulting view or a later one.
         epoch: u64,
     },
     /// The leader has not added it, or the result is unknown.
@@ -315,10 +315,7 @@ impl Lifecycle {
                     (stay.asks_again, stay.next_request) = (false, now);
                 }
             }
-            Event::Entered { incarnation, epoch } if incarnation == self.incarnation => {
-                // Older versions do not send the epoch: then only seen views count.
-                self.stay(if epoch == 0 { u64::MAX } else { epoch }, now);
-            }
+            Event::Entered { incarnation, epoch } if incarnation == self.incarnation => self.stay(epoch, now),
             Event::Removed => return Err(Ended::Removed),
             Event::NotEntered { incarnation, reason, is_removed, is_untouched }
                 if incarnation == self.incarnation =>

@@ -11,7 +11,7 @@ use carillon_raft::lost_entries;
 
 use super::{
     Admission, Authority, ChangeTimes, Context, CoreSettings, Event, Facts, Input, Leader, LeaderTerm,
-    Output, PendingQuestion, PendingWrite, Question, SlowLeader, Versions, Views, answers,
+    Output, PendingQuestion, PendingWrite, Question, SlowLeader, Views, answers,
     departure::Departure,
     forwarding::Forwarding,
     lifecycle::{Action, LeaseQuestion, Lifecycle},
@@ -42,7 +42,6 @@ pub struct Core {
     authority: Authority,
     departure: Departure,
     forwarding: Forwarding,
-    versions: Versions,
 }
 
 impl Core {
@@ -63,7 +62,6 @@ impl Core {
             authority: Authority::default(),
             departure: Departure::default(),
             forwarding: Forwarding::default(),
-            versions: Versions::default(),
         }
     }
 
@@ -93,7 +91,7 @@ impl Core {
             }
         }
         if let Some(leader) = &mut self.leader {
-            leader.proceed(&mut self.slowness, &self.versions, cx);
+            leader.proceed(&mut self.slowness, cx);
         }
         self.departure.proceed(cx);
         self.forwarding.proceed(cx);
@@ -122,10 +120,7 @@ impl Core {
                 let leader_term = role.leader.map(|leader| LeaderTerm { term: role.term, leader });
                 self.events.push_back(Event::Role { leader_term, has_failed: role.has_failed });
             }
-            Input::Links => {
-                self.versions.note(cx.facts);
-                self.links.note(me, self.views.current(), cx.facts);
-            }
+            Input::Links => self.links.note(me, self.views.current(), cx.facts),
             Input::Plane(event) => self.events.push_back(Event::Plane(event)),
             Input::Progress(progress) => self.events.push_back(Event::Progress(progress)),
             Input::Request(asker, request) => self.answer(asker, request, cx),
@@ -170,9 +165,7 @@ impl Core {
         let reply = match request {
             request::Kind::Vouch(request) => {
                 // A node that does not serve may have lost the messages by which it would judge.
-                let is_able = self.life.is_open() && self.versions.allow_vouching(cx);
-                let unable =
-                    (!is_able).then_some("that node does not serve, or a voter has an older version");
+                let unable = (!self.life.is_open()).then_some("that node does not serve");
                 reply::Kind::Vouch(self.vouches.answer(&request, unable, &self.views, cx.facts))
             }
             request::Kind::LastVouch(member) => {
@@ -186,7 +179,7 @@ impl Core {
                 reply::Kind::Done(DoneReply::default())
             }
             request => {
-                let shared = (&self.versions, &self.views, &mut self.admission, &mut self.authority);
+                let shared = (&self.views, &mut self.admission, &mut self.authority);
                 return answers::answer(self.leader.as_mut(), shared, asker, request, cx);
             }
         };
@@ -231,11 +224,9 @@ impl Core {
 
     /// What the leader says beside the lease.
     fn take_news<A>(&mut self, reply: &LeaseReply, cx: &mut Context<'_, A>) {
-        // The next leader needs this if the current one dies. Older versions do not send it.
-        if reply.leader != 0 {
-            cx.outputs.push(Output::NoteDurable { node: reply.leader, index: reply.kept });
-        }
-        if reply.has_resuming_clients != Some(false) {
+        // The next leader needs this if the current one dies.
+        cx.outputs.push(Output::NoteDurable { node: reply.leader, index: reply.kept });
+        if reply.has_resuming_clients {
             cx.outputs.push(Output::KeepRecent);
         }
         self.catch_up(&reply.views, cx);
@@ -253,10 +244,7 @@ impl Core {
         match action {
             Action::Enter(incarnation) => self.events.extend(questions::enter(incarnation, cx)),
             Action::AskLease(question) => self.ask_lease(&question, cx),
-            Action::AskVoters(incarnation) if self.versions.allow_vouching(cx) => {
-                questions::vouch(incarnation, cx);
-            }
-            Action::AskVoters(_) => {}
+            Action::AskVoters(incarnation) => questions::vouch(incarnation, cx),
             Action::Accuse { node, incarnation, is_awaited } => {
                 questions::accuse((node, incarnation), is_awaited, self.views.current(), cx);
             }
@@ -282,15 +270,15 @@ impl Core {
             term: leader_term.term,
             echo_ns: echo,
             kept: log.durable,
-            voters_index: Some(role.voters_index),
+            voters_index: role.voters_index,
             unlinked: self.links.unlinked(eviction, now),
-            applied: Some(log.applied),
+            applied: log.applied,
             are_changes_slow: self.change_times.are_slow(eviction, now),
-            has_resuming_clients: Some(cx.facts.has_resuming_clients),
+            has_resuming_clients: cx.facts.has_resuming_clients,
             poor_links: self.links.poor(eviction, now),
             write_ns: cx.facts.write_time,
-            can_ask_voters: has_lease && self.versions.allow_vouching(cx),
-            epoch: Some(view.epoch),
+            can_ask_voters: has_lease,
+            epoch: view.epoch,
             is_closed: !is_open,
             oldest_voters: self.life.is_open().then_some(holdings.oldest_voters),
             is_completing: holdings

@@ -27,7 +27,6 @@ mod reports;
 mod slow_leader;
 #[cfg(test)]
 mod tests;
-mod versions;
 mod views;
 mod vouching;
 
@@ -47,7 +46,6 @@ use self::{
     lifecycle::Event,
     questions::Question,
     slow_leader::{ChangeTimes, SlowLeader},
-    versions::Versions,
     views::Views,
 };
 pub use self::{

@@ -69,10 +69,10 @@ pub(super) fn enter<A>(incarnation: u64, cx: &mut Context<'_, A>) -> Option<Even
         node: cx.settings.node,
         incarnation,
         addr: cx.settings.addr.clone(),
-        linked: Some(Nodes { nodes: cx.facts.links.keys().copied().collect() }),
-        log_end: Some(cx.facts.log.end),
+        linked: Nodes { nodes: cx.facts.links.keys().copied().collect() },
+        log_end: cx.facts.log.end,
         kept: cx.facts.log.durable,
-        applied: Some(cx.facts.log.applied),
+        applied: cx.facts.log.applied,
         ..ViewChangeRequest::default()
     };
     let is_asked = ask_leader(Question::Enter(incarnation), request::Kind::Enter(request), cx);
@@ -97,7 +97,7 @@ pub(super) fn accuse<A>(
     cx: &mut Context<'_, A>,
 ) {
     let by = cx.settings.node;
-    let by_incarnation = Some(view.members.get(&by).copied().unwrap_or_default());
+    let by_incarnation = view.members.get(&by).copied().unwrap_or_default();
     let request = AccuseRequest { by, by_incarnation, node, incarnation, is_awaited };
     ask_leader(Question::Report, request::Kind::Accuse(request), cx);
 }

@@ -65,7 +65,7 @@ impl Reports {
     /// Returns whether the accusation is new.
     pub(super) fn note_accusation(&mut self, report: &AccuseRequest, view: &View, now: Nanos) -> bool {
         let Some(&incarnation) = view.members.get(&report.by) else { return false };
-        if report.by_incarnation.is_some_and(|made_by| made_by != incarnation) {
+        if report.by_incarnation != incarnation {
             return false;
         }
         let (by, about) = ((report.by, incarnation), (report.node, report.incarnation));
@@ -125,7 +125,7 @@ impl Reports {
 
     /// Whether a request is from a view with the present incarnation of a member. Otherwise its links may be those of an earlier one.
     fn knows(&self, request: &LeaseRequest, node: u64) -> bool {
-        self.entered.get(&node).is_some_and(|(_, since)| request.epoch.is_none_or(|epoch| epoch >= *since))
+        self.entered.get(&node).is_some_and(|(_, since)| request.epoch >= *since)
     }
 
     /// Whether a member may lack messages with a reply: it is accused of that, or is one end of a missing link.
@@ -147,7 +147,7 @@ impl Reports {
         for request in self.fresh(now) {
             let by = request.node;
             evidence.witnesses.insert(by);
-            applied.extend(request.applied.map(|applied| (by, applied)));
+            applied.insert(by, request.applied);
             let is_meant = |other: &&u64| self.knows(request, by) && self.knows(request, **other);
             for &other in request.unlinked.iter().chain(&request.poor_links).filter(is_meant) {
                 evidence.poor_links.entry(by).or_default().insert(other);
@@ -168,8 +168,8 @@ impl Reports {
                 trouble: Trouble::Messages,
             },
         ));
-        // Without keys and users, a member needs no log: it gets the views with its leases. Older versions do not.
-        if !keys.is_new() || state.users.is_some() || self.fresh(now).any(|request| request.epoch.is_none()) {
+        // Without keys and users, a member needs no log: it gets the views with its leases.
+        if !keys.is_new() || state.users.is_some() {
             let lagging = links
                 .keys()
                 .filter(is_in)
@@ -248,7 +248,7 @@ mod tests {
         let view = |sender: u64| View { members: [(2, sender), (3, 30)].into(), ..View::default() };
         let mut reports = Reports::new(1, TIMES, 0);
         let accusation =
-            AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30, is_awaited: false };
+            AccuseRequest { by: 2, by_incarnation: 20, node: 3, incarnation: 30, is_awaited: false };
         reports.note_accusation(&accusation, &view(20), 0);
         reports.advance(&log(5, 5), &view(20), 100);
         assert!(reports.may_lack_messages((3, 30), 100));
@@ -264,7 +264,7 @@ mod tests {
         let mut reports = Reports::new(1, TIMES, 0);
         let doubts = [true, false, true].map(|is_awaited| {
             let accusation =
-                AccuseRequest { by: 2, by_incarnation: Some(20), node: 3, incarnation: 30, is_awaited };
+                AccuseRequest { by: 2, by_incarnation: 20, node: 3, incarnation: 30, is_awaited };
             reports.note_accusation(&accusation, &view, 0);
             reports.may_lack_messages((3, 30), 0)
         });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carillon_keys::{Batch, NodeKeys, Proposal, Proposer, Rules};
 use carillon_mesh::Holdings;
 use carillon_proto::peer::{
-    KeysReply, KeysRequest, LeaseRequest, Refusal, VERSION, VERSION_WITH_KEYS, ViewChangeRequest,
+    KeysReply, KeysRequest, LeaseRequest, Nodes, Refusal, VERSION, ViewChangeRequest,
 };
 use carillon_raft::{ClusterState, DurableLogs, Member, Role};
 use prost::Message as _;
@@ -166,7 +166,8 @@ fn enter(node: u64, log_end: u64) -> Input<()> {
     let request = ViewChangeRequest {
         node,
         incarnation: 10 * node + 1,
-        log_end: Some(log_end),
+        log_end,
+        linked: Nodes { nodes: vec![1, 2, 3] },
         ..ViewChangeRequest::default()
     };
     Input::Request((), request::Kind::Enter(request))
@@ -243,37 +244,17 @@ fn change(proposals: Vec<Proposal>) -> Input<()> {
 }
 
 #[test]
-fn an_entry_has_the_newest_rules_that_all_members_support() {
-    for (applied, third, rules) in [
-        (None, Some(VERSION_WITH_KEYS), Rules::First),
-        (Some(Rules::First), None, Rules::First),
-        (Some(Rules::First), Some(Rules::Second.first_version()), Rules::Second),
-        (Some(Rules::First), Some(VERSION), Rules::Third),
-        (Some(Rules::Second), None, Rules::Second),
-    ] {
+fn an_entry_has_the_third_rules_also_while_a_member_is_absent() {
+    for applied in [None, Some(Rules::First), Some(Rules::Second)] {
         let batch = |rules: Rules| Batch { now_ms: 99, proposals: proposals(10), rules: rules.into() };
         let mut leader = TestLeader::established();
         leader.links.remove(&3);
-        leader.links.extend(third.map(|version| (3, version)));
         applied.into_iter().for_each(|applied| leader.keys.apply(&batch(applied), |_| true));
         let (LogChange::State(Command::Keys(entry)), _) = leader.writes(change(proposals(10))) else {
             panic!("it writes no keys")
         };
-        assert_eq!(Batch::decode(entry.0), Ok(batch(rules)));
+        assert_eq!(Batch::decode(entry.0), Ok(batch(Rules::Third)));
     }
-}
-
-#[test]
-fn the_first_key_waits_for_a_member_of_unknown_version() {
-    let mut leader = TestLeader::established();
-    leader.links.remove(&3);
-    assert!(leader.refuses(change(proposals(10))).text.contains("that of '3' is older"));
-    assert_eq!(leader.writes(change(Vec::new())).0, LogChange::ReadIndex, "reads do not");
-    leader.links.insert(3, VERSION);
-    leader.handle(Input::Links);
-    leader.links.remove(&3);
-    leader.handle(Input::Links);
-    leader.writes(change(proposals(10)));
 }
 
 #[test]
@@ -294,8 +275,6 @@ fn a_round_covers_later_reads_unless_a_change_is_open() {
     };
     let (_, round) = leader.writes(change(Vec::new()));
     leader.handle(Input::Written(round, Ok(Outcome::At(0))));
-    assert_eq!(index(&mut leader), None, "an older version can become the leader");
-    leader.keys.apply(&Batch::new(1, proposals(10)), |_| true);
     assert!(matches!(leader.handle(change(Vec::new())), Some(Output::Reply((), reply::Kind::Keys(_)))));
     for (result, expected) in [(Ok(Outcome::At(7)), Some(7)), (Err(WriteError::NotLeader(None)), None)] {
         let (_, open) = leader.writes(change(proposals(10)));
@@ -338,20 +317,21 @@ fn a_new_leader_is_asked_at_once_and_the_answer_of_the_old_one_is_ignored() {
     assert_eq!(node.readers_at(9), 1);
 }
 
-/// An older member with a hung disk never learned of a new node, which waited for its stream for ever.
 #[test]
-fn an_older_member_needs_the_log_also_without_keys() {
+fn a_member_needs_no_log_without_keys() {
     let mut node = TestLeader::new();
     node.role = Role { committed: 9, last_log_index: 9, matched: [(2, 9)].into(), ..node.role };
-    let accused = [Some(3), None].map(|epoch| {
-        let mut reports = reports::Reports::new(1, settings().times, 0);
-        reports.advance(&node.role, &node.state.view, 0);
-        reports
-            .note_request(LeaseRequest { node: 3, incarnation: 30, epoch, ..LeaseRequest::default() }, 4000);
+    let mut reports = reports::Reports::new(1, settings().times, 0);
+    reports.advance(&node.role, &node.state.view, 0);
+    reports
+        .note_request(LeaseRequest { node: 3, incarnation: 30, epoch: 3, ..LeaseRequest::default() }, 4000);
+    let accused = |node: &mut TestLeader| {
         let evidence = node.with_facts(|_, facts| reports.evidence(&Facts { now: 4000, ..facts }));
         evidence.complaints.first().map(|complaint| complaint.about)
-    });
-    assert_eq!(accused, [None, Some(3)]);
+    };
+    assert_eq!(accused(&mut node), None);
+    node.keys.apply(&Batch::new(1, proposals(10)), |_| true);
+    assert_eq!(accused(&mut node), Some(3));
 }
 
 #[test]

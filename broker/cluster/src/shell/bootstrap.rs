@@ -6,7 +6,7 @@ use std::{
 };
 
 use carillon_mesh::quic::{PeerError, Violation};
-use carillon_proto::peer::{JoinRequest, VERSION_WITH_CONSENT, WhoReply, reply, request};
+use carillon_proto::peer::{JoinRequest, WhoReply, reply, request};
 
 use super::{ClusterNode, Condition, consent};
 use crate::{
@@ -127,11 +127,7 @@ impl ClusterNode {
         let asked = blank.values().map(|addr| async move {
             let visit = tokio::time::timeout(ANSWER_TIME_MAX, self.visit(addr)).await;
             let link = visit.unwrap_or(Err(PeerError::Timeout(ANSWER_TIME_MAX)))?;
-            let answer = if link.peer.version < VERSION_WITH_CONSENT {
-                Ok(())
-            } else {
-                link.call(request::Kind::Form(self.join_request()), ANSWER_TIME_MAX).await.map(drop)
-            };
+            let answer = link.call(request::Kind::Form(self.join_request()), ANSWER_TIME_MAX).await.map(drop);
             link.close("asked");
             answer
         });
@@ -157,6 +153,7 @@ impl ClusterNode {
             let answer = match self.who(&addr).await {
                 Ok(who) => Sighting::Who(who),
                 Err(PeerError::Refused(refusal)) => Sighting::Refused(refusal.text),
+                Err(error @ PeerError::TooOld) => Sighting::Refused(error.to_string()),
                 Err(error) => Sighting::Silent(error.to_string()),
             };
             (addr, answer)

@@ -10,10 +10,7 @@ use std::{
 use bytes::Bytes;
 use carillon_hub::{Glob, SubscriptionKind, digest};
 use carillon_mesh::quic::{Channel, PeerError, StreamEnd};
-use carillon_proto::{
-    limits::PEER_FRAME_BYTES_MAX,
-    peer::{Counts, Names, NamesPart, Refusal, Reply, encode_frame, reply},
-};
+use carillon_proto::peer::{Counts, NamesPart, Refusal, Reply, encode_frame, reply};
 
 use super::{ClusterNode, Subscriptions};
 
@@ -102,16 +99,14 @@ impl DirectoryCursor {
 }
 
 impl ClusterNode {
-    /// Works on a list on another thread. Others wait in order: one core is enough for all of them.
-    async fn list<T: Send + 'static>(
-        &self,
-        mut cursor: DirectoryCursor,
-        work: impl FnOnce(&mut DirectoryCursor) -> T + Send + 'static,
-    ) -> Result<(DirectoryCursor, T), PeerError> {
+    /// Creates the next part of a list on another thread. Others wait in order: one core is enough for all of them. Returns its frame, and
+    /// the cursor unless the list has ended.
+    async fn list(&self, mut cursor: DirectoryCursor) -> Result<(Bytes, Option<DirectoryCursor>), PeerError> {
         let _one_at_a_time = self.census.lock().await;
         let listed = tokio::task::spawn_blocking(move || {
-            let result = work(&mut cursor);
-            (cursor, result)
+            let part = cursor.next_part();
+            let rest = (!part.is_last).then_some(cursor);
+            (frame(part), rest)
         });
         listed.await.map_err(|_| StreamEnd::Stopping.into())
     }
@@ -124,54 +119,18 @@ impl ClusterNode {
         channel: &mut Channel,
     ) -> Result<(), PeerError> {
         loop {
-            let mut listed = std::pin::pin!(self.list(cursor, |cursor| {
-                let part = cursor.next_part();
-                let is_last = part.is_last;
-                (frame(part), is_last)
-            }));
+            let mut listed = std::pin::pin!(self.list(cursor));
             let in_time = tokio::time::timeout(PART_TIME, &mut listed).await;
-            let (rest, (part, is_last)) = if let Ok(listed) = in_time {
+            let (part, rest) = if let Ok(listed) = in_time {
                 listed?
             } else {
                 channel.sender.write_chunk(frame(NamesPart::default())).await?;
                 listed.await?
             };
             channel.sender.write_chunk(part).await?;
-            if is_last {
-                return Ok(());
-            }
+            let Some(rest) = rest else { return Ok(()) };
             cursor = rest;
         }
-    }
-
-    /// Sends all names in one frame, for older versions, or an error if they do not fit.
-    pub(super) async fn reply_at_once(
-        &self,
-        cursor: DirectoryCursor,
-        channel: &mut Channel,
-    ) -> Result<(), PeerError> {
-        let (_, frame) = self
-            .list(cursor, |cursor| {
-                let (mut names, mut bytes) = (Vec::new(), 0);
-                loop {
-                    let part = cursor.next_part();
-                    bytes += part.names.iter().map(|name| name.len() + NAME_OVERHEAD).sum::<usize>();
-                    names.extend(part.names);
-                    let kind = if bytes > PEER_FRAME_BYTES_MAX - PART_BYTES {
-                        reply::Kind::Refusal(Refusal::lasting(
-                            "the subscription names do not fit into one answer; upgrade the node that asks",
-                        ))
-                    } else if part.is_last {
-                        reply::Kind::Names(Names { names: std::mem::take(&mut names) })
-                    } else {
-                        continue;
-                    };
-                    return encode_frame(&Reply { kind: Some(kind) });
-                }
-            })
-            .await?;
-        channel.sender.write_chunk(frame).await?;
-        Ok(())
     }
 
     /// Counts the subscribers of each name.

@@ -14,8 +14,7 @@ use carillon_mesh::{
     },
 };
 use carillon_proto::peer::{
-    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION_WITH_KEYS, VERSION_WITH_USERS,
-    query_request, request, stream_head,
+    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, query_request, request, stream_head,
 };
 use carillon_raft::serve_rpc;
 use carillon_system::lock::lock;
@@ -57,12 +56,30 @@ pub(super) struct KnownPeers {
     linked_at: Mutex<BTreeMap<u64, SocketAddr>>,
     /// Addresses of members, received when this node joined: it does not have the log with them yet.
     addrs: Mutex<Vec<String>>,
+    /// The addresses without a link at which the last attempt has found a node that is too old.
+    too_old: Mutex<BTreeSet<String>>,
 }
 
 impl KnownPeers {
     /// Stores the addresses that the cluster has sent.
     pub(super) fn set_addrs(&self, addrs: Vec<String>) {
         *lock(&self.addrs) = addrs;
+    }
+
+    /// Names the peers that are too old for a link, with the way to upgrade.
+    pub(super) fn too_old(&self) -> Option<String> {
+        let addrs: Vec<String> = lock(&self.too_old).iter().cloned().collect();
+        (!addrs.is_empty()).then(|| format!("no link to {}: {}", addrs.join(" and "), PeerError::TooOld))
+    }
+
+    /// Records the result of an attempt to link.
+    fn note_attempt(&self, addr: &str, error: Option<&PeerError>) {
+        let mut too_old = lock(&self.too_old);
+        if matches!(error, Some(PeerError::TooOld)) {
+            too_old.insert(addr.to_owned());
+        } else {
+            too_old.remove(addr);
+        }
     }
 
     /// Records a rejection. Returns false if the peer was rejected for the same reason before.
@@ -147,13 +164,7 @@ impl ClusterNode {
         if hello.is_link && hello.run == self.run {
             return Err(Refusal::temporary("a node cannot connect to itself"));
         }
-        let version = incoming.common_version().ok_or_else(|| {
-            Refusal::lasting(format!(
-                "the connecting node speaks versions {} to {} of the peer protocol, \
-                 this node speaks none of them; upgrade one version at a time",
-                hello.version_oldest, hello.version
-            ))
-        })?;
+        let version = incoming.common_version()?;
         let Some(identity) = self.identity() else {
             let text = "this node is not in a cluster yet";
             return if hello.is_link { Err(Refusal::temporary(text)) } else { Ok(version) };
@@ -173,7 +184,6 @@ impl ClusterNode {
                 hello.node
             )));
         }
-        self.check_version(version)?;
         if hello.node != 0 && self.knows_as_removed(hello.node) {
             return Err(Refusal {
                 is_removed: true,
@@ -181,26 +191,6 @@ impl ClusterNode {
             });
         }
         Ok(version)
-    }
-
-    /// Rejects a node that cannot apply the log as the others do.
-    fn check_version(&self, version: u32) -> Result<(), Refusal> {
-        if version < VERSION_WITH_USERS && self.state().is_some_and(|state| state.users.is_some()) {
-            return Err(Refusal::lasting(
-                "this cluster has users, and the connecting node's version does not support them; upgrade it",
-            ));
-        }
-        if version < VERSION_WITH_KEYS && !self.clients.keys().is_new() {
-            return Err(Refusal::lasting(
-                "this cluster has keys, and the connecting node's version does not support them; upgrade it",
-            ));
-        }
-        if version < self.clients.keys().rules().first_version() && !self.clients.keys().is_new() {
-            return Err(Refusal::lasting(
-                "a newer version has changed the keys of this cluster, and the connecting node's version would change them differently; upgrade it",
-            ));
-        }
-        Ok(())
     }
 
     fn knows_as_removed(&self, node: u64) -> bool {
@@ -263,9 +253,9 @@ impl ClusterNode {
                 Some(stream_head::Kind::Request(request)) => {
                     self.answer_on(&mut channel, &link.peer, request).await?;
                 }
-                Some(stream_head::Kind::Client(open)) if self.is_member(&link.peer) => {
+                Some(stream_head::Kind::Client(_)) if self.is_member(&link.peer) => {
                     return match self.clients.connect() {
-                        Some(end) => remote_clients::serve(end, open, channel).await,
+                        Some(end) => remote_clients::serve(end, channel).await,
                         None => Ok(()),
                     };
                 }
@@ -298,18 +288,14 @@ impl ClusterNode {
         if let request::Kind::Query(QueryRequest {
             kind,
             what: Some(query_request::What::Matching(pattern)),
-            in_parts,
             as_digests,
+            ..
         }) = &request
             && self.is_member(peer)
         {
             let cursor =
                 DirectoryCursor::new(Arc::clone(&self.clients) as _, kind_of(*kind), pattern, *as_digests);
-            return if *in_parts {
-                self.reply_in_parts(cursor, channel).await
-            } else {
-                self.reply_at_once(cursor, channel).await
-            };
+            return self.reply_in_parts(cursor, channel).await;
         }
         // A hung disk never answers Raft. The streams of abandoned requests would use up all that the peer may open.
         let abandoned = async {
@@ -352,6 +338,7 @@ impl ClusterNode {
                 }
             }
             missing.retain(|addr, _| wanted.contains_key(addr));
+            lock(&self.peers.too_old).retain(|addr| wanted.contains_key(addr));
             lock(&logged).retain(|(addr, _)| wanted.contains_key(addr));
             for (addr, Missing { node, is_ours_to_dial }) in wanted {
                 let (known, since) = missing.entry(addr.clone()).or_insert((node, Instant::now()));
@@ -374,11 +361,12 @@ impl ClusterNode {
                     if let Ok(Some(link)) = &linked {
                         this.add_link(link);
                     }
+                    this.peers.note_attempt(&addr, linked.as_ref().err());
                     lock(&dialling).remove(&addr);
                     match linked {
                         Ok(Some(link)) => this.serve_link(link).await,
                         Ok(None) => {}
-                        Err(error @ PeerError::Untrusted(_)) => {
+                        Err(error @ (PeerError::Untrusted(_) | PeerError::TooOld)) => {
                             if lock(&logged).insert((addr.clone(), error.to_string())) {
                                 tracing::warn!(addr, %error, "cannot link to a peer");
                             }
@@ -454,10 +442,6 @@ impl ClusterNode {
         };
         if link.peer.node == self.node() || link.peer.run == self.run {
             link.close("a node cannot connect to itself");
-            return Ok(None);
-        }
-        if let Err(refusal) = self.check_version(link.peer.version) {
-            link.close(&refusal.text);
             return Ok(None);
         }
         Ok(Some(link))

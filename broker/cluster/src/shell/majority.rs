@@ -33,16 +33,20 @@ impl LostMajority {
 }
 
 impl ClusterNode {
-    /// A text that names the missing voters, if no majority is reachable from here.
+    /// A text that names the missing voters, if no majority is reachable from here. Nodes that are too old for a link may be a majority
+    /// that serves, and the advice for a lost one would destroy their data.
     fn lost_majority(&self) -> Option<String> {
+        if self.peers.too_old().is_some() {
+            return None;
+        }
         self.with_facts(self.membership.get()?, |facts| {
             majority::report(self.node(), &self.settings.name, facts)
         })
     }
 
-    /// Adds a lost majority to the reason why the node does not serve.
+    /// Adds peers that are too old, or a lost majority, to the reason why the node does not serve.
     pub fn explain(&self, why: String) -> String {
-        match self.majority.report() {
+        match self.peers.too_old().or_else(|| self.majority.report()) {
             Some(lost) => format!("{why}; {lost}"),
             None => why,
         }
@@ -57,7 +61,7 @@ impl ClusterNode {
             interval.tick().await;
             let Some(why) = self.lost_majority() else {
                 since = None;
-                if self.majority.set(None) {
+                if self.majority.set(None) && self.peers.too_old().is_none() {
                     tracing::info!("the majority of the voters is reachable again");
                 }
                 continue;

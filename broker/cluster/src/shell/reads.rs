@@ -8,9 +8,7 @@ use carillon_mesh::{
     Links,
     quic::{Channel, PeerError},
 };
-use carillon_proto::peer::{
-    KeysReply, KeysRequest, Reply, StreamHead, VERSION_WITH_NOTICES, reply, request, stream_head,
-};
+use carillon_proto::peer::{KeysReply, KeysRequest, Reply, StreamHead, reply, request, stream_head};
 use carillon_raft::{RaftNode, Role};
 use carillon_system::clock;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -31,7 +29,7 @@ pub(super) async fn ask(keys: NodeKeys, links: Arc<Links>, raft: RaftNode, mut r
             let leader = leader?;
             let mut channel = match kept.take() {
                 Some((to, channel)) if to == leader => channel,
-                _ => open(&links, leader).await?,
+                _ => links.get(leader)?.open().await.ok()?,
             };
             channel.send(&StreamHead { kind: Some(stream_head::Kind::Read(())) }).await.ok()?;
             let Ok(reply::Kind::Keys(KeysReply { index, now_ms })) = channel.next_reply().await else {
@@ -50,10 +48,6 @@ pub(super) async fn ask(keys: NodeKeys, links: Arc<Links>, raft: RaftNode, mut r
             None => keys.queue_readers(readers),
         }
     }
-}
-
-async fn open(links: &Links, leader: u64) -> Option<Channel> {
-    links.get(leader).filter(|link| link.peer.version >= VERSION_WITH_NOTICES)?.open().await.ok()
 }
 
 /// Answers the question that has begun a stream, and all that follow.

@@ -55,7 +55,7 @@ impl ClusterNode {
             .send(&StreamHead { kind: Some(stream_head::Kind::Client(ClientOpen { wants_answered: true })) })
             .await?;
         let Channel { mut sender, mut receiver } = channel;
-        // Numbers of parts. An older node reports none as answered, and keeps the client until it is upgraded.
+        // Numbers of parts.
         let (sent, answered) = (AtomicU64::new(0), AtomicU64::new(0));
         let requests = async {
             loop {
@@ -128,7 +128,7 @@ impl ClusterNode {
 }
 
 /// Forwards between the client of another process and this node, which serves it.
-pub(super) async fn serve(end: ClientEnd, open: ClientOpen, channel: Channel) -> Result<(), PeerError> {
+pub(super) async fn serve(end: ClientEnd, channel: Channel) -> Result<(), PeerError> {
     let Channel { mut sender, mut receiver } = channel;
     let received = AtomicU64::new(0);
     let requests = async {
@@ -147,7 +147,7 @@ pub(super) async fn serve(end: ClientEnd, open: ClientOpen, channel: Channel) ->
             != Ok(0)
         {
             let parts = received.load(Relaxed);
-            let report = (open.wants_answered && parts > reported && end.is_answered()).then(|| {
+            let report = (parts > reported && end.is_answered()).then(|| {
                 reported = parts;
                 ClientBytes { answered: Some(parts), ..ClientBytes::default() }
             });

@@ -11,7 +11,7 @@ use carillon_raft::serve_rpc;
 use tokio::sync::oneshot;
 
 use super::{ClusterNode, census};
-use crate::core::Input;
+use crate::core::{Condition, Input};
 
 /// How long the node waits for the view of a question.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(1);
@@ -37,7 +37,13 @@ impl ClusterNode {
         let is_member = self.is_member(peer);
         match request {
             request::Kind::Who(()) => reply::Kind::Who(self.who_reply()),
-            request::Kind::Join(_) => self.ask_core(request).await,
+            // The core would report a lost majority.
+            request::Kind::Join(_) => {
+                match self.peers.too_old().filter(|_| self.condition() != Condition::Serving) {
+                    Some(why) => refuse(Refusal::temporary(why)),
+                    None => self.ask_core(request).await,
+                }
+            }
             request::Kind::Form(_) => refuse(Refusal::temporary("this node is in a cluster")),
             request::Kind::Status(()) => {
                 reply::Kind::Status(NodeStatus { json: serde_json::json!(self.status().await).to_string() })

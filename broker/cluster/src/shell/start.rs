@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use carillon_keys::Keyspace;
 use carillon_mesh::{Links, PlaneEvent, Voters};
-use carillon_proto::peer::{RaftRequest, VERSION_WITH_NOTICES, reply, request};
+use carillon_proto::peer::{RaftRequest, reply, request};
 use carillon_raft::{
     APPEND_TIME_MAX, Command, Member, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered,
     WriteError,
@@ -67,7 +67,7 @@ impl Peers for RaftOverLinks {
 
     fn notify(&self, node: u64, request: RaftRequest) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            match self.0.get(node).filter(|link| link.peer.version >= VERSION_WITH_NOTICES) {
+            match self.0.get(node) {
                 Some(link) => link.notify(request, APPEND_TIME_MAX).await.is_ok(),
                 None => false,
             }

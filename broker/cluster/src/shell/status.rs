@@ -24,8 +24,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// What a node contributes to the console. Other versions have other fields, which pass unchanged.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Overview {
-    /// Older versions need a separate request for it.
-    status: Option<Value>,
+    status: Value,
     #[serde(flatten)]
     of_clients: Value,
 }
@@ -61,7 +60,7 @@ impl ClusterNode {
     }
 
     /// The clients on the other nodes of the view that get messages of a channel. Each node has its name and
-    /// its subscribers, or `null` if it does not answer. Older versions do not answer.
+    /// its subscribers, or `null` if it does not answer.
     pub async fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> Vec<Value> {
         let (state, view) = (self.state().unwrap_or_default(), self.view());
         let kind = number_of(kind);
@@ -97,7 +96,7 @@ impl ClusterNode {
 
     /// This node's part.
     pub(super) async fn overview(&self) -> Overview {
-        Overview { of_clients: self.clients.overview().await, status: Some(self.status().await.own_part()) }
+        Overview { of_clients: self.clients.overview().await, status: self.status().await.own_part() }
     }
 
     /// The status and the overview of another node.
@@ -105,10 +104,7 @@ impl ClusterNode {
         let query = QueryRequest { what: Some(query_request::What::Overview(())), ..QueryRequest::default() };
         let Overview { status, of_clients } =
             self.ask_for_json(node, request::Kind::Query(query)).await.unwrap_or_default();
-        match status {
-            Some(status) => (status, of_clients),
-            None => (self.status_of(node).await, of_clients),
-        }
+        (status, of_clients)
     }
 
     async fn status_of(&self, node: u64) -> Value {

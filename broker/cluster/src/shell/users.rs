@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_acl::{Change, Changed, from_text};
 use carillon_mesh::quic::PeerError;
-use carillon_proto::peer::{UsersRequest, VERSION_WITH_USERS, reply, request};
+use carillon_proto::peer::{UsersRequest, reply, request};
 use tokio::time::Instant;
 
 use super::ClusterNode;
@@ -39,7 +39,7 @@ impl ClusterNode {
         loop {
             let left = CHANGE_TIME_MAX.saturating_sub(start.elapsed());
             let request = request::Kind::Users(UsersRequest { change: body.clone(), number });
-            let why = if self.leader_knows_users() {
+            let why = if self.reaches_leader() {
                 match self.ask_leader(request, left).await {
                     Ok(reply::Kind::Users(done)) => {
                         return Ok(Changed { revision: done.revision, removed: done.removed });
@@ -56,7 +56,7 @@ impl ClusterNode {
                     }
                 }
             } else {
-                "the leader cannot be reached, or its version does not support users".to_owned()
+                "the leader cannot be reached".to_owned()
             };
             if start.elapsed() + PAUSE > CHANGE_TIME_MAX {
                 return Err(if may_be_made {
@@ -69,8 +69,7 @@ impl ClusterNode {
         }
     }
 
-    fn leader_knows_users(&self) -> bool {
-        let is_new = |node| self.links.get(node).is_some_and(|link| link.peer.version >= VERSION_WITH_USERS);
-        self.role().leader.is_some_and(|leader| leader == self.node() || is_new(leader))
+    fn reaches_leader(&self) -> bool {
+        self.role().leader.is_some_and(|leader| leader == self.node() || self.links.get(leader).is_some())
     }
 }

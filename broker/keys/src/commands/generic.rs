@@ -224,7 +224,7 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
         }
     }
     let omitted = if view.rules == Rules::First { 0 } else { u64::BITS - CURSOR_BITS };
-    // A longer cursor is a whole digest, from a node with an older version.
+    // A longer cursor is a whole digest, from the time of the first rules.
     let from = cursor.checked_mul(1 << omitted).unwrap_or(cursor);
     let (mut found, mut last, mut next) = (Vec::new(), 0, 0);
     for (seen, (place, item)) in view.keys.items_from(from).enumerate() {
@@ -317,7 +317,7 @@ mod tests {
         names.iter().for_each(|name| drop(keys.ask(&format!("set {name} v"))));
         for count in 1..20 {
             let (mut cursor, mut found) = (0_u64, Vec::new());
-            // The first cursor comes from a node with an older version.
+            // The first cursor comes from the time of the first rules.
             keys.rules = Rules::First;
             while cursor != 0 || found.is_empty() {
                 let reply = keys.ask(&format!("scan {cursor} count {count}"));

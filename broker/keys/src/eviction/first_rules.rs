@@ -1,4 +1,4 @@
-//! Eviction by the [first rules](crate::Rules::First), for the logs of older versions and for clusters that still have such a node. It compares
+//! Eviction by the [first rules](crate::Rules::First), for the logs of older versions. It compares
 //! all keys, and must remove exactly what those versions remove.
 
 use std::{cmp::Reverse, collections::BinaryHeap};

@@ -5,12 +5,17 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
+use carillon_proto::peer::ALPN;
 use carillon_system::Contents;
-use rustls::{RootCertStore, server::WebPkiClientVerifier, sign::CertifiedKey};
+use rustls::{
+    RootCertStore,
+    crypto::CryptoProvider,
+    server::WebPkiClientVerifier,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
 
 use super::{
     credentials_error::{CredentialsError, SECRET_BYTES_MIN},
-    identity::{Identity, provider},
     peer_name::{NodesOnly, check_name},
     secret::{Minted, NAME},
 };
@@ -18,65 +23,38 @@ use super::{
 /// Minimum number of different bytes in a secret, and of different steps between neighbouring bytes.
 const SECRET_VARIETY_MIN: usize = 8;
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// A node's certificate and key, and its trusted authority.
 #[derive(Debug)]
 pub struct Credentials {
     roots: Arc<RootCertStore>,
-    identity: Identity,
+    own: Arc<SingleCertAndKey>,
     /// The name that a peer's certificate must contain.
     pub(super) name: String,
 }
 
 impl Credentials {
-    /// Derives the cluster's authority from the secret in a file, and creates a certificate. `takes_old` is
-    /// that of [`from_secret`](Self::from_secret).
-    pub fn from_secret_file(file: &Contents, takes_old: bool) -> Result<Self, CredentialsError> {
-        Self::from_secret_files(file, None, takes_old)
-    }
-
-    /// Like [`from_secret_file`](Self::from_secret_file), but also links with nodes that have the secret in
-    /// `previous`. That file may be missing or empty: it is needed only during a change of the secret.
-    pub fn from_secret_files(
-        file: &Contents,
-        previous: Option<&Contents>,
-        takes_old: bool,
-    ) -> Result<Self, CredentialsError> {
+    /// Derives the cluster's authority from the secret in a file, and creates a certificate. The node also links with nodes that have the
+    /// secret in `previous`. That file may be missing or empty: it is needed only during a change of the secret.
+    pub fn from_secret_files(file: &Contents, previous: Option<&Contents>) -> Result<Self, CredentialsError> {
         let setting = "--cluster-secret-file";
         let saved = file.read().map_err(|error| wrong(setting, file, error.to_string()))?;
         let secret = checked_secret(setting, file, &saved)?;
         let previous = previous.map(previous_secret).transpose()?.flatten();
-        Self::from_secrets(&secret, previous.as_deref(), takes_old)
+        Self::from_secrets(&secret, previous.as_deref())
     }
 
-    /// Derives the cluster's authority from a secret, and creates a certificate. With `takes_old` it does the
-    /// same for older versions, whose derivation allows fast guessing of the secret.
-    pub fn from_secret(secret: &[u8], takes_old: bool) -> Result<Self, CredentialsError> {
-        Self::from_secrets(secret, None, takes_old)
-    }
-
-    pub(super) fn from_secrets(
-        secret: &[u8],
-        previous: Option<&[u8]>,
-        takes_old: bool,
-    ) -> Result<Self, CredentialsError> {
+    pub(super) fn from_secrets(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
         let Minted { authorities, own } = Minted::new(secret, previous)?;
-        let old = takes_old.then(|| Minted::old(secret, previous)).transpose()?;
         let mut roots = RootCertStore::empty();
-        for authority in authorities.iter().chain(old.iter().flat_map(|old| &old.authorities)) {
-            roots.add(authority.clone()).map_err(|error| CredentialsError::Tls(error.to_string()))?;
+        for authority in authorities {
+            roots.add(authority).map_err(|error| CredentialsError::Tls(error.to_string()))?;
         }
-        let name = roots.subjects().first().map(|name| name.as_ref().to_vec()).unwrap_or_default();
-        let identity = Identity::by_version(own, name, old.map(|old| old.own));
-        Ok(Self { roots: Arc::new(roots), identity, name: NAME.to_owned() })
-    }
-
-    /// The credentials of a node with an older version.
-    #[cfg(test)]
-    pub(super) fn of_older_version(secret: &[u8]) -> Self {
-        let Minted { authorities, own } = Minted::old(secret, None).expect("any secret gives a key");
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(authorities);
-        Self { roots: Arc::new(roots), identity: Identity::of_older_version(own), name: NAME.to_owned() }
+        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name: NAME.to_owned() })
     }
 
     /// Reads an authority, its certificate for `name`, and the key of the certificate.
@@ -94,7 +72,7 @@ impl Credentials {
         // Also checks that the key belongs to the certificate.
         let own = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| CredentialsError::Tls(error.to_string()))?;
-        Ok(Self { roots: Arc::new(roots), identity: Identity::of(own), name })
+        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name })
     }
 
     /// The configuration for incoming connections from peers whose certificate contains `name`.
@@ -108,8 +86,8 @@ impl Credentials {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| tls(&error))?
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(Arc::new(self.identity.clone()));
-        config.alpn_protocols.clone_from(&self.identity.protocols);
+            .with_cert_resolver(Arc::clone(&self.own) as _);
+        config.alpn_protocols = vec![ALPN.to_vec()];
         Ok(config)
     }
 
@@ -119,8 +97,8 @@ impl Credentials {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| tls(&error))?
             .with_root_certificates(Arc::clone(&self.roots))
-            .with_client_cert_resolver(Arc::new(self.identity.clone()));
-        config.alpn_protocols.clone_from(&self.identity.protocols);
+            .with_client_cert_resolver(Arc::clone(&self.own) as _);
+        config.alpn_protocols = vec![ALPN.to_vec()];
         Ok(config)
     }
 }
@@ -183,7 +161,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "  hunter2\n").unwrap();
         for secret in [Contents::from(file.path()), Contents::new("  hunter2\n")] {
-            let error = Credentials::from_secret_file(&secret, true).unwrap_err().to_string();
+            let error = Credentials::from_secret_files(&secret, None).unwrap_err().to_string();
             assert!(error.contains("7 bytes") && error.contains("openssl rand"), "{error}");
             assert!(!error.contains("hunter2"), "{error}");
         }
@@ -201,7 +179,7 @@ mod tests {
         ];
         for secret in weak {
             let error =
-                Credentials::from_secret_file(&Contents::new(secret.clone()), true).expect_err(&secret);
+                Credentials::from_secret_files(&Contents::new(secret.clone()), None).expect_err(&secret);
             assert!(error.to_string().contains("openssl rand -hex 32"), "{error}");
             assert!(!error.to_string().contains(&secret), "{error}");
         }

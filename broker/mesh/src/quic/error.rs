@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use carillon_proto::peer::{FrameError, Refusal};
+use carillon_proto::peer::{FrameError, RELEASE_OLDEST, Refusal};
 use quinn::{ConnectError, ConnectionError, ReadError, TransportErrorCode, WriteError};
+use rustls::AlertDescription;
 
 /// Why communication with a peer failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -32,6 +33,9 @@ pub enum PeerError {
          {0}"
     )]
     Untrusted(ConnectionError),
+    /// The peer is from before the oldest release that this one links with.
+    #[error("the version there is older than {RELEASE_OLDEST}; {}", how_to_upgrade())]
+    TooOld,
     /// The sender of a first packet has not proved its address yet.
     #[error("the peer must validate its address first")]
     AddressNotValidated,
@@ -50,6 +54,13 @@ pub enum PeerError {
     /// Timeout.
     #[error("no answer within {} ms", .0.as_millis())]
     Timeout(Duration),
+}
+
+/// What to do about a node that is too old for this one.
+pub(super) fn how_to_upgrade() -> String {
+    format!(
+        "upgrade all nodes to version {RELEASE_OLDEST} first, or stop all nodes and start them with the newest version"
+    )
 }
 
 /// Why a stream ended.
@@ -120,7 +131,16 @@ impl From<ConnectionError> for PeerError {
             ConnectionError::ConnectionClosed(close) => Some(close.error_code),
             _ => None,
         };
-        if code.is_some_and(is_tls) { Self::Untrusted(error) } else { Self::Connection(error) }
+        match code {
+            // Before version 0.1.0, the handshake had another name.
+            Some(code)
+                if code == TransportErrorCode::crypto(AlertDescription::NoApplicationProtocol.into()) =>
+            {
+                Self::TooOld
+            }
+            Some(code) if is_tls(code) => Self::Untrusted(error),
+            _ => Self::Connection(error),
+        }
     }
 }
 

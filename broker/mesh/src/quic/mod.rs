@@ -5,7 +5,6 @@ mod credentials_error;
 mod endpoint;
 mod error;
 mod handshakes;
-mod identity;
 mod peer_name;
 mod runtime;
 mod secret;

@@ -2,7 +2,7 @@
 //!
 //! Anyone who reaches the peer port gets a certificate, and can test guesses of the secret against its
 //! signature offline. The derivation is therefore slow: with Argon2id, a guess costs a tenth of a second and
-//! 64 MiB. Older versions used HKDF, which is fast.
+//! 64 MiB.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use rcgen::{
@@ -13,10 +13,13 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::{CredentialsError, identity::provider};
+use super::{CredentialsError, certificates::provider};
 
 /// The name in the nodes' certificates.
 pub(super) const NAME: &str = "carillon";
+
+/// The name of the authority. Nodes of version 0.2.0 choose their certificate by it.
+const AUTHORITY_NAME: &str = "carillon cluster 2";
 
 /// Distinguishes this use of the secret from others. It is not random, because all nodes must derive the same
 /// key.
@@ -24,9 +27,6 @@ const SALT: &[u8] = b"carillon cluster authority 2";
 
 /// Memory in KiB, rounds and lanes: the second recommendation of RFC 9106, section 4, for less than 2 GiB.
 const COST: (u32, u32, u32) = (64 * 1024, 3, 4);
-
-/// The salt of older versions.
-const OLD_SALT: &[u8] = b"carillon cluster authority 1";
 
 /// PKCS #8 around a 32-byte Ed25519 seed (RFC 8410, section 7).
 const PKCS8_ED25519: [u8; 16] =
@@ -42,22 +42,10 @@ pub(super) struct Minted {
 impl Minted {
     /// From the authority of a secret, and that of the previous one.
     pub(super) fn new(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
-        Self::under(derive(secret)?, previous.map(derive).transpose()?, "carillon cluster 2")
-    }
-
-    /// From the authorities that older versions derive.
-    pub(super) fn old(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
-        Self::under(derive_old(secret)?, previous.map(derive_old).transpose()?, "carillon cluster")
-    }
-
-    fn under(
-        authority_key: KeyPair,
-        previous_key: Option<KeyPair>,
-        authority_name: &str,
-    ) -> Result<Self, CredentialsError> {
+        let (authority_key, previous_key) = (derive(secret)?, previous.map(derive).transpose()?);
         let tls = |error: rcgen::Error| CredentialsError::Tls(error.to_string());
         let mut params = CertificateParams::new(Vec::new()).map_err(tls)?;
-        params.distinguished_name.push(rcgen::DnType::CommonName, authority_name);
+        params.distinguished_name.push(rcgen::DnType::CommonName, AUTHORITY_NAME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let mut authorities = vec![params.self_signed(&authority_key).map_err(tls)?.into()];
@@ -91,22 +79,7 @@ fn derive(secret: &[u8]) -> Result<KeyPair, CredentialsError> {
                 .hash_password_into(secret, SALT, &mut seed)
         })
         .map_err(|error| CredentialsError::Tls(format!("the secret gives no key: {error}")))?;
-    key_of(&seed)
-}
-
-fn derive_old(secret: &[u8]) -> Result<KeyPair, CredentialsError> {
-    use ring::hkdf::{HKDF_SHA256, Salt};
-    let mut seed = [0; 32];
-    let derived = Salt::new(HKDF_SHA256, OLD_SALT).extract(secret);
-    derived
-        .expand(&[b"ed25519 seed"], HKDF_SHA256)
-        .and_then(|okm| okm.fill(&mut seed))
-        .map_err(|_| CredentialsError::Tls("the secret cannot be expanded".to_owned()))?;
-    key_of(&seed)
-}
-
-fn key_of(seed: &[u8; 32]) -> Result<KeyPair, CredentialsError> {
-    let der = [&PKCS8_ED25519[..], seed].concat();
+    let der = [&PKCS8_ED25519[..], &seed].concat();
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(der), &rcgen::PKCS_ED25519)
         .map_err(|error| CredentialsError::Tls(error.to_string()))
 }
@@ -119,11 +92,9 @@ mod tests {
 
     #[test]
     fn each_secret_results_in_its_own_authority() {
-        for derive in [derive, derive_old] {
-            let key = |secret: &[u8]| derive(secret).unwrap().public_key_raw().to_vec();
-            assert_eq!(key(b"one secret of enough length"), key(b"one secret of enough length"));
-            assert_ne!(key(b"one secret of enough length"), key(b"another secret of enough length"));
-        }
+        let key = |secret: &[u8]| derive(secret).unwrap().public_key_raw().to_vec();
+        assert_eq!(key(b"one secret of enough length"), key(b"one secret of enough length"));
+        assert_ne!(key(b"one secret of enough length"), key(b"another secret of enough length"));
     }
 
     /// Five thousand guesses a second were once possible.

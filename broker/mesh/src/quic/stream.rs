@@ -11,15 +11,14 @@ use carillon_proto::{
     limits::{HANDSHAKE_BYTES_MAX, PEER_FRAME_BYTES_MAX},
     peer::{
         FrameError, FrameReader, Hello, PeerRequest, RaftRequest, Refusal, Reply, StreamHead, VERSION,
-        VERSION_OLDEST, VERSION_WITH_REUSED_STREAMS, Verdict, Welcome, encode_frame, reply, request,
-        stream_head, verdict,
+        VERSION_OLDEST, Verdict, Welcome, encode_frame, reply, request, stream_head, verdict,
     },
 };
 use carillon_system::lock::lock;
 use prost::Message;
 use quinn::VarInt;
 
-use super::{PeerEndpoint, PeerError, StreamEnd, Violation, socket::PeerSocket};
+use super::{PeerEndpoint, PeerError, StreamEnd, Violation, error::how_to_upgrade, socket::PeerSocket};
 
 /// How long a handshake may take.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -56,6 +55,9 @@ pub struct PeerIdentity {
     /// The protocol version of the connection.
     pub version: u32,
 }
+
+/// The end of the refusal with which every release answers a node that is too new for it.
+const ONE_AT_A_TIME: &str = "upgrade one version at a time";
 
 /// A connection to another node.
 #[derive(Clone, Debug)]
@@ -101,6 +103,9 @@ impl PeerEndpoint {
                     };
                     Ok(Link::new(connection, peer, self.socket.clone()))
                 }
+                Some(verdict::Kind::Refusal(refusal)) if refusal.text.ends_with(ONE_AT_A_TIME) => {
+                    Err(PeerError::TooOld)
+                }
                 Some(verdict::Kind::Refusal(refusal)) => Err(PeerError::Refused(refusal)),
                 None => Err(Violation::Unknown("answer").into()),
             }
@@ -139,9 +144,16 @@ impl PeerEndpoint {
 }
 
 impl Incoming {
-    /// The newest version that both sides support, if any.
-    pub fn common_version(&self) -> Option<u32> {
-        self.hello.common_version(VERSION_OLDEST..=VERSION)
+    /// The newest version that both sides support, or the refusal that says how to upgrade.
+    pub fn common_version(&self) -> Result<u32, Refusal> {
+        let Hello { version, version_oldest, .. } = self.hello;
+        self.hello.common_version(VERSION_OLDEST..=VERSION).ok_or_else(|| {
+            let advice = if version < VERSION_OLDEST { how_to_upgrade() } else { ONE_AT_A_TIME.to_owned() };
+            Refusal::lasting(format!(
+                "the connecting node speaks versions {version_oldest} to {version} of the peer protocol, \
+                 this node speaks none of them; {advice}"
+            ))
+        })
     }
 
     /// Its address.
@@ -220,10 +232,10 @@ impl Link {
         timeout(time, sent).await
     }
 
-    /// Keeps a stream whose last request is answered. Older versions answer one request on each.
+    /// Keeps a stream whose last request is answered.
     fn reuse(&self, channel: Channel) {
         let mut idle = lock(&self.idle);
-        if self.peer.version >= VERSION_WITH_REUSED_STREAMS && idle.len() < IDLE_STREAMS_MAX {
+        if idle.len() < IDLE_STREAMS_MAX {
             idle.push(channel);
         }
     }

@@ -5,11 +5,11 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_proto::peer::{
-    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, VERSION_WITH_REUSED_STREAMS, Welcome, WhoReply, reply,
-    request,
+    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, Welcome, WhoReply, reply, request,
 };
 use carillon_system::Contents;
 use carillon_system::Tasks;
+use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use super::{
@@ -96,28 +96,51 @@ async fn lets_in(node: &Credentials, other: &Credentials) -> bool {
     }
 }
 
-/// An older version derives another authority from the secret, which allows fast guessing.
+fn with_secret() -> Credentials {
+    Credentials::from_secrets(b"a secret of these tests", None).expect("a secret")
+}
+
+/// Releases before 0.1.0 got a certificate that allowed fast guessing of the secret, and so did anyone who used their name of the protocol.
 #[tokio::test]
-async fn older_versions_are_accepted_until_they_are_disabled() {
-    const SECRET: &[u8] = b"a secret of these tests";
-    let old = Credentials::of_older_version(SECRET);
-    let [upgrading, upgraded] = [true, false].map(|takes_old| Credentials::from_secret(SECRET, takes_old));
-    let (upgrading, upgraded) = (upgrading.expect("a secret"), upgraded.expect("a secret"));
-    for (one, other, is_let_in) in
-        [(&old, &upgrading, true), (&upgrading, &upgraded, true), (&old, &upgraded, false)]
-    {
-        assert_eq!(lets_in(one, other).await, is_let_in);
-        assert_eq!(lets_in(other, one).await, is_let_in);
-    }
+async fn the_first_handshake_is_refused_with_the_way_to_upgrade() {
+    let credentials = with_secret();
+    let mut accepts = credentials.server_config(&credentials.name).expect("a configuration");
+    let mut dials = credentials.client_config().expect("a configuration");
+    accepts.alpn_protocols = vec![b"carillon-peer/1".to_vec()];
+    dials.alpn_protocols.clone_from(&accepts.alpn_protocols);
+    let accepts =
+        quinn::ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(accepts).expect("TLS 1.3")));
+    let dials = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(dials).expect("TLS 1.3")));
+    let (old, node) =
+        (quinn::Endpoint::server(accepts, ANY_PORT.into()).expect("a free port"), endpoint(&credentials));
+    let accepting = async {
+        loop {
+            tokio::select! {
+                Some(incoming) = old.accept() => assert!(incoming.await.is_err()),
+                Some(handshake) = node.accept() => assert!(handshake.await.is_err()),
+            }
+        }
+    };
+    let dialling = async {
+        let to_node =
+            old.connect_with(dials, node.addr().expect("bound"), &credentials.name).expect("can dial");
+        let refused = PeerError::from(to_node.await.expect_err("it gets no certificate"));
+        assert!(matches!(refused, PeerError::TooOld), "{refused}");
+        dial(&node, old.local_addr().expect("bound")).await.expect_err("they have no protocol in common")
+    };
+    let refused = tokio::select! {
+        refused = dialling => refused.to_string(),
+        () = accepting => unreachable!(),
+    };
+    assert!(refused.contains("to version 0.2.0 first, or stop all nodes"), "{refused}");
 }
 
 #[tokio::test]
 async fn nodes_link_if_they_have_a_secret_in_common() {
     let with = |secret: &str, previous: Option<&str>| {
-        Credentials::from_secrets(secret.as_bytes(), previous.map(str::as_bytes), true).expect("a secret")
+        Credentials::from_secrets(secret.as_bytes(), previous.map(str::as_bytes)).expect("a secret")
     };
     let (before, during, after) = (with("old", None), with("new", Some("old")), with("new", None));
-    let older_version = Credentials::of_older_version(b"old");
     for (case, one, other, is_let_in) in [
         ("the change begins", &before, &during, true),
         ("both have both", &during, &during, true),
@@ -125,8 +148,6 @@ async fn nodes_link_if_they_have_a_secret_in_common() {
         ("the change is reverted", &during, &with("old", Some("new")), true),
         ("the next change begins", &during, &with("next", Some("new")), true),
         ("the same secret twice", &before, &with("old", Some("old")), true),
-        ("an older version", &older_version, &during, true),
-        ("an older version afterwards", &older_version, &after, false),
         ("the old secret afterwards", &before, &after, false),
         ("the old secret signs another", &with("other", Some("old")), &after, false),
         ("another secret", &with("other", None), &during, false),
@@ -138,7 +159,7 @@ async fn nodes_link_if_they_have_a_secret_in_common() {
 
 #[tokio::test]
 async fn the_number_of_concurrent_handshakes_is_limited() {
-    let credentials = Credentials::from_secret(b"a secret of these tests", true).expect("a secret");
+    let credentials = with_secret();
     let node = Arc::new(endpoint(&credentials));
     let addr = node.addr().expect("bound");
     tokio::spawn(async move {
@@ -164,9 +185,9 @@ async fn the_number_of_concurrent_handshakes_is_limited() {
     tokio::time::timeout(Duration::from_secs(5), again).await.expect("there is room again");
 }
 
-/// The number of streams for three requests with this version.
-async fn streams_for_three_requests(version: u32) -> usize {
-    let credentials = Credentials::from_secret(b"a secret of these tests", true).expect("a secret");
+#[tokio::test]
+async fn requests_share_a_stream() {
+    let credentials = with_secret();
     let (node, other) = (endpoint(&credentials), endpoint(&credentials));
     let addr = node.addr().expect("bound");
     let serving = tokio::spawn(async move {
@@ -177,7 +198,8 @@ async fn streams_for_three_requests(version: u32) -> usize {
                 break incoming;
             }
         };
-        let link = incoming.welcome(Welcome { version, ..Welcome::default() }).await.expect("is welcome");
+        let link =
+            incoming.welcome(Welcome { version: VERSION, ..Welcome::default() }).await.expect("is welcome");
         let mut streams = 0;
         while let Ok(mut channel) = link.accept().await {
             streams += 1;
@@ -190,18 +212,12 @@ async fn streams_for_three_requests(version: u32) -> usize {
         }
         streams
     });
-    let hello = Hello { version, version_oldest: VERSION_OLDEST, ..Hello::default() };
+    let hello = Hello { version: VERSION, version_oldest: VERSION_OLDEST, ..Hello::default() };
     let link = other.dial(addr, &hello).await.expect("is welcome");
     for _ in 0..3 {
         let answer = link.call(request::Kind::Who(()), Duration::from_secs(10)).await;
         assert!(matches!(answer, Ok(reply::Kind::Who(_))), "{answer:?}");
     }
     link.close("all is answered");
-    serving.await.expect("no panic")
-}
-
-#[tokio::test]
-async fn requests_share_a_stream_if_the_peer_supports_it() {
-    assert_eq!(streams_for_three_requests(VERSION_WITH_REUSED_STREAMS).await, 1);
-    assert_eq!(streams_for_three_requests(VERSION_WITH_REUSED_STREAMS - 1).await, 3);
+    assert_eq!(serving.await.expect("no panic"), 1);
 }

@@ -156,8 +156,8 @@ async fn wait_until_next_may_go(reader: &Reader<'_>) {
     }
 }
 
-/// Whether a user has the rights for a script that uses keys. Until all nodes are upgraded, the old interpreter runs it, and takes some
-/// comments for commands.
+/// Whether a user has the rights for a script that uses keys. Until the log has the third rules, a leader of version 0.2.0 may choose the
+/// old interpreter, which takes some comments for commands.
 pub(crate) fn may_run_in_log(shard: &Shard, user: &User, script: &Script) -> bool {
     let old =
         (shard.node.keys.rules() < Rules::Third).then(|| OldScript::compile(&script.source).ok()).flatten();

@@ -17,7 +17,7 @@ use crate::Node;
 pub(crate) const EVICT: &str = "allkeys-lrm";
 pub(crate) const REFUSE: &str = "noeviction";
 
-/// Pause between the attempts while a member has an older version.
+/// Pause between the attempts while the node does not serve, or the leader uses older rules.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Shortest time between two reports of evictions.

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use carillon_cluster::{ClusterNode, number_of};
-use carillon_hub::{SubscriptionKind, digest};
+use carillon_hub::SubscriptionKind;
 use carillon_mesh::{
     NodeIncarnation,
     quic::{Link, PeerError, Violation},
@@ -177,12 +177,6 @@ impl Asking {
                     digests.extend(part.digests);
                     (part.names, part.is_last)
                 }
-                // An older version.
-                reply::Kind::Names(Names { names }) if as_digests => {
-                    digests.extend(names.iter().map(|name| digest(name)));
-                    (Vec::new(), true)
-                }
-                reply::Kind::Names(Names { names }) => (names, true),
                 _ => {
                     return Err(Violation::Answer("a query for subscriptions").into());
                 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use carillon_acl::{
     Change, ChangeError, Changed, DEFAULT, Denied, Known, LogEntry, Selector, USER_BYTES_MAX, User, Users,
-    is_valid_name, merge_selectors, to_text, without_all_databases, without_plain_passwords,
+    is_valid_name, merge_selectors, to_text, without_plain_passwords,
 };
 use carillon_proto::{
     command::{self, Categories, CommandSpec},
@@ -119,11 +119,7 @@ pub(super) fn set(users: &Users, name: &[u8], rules: Vec<Vec<u8>>) -> Change {
     Change::Set {
         name: to_text(name),
         base: to_text(&base.unwrap_or_else(|| User::new(name).describe())),
-        rules: rules
-            .into_iter()
-            .filter_map(without_all_databases)
-            .map(|rule| to_text(&without_plain_passwords(rule)))
-            .collect(),
+        rules: rules.into_iter().map(|rule| to_text(&without_plain_passwords(rule))).collect(),
     }
 }
 
