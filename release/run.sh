@@ -45,7 +45,7 @@ case ${1:-} in
     need ip iproute2
     # Packages without a chart need no helm.
     cluster-tests/conda-forge.sh kubectl-helm || [[ $? == 69 ]]
-    PYTHONPATH+=:$PWD/cluster-tests/not-checked "$tools/bin/pytest" -p not_checked release/proofs "${@:2}"
+    PYTHONPATH+=:$PWD/cluster-tests/python "$tools/bin/pytest" -p not_checked release/proofs "${@:2}"
     ;;
   sync)
     python3 -m packages.manifests
@@ -57,7 +57,7 @@ case ${1:-} in
       xargs -0 "$tools/bin/shellcheck" --external-sources .ci/run release/debian/*
     "$tools/bin/ruff" format --no-cache --check release cluster-tests
     "$tools/bin/ruff" check --no-cache release cluster-tests
-    "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs cluster-tests/not-checked
+    "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs cluster-tests/python
     client/node/build.sh
     client/node/node_modules/.bin/tsc --project release
     ;;

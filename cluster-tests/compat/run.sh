@@ -26,7 +26,7 @@ node --test --test-concurrency=2 --test-reporter=../not-checked/reporter.mjs ./*
 # These suites need the machine for themselves. One measures milliseconds, one runs thirty processes. In the third, ioredis can lose its
 # sharded subscriptions for good if reconnecting takes seconds.
 node --test --test-concurrency=1 --test-reporter=../not-checked/reporter.mjs "${alone[@]}" || failed=1
-PYTHONPATH=../not-checked .venv/bin/pytest -p not_checked -q python || failed=1
+PYTHONPATH=../python .venv/bin/pytest -p not_checked -q python || failed=1
 
 # The sidecar, and the cluster scenario with ioredis; redis-server has nothing comparable.
 if [[ ${BROKER-} != redis ]]; then

@@ -18,7 +18,7 @@ else
   # Without the suites about TLS, Sentinel and Cluster, which a sidecar does not offer to its clients, and those that start a cluster.
   suites socket-io streams emitter socket.io-redis socketioxide documented-user end-users \
     graphql hocuspocus laravel limiters mqemitter nestjs scan sharedb || failed=1
-  PYTHONPATH=../not-checked .venv/bin/pytest -p not_checked -q python \
+  PYTHONPATH=../python .venv/bin/pytest -p not_checked -q python \
     --ignore python/test_access.py --ignore python/test_discovery.py || failed=1
 fi
 exit "$failed"

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from brokers import ANY_PORTS, APPS, REPOSITORY, assert_serves, reserved_ports, started
+from brokers import ANY_PORTS, APPS, REPOSITORY, assert_serves, started
+from launcher import reserved_ports
 from packages.project import CLIENT, VERSION, ReleaseError, put, run
 from packages.target import host
 

@@ -27,7 +27,8 @@ def root(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
 
 
 def assert_resolves_names(root: Path) -> None:
-    run(*OWN_NETWORK, sys.executable, Path(__file__).with_name("bare_root.py"), root, env={"PYTHONPATH": str(ROOT / "release")})
+    modules = f"{ROOT}/release:{ROOT}/cluster-tests/python"
+    run(*OWN_NETWORK, sys.executable, Path(__file__).with_name("bare_root.py"), root, env={"PYTHONPATH": modules})
 
 
 def test_names_resolve_without_libc_or_nsswitch(root: Path) -> None:

@@ -9,7 +9,8 @@ import socketio  # type: ignore[import-untyped]
 from aiohttp import web
 from aiohttp.test_utils import TestServer as WebServer
 
-from brokers import PATIENCE_SECONDS, assert_serves, reserved_ports, started
+from brokers import assert_serves, started
+from launcher import PATIENCE_SECONDS, reserved_ports
 from packages.project import run
 from packages.target import host
 

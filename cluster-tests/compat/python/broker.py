@@ -2,20 +2,15 @@
 
 import os
 import pathlib
-import shutil
 import socket
 import subprocess
 import tempfile
-import time
+from contextlib import ExitStack
+
+from launcher import reserved_ports, running
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[3]
-START_TIMEOUT_SECONDS = 10
 THROUGH_SIDECAR = os.environ.get("COMPAT_SIDECAR") == "1"
-
-# As in ../lib/ports.mjs: below Linux's range for outgoing connections.
-FIRST_PORT = 31_200
-BLOCK_PORTS = 16
-BLOCKS = 97
 
 
 class Broker:
@@ -24,15 +19,17 @@ class Broker:
         self._flags = list(flags)
         self.name = "redis" if self.is_redis() else "carillon"
         self.binary = "redis-server" if self.name == "redis" else _carillon_binary()
-        self.port = free_port()
-        self._folder = tempfile.mkdtemp(prefix="carillon-compat-")
-        self._log = (pathlib.Path(self._folder) / "compat.log").open("w+")
         self._processes = []
-        self._launch(self._command())
-        if THROUGH_SIDECAR:
-            node = f"127.0.0.1:{self.port}"
-            self.port = free_port()
-            self._launch([self.binary, "sidecar", "--to", node, "--client-addr", f"127.0.0.1:{self.port}"])
+        with ExitStack() as stack:
+            ports = stack.enter_context(reserved_ports())
+            self._folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="carillon-compat-"))
+            self.port = ports[0]
+            self._launch(stack, self._command())
+            if THROUGH_SIDECAR:
+                node = f"127.0.0.1:{self.port}"
+                self.port = ports[1]
+                self._launch(stack, [self.binary, "sidecar", "--to", node, "--client-addr", f"127.0.0.1:{self.port}"])
+            self._stack = stack.pop_all()
         self.url = f"redis://127.0.0.1:{self.port}"
 
     @staticmethod
@@ -45,24 +42,12 @@ class Broker:
 
     def stop(self):
         died = [process for process in self._processes if process.poll() is not None]
-        self._kill()
-        printed = self._printed()
-        self._log.close()
-        shutil.rmtree(self._folder)
-        assert not died, f"{died} died during the tests; it printed:\n{printed}"
+        self._stack.close()
+        assert not died, f"{died} died during the tests"
 
-    def _launch(self, command):
-        self._processes.append(subprocess.Popen(command, stdout=self._log, stderr=subprocess.STDOUT))
-        try:
-            self._await_ping()
-        except AssertionError:
-            self._kill()
-            raise
-
-    def _kill(self):
-        for process in self._processes:
-            process.kill()
-            process.wait()
+    def _launch(self, stack, command):
+        process, _ = stack.enter_context(running(*command, cwd=pathlib.Path.cwd(), until=lambda _: self._answers_ping()))
+        self._processes.append(process)
 
     def _command(self):
         address = f"127.0.0.1:{self.port}"
@@ -83,66 +68,16 @@ class Broker:
         own = ["--admin-addr", "127.0.0.1:0", "--data-dir", data, "--log-level", "warn"]
         return [self.binary, "serve", "--client-addr", address, *own, *self._flags]
 
-    def _await_ping(self):
-        deadline = time.monotonic() + START_TIMEOUT_SECONDS
-        while True:
-            try:
-                with socket.create_connection(("127.0.0.1", self.port), timeout=1) as connection:
-                    connection.sendall(b"PING\r\n")
-                    if connection.recv(64).startswith(b"+PONG"):
-                        return
-            except OSError:
-                pass
-            assert time.monotonic() < deadline, f"{self.binary} does not answer PING; it printed:\n{self._printed()}"
-            time.sleep(0.02)  # a port that is not open yet has no event to wait for
-
-    def _printed(self):
-        self._log.seek(0)
-        return self._log.read()
+    def _answers_ping(self):
+        try:
+            with socket.create_connection(("127.0.0.1", self.port), timeout=1) as connection:
+                connection.sendall(b"PING\r\n")
+                return connection.recv(64).startswith(b"+PONG")
+        except OSError:
+            return False
 
 
 def _carillon_binary():
     binary = os.environ.get("CARILLON_BIN") or str(REPOSITORY / "target/release/carillon")
     assert pathlib.Path(binary).exists(), f"no broker at {binary}: build it, set CARILLON_BIN, or set BROKER=redis"
     return binary
-
-
-def free_port():
-    """A port that no other test takes before a server listens on it."""
-    if not _reserved:
-        _reserved.extend(_reserve_block())
-    return _reserved.pop()
-
-
-_reserved = []
-_locks = []
-
-
-def _reserve_block():
-    """The free ports of a block that this process keeps until it ends. The blocks are those of ../lib/ports.mjs."""
-    for offset in range(BLOCKS):
-        first = FIRST_PORT + (os.getpid() + offset) % BLOCKS * BLOCK_PORTS
-        lock = _listen(first)
-        if lock:
-            _locks.append(lock)
-            return [port for port in range(first + 1, first + BLOCK_PORTS) if _is_free(port)]
-    raise RuntimeError(f"no block of free ports between {FIRST_PORT} and {FIRST_PORT + BLOCKS * BLOCK_PORTS}")
-
-
-def _is_free(port):
-    server = _listen(port)
-    if server:
-        server.close()
-    return server is not None
-
-
-def _listen(port):
-    server = socket.socket()
-    server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    try:
-        server.bind(("127.0.0.1", port))
-        server.listen()
-        return server
-    except OSError:
-        server.close()
-        return None

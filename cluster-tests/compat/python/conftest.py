@@ -8,6 +8,7 @@ import pathlib
 import pytest
 
 from broker import THROUGH_SIDECAR, Broker
+from launcher import reserved_ports
 
 RESULTS = pathlib.Path(__file__).resolve().parents[1] / "results"
 outcomes = collections.defaultdict(dict)
@@ -26,6 +27,12 @@ def broker():
             row.update({"pass": not failed, "passed": len(tests) - len(failed), "failed": failed})
             rows.write(json.dumps(row) + "\n")
     broker.stop()  # last: it fails when the broker has crashed, and then its rows are needed most
+
+
+@pytest.fixture(scope="module")
+def free_port():
+    with reserved_ports() as ports:
+        yield ports[0]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 import redis
 
-from broker import Broker, free_port
+from broker import Broker
 
 PASSWORD = "a long password"
 
@@ -31,17 +31,16 @@ def certificates(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def guarded(certificates):
+def guarded(certificates, free_port):
     """A broker with TLS and a user; yields the port with TLS."""
-    port = free_port()
     files = ["--tls-cert-file", str(certificates / "server.pem"), "--tls-key-file", str(certificates / "server.key")]
-    of_redis = ["--tls-port", str(port), "--tls-ca-cert-file", str(certificates / "ca.pem"), "--tls-auth-clients", "no"]
-    of_carillon = ["--tls-addr", f"127.0.0.1:{port}"]
+    of_redis = ["--tls-port", str(free_port), "--tls-ca-cert-file", str(certificates / "ca.pem"), "--tls-auth-clients", "no"]
+    of_carillon = ["--tls-addr", f"127.0.0.1:{free_port}"]
     broker = Broker(flags=[*files, *(of_redis if Broker.is_redis() else of_carillon)])
     with redis.Redis(port=broker.port) as operator:
         rules = ["on", f">{PASSWORD}", "resetchannels", "&news.*", "+@all", "-@dangerous"]
         operator.execute_command("ACL", "SETUSER", "app", *rules)
-    yield port
+    yield free_port
     broker.stop()
 
 

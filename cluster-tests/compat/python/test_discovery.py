@@ -6,15 +6,15 @@ import pytest
 import redis
 import redis.asyncio
 
-from broker import Broker, free_port
+from broker import Broker
 
 pytestmark = pytest.mark.skipif(Broker.is_redis(), reason="a single redis-server is neither a Sentinel nor a cluster")
 
 
 @pytest.fixture(scope="module")
-def addresses():
+def addresses(free_port):
     """The addresses for clients and for Sentinel clients."""
-    sentinel = ("127.0.0.1", free_port())
+    sentinel = ("127.0.0.1", free_port)
     broker = Broker(flags=["--cluster-facade", "--sentinel-addr", "{}:{}".format(*sentinel)])
     yield ("127.0.0.1", broker.port), sentinel
     broker.stop()
