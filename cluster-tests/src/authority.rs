@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SignatureAlgorithm};
 use tempfile::TempDir;
 
 /// Far longer than any test takes.
@@ -17,19 +17,24 @@ const VALID_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct Authority {
     folder: TempDir,
     issuer: Issuer<'static, KeyPair>,
+    algorithm: &'static SignatureAlgorithm,
 }
 
 impl Authority {
     /// Creates one; its own certificate is in `ca.pem`.
     #[allow(clippy::new_without_default, reason = "no two are the same")]
     pub fn new() -> Self {
-        let key = KeyPair::generate().expect("a key");
+        Self::with_algorithm(&rcgen::PKCS_ECDSA_P256_SHA256)
+    }
+
+    pub(crate) fn with_algorithm(algorithm: &'static SignatureAlgorithm) -> Self {
+        let key = KeyPair::generate_for(algorithm).expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("parameters");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let folder = tempfile::tempdir().expect("a temporary folder");
         let own = params.self_signed(&key).expect("a certificate");
         fs::write(folder.path().join("ca.pem"), own.pem()).expect("writes a file");
-        Self { folder, issuer: Issuer::new(params, key) }
+        Self { folder, issuer: Issuer::new(params, key), algorithm }
     }
 
     /// The path of a file in its folder.
@@ -44,7 +49,7 @@ impl Authority {
 
     /// Like [`sign`](Self::sign), with a certificate that is valid until `until`, which may be in the past.
     pub fn sign_until(&self, name: &str, dns_names: &[&str], until: SystemTime) -> (PathBuf, PathBuf) {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(self.algorithm).expect("a key");
         let dns_names: Vec<String> = dns_names.iter().copied().map(str::to_owned).collect();
         let mut params = CertificateParams::new(dns_names).expect("parameters");
         params.not_after = until.into();

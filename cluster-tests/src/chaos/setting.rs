@@ -35,6 +35,7 @@ impl ChaosSettings {
             spare: 2,
             shards,
             flush_interval,
+            has_secret: true,
             ..ClusterSettings::of(self.nodes)
         }
     }

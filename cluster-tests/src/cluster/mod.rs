@@ -5,7 +5,9 @@ mod status;
 
 use std::{
     fmt::Write as _,
+    fs,
     net::SocketAddr,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -15,7 +17,7 @@ pub use node::Node;
 pub use status::{MemberStatus, Status};
 
 use crate::{
-    Ports, ProcessorWait, Signal, SlowDisk, UdpProxy, eventually,
+    Authority, Ports, ProcessorWait, Signal, SlowDisk, UdpProxy, eventually,
     history::{Bounds, Period},
 };
 
@@ -71,6 +73,9 @@ pub struct ClusterSettings {
     pub seed: u64,
     /// Whether the nodes are connected directly, without the network for faults, which adds latency.
     pub is_direct: bool,
+    /// Whether the nodes share a secret instead of having certificates. Deriving its key is slow on purpose: in a short test, that
+    /// needs more processor time than all the rest.
+    pub has_secret: bool,
 }
 
 impl ClusterSettings {
@@ -92,6 +97,7 @@ impl ClusterSettings {
             flush_interval: Duration::ZERO,
             seed: seed(),
             is_direct: false,
+            has_secret: false,
         }
     }
 
@@ -110,6 +116,27 @@ impl ClusterSettings {
 pub fn seed() -> u64 {
     let given = std::env::var("CARILLON_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
     given.unwrap_or_else(|| fastrand::u64(..1_000_000))
+}
+
+/// Writes the files with which nodes trust each other, and returns their flags.
+fn credentials(folder: &Path, has_secret: bool) -> Vec<(&'static str, String)> {
+    if has_secret {
+        let secret = folder.join("secret");
+        fs::write(&secret, "a secret that only this test's nodes know\n").expect("writes the secret");
+        return vec![("--cluster-secret-file", secret.display().to_string())];
+    }
+    // The algorithm of the certificates that nodes derive from a secret, so the handshake is the same.
+    let authority = Authority::with_algorithm(&rcgen::PKCS_ED25519);
+    authority.sign("peer", &["carillon"]);
+    let copy = |name: &str| {
+        fs::copy(authority.path(name), folder.join(name)).expect("copies a file");
+        folder.join(name).display().to_string()
+    };
+    vec![
+        ("--peer-ca-file", copy("ca.pem")),
+        ("--peer-cert-file", copy("peer.pem")),
+        ("--peer-key-file", copy("peer.key")),
+    ]
 }
 
 /// A cluster under test; dropping it kills all its processes.
@@ -137,8 +164,7 @@ impl Cluster {
         eprintln!("seed: CARILLON_TEST_SEED={}", settings.seed);
         let mut ports = Ports::take();
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let secret = folder.path().join("secret");
-        std::fs::write(&secret, "a secret that only this test's nodes know\n").expect("writes the secret");
+        let credentials = credentials(folder.path(), settings.has_secret);
         let count = settings.size + settings.spare;
         let gates: Vec<SocketAddr> = (0..count).map(|_| ports.next_addr()).collect();
         let addrs: Vec<[SocketAddr; 3]> =
@@ -153,7 +179,6 @@ impl Cluster {
                 ("--advertise-addr", advertised[index].to_string()),
                 ("--peers", list(advertised)),
                 ("--expect", settings.size.to_string()),
-                ("--cluster-secret-file", secret.display().to_string()),
                 ("--lease-ms", ms(settings.lease)),
                 ("--eviction-ms", ms(settings.eviction)),
                 ("--election-ms", ms(settings.election)),
@@ -166,7 +191,12 @@ impl Cluster {
                 ("--dead-after-s", settings.dead_after.as_secs().to_string()),
                 ("--flush-interval-ms", ms(settings.flush_interval)),
             ];
-            Node::new(&format!("n{}", index + 1), addrs[index], folder.path(), &flags)
+            Node::new(
+                &format!("n{}", index + 1),
+                addrs[index],
+                folder.path(),
+                &[&flags[..], &credentials].concat(),
+            )
         };
         let mut nodes: Vec<Node> = (0..count).map(node).collect();
         let network = UdpProxy::start(&gates, &peers, settings.seed);
@@ -221,7 +251,7 @@ impl Cluster {
     }
 
     /// The folder of this cluster, for more files.
-    pub fn folder(&self) -> &std::path::Path {
+    pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 

@@ -20,10 +20,9 @@ fn form(authority: &Authority) -> (Cluster, Vec<Pair>) {
     let mut pairs = Vec::new();
     for node in &mut cluster.nodes {
         let pair = authority.sign(&node.name, NAME);
-        node.remove_flag("--cluster-secret-file");
-        node.add_flag("--peer-ca-file", &ca);
-        node.add_flag("--peer-cert-file", &pair.0.display().to_string());
-        node.add_flag("--peer-key-file", &pair.1.display().to_string());
+        node.set_flag("--peer-ca-file", &ca);
+        node.set_flag("--peer-cert-file", &pair.0.display().to_string());
+        node.set_flag("--peer-key-file", &pair.1.display().to_string());
         node.start();
         pairs.push(pair);
     }

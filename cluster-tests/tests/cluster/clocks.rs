@@ -27,7 +27,7 @@ fn years_off(scenario: &Scenario, node: usize) -> i64 {
 fn wall_clock_jumps_of_years_have_no_effect() {
     let clocks: Option<Vec<WallClock>> = (0..3).map(|_| WallClock::right()).collect();
     let Some(clocks) = clocks else { return };
-    let mut cluster = Cluster::prepare(ClusterSettings::of(3));
+    let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(3) });
     for (node, clock) in cluster.nodes.iter_mut().zip(&clocks) {
         node.set_environment(clock.environment());
         node.start();

@@ -130,7 +130,7 @@ fn a_killed_founder_waits_for_the_expected_nodes() {
     assert_eq!(cluster.status(0).expect("answers").node, Some(1));
 }
 
-/// Two clusters that were formed separately, with the same secret: they are not merged, but the first node
+/// Two clusters that were formed separately, with the same authority: they are not merged, but the first node
 /// that finds another cluster at an address in its --peers reports it.
 #[test]
 fn two_clusters_are_reported() {

@@ -29,7 +29,8 @@ fn files(node: &Node) -> Vec<String> {
 
 #[test]
 fn a_node_with_another_secret_cannot_join() {
-    let mut scenario = Scenario::start(ClusterSettings { spare: 1, ..ClusterSettings::of(3) });
+    let mut scenario =
+        Scenario::start(ClusterSettings { spare: 1, has_secret: true, ..ClusterSettings::of(3) });
     let secret = scenario.cluster.folder().join("another-secret");
     std::fs::write(&secret, "a secret that is not that of the cluster\n").expect("writes");
     scenario.cluster.nodes[3].set_flag("--cluster-secret-file", &secret.display().to_string());

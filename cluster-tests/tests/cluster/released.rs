@@ -79,7 +79,8 @@ fn opens_alone(release: &Release) {
 
 /// Prepares a cluster with these folders.
 fn prepare(release: &Release) -> Cluster {
-    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    let mut cluster =
+        Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::with_default_times(3) });
     let folder = cluster.folder().to_owned();
     unpack(release, &folder);
     for (index, node) in cluster.nodes.iter_mut().enumerate() {

@@ -11,8 +11,11 @@ const RELOADED: &str = "reloaded the cluster secret";
 
 /// Three nodes and a spare one, each with its own copy of the old secret.
 fn form() -> Cluster {
-    let mut cluster =
-        Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::with_default_times(3) });
+    let mut cluster = Cluster::prepare(ClusterSettings {
+        spare: 1,
+        has_secret: true,
+        ..ClusterSettings::with_default_times(3)
+    });
     for index in 0..4 {
         let folder = mount(&cluster, index, OLD, None);
         cluster.nodes[index].set_flag("--cluster-secret-file", &format!("{folder}/current"));

@@ -60,7 +60,7 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
     let previous = previous.expect("CARILLON_PREVIOUS_BIN names the binary of an earlier build");
     let [before, now] = [&previous, &carillon_binary()].map(|path| std::fs::read(path).expect("a binary"));
     assert!(before != now, "both builds are the same: name an earlier one");
-    let mut cluster = Cluster::prepare(ClusterSettings::of(3));
+    let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(3) });
     for node in &mut cluster.nodes {
         node.binary = Some(previous.clone());
         node.start();

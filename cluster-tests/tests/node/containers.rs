@@ -57,7 +57,7 @@ fn health_checks_get_the_output_and_code_of_redis_cli() {
 fn secrets_from_variables_are_used_and_never_shown() {
     let variables =
         ["CARILLON_CLUSTER_SECRET", "CARILLON_PASSWORD", "CARILLON_ADMIN_TOKEN"].map(|name| (name, SECRET));
-    let mut cluster = Cluster::prepare(ClusterSettings::of(1));
+    let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(1) });
     let node = &mut cluster.nodes[0];
     node.remove_flag("--cluster-secret-file");
     node.set_environment(variables.map(|(name, value)| (name, value.into())));

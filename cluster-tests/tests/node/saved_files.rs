@@ -76,7 +76,7 @@ fn all_forms_of_all_files_give_the_same_node() {
             ("peer-ca-file", bundle.clone()),
         ];
         let config = settings.map(|(setting, value)| format!("{setting} = '{value}'\n")).concat();
-        let mut cluster = Cluster::prepare(ClusterSettings::of(1));
+        let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(1) });
         let node = &mut cluster.nodes[0];
         node.remove_flag("--cluster-secret-file");
         node.add_flag("--config", &saved("carillon.toml", &config));
@@ -149,7 +149,7 @@ fn a_secret_whose_bytes_differ_from_its_text_is_reported() {
         assert!(log.contains("is not UTF-8"), "{log}");
     }
     for form in [MARKED, POWERSHELL] {
-        let mut cluster = Cluster::prepare(ClusterSettings::of(1));
+        let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(1) });
         let secret = cluster.folder().join("secret");
         save(&secret, &read(&secret), form);
         cluster.start();
