@@ -29,7 +29,6 @@ usage='./test.sh           the part usual
 quick_tests='kind(lib) | binary(tidy)'
 without_binary='not package(carillon-cluster-tests) | binary(chart)'
 long_tests="test(/$(grep '^[a-z]' cluster-tests/long-tests.txt | paste -sd '|')/)"
-left_out='none()'
 
 # ---- Tools
 
@@ -187,13 +186,15 @@ macos() {
 instructions() {
   step 'instructions of the core paths'
   needs_pinned_rust 'instructions of the core paths' || return 0
-  need valgrind valgrind
-  cargo run --profile "$BUILD_PROFILE" --locked -p carillon-hub --example instructions
+  need valgrind
+  # Together with the binary, so that the dependencies have the features with which they are already compiled.
+  cargo build --profile "$BUILD_PROFILE" --locked --package carillon --package carillon-hub --example instructions
+  "target/$BUILD_PROFILE/examples/instructions"
 }
 
 simulation() {
   step 'simulation'
-  nextest -E "binary(simulation) - ($left_out)" --test-threads num-cpus
+  nextest -E 'binary(simulation)' --test-threads num-cpus
   left_to_release long-tests 'seeds 50 to 199 of the simulation'
 }
 
@@ -346,7 +347,6 @@ packages() {
 
 # The steps of the parts above, in an order that keeps two cores busy: most tests wait, and compilers and the simulation do not.
 usual() {
-  local left_out=$long_tests
   in_background 10 release_build
   in_background 19 last_release_build
   quick
@@ -360,7 +360,7 @@ usual() {
   workflow
   step 'programs and packages for clients and Kubernetes'
   cluster-tests/kubernetes/run.sh install
-  local integration="not ($quick_tests | binary(simulation) | $left_out)"
+  local integration="not ($quick_tests | binary(simulation) | $long_tests)"
   step 'integration tests of the libraries and charts'
   nextest -E "($integration) & ($without_binary)"
   in_background 19 simulation manifests

@@ -12,6 +12,8 @@ if has_pinned_rust; then
 else
   export RUSTC_WORKSPACE_WRAPPER=clippy-driver
 fi
+# nextest uses this profile anyway, and its --profile means something else.
+[[ ${1:-} == nextest ]] || set -- "$@" --profile test
 # Another selection of packages would build their dependencies with other features. The default features are jemalloc and libFuzzer,
 # which take long to compile.
 exec cargo "$@" --workspace --no-default-features --locked
