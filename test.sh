@@ -78,27 +78,22 @@ announce_installations() {
   [[ $parts != ' quick ' ]] || return 0
   echo '  programs from conda-forge, into target/tools, if you have micromamba (cluster-tests/conda-forge.sh lists them)'
   echo '  a build of the last release, into ~/.cache/carillon-tests'
-  local missing
-  missing=$(missing_packages test.sh cluster-tests/*/*.sh deploy/check.sh release/run.sh)
+  local needed missing
+  mapfile -t needed < <(sed -nE 's/^([^#]*\|\|)? *need ([^$#]+)$/\2/p' test.sh cluster-tests/*/*.sh deploy/check.sh release/run.sh | xargs -n1)
+  missing=$(missing_packages "${needed[@]}" | xargs)
   echo "  Debian packages, with apt-get as root or through sudo: ${missing:-none is missing}"
 }
 
 need_for_cluster() {
-  need redis-server redis-server
-  need faketime faketime
-  need ip iproute2
-  need openssl openssl
-  need prometheus prometheus
+  need redis-server faketime ip=iproute2 openssl prometheus
   # Here, so that no test waits for a download.
   has_tool redis || true
   has_tool valkey || true
 }
 
 need_for_clients() {
-  need redis-server redis-server
-  # For Laravel's broadcaster.
-  need php php-cli
-  need /usr/share/php/Illuminate/Broadcasting php-redis php-illuminate-broadcasting php-illuminate-redis
+  # PHP is for Laravel's broadcaster.
+  need redis-server php=php-cli /usr/share/php/Illuminate/Broadcasting=php-redis,php-illuminate-broadcasting,php-illuminate-redis
 }
 
 # ---- Steps
@@ -166,7 +161,7 @@ workflow() {
 fuzz_targets() {
   step 'fuzz targets'
   needs_pinned_rust 'fuzz targets' || return 0
-  need c++ g++
+  need c++=g++
   cargo clippy --locked --package carillon-fuzz --no-deps --target-dir target/fuzz-lint -- -D warnings
 }
 
@@ -308,8 +303,7 @@ clients() {
 }
 
 browser() {
-  need redis-server redis-server
-  need chromium chromium
+  need redis-server chromium
   release_build
   step 'chat demo and console in a browser'
   cluster-tests/browser/run.sh
@@ -353,9 +347,7 @@ usual() {
   # Now, because only one apt-get can run at a time.
   need_for_cluster
   need_for_clients
-  need valgrind valgrind
-  need c++ g++
-  need systemd-analyze systemd
+  need valgrind c++=g++ systemd-analyze=systemd
   dependencies
   workflow
   step 'programs and packages for clients and Kubernetes'

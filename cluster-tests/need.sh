@@ -5,27 +5,27 @@ is_installed() {
   command -v "$1" > /dev/null || [[ $1 == /* && -e $1 ]]
 }
 
-# need WHAT PACKAGE...: installs the Debian packages that provide a command or an absolute path, as root or through sudo.
-need() {
-  is_installed "$1" || install_packages "${@:2}"
-}
-
-# Prints the packages that the calls of `need` in these scripts would install.
+# missing_packages WHAT[=PACKAGE,...]...: prints the packages of the commands or absolute paths that are not installed. By default, the
+# package has the name of the command.
 missing_packages() {
-  local what packages
-  sed -nE 's/^([^#]*\|\|)? *need ([^$#]+)$/\2/p' "$@" | while read -r what packages; do
-    is_installed "$what" || echo "$packages"
-  done | sort --unique | xargs
+  local entry
+  for entry in "$@"; do
+    is_installed "${entry%=*}" || echo "${entry#*=}"
+  done | tr , '\n' | sort --unique
 }
 
-# Installs Debian packages.
-install_packages() {
+# Installs the missing Debian packages, as root or through sudo. Takes the arguments of missing_packages. Name all in one call, because each
+# run of apt-get takes seconds.
+need() {
+  local packages
+  mapfile -t packages < <(missing_packages "$@")
+  ((${#packages[@]} > 0)) || return 0
   local root=()
   [ "$(id -u)" = 0 ] || root=(sudo)
-  echo "installing $* with apt-get" >&2
+  echo "installing ${packages[*]} with apt-get" >&2
   "${root[@]}" apt-get update -q
   # RUNLEVEL=1: installing a server package must not start the server, for instance on Redis's own port.
-  "${root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "$@"
+  "${root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "${packages[@]}"
 }
 
 # Installs a tool from conda-forge. Without micromamba it records a skip and returns false. Call it in the root of the checkout.

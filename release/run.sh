@@ -19,7 +19,7 @@ export PYTHONPATH=$PWD/release
 install_tools() {
   if ! cmp --silent release/requirements.txt "$tools/requirements.txt"; then
     python3 -m venv --clear "$tools"
-    "$tools/bin/pip" install --quiet --disable-pip-version-check --requirement release/requirements.txt
+    "$tools/bin/pip" install --quiet --no-compile --disable-pip-version-check --requirement release/requirements.txt
     cp release/requirements.txt "$tools"
   fi
 }
@@ -36,13 +36,13 @@ case ${1:-} in
     ;;
   build)
     install_tools
-    [[ " $* " == *' --without-image '* ]] || need buildah buildah
+    [[ " $* " == *' --without-image '* ]] || need buildah
     [[ " $* " == *' --without-chart '* ]] || cluster-tests/conda-forge.sh kubectl-helm
     "$tools/bin/python" -m packages "${@:2}"
     ;;
   prove)
     install_tools
-    need ip iproute2
+    need ip=iproute2
     # Packages without a chart need no helm.
     cluster-tests/conda-forge.sh kubectl-helm || [[ $? == 69 ]]
     PYTHONPATH+=:$PWD/cluster-tests/python "$tools/bin/pytest" -p not_checked release/proofs "${@:2}"

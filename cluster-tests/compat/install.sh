@@ -13,7 +13,7 @@ if ! is_current node_modules/.pins package.json package-lock.json; then
 fi
 if ! is_current .venv/.pins requirements.txt; then
   python3 -m venv --clear .venv
-  .venv/bin/pip install --quiet --requirement requirements.txt
+  .venv/bin/pip install --quiet --no-compile --requirement requirements.txt
   cat requirements.txt | sha256sum > .venv/.pins
 fi
 

@@ -21,15 +21,10 @@ if [[ ${1:-} != inside ]]; then
   # shellcheck source=cluster-tests/need.sh
   . ../need.sh
   need_namespaces compose.yaml
-  need podman podman
-  need buildah buildah
-  need crun crun
-  # netavark runs it, and its package does not depend on it.
-  need iptables iptables
-  [[ -x /usr/lib/podman/netavark ]] || need /usr/lib/podman/netavark netavark
-  [[ -x /usr/lib/podman/aardvark-dns ]] || need /usr/lib/podman/aardvark-dns aardvark-dns
+  # netavark runs iptables, and its package does not depend on it.
+  need podman buildah crun iptables /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
   tools=$repository/target/compose-tools/1.6.0
-  [[ -x $tools/bin/podman-compose ]] || { python3 -m venv "$tools" && "$tools/bin/pip" install --quiet podman-compose==1.6.0; }
+  [[ -x $tools/bin/podman-compose ]] || { python3 -m venv "$tools" && "$tools/bin/pip" install --quiet --no-compile podman-compose==1.6.0; }
   work=$(mktemp --directory)
   # Volumes and layers are mounted in the namespace, which is gone by then.
   trap 'rm -rf "$work"' EXIT

@@ -23,15 +23,7 @@ install_programs() {
   unshare --net --mount --pid --cgroup --fork true || skip 'needs permission to create namespaces'
   [[ -d /proc/sys/net/bridge ]] || skip 'needs a module of the kernel: modprobe br_netfilter'
   has_tool kubernetes && has_tool kubectl-helm || exit 0
-  need buildah buildah
-  need iptables iptables
-  need openssl openssl
-  need prometheus prometheus
-  need redis-server redis-server
-  need ip iproute2
-  need nft nftables
-  need pgrep procps
-  need tini-static tini
+  need buildah iptables openssl prometheus redis-server ip=iproute2 nft=nftables pgrep=procps tini-static=tini
   # Only unpacked: the package would start a daemon, or replace that of Docker.
   if [[ ! -x $tools/containerd/usr/bin/ctr ]]; then
     mkdir -p "$tools/containerd"

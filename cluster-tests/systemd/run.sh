@@ -13,9 +13,7 @@ if [[ ${1:-} != inside ]]; then
   # shellcheck source=cluster-tests/need.sh
   . ../need.sh
   need_namespaces 'the unit'
-  need systemd-nspawn systemd-container
-  need ip iproute2
-  need dbus-daemon dbus
+  need systemd-nspawn=systemd-container ip=iproute2 dbus-daemon=dbus
   in_namespaces bash "$PWD/run.sh" inside < /dev/null
   exit
 fi
