@@ -342,7 +342,6 @@ packages() {
 # The steps of the parts above, in an order that keeps two cores busy: most tests wait, and compilers and the simulation do not.
 usual() {
   in_background 10 release_build
-  in_background 19 last_release_build
   quick
   # Now, because only one apt-get can run at a time.
   need_for_cluster
@@ -355,11 +354,12 @@ usual() {
   local integration="not ($quick_tests | binary(simulation) | $long_tests)"
   step 'integration tests of the libraries and charts'
   nextest -E "($integration) & ($without_binary)"
-  in_background 19 simulation manifests
   # Waits for the one in the background.
   release_build
 
-  in_background 19 instructions other_builds static_binary_if_changed
+  # Only the following tests leave a core idle. Before them, even the lowest priority delays the builds that they wait for.
+  in_background 19 last_release_build other_builds static_binary_if_changed
+  in_background 19 instructions manifests simulation
   step 'integration tests of the binary'
   nextest -E "($integration) - ($without_binary)"
   real_clients main
