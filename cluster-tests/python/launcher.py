@@ -15,6 +15,11 @@ PATIENCE_SECONDS = 60
 
 Found = TypeVar("Found")
 
+# A signal to our process group misses the servers, which have their own. Treat it as Ctrl-C, so that `running` ends them.
+for number in signal.SIGTERM, signal.SIGHUP:
+    if signal.getsignal(number) == signal.SIG_DFL:
+        signal.signal(number, signal.default_int_handler)
+
 
 @contextmanager
 def running(
