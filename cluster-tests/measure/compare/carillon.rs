@@ -14,6 +14,7 @@ impl Carillon {
         let settings = ClusterSettings {
             drain: Duration::from_secs(2),
             is_direct: !is_breakable,
+            has_secret: true,
             ..ClusterSettings::with_default_times(NODES)
         };
         Self(Cluster::form(settings))

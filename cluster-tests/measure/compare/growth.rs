@@ -98,8 +98,11 @@ pub(crate) fn grow(contenders: &[Contender], pace: Pace, folder: &Path) -> io::R
     }
     let points = OF_A_CLUSTER.sizes.iter().filter_map(|size| {
         eprintln!("{size} nodes");
-        let settings =
-            ClusterSettings { is_direct: true, ..ClusterSettings::with_default_times(*size as usize) };
+        let settings = ClusterSettings {
+            is_direct: true,
+            has_secret: true,
+            ..ClusterSettings::with_default_times(*size as usize)
+        };
         let servers = Carillon(Cluster::form(settings));
         Some((*size, measure(pace, &[servers.bench_args(), (OF_A_CLUSTER.args)(*size)].concat())?))
     });

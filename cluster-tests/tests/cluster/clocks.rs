@@ -47,7 +47,7 @@ fn wall_clock_jumps_of_years_have_no_effect() {
             scenario.healthy(200);
         }
     }
-    // A node that restarts with a wrong clock can join: certificates between nodes do not expire.
+    // A node that restarts with a wrong clock can join: certificates derived from a secret do not expire.
     let wrong = scenario.others(&[scenario.cluster.wait_for_leader(&scenario.all())])[0];
     let unharmed = scenario.cluster.status(0).expect("answers").epoch;
     assert_eq!(unharmed, epoch, "the view is the one from before");
