@@ -2,20 +2,20 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use super::contender::{NODES, Process, Servers, VICTIM};
+use super::contender::{Process, Servers, VICTIM};
 use carillon_cluster_tests::{Cluster, ClusterSettings, Node, Path};
 
 /// A cluster of Carillon.
 #[derive(Debug)]
-pub(super) struct Carillon(pub(super) Cluster);
+pub(super) struct Carillon(Cluster);
 
 impl Carillon {
-    pub(super) fn start(is_breakable: bool) -> Self {
+    pub(super) fn start(size: usize, is_breakable: bool) -> Self {
         let settings = ClusterSettings {
             drain: Duration::from_secs(2),
             is_direct: !is_breakable,
             has_secret: true,
-            ..ClusterSettings::with_default_times(NODES)
+            ..ClusterSettings::with_default_times(size)
         };
         Self(Cluster::form(settings))
     }

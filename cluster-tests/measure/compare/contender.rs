@@ -85,7 +85,7 @@ impl Contender {
     /// Starts the servers and waits until they have formed a cluster.
     pub(crate) fn start(&self, purpose: Purpose) -> Box<dyn Servers> {
         match &self.kind {
-            Kind::Carillon => Box::new(Carillon::start(purpose == Purpose::Cut)),
+            Kind::Carillon => Box::new(Carillon::start(NODES, purpose == Purpose::Cut)),
             Kind::RedisCluster(server) => Box::new(RedisCluster::start(server, purpose)),
             Kind::Sentinel(server) => Box::new(Sentinel::start(server)),
             Kind::NatsCluster(server) => Box::new(NatsCluster::start(server)),

@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use carillon_bench::{Axis, Chart};
 
 use super::{Pace, bench, carillon::Carillon, contender::Servers, median, single::Contender};
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, raise_open_files_limit};
+use carillon_cluster_tests::{Wire, raise_open_files_limit};
 
 /// A load that depends on a number.
 struct Load {
@@ -98,12 +98,7 @@ pub(crate) fn grow(contenders: &[Contender], pace: Pace, folder: &Path) -> io::R
     }
     let points = OF_A_CLUSTER.sizes.iter().filter_map(|size| {
         eprintln!("{size} nodes");
-        let settings = ClusterSettings {
-            is_direct: true,
-            has_secret: true,
-            ..ClusterSettings::with_default_times(*size as usize)
-        };
-        let servers = Carillon(Cluster::form(settings));
+        let servers = Carillon::start(*size as usize, false);
         Some((*size, measure(pace, &[servers.bench_args(), (OF_A_CLUSTER.args)(*size)].concat())?))
     });
     let lines = vec![("Carillon".to_owned(), points.collect())];
