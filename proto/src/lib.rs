@@ -14,4 +14,5 @@ pub mod peer;
 pub mod pipe;
 pub mod position;
 pub mod resp;
+pub mod session;
 pub mod text;

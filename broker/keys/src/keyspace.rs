@@ -11,6 +11,7 @@ use crate::{
     deadlines::Deadlines,
     item::{Handle, Item, KEY_BYTES, Value, place},
     orders::Orders,
+    sessions::Sessions,
     stream::Stream,
     tree::Tree,
 };
@@ -100,6 +101,8 @@ pub struct Keyspace {
     pub(crate) created: Vec<u64>,
     /// The same for single keys, from the third rules on.
     pub(crate) creations: Creations,
+    /// They are here so that a reader sees them and the keys at the same entry of the log.
+    pub(crate) sessions: Sessions,
     /// Copies have none.
     pub(crate) scripts: CompiledScripts,
     /// The time of the present request, in milliseconds since 1970. It goes back if a wrong clock was corrected, so that keys expire in
@@ -132,6 +135,7 @@ impl Clone for Keyspace {
             sizes: self.sizes.clone(),
             created: self.created.clone(),
             creations: self.creations.clone(),
+            sessions: self.sessions.clone(),
             scripts: CompiledScripts::default(),
             published: Vec::new(),
             ..*self
@@ -150,6 +154,7 @@ impl Keyspace {
             revision: 0,
             created: vec![0; GROUPS],
             creations: Creations::default(),
+            sessions: Sessions::default(),
             scripts: CompiledScripts::default(),
             now_ms: 0,
             unused_id: StreamId::MIN,
@@ -173,6 +178,7 @@ impl Keyspace {
     /// wait. The others count as removed, too.
     pub fn advance(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
+        self.sessions.advance(now_ms);
         self.unused_id = self.unused_id.max(StreamId { ms: now_ms, seq: 0 });
         for _ in 0..EXPIRED_AT_ONCE {
             let Some((_, database, key)) =
@@ -241,6 +247,11 @@ impl Keyspace {
             bytes: self.bytes(),
             evicted: self.evicted,
         }
+    }
+
+    /// The number of sessions, and the size of their stored replies.
+    pub fn session_counts(&self) -> (usize, usize) {
+        (self.sessions.len(), self.sessions.bytes())
     }
 
     /// The number of keys in each database that has some at this time, and of those with a deadline.

@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use carillon_proto::{position::Stamp, resp::Protocol};
@@ -85,6 +88,8 @@ struct Shared {
     asked: Notify,
     has_lone_readers: Notify,
     authority: Mutex<Option<ReadAuthority>>,
+    /// No member of the cluster is too old for sessions.
+    allows_sessions: AtomicBool,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
     /// Called while `clients` is locked, so that events keep their order.
@@ -117,6 +122,7 @@ impl NodeKeys {
             asked: Notify::new(),
             has_lone_readers: Notify::new(),
             authority: Mutex::default(),
+            allows_sessions: AtomicBool::new(true),
             grown: watch::Sender::new(0),
             on_event: Box::new(on_event),
         }))
@@ -254,6 +260,20 @@ impl NodeKeys {
     /// The newest rules that an applied entry had.
     pub fn rules(&self) -> Rules {
         self.readable().rules()
+    }
+
+    /// Sets whether all members can apply entries with sessions. After the first such entry, the others are rejected.
+    pub fn allow_sessions(&self, is_allowed: bool) {
+        self.0.allows_sessions.store(is_allowed, Relaxed);
+    }
+
+    /// The period with which clients date their commands; 0 while the cluster cannot keep sessions.
+    pub fn period(&self) -> u64 {
+        if self.allows_sessions() { self.read(|keys| keys.sessions.period()) } else { 0 }
+    }
+
+    pub(crate) fn allows_sessions(&self) -> bool {
+        self.0.allows_sessions.load(Relaxed) || self.rules() >= Rules::Fourth
     }
 
     /// Changes whenever a stream gets entries.

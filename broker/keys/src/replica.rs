@@ -11,7 +11,13 @@ use carillon_proto::{
 };
 use carillon_script::Publish;
 
-use crate::{ChosenLimits, KeyLimits, Keyspace, Rules, StreamId};
+use crate::{
+    ChosenLimits, KeyLimits, Keyspace, Rules, SessionCommand, StreamId,
+    sessions::{History, repeat_reply},
+};
+
+/// The error of EVALSHA for an unknown script.
+pub const NOSCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// A run of a node that proposes requests.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd, prost::Message)]
@@ -57,6 +63,12 @@ pub struct Proposal {
     /// Other limits, instead of requests.
     #[prost(message, optional, tag = "10")]
     pub limits: Option<ChosenLimits>,
+    /// Set if the client may send these requests to several nodes.
+    #[prost(message, optional, tag = "11")]
+    pub session: Option<SessionCommand>,
+    /// Instead of requests: the node cannot run a repeated script. The client gets NOSCRIPT, unless another node has run it.
+    #[prost(bool, tag = "12")]
+    pub lacks_script: bool,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -66,6 +78,8 @@ pub struct Applied {
     pub reply: Vec<u8>,
     /// The messages of a script. This node must publish them before it replies.
     pub published: Vec<ScriptMessage>,
+    /// Nothing has run, because the client has moved to another connection.
+    pub is_replaced: bool,
 }
 
 /// A message of a script that uses keys.
@@ -112,7 +126,7 @@ pub struct Batch {
     /// The proposals, in order.
     #[prost(message, repeated, tag = "2")]
     pub proposals: Vec<Proposal>,
-    /// The newest rules that all members have. Keys never return to older ones.
+    /// The rules that it needs, which all members have. Keys never return to older ones.
     #[prost(enumeration = "Rules", tag = "3")]
     pub rules: i32,
 }
@@ -153,9 +167,9 @@ impl Proposal {
 const SHORT_BATCH_BYTES: usize = 32 * 1024;
 
 impl Batch {
-    /// With the newest rules.
+    /// With the rules that the proposals need.
     pub fn new(now_ms: u64, proposals: Vec<Proposal>) -> Self {
-        Self { now_ms, proposals, rules: Rules::NEWEST.into() }
+        Self { now_ms, rules: Rules::needed_by(&proposals).into(), proposals }
     }
 
     /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.
@@ -277,12 +291,12 @@ impl Replica {
             self.applied.insert(proposal.proposer, proposal.number);
             if let Some(protocol) = protocol(proposal) {
                 let mut reply = Vec::new();
-                self.run(proposal, &mut Encoder::new(&mut reply, protocol));
+                let is_replaced = !self.run_once(proposal, protocol, &mut reply);
                 let published = self.take_published(proposal).collect();
-                replies.push((proposal.number, Applied { reply, published }));
+                replies.push((proposal.number, Applied { reply, published, is_replaced }));
             } else {
                 unread.clear();
-                self.run(proposal, &mut Encoder::new(&mut unread, Protocol::Resp2));
+                self.run_once(proposal, Protocol::Resp2, &mut unread);
                 of_others.extend(self.take_published(proposal).filter(|message| message.stamp.is_some()));
             }
             read += self.keys.take_read();
@@ -305,7 +319,39 @@ impl Replica {
         })
     }
 
+    /// Runs a proposal, or repeats its reply. Returns false if its connection is replaced.
+    fn run_once(&mut self, proposal: &Proposal, protocol: Protocol, reply: &mut Vec<u8>) -> bool {
+        let Some(command) = &proposal.session else {
+            self.run(proposal, &mut Encoder::new(reply, protocol));
+            return true;
+        };
+        // All nodes store the same reply.
+        let protocol = if command.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+        let (encoder, now_ms) = (&mut Encoder::new(reply, protocol), self.keys.now_ms());
+        match self.keys.sessions.history(command) {
+            History::Replaced => return false,
+            History::New => {
+                self.run(proposal, encoder);
+                self.keys.sessions.record(command, reply, now_ms);
+            }
+            History::Past(stored) => {
+                let mut decoder = RequestDecoder::new(SKIPPED_BYTES_MAX);
+                let read = decoder.decode(&proposal.requests).ok().flatten().filter(|_| command.is_read);
+                let view = self.keys.at(proposal.database as u8, now_ms);
+                if repeat_reply(stored, read.map(|(request, _)| (&view, request)), encoder) {
+                    self.keys.note_read(reply.len());
+                } else {
+                    self.run(proposal, encoder);
+                }
+            }
+        }
+        true
+    }
+
     fn run(&mut self, proposal: &Proposal, reply: &mut Encoder<'_>) {
+        if proposal.lacks_script {
+            return reply.error(NOSCRIPT);
+        }
         if let Some(limits) = proposal.limits {
             return match self.keys.change_limits(limits) {
                 Ok(()) => reply.simple("OK"),

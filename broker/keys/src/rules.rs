@@ -2,7 +2,7 @@
 
 use carillon_proto::command::{CommandId as Id, CommandSpec};
 
-use crate::KeyError;
+use crate::{KeyError, Proposal};
 
 /// The commands of [`Rules::First`].
 const FIRST_COMMANDS: &[Id] = &[
@@ -56,11 +56,18 @@ pub enum Rules {
     Second = 1,
     /// Those of version 10: scripts follow Lua 5.1, all nodes deliver their messages, and the limits for the memory can change.
     Third = 2,
+    /// Those of version 11: the commands of a session run once.
+    Fourth = 3,
 }
 
 impl Rules {
     /// The rules of this version.
-    pub const NEWEST: Self = Self::Third;
+    pub const NEWEST: Self = Self::Fourth;
+
+    /// The rules of a new batch. A cluster whose clients have no sessions can still go back to the last release.
+    pub fn needed_by(proposals: &[Proposal]) -> Self {
+        if proposals.iter().any(|proposal| proposal.session.is_some()) { Self::Fourth } else { Self::Third }
+    }
 
     /// Fails unless these rules have the command.
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
@@ -68,7 +75,7 @@ impl Rules {
             _ if FIRST_COMMANDS.contains(&command.id) => Ok(()),
             _ if !command.is_about_keys() => Err(KeyError::UnknownCommand),
             Self::First => Err(KeyError::NeedsUpgrade(command.name)),
-            Self::Second | Self::Third => Ok(()),
+            Self::Second | Self::Third | Self::Fourth => Ok(()),
         }
     }
 }
@@ -81,6 +88,6 @@ mod tests {
     fn a_new_command_needs_new_rules() {
         let count =
             |rules: Rules| carillon_proto::command::all().filter(|row| rules.admit(row).is_ok()).count();
-        assert_eq!([Rules::First, Rules::Second, Rules::Third].map(count), [37, 57, 57]);
+        assert_eq!([Rules::First, Rules::Second, Rules::Third, Rules::Fourth].map(count), [37, 57, 57, 57]);
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     ChosenLimits, KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
     creations::StoredCreations,
     item::{Item, Value},
+    sessions::{PeriodClock, Session},
     stream::{ENTRY_BYTES, Stream},
 };
 
@@ -29,6 +30,11 @@ struct Part {
     head: Option<Head>,
     #[prost(message, repeated, tag = "2")]
     keys: Vec<StoredKey>,
+    /// Sessions of the previous period, and of the present one.
+    #[prost(message, repeated, tag = "3")]
+    previous_sessions: Vec<Session>,
+    #[prost(message, repeated, tag = "4")]
+    sessions: Vec<Session>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -59,6 +65,8 @@ struct Head {
     last_message: Option<StoredStamp>,
     #[prost(message, optional, tag = "9")]
     limits: Option<ChosenLimits>,
+    #[prost(message, optional, tag = "10")]
+    period: Option<PeriodClock>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -178,21 +186,30 @@ impl Replica {
             created: self.keys().created.clone(),
             creations: self.keys().creations.stored(),
             rules: self.keys().rules.into(),
+            period: self.keys().sessions.clock,
             limits: self.keys().has_chosen_limits().then_some(self.keys().chosen),
             last_message: self
                 .last_message
                 .map(|Stamp { origin, number }| StoredStamp { log: origin.incarnation, number }),
         });
         let mut pieces = self.keys().items().flat_map(pieces);
+        let mut sessions = self.keys().sessions.all();
         iter::from_fn(move || {
-            let (mut part, mut bytes) = (Part { head: head.take(), keys: Vec::new() }, 0);
+            let (mut part, mut bytes) = (Part { head: head.take(), ..Part::default() }, 0);
             while bytes < PART_BYTES
                 && let Some(piece) = pieces.next()
             {
                 bytes += piece.encoded_len();
                 part.keys.push(piece);
             }
-            (part.head.is_some() || !part.keys.is_empty()).then(|| part.encode_to_vec())
+            while bytes < PART_BYTES
+                && let Some((is_present, session)) = sessions.next()
+            {
+                bytes += session.encoded_len();
+                if is_present { &mut part.sessions } else { &mut part.previous_sessions }
+                    .push(session.clone());
+            }
+            (part.head.is_some() || bytes > 0).then(|| part.encode_to_vec())
         })
     }
 
@@ -223,7 +240,8 @@ impl Restoration {
 
     /// Adds the next part.
     pub fn add(&mut self, part: Bytes) -> Result<(), SnapshotError> {
-        let Part { head, keys } = Part::decode(part)?;
+        let Part { head, keys, previous_sessions, sessions } = Part::decode(part)?;
+        self.keys.sessions.restore(previous_sessions, sessions);
         self.head = head.unwrap_or_else(|| std::mem::take(&mut self.head));
         for mut key in keys {
             let entries = std::mem::take(&mut key.entries);
@@ -260,6 +278,7 @@ impl Restoration {
         self.keys.choose(self.head.limits.unwrap_or_default());
         self.keys.revision = self.head.revision;
         self.keys.rules = self.head.rules();
+        self.keys.sessions.clock = self.head.period;
         if !self.head.created.is_empty() {
             // Earlier builds had none.
             self.keys.created = std::mem::take(&mut self.head.created);

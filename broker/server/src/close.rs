@@ -70,6 +70,8 @@ reasons! {
         "The node could no longer guarantee delivery: its lease expired, it lacks messages, or the leader removed it."
     ReplyLost "reply_lost" []
         "The client's change of keys has run, but its reply is unknown: the node was far behind the log, and got the result in a snapshot."
+    Replaced "replaced" []
+        "A sidecar has moved the client to another connection. The commands that were still on this one did not run here."
     UserRemoved "user_removed" ["acl-file"]
         "The client's user was deleted, by ACL DELUSER or in the ACL file."
     AccessRevoked "access_revoked" ["acl-file"]

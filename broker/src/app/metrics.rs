@@ -161,10 +161,21 @@ fn of_node(node: &Node) -> Vec<Metric> {
 
 fn of_keys(node: &Node) -> Vec<Metric> {
     let KeyCounts { keys, streams, entries, bytes, evicted, .. } = node.keys.read(Keyspace::counts);
+    let (sessions, reply_bytes) = node.keys.read(Keyspace::session_counts);
     let evicted = [("entries", evicted.entries), ("streams", evicted.streams), ("strings", evicted.strings)];
     vec![
         Metric::gauge("keys", "Keys: streams and strings", keys as f64),
         Metric::gauge("key_bytes", "Approximate memory of all keys", bytes as f64),
+        Metric::gauge(
+            "sessions",
+            "Clients of sidecars whose changes of keys the cluster remembers",
+            sessions as f64,
+        ),
+        Metric::gauge(
+            "session_reply_bytes",
+            "Their replies, which are stored for a move",
+            reply_bytes as f64,
+        ),
         Metric::gauge("streams", "Streams", streams as f64),
         Metric::gauge("stream_entries", "Entries of all streams", entries as f64),
         Metric::gauge(

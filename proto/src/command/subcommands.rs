@@ -66,6 +66,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Waits until every node has a message, so that the next ones cannot overtake it.",
     ),
+    row(CommandId::CarillonConfirm, "carillon|confirm", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Lets the cluster forget the replies that a session has received.",
+    ),
     row(CommandId::CarillonPublisher, "carillon|publisher", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",
@@ -76,6 +81,17 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Declares that a relay, such as the sidecar, can move this connection to another node.",
     ),
+    row(CommandId::CarillonScript, "carillon|script", 3, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Loads a script that the client has used at another node.",
+    ),
+    row(CommandId::CarillonSession, "carillon|session", -2, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH))
+        .doc(
+            "pubsub",
+            "7.2.0",
+            "Numbers the commands of this connection, so that each runs once in the cluster.",
+        ),
     row(CommandId::CarillonSubscribe, "carillon|subscribe", -5, SUBSCRIBING.and(F::NO_MULTI))
         .doc("pubsub", "7.2.0", "Subscribes with numbered messages, and resumes at the client's position.")
         .cost("O(N), N names given and recent messages looked at"),

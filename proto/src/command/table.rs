@@ -25,8 +25,9 @@ macro_rules! ids {
 
 ids! {
     Acl, AclCat, AclDeluser, AclDryrun, AclGenpass, AclGetuser, AclHelp, AclList, AclLoad, AclLog, AclSave,
-    AclSetuser, AclUsers, AclWhoami, Append, Asking, Auth, Carillon, CarillonAfter, CarillonPublisher,
-    CarillonRelay, CarillonSubscribe, Client, ClientGetname, ClientGetredir, ClientHelp, ClientId, ClientInfo, ClientKill, ClientList,
+    AclSetuser, AclUsers, AclWhoami, Append, Asking, Auth, Carillon, CarillonAfter, CarillonConfirm,
+    CarillonPublisher, CarillonRelay, CarillonScript, CarillonSession,
+    CarillonSubscribe, Client, ClientGetname, ClientGetredir, ClientHelp, ClientId, ClientInfo, ClientKill, ClientList,
     ClientNoEvict, ClientNoTouch, ClientPause, ClientReply, ClientSetinfo, ClientSetname, ClientTracking,
     ClientTrackinginfo, ClientUnblock, ClientUnpause, Cluster, ClusterCountFailureReports,
     ClusterCountkeysinslot, ClusterGetkeysinslot, ClusterHelp, ClusterInfo, ClusterKeyslot, ClusterLinks,

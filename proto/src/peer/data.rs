@@ -93,6 +93,9 @@ pub struct Publish {
     /// The publisher continues without its reply, so the acknowledgement may wait for other frames.
     #[prost(bool, tag = "8")]
     pub is_patient: bool,
+    /// If the publisher has sent this message before, the generation of its present connection. Otherwise 0.
+    #[prost(uint64, tag = "9")]
+    pub repeated_by: u64,
 }
 
 /// A [`Publish`] whose bytes stay in the frame. Nodes decode one for each message.
@@ -108,6 +111,8 @@ pub struct PublishRef<'a> {
     pub stable: u64,
     /// See [`Publish::is_patient`].
     pub is_patient: bool,
+    /// See [`Publish::repeated_by`].
+    pub repeated_by: u64,
 }
 
 impl<'a> PublishRef<'a> {
@@ -120,7 +125,7 @@ impl<'a> PublishRef<'a> {
     /// Decodes the content of a frame, without its length. Skips fields of later versions.
     pub fn decode(mut content: &'a [u8]) -> Result<Self, FrameError> {
         let (mut message, mut voters, mut stable) = (Message::default(), 0, 0);
-        let (mut publisher, mut number, mut is_patient) = (0, 0, false);
+        let (mut publisher, mut number, mut is_patient, mut repeated_by) = (0, 0, false, 0);
         while !content.is_empty() {
             match decode_key(&mut content)? {
                 (1, WireType::Varint) => message.kind = ChannelKind::of(decode_varint(&mut content)? != 0),
@@ -131,11 +136,12 @@ impl<'a> PublishRef<'a> {
                 (6, WireType::Varint) => number = decode_varint(&mut content)?,
                 (7, WireType::Varint) => stable = decode_varint(&mut content)?,
                 (8, WireType::Varint) => is_patient = decode_varint(&mut content)? != 0,
+                (9, WireType::Varint) => repeated_by = decode_varint(&mut content)?,
                 (tag, wire_type) => skip_field(wire_type, tag, &mut content, DecodeContext::default())?,
             }
         }
         let publication = (publisher != 0).then_some(Publication { publisher, number });
-        Ok(Self { message, voters, publication, stable, is_patient })
+        Ok(Self { message, voters, publication, stable, is_patient, repeated_by })
     }
 }
 
@@ -163,12 +169,19 @@ pub struct Ack {
 
 /// Appends the frame of a [`Publish`].
 pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
-    let PublishRef { message: Message { kind, channel, payload }, voters, publication, stable, is_patient } =
-        *publish;
+    let PublishRef {
+        message: Message { kind, channel, payload },
+        voters,
+        publication,
+        stable,
+        is_patient,
+        repeated_by,
+    } = *publish;
     let is_shard = kind == ChannelKind::Shard;
     let flag_len = if is_shard { 2 } else { 0 };
     let (publisher, number) = publication.map_or((0, 0), |known| (known.publisher, known.number));
-    let numbers = [(4, voters), (5, publisher), (6, number), (7, stable), (8, is_patient.into())];
+    let numbers =
+        [(4, voters), (5, publisher), (6, number), (7, stable), (8, is_patient.into()), (9, repeated_by)];
     let numbers = numbers.into_iter().filter(|(_, number)| *number != 0);
     let numbers_len: usize = numbers.clone().map(|(_, number)| 1 + encoded_len_varint(number)).sum();
     // Protobuf omits empty fields.
@@ -211,7 +224,7 @@ mod tests {
             (true, "a", "", 300, u64::MAX, 0),
             (false, "", "b", u64::MAX, 0, u64::MAX),
         ] {
-            let (publication, is_patient) = (publisher / 2, stable > 0);
+            let (publication, is_patient, repeated_by) = (publisher / 2, stable > 0, publisher % 7);
             let (channel, payload) = (Bytes::from(channel), Bytes::from(payload.repeat(200)));
             let mut buffer = BytesMut::new();
             let known = (publisher != 0).then_some(Publication { publisher, number: publication });
@@ -221,12 +234,22 @@ mod tests {
                 publication: known,
                 stable,
                 is_patient,
+                repeated_by,
             };
             encode_publish(&borrowed, &mut buffer);
             assert_eq!(PublishRef::of_frame(&buffer), Ok(borrowed));
             let (channel, payload) = (channel.clone(), payload.clone());
-            let message =
-                Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient };
+            let message = Publish {
+                is_shard,
+                channel,
+                payload,
+                voters,
+                publisher,
+                publication,
+                stable,
+                is_patient,
+                repeated_by,
+            };
             assert_eq!(buffer, encode_frame(&message));
         }
     }
@@ -234,7 +257,7 @@ mod tests {
     #[test]
     fn a_publish_of_a_later_version_can_be_decoded() {
         let mut buffer = BytesMut::new();
-        encode_key(9, WireType::LengthDelimited, &mut buffer);
+        encode_key(15, WireType::LengthDelimited, &mut buffer);
         buffer.put_slice(b"\x03new");
         Publish { channel: "c".into(), ..Publish::default() }.encode(&mut buffer).expect("it grows");
         let message = PublishRef { message: Message::new(b"c", b""), ..PublishRef::default() };
@@ -246,9 +269,9 @@ mod tests {
         /// schema.
         #[test]
         fn a_publish_is_decoded_like_with_prost(bytes in proptest::collection::vec(0_u8..64, 0..24)) {
-            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient }) = Publish::decode(&*bytes) {
+            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient, repeated_by }) = Publish::decode(&*bytes) {
                 let publication = (publisher != 0).then_some(Publication { publisher, number: publication });
-                let message = PublishRef { message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload }, voters, publication, stable, is_patient };
+                let message = PublishRef { message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload }, voters, publication, stable, is_patient, repeated_by };
                 proptest::prop_assert_eq!(PublishRef::decode(&bytes), Ok(message));
             }
         }

@@ -28,7 +28,10 @@ pub use rpc::{
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 10;
+pub const VERSION: u32 = 11;
+
+/// The first version that keeps the sessions of clients.
+pub const VERSION_WITH_SESSIONS: u32 = 11;
 
 /// The oldest protocol version that this build supports: that of the release before it.
 pub const VERSION_OLDEST: u32 = 10;

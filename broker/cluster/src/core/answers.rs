@@ -13,9 +13,6 @@ use super::{
     authority::FIRST_CHANGE_AFTER, majority,
 };
 
-/// The rules of new entries: those of the oldest version that this one links with. Newer rules must wait until all members have them.
-const RULES: Rules = Rules::Third;
-
 /// Answers a request, or starts the write that it needs.
 pub(super) fn answer<A>(
     leader: Option<&mut Leader>,
@@ -241,8 +238,9 @@ fn change_keys<A>(
         return Err("the sender is not in the view".to_owned());
     }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    // Protobuf reads two messages in a row as one. Senders leave the time and the rules empty.
-    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: RULES.into() }.encode_to_vec();
+    // Protobuf reads two messages in a row as one. Senders leave the time empty.
+    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: Rules::needed_by(&proposals).into() }
+        .encode_to_vec();
     Ok(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into())))
 }
 

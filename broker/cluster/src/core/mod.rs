@@ -27,6 +27,7 @@ mod reports;
 mod slow_leader;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod views;
 mod vouching;
 

@@ -257,7 +257,9 @@ pub(super) fn dbsize(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
     reply.integer(match view.rules {
         Rules::First => view.items().count(),
         Rules::Second => view.keys.len_of(view.database),
-        Rules::Third => view.keys.len_of(view.database) - view.keys.expired_of(view.database, view.now_ms),
+        Rules::Third | Rules::Fourth => {
+            view.keys.len_of(view.database) - view.keys.expired_of(view.database, view.now_ms)
+        }
     });
     Ok(())
 }

@@ -25,6 +25,7 @@ use crate::{
     KeyError, Keyspace, Rules, StreamId, Watched,
     item::{Item, KEY_BYTES, Value, place},
     limits::adds_to_strings,
+    sessions::Sessions,
     stream::{ENTRY_BYTES, Entry, Stream},
 };
 
@@ -222,6 +223,10 @@ impl<'a> View<'a> {
     /// Approximate memory of a key that has a string; 0 for any other.
     pub fn string_bytes_of(&self, key: &[u8]) -> usize {
         self.item(key).map_or(0, Item::string_bytes)
+    }
+
+    pub(crate) fn sessions(&self) -> &'a Sessions {
+        &self.keys.sessions
     }
 
     fn item(&self, key: &[u8]) -> Option<&'a Item> {

@@ -47,7 +47,7 @@ impl<T> Exchange<T> {
         let publication = Some(Publication::of_log(stamp));
         let frame = if is_own || !self.outbound.is_full() {
             let number =
-                self.send(message, PublishOptions { publication, is_patient: false }, ticket, now)?;
+                self.send(message, PublishOptions { publication, ..PublishOptions::default() }, ticket, now)?;
             self.outbound.frame(number)?.clone()
         } else {
             self.frames.encode(&PublishRef { message, publication, ..PublishRef::default() })
@@ -69,7 +69,10 @@ impl<T> Exchange<T> {
     /// The label with which to deliver a message of another node; `None` for a copy.
     pub(super) fn label(&mut self, stamp: Stamp, publish: &PublishRef<'_>, frame: &Bytes) -> Option<Label> {
         match publish.publication.and_then(Publication::in_log) {
-            None => Some(Label { stamp, publication: publish.publication }),
+            None => self
+                .repeats
+                .admit(publish.publication, publish.repeated_by, self.arrivals)
+                .then_some(Label { stamp, publication: publish.publication }),
             Some(stamp) => self.keep_if_next(stamp, frame.clone()).then(|| stamp.into()),
         }
     }

@@ -7,6 +7,7 @@ mod frames;
 mod from_log;
 mod holdings;
 mod recent;
+mod repeats;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use frames::Frames;
 use from_log::FromLog;
 pub use holdings::Holdings;
 pub use recent::{NO_NODE, origin};
+use repeats::Repeats;
 pub use streams::PublishOptions;
 
 /// An incarnation of a node: the node's id and the number of the incarnation.
@@ -175,6 +177,7 @@ pub struct Exchange<T> {
     from_log: Option<FromLog>,
     /// This incarnation serves, and may skip no such message.
     follows_log: bool,
+    repeats: Repeats,
 }
 
 impl<T> Exchange<T> {
@@ -204,6 +207,7 @@ impl<T> Exchange<T> {
             departed: BTreeMap::new(),
             from_log: None,
             follows_log: false,
+            repeats: Repeats::default(),
         }
     }
 
@@ -244,6 +248,7 @@ impl<T> Exchange<T> {
         self.outbound = Outbound::new(node, self.settings);
         self.held_before.clear();
         (self.from_log, self.follows_log) = (None, false);
+        self.repeats = Repeats::default();
         for (key, origin) in std::mem::take(&mut self.origins) {
             self.depart(key, origin, now);
         }
@@ -446,6 +451,7 @@ impl<T> Exchange<T> {
     pub fn tick(&mut self, now: Nanos) {
         self.origins.values_mut().for_each(|origin| origin.tick(now));
         self.outbound.tick(now);
+        self.repeats.tick(now);
         self.note_holdings(now);
         self.has_hurried = false;
         self.trim();

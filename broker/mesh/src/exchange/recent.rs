@@ -7,7 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carillon_proto::position::{Cursor, Gap, Origin, Position, Recent, Stamp};
+use carillon_proto::{
+    peer::PublishRef,
+    position::{Cursor, Gap, Origin, Position, Recent, Stamp},
+};
 
 use super::{
     Exchange, FromLog, NodeIncarnation,
@@ -91,12 +94,25 @@ impl<T> Exchange<T> {
                 break;
             };
             bytes += frame.len();
-            recent.frames.push((stamp, frame.clone()));
+            if !self.was_late(frame, rings[&stamp.origin].0.arrival(stamp.number)) {
+                recent.frames.push((stamp, frame.clone()));
+            }
             if let Some(next) = cursor.next.get_mut(&stamp.origin) {
                 *next += 1;
             }
         }
         recent
+    }
+
+    /// Whether a stored message was [not delivered](super::repeats), because its publisher had already repeated it.
+    fn was_late(&self, frame: &[u8], arrival: Option<u64>) -> bool {
+        !self.repeats.is_empty()
+            && PublishRef::of_frame(frame).is_ok_and(|publish| {
+                let known = publish.publication.zip(arrival);
+                known.is_some_and(|(publication, arrival)| {
+                    self.repeats.is_late(publication, publish.repeated_by, arrival)
+                })
+            })
     }
 
     /// Makes room for a message that is about to be stored. Returns its number among the messages of all origins.

@@ -41,6 +41,8 @@ pub struct PublishOptions {
     pub publication: Option<Publication>,
     /// It continues without its reply.
     pub is_patient: bool,
+    /// If the publisher has sent the message before, the generation of its present connection. Otherwise 0.
+    pub repeated_by: u64,
 }
 
 impl<T> Exchange<T> {
@@ -100,13 +102,14 @@ impl<T> Exchange<T> {
     pub fn send(
         &mut self,
         message: Message<'_>,
-        PublishOptions { publication, is_patient }: PublishOptions,
+        PublishOptions { publication, is_patient, repeated_by }: PublishOptions,
         ticket: T,
         now: Nanos,
     ) -> Option<u64> {
         let OriginReport { voters, stable } = self.report();
         let is_patient = is_patient && self.settings.grace >= GRACE_FOR_PATIENCE_MIN;
-        let frame = self.frames.encode(&PublishRef { message, voters, publication, stable, is_patient });
+        let frame =
+            self.frames.encode(&PublishRef { message, voters, publication, stable, is_patient, repeated_by });
         self.sends_until = now + ACK_DELAY;
         self.publish(frame, ticket, now)
     }
@@ -142,6 +145,16 @@ impl<T> Exchange<T> {
         let frame = origin.frames.compact(frame);
         self.keep(from, frame, receivers, shards_left);
         Ok(())
+    }
+
+    /// The label with which to deliver the message that this node has just [sent](Self::send); `None` for a late copy.
+    #[inline]
+    pub fn label_own(&mut self, number: u64, options: PublishOptions) -> Option<Label> {
+        let PublishOptions { publication, repeated_by, .. } = options;
+        let stamp = Stamp { origin: origin(self.me()), number };
+        self.repeats
+            .admit(publication, repeated_by, self.arrivals - 1)
+            .then_some(Label { stamp, publication })
     }
 
     /// Until when acknowledgements may wait for this node's next message, if they may. A node that rarely publishes would only wake up once more.

@@ -497,8 +497,12 @@ fn missing_messages_are_combined_from_two_survivors() {
 
 /// Publishes a message, and returns its frame.
 fn send(exchange: &mut Exchange<u32>, is_patient: bool) -> Bytes {
-    let number =
-        exchange.send(Message::new(b"c", b"x"), PublishOptions { publication: None, is_patient }, 0, 0);
+    let number = exchange.send(
+        Message::new(b"c", b"x"),
+        PublishOptions { is_patient, ..PublishOptions::default() },
+        0,
+        0,
+    );
     exchange.outbound().frame(number.expect("it is in the view")).expect("it is in the view").clone()
 }
 

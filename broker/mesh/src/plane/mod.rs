@@ -25,7 +25,7 @@ use std::{
 
 use carillon_proto::{
     message::Message,
-    position::{Cursor, Label, Position, Recent, Stamp},
+    position::{Cursor, Label, Position, Publication, Recent, Stamp},
 };
 use carillon_system::{Tasks, clock};
 use tokio::sync::{Notify, mpsc};
@@ -46,6 +46,9 @@ pub trait FirstShard: Debug + 'static {
     /// Delivers a message of a node that left the view at `by`, to subscribers that existed then. They are
     /// not counted.
     fn deliver_missing(&self, message: Message<'_>, by: Instant);
+
+    /// Closes the connections of a publisher before this generation.
+    fn close_replaced(self: &Rc<Self>, publisher: u64, generation: u64);
 
     /// Whether clients want message numbers.
     fn wants_numbers(&self) -> bool;
@@ -179,9 +182,22 @@ impl<S: FirstShard> Plane<S> {
             // The connection is from before the fence, and is being closed.
             return;
         };
-        let stamp = Stamp { origin: origin(state.exchange.me()), number };
+        let label = state.exchange.label_own(number, options);
         self.note_published(state);
-        self.deliver_numbered(Label { stamp, publication: options.publication }, message);
+        self.close_replaced(options.publication, options.repeated_by);
+        if let Some(label) = label {
+            self.deliver_numbered(label, message);
+        }
+    }
+
+    /// If a message is repeated, this node's subscribers must not get it once more from an earlier connection of its publisher.
+    #[inline]
+    fn close_replaced(&self, publication: Option<Publication>, repeated_by: u64) {
+        if repeated_by > 0
+            && let Some(publication) = publication
+        {
+            self.shard.close_replaced(publication.publisher, repeated_by);
+        }
     }
 
     /// Accepts a message of this node's log, of one of its own clients or not. Returns whether subscribers still need it.

@@ -39,6 +39,8 @@ impl FirstShard for Clients {
 
     fn deliver_missing(&self, _message: Message<'_>, _by: Instant) {}
 
+    fn close_replaced(self: &Rc<Self>, _: u64, _: u64) {}
+
     fn wants_numbers(&self) -> bool {
         self.wants_numbers
     }

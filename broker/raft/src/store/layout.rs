@@ -38,6 +38,7 @@ pub(super) const fn format_with(rules: Rules) -> u32 {
         Rules::First => FORMAT,
         Rules::Second => 5,
         Rules::Third => 6,
+        Rules::Fourth => 7,
     }
 }
 

@@ -7,6 +7,7 @@ use carillon_proto::{
     command::{self, CommandId, CommandSpec, Flags},
     position::Publication,
     resp::Request,
+    session::UNKNOWN_OUTCOME,
 };
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     },
     connection::{Connection, Deferred, DeferredReply, session::Queued},
     observe::monitor,
-    resume::replay::Replay,
+    resume::{replay::Replay, session},
     shard::pause::Paused,
 };
 
@@ -77,7 +78,7 @@ impl<'a> Received<'a> {
 impl<'a> Call<'a> {
     /// A request that has waited for EXEC.
     pub(crate) fn queued(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, queued: &'a Queued) -> Self {
-        let Queued { spec, request, publication } = queued;
+        let Queued { spec, request, publication, .. } = queued;
         let publication = publication.as_deref().copied();
         Self { shard, connection, spec, request: request.as_request(), is_queued: true, publication }
     }
@@ -298,10 +299,15 @@ pub(crate) fn refuse(call: &Received<'_>, spec: Option<&CommandSpec>, text: &[u8
 fn queue(call: &Call<'_>) -> Flow {
     let bytes_max = call.shard.node.settings.live.limits.transaction_bytes.get();
     let mut session = call.connection.session.borrow_mut();
+    let number = session.movable.as_ref().map_or(0, |movable| movable.numbering.running());
     // Only called during a transaction.
     let Some(transaction) = &mut session.transaction else { return Flow::Continue };
-    let queued =
-        Queued { spec: call.spec, request: call.request.into(), publication: call.publication.map(Box::new) };
+    let queued = Queued {
+        spec: call.spec,
+        request: call.request.into(),
+        publication: call.publication.map(Box::new),
+        number,
+    };
     let bytes = transaction.held.get() + queued.bytes();
     if bytes as u64 > bytes_max {
         transaction.has_failed = true;
@@ -332,7 +338,11 @@ fn execute(call: &Call<'_>) -> Flow {
     }
     let (own, errors) = (stats.by_command.of(spec.id), stats.errors.get());
     let is_due = own.is_due();
-    let flow = handlers::run(call);
+    let flow = if session::may_have_run_unrecorded(call) {
+        call.error(UNKNOWN_OUTCOME)
+    } else {
+        handlers::run(call)
+    };
     own.calls.add(1);
     if is_due {
         own.timed.add(1);
@@ -344,8 +354,8 @@ fn execute(call: &Call<'_>) -> Flow {
     if call.shard.node.monitors.load(Ordering::Relaxed) > 0
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
-        // No application has sent it, and each idle sidecar probes the nodes with it.
-        && spec.id != CommandId::CarillonRelay
+        // They contain secrets, and each idle sidecar probes the nodes with them.
+        && !matches!(spec.id, CommandId::CarillonRelay | CommandId::CarillonSession)
     {
         monitor::show(call);
     }

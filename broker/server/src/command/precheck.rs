@@ -50,10 +50,10 @@ pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
     if spec.flags.contains(Flags::NO_MULTI) && session.transaction.is_some() {
         return Some(Objection::InTransaction);
     }
-    if matches!(spec.id, CommandId::CarillonSubscribe | CommandId::CarillonAfter)
+    if matches!(spec.id, CommandId::CarillonSubscribe | CommandId::CarillonAfter | CommandId::CarillonScript)
         && call.connection.relay.get().is_some()
     {
-        // It restores the connection of its client. The handler checks the rights to the subscriptions.
+        // It restores the connection of its client. The handler checks the rights to subscriptions and scripts.
         return None;
     }
     if let Some(denied) = denial(call) {

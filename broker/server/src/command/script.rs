@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_acl::User;
-use carillon_keys::{KeyError, Rules, database};
+use carillon_keys::{KeyError, NOSCRIPT, Proposal, Rules, database};
 use carillon_proto::{command, resp::Value};
 use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script, old::OldScript};
 use carillon_system::clock::unix_time;
@@ -12,12 +12,10 @@ use carillon_system::clock::unix_time;
 use crate::{
     CloseReason, Shard, access,
     command::{handlers::keys, oversized},
-    connection::{Connection, reader::Reader},
+    connection::{Connection, in_flight::Kind, reader::Reader},
     observe::monitor,
+    resume::session::tell_script,
 };
-
-/// The error of EVALSHA for an unknown script.
-pub(crate) const NOSCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// Limit for the steps of a script without keys. Other clients are served while it runs.
 const STEPS_MAX: usize = 40_000_000;
@@ -52,11 +50,12 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
         Source::Unknown(digest) => {
             // Another shard may have flushed the script since it joined the requests in flight.
             wait_until_answered(reader).await;
-            shard.node.scripts.fetch(&shard.node, digest).await
+            let fetched = shard.node.scripts.fetch(&shard.node, digest).await;
+            fetched.inspect(|script| tell_script(shard, connection, script))
         }
     };
     let Some(script) = script else {
-        connection.reply_error(shard, NOSCRIPT);
+        refuse_unknown(shard, connection);
         return None;
     };
     if script.uses_keys() {
@@ -82,9 +81,28 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
     reason
 }
 
+/// Replies with NOSCRIPT. The client then sends the text as a new command, so a repeated script must not have run at another node.
+fn refuse_unknown(shard: &Shard, connection: &Connection) {
+    if connection.session.borrow().repeated_by() > 0 {
+        return connection.propose(shard, Kind::Change, (0, 0), |proposer, number| Proposal {
+            proposer,
+            number,
+            lacks_script: true,
+            is_short: true,
+            ..Proposal::default()
+        });
+    }
+    if let Some(movable) = &mut connection.session.borrow_mut().movable {
+        movable.numbering.keep_reply(format!("-{NOSCRIPT}\r\n").as_bytes());
+        movable.account(shard);
+    }
+    connection.reply_error(shard, NOSCRIPT);
+}
+
 async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason> {
     let (shard, connection) = (reader.shard, reader.connection);
     let held = shard.memory_account.part();
+    let mut published = 0;
     let outcome = loop {
         if let Some(reason) = connection.closing.get() {
             return Some(reason);
@@ -101,7 +119,8 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                     run.answer(Ok(Value::Integer(0)));
                     continue;
                 }
-                connection.publish_for_script(shard, publish.as_message());
+                connection.publish_for_script(shard, publish.as_message(), published);
+                published += 1;
                 note_published(shard, connection, &publish);
                 held.set(run.held_bytes());
                 if publish.is_counted {

@@ -21,7 +21,7 @@ pub(super) struct HeldPublish {
     /// Its number among the requests in flight.
     number: u64,
     message: OwnedMessage,
-    publication: Option<Publication>,
+    options: PublishOptions,
     pub(super) bytes: AccountedBytes,
 }
 
@@ -43,7 +43,12 @@ impl Connection {
             bytes: bytes.get(),
             began: None,
         });
-        self.held.borrow_mut().push_back(HeldPublish { number, message: message.into(), publication, bytes });
+        let options = PublishOptions {
+            publication,
+            is_patient: false,
+            repeated_by: self.session.borrow().repeated_by(),
+        };
+        self.held.borrow_mut().push_back(HeldPublish { number, message: message.into(), options, bytes });
     }
 
     /// Starts those whose earlier requests are applied. The connection's task is woken when more can follow.
@@ -60,10 +65,9 @@ impl Connection {
                 return self.wake();
             }
             let next = self.held.borrow_mut().pop_front();
-            let Some(HeldPublish { number, message, publication, .. }) = next else { return };
+            let Some(HeldPublish { number, message, options, .. }) = next else { return };
             let ticket = self.ticket(shard, number);
             let is_subscriber = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
-            let options = PublishOptions { publication, is_patient: false };
             let (receivers, parts) = shard.publish(message.as_message(), options, ticket);
             self.wait_for_subscribers(shard.backpressure.take());
             self.complete(shard, number, |request| {

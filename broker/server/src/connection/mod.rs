@@ -85,6 +85,12 @@ pub(crate) struct Connection {
     pub(crate) session: RefCell<Session>,
     /// Set by CARILLON RELAY. RESET comes from the relay's client, and does not end it.
     pub(crate) relay: Cell<Option<Relay>>,
+    /// With a session: its publisher and its generation.
+    pub(crate) publisher: Cell<Option<(u64, u64)>>,
+    /// The bytes that the node has read from it.
+    pub(crate) input_bytes: Cell<u64>,
+    /// Its task would read more input at once, also in the middle of a request.
+    pub(crate) is_listening: Cell<bool>,
     /// Its user has all rights, so that commands need no checks. False before authentication.
     pub(crate) is_unchecked: Cell<bool>,
     /// The socket accepts no more data: the connection's task waits for it.
@@ -154,6 +160,9 @@ impl Connection {
             session: RefCell::new(Session::new(now, default)),
             is_unchecked: Cell::new(default.is_open() && default.is_unrestricted()),
             relay: Cell::new(None),
+            publisher: Cell::new(None),
+            input_bytes: Cell::new(0),
+            is_listening: Cell::new(false),
             is_write_blocked: Cell::new(false),
             is_leaving: Cell::new(false),
             waits_for_room: Cell::new(false),
@@ -270,9 +279,11 @@ impl Connection {
         }
     }
 
-    /// Publishes for a script, which gets the result instead of the client.
-    pub(crate) fn publish_for_script(&self, shard: &Shard, message: Message<'_>) {
-        self.start_publish(shard, message, None, false);
+    /// Publishes for a script, which gets the result instead of the client. It has published `index` messages before.
+    pub(crate) fn publish_for_script(&self, shard: &Shard, message: Message<'_>, index: u64) {
+        let publication =
+            self.session.borrow().movable.as_ref().and_then(|movable| movable.script_publication(index));
+        self.start_publish(shard, message, publication, false);
     }
 
     /// Leads the results of a request in flight back to this connection.
@@ -290,15 +301,15 @@ impl Connection {
         let mut in_flight = self.in_flight.borrow_mut();
         let number = in_flight.next_number();
         let ticket = self.ticket(shard, number);
-        let (wants_reply, came) = {
+        let (wants_reply, came, repeated_by) = {
             let session = self.session.borrow();
-            (is_command && session.wants_reply(), session.last_active)
+            (is_command && session.wants_reply(), session.last_active, session.repeated_by())
         };
         let continues = if wants_reply { self.patience.borrow_mut().publish() } else { is_command };
         // Large messages gain nothing by sharing writes, and their rate depends on quick acknowledgements.
         let is_patient = continues && message.payload.len() < SHARED_BYTES_MIN;
         let (receivers, mut parts_left) =
-            shard.publish(message, PublishOptions { publication, is_patient }, ticket);
+            shard.publish(message, PublishOptions { publication, is_patient, repeated_by }, ticket);
         self.wait_for_subscribers(shard.backpressure.take());
         if shard.node.is_member && wants_reply && self.patience.borrow_mut().wants_probe(came) {
             parts_left += 1;
@@ -340,10 +351,24 @@ impl Connection {
             let text = format!("ERR a change of {bytes} bytes; the limit is {CHANGE_BYTES_MAX}");
             return self.reply_error(shard, text);
         }
+        let objection = self
+            .session
+            .borrow()
+            .movable
+            .as_ref()
+            .and_then(|movable| movable.numbering.objection(&shard.node.keys));
+        if let Some(text) = objection {
+            return self.reply_error(shard, text);
+        }
         self.reads_at_once.set(None);
         let mut in_flight = self.in_flight.borrow_mut();
         let number = in_flight.next_number();
-        let session = self.session.borrow();
+        let session = &mut *self.session.borrow_mut();
+        let command = session.movable.as_mut().and_then(|movable| {
+            let command = movable.numbering.for_log(session.protocol, kind == Kind::Read);
+            movable.account(shard);
+            command
+        });
         in_flight.push(Pending {
             parts_left: 1,
             kind,
@@ -357,7 +382,7 @@ impl Connection {
         let node = Arc::clone(&shard.node);
         let answer = move |applied| node.answer_proposal(ticket, applied);
         let database = session.database.into();
-        let proposal = |me, number| Proposal { database, ..proposal(me, number) };
+        let proposal = |me, number| Proposal { database, session: command, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, session.protocol, Box::new(answer), proposal);
         shard.submit_soon();
     }

@@ -18,6 +18,7 @@ use crate::{
     CloseReason, Shard, access,
     command::{
         dispatch::{self, Call, Flow, Received},
+        handlers::confirm_replies,
         oversized, pipeline,
         script::{self, Wanted},
     },
@@ -43,6 +44,9 @@ const UNREAD_REPLIES_MAX: usize = 1024 * 1024;
 /// The same for a subscriber, whose unread output is mostly messages. New subscriptions must not wait for them.
 const UNREAD_MESSAGES_MAX: usize = 16 * 1024 * 1024;
 
+/// A client that reads none of that output for this long may be blocked in a write.
+const UNREAD_TIME: Duration = Duration::from_millis(200);
+
 /// After this many bytes of replies, a connection's further commands wait for another turn. A short request may have to wait for one
 /// such share of each busy connection.
 const REPLIES_SHARE_BYTES: usize = 64 * 1024;
@@ -66,8 +70,10 @@ enum For {
 enum Stop {
     /// All input is processed.
     NeedsInput,
-    /// Publishes need their replies first, or the client must read.
+    /// Requests in flight need their replies first.
     MustWait,
+    /// Too many replies are unread.
+    ClientMustRead,
     Paused,
     /// Its deliveries must be written before it causes more.
     TurnIsOver,
@@ -154,7 +160,7 @@ impl<'a> Reader<'a> {
     async fn after_read(&mut self, stop: Stop) -> Option<CloseReason> {
         match stop {
             Stop::NeedsInput | Stop::TurnIsOver | Stop::Script(_) => {}
-            Stop::MustWait if self.is_admission_blocked() => {}
+            Stop::MustWait | Stop::ClientMustRead if self.is_admission_blocked() => {}
             _ => self.admission = None,
         }
         match stop {
@@ -188,6 +194,7 @@ impl<'a> Reader<'a> {
                 return reason;
             }
             Stop::MustWait => self.wait_for_room().await,
+            Stop::ClientMustRead => Box::pin(self.wait_for_client()).await,
             Stop::TurnIsOver => self.shard.wait_for_a_turn().await,
             Stop::Close(reason) => return Some(reason),
         }
@@ -257,7 +264,7 @@ impl<'a> Reader<'a> {
             Err(error) => return Err(error),
         };
         // Yield to other connections, except when blocked: a wake-up before registration would be lost.
-        if has_more && !matches!(stop, Some(Stop::MustWait)) {
+        if has_more && !matches!(stop, Some(Stop::MustWait | Stop::ClientMustRead)) {
             tokio::task::yield_now().await;
         }
         Ok(stop)
@@ -361,10 +368,7 @@ impl<'a> Reader<'a> {
         if count == 0 {
             return Ok((None, false));
         }
-        self.connection.was_heard.set(true);
-        self.connection.reads_at_once.set(None);
-        shard.stats().reads.add(1);
-        shard.stats().input_bytes.add(count as u64);
+        self.note_arrival(count);
         shard.note_read(count);
         let counts = || (shard.stats().errors.get(), shard.stats().commands.get());
         let before = counts();
@@ -387,6 +391,16 @@ impl<'a> Reader<'a> {
             shard.limit_unauthenticated(self.connection, Instant::now());
         }
         Ok((Some(stop), count == room))
+    }
+
+    fn note_arrival(&self, bytes: usize) {
+        let (connection, stats) = (self.connection, self.shard.stats());
+        connection.was_heard.set(true);
+        connection.is_listening.set(false);
+        connection.reads_at_once.set(None);
+        connection.input_bytes.update(|before| before + bytes as u64);
+        stats.reads.add(1);
+        stats.input_bytes.add(bytes as u64);
     }
 
     /// Stores unprocessed input without spare capacity.
@@ -440,7 +454,7 @@ impl<'a> Reader<'a> {
             if self.is_much(unread) {
                 // Hundreds of clients may request long replies in the same turn.
                 self.shard.enforce_memory_budget();
-                return (used, Stop::MustWait);
+                return (used, Stop::ClientMustRead);
             }
             // Not within EXEC: if the client has left, a write would end the connection after a part of its transaction.
             if unread >= share_end && used < input.len() && !self.has_queued() {
@@ -492,6 +506,10 @@ impl<'a> Reader<'a> {
                     continue;
                 }
                 let received = Received::new(self.shard, self.connection, request);
+                if confirm_replies(&received) {
+                    used += len;
+                    continue;
+                }
                 let must_wait =
                     received.spec.map_or(in_flight > 0, |spec| pipeline::must_wait(&received.of(spec)));
                 if must_wait || !received.spec.is_some_and(CommandSpec::publishes) {
@@ -553,11 +571,10 @@ impl<'a> Reader<'a> {
             if let Err(error) = self.wait(For::Input).await {
                 return Some(CloseReason::from_io(&error));
             }
-            self.connection.reads_at_once.set(None);
             self.input.reserve(BEHIND_BYTES);
             match self.connection.stream.try_read(&mut self.input) {
                 Ok(0) => return Some(CloseReason::ClientClosed),
-                Ok(_) => self.connection.was_heard.set(true),
+                Ok(count) => self.note_arrival(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Some(CloseReason::from_io(&error)),
             }
@@ -592,6 +609,41 @@ impl<'a> Reader<'a> {
         connection.was_heard.set(true);
     }
 
+    /// Waits until the client reads. A synchronous library first writes its whole pipeline, so the node stores the further requests of a
+    /// client that reads nothing. They count for the memory budget.
+    async fn wait_for_client(&mut self) {
+        let (shard, connection, unread) = (self.shard, self.connection, self.unread_bytes());
+        let (reads_from, mut has_more) = (tokio::time::Instant::now() + UNREAD_TIME, true);
+        if self.used > self.input.len() / 2 {
+            self.input.drain(..std::mem::take(&mut self.used));
+        }
+        while self.unread_bytes() >= unread && !connection.is_closing() {
+            let input = async {
+                tokio::time::sleep_until(reads_from).await;
+                std::future::poll_fn(|context| connection.stream.poll_read_ready(context)).await
+            };
+            tokio::select! {
+                biased;
+                () = self.wait_for_room() => {}
+                _ = input, if has_more => {}
+            }
+            if !has_more || tokio::time::Instant::now() < reads_from {
+                continue;
+            }
+            let mut arrived = Vec::with_capacity(READ_BYTES);
+            match connection.stream.try_read(&mut arrived) {
+                Ok(0) => has_more = false,
+                Ok(count) => self.note_arrival(count),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => connection.close(CloseReason::from_io(&error)),
+            }
+            self.input.append(&mut arrived);
+            self.note_input();
+            shard.enforce_memory_budget();
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Waits until output is written or publishes have their replies.
     pub(crate) async fn wait_for_room(&self) {
         let _ = self.wait(For::Room).await;
@@ -601,6 +653,7 @@ impl<'a> Reader<'a> {
     async fn wait(&self, wanted: For) -> io::Result<bool> {
         let (shard, connection) = (self.shard, self.connection);
         let mut is_first = true;
+        connection.is_listening.set(wanted != For::Room);
         std::future::poll_fn(|context| {
             let is_registered =
                 connection.waker.borrow().as_ref().is_some_and(|waker| waker.will_wake(context.waker()));

@@ -9,14 +9,14 @@ use std::{
 use carillon_acl::User;
 use carillon_keys::{Reading, Watched};
 use carillon_proto::{
-    command::CommandSpec,
+    command::{CommandId, CommandSpec},
     position::Publication,
     resp::{OwnedRequest, Protocol},
 };
 use tokio::sync::oneshot;
 
 use super::entries::Unblock;
-use crate::shard::memory_account::AccountedBytes;
+use crate::{resume::session::Movable, shard::memory_account::AccountedBytes};
 
 /// The state of a client between its commands.
 #[derive(Debug)]
@@ -44,6 +44,8 @@ pub(crate) struct Session {
     pub(crate) last_command: &'static str,
     /// The number of the next PUBLISH or SPUBLISH, if the client numbers them: CARILLON PUBLISHER.
     pub(crate) next_publication: Option<Publication>,
+    /// Set by CARILLON SESSION.
+    pub(crate) movable: Option<Box<Movable>>,
     /// The keys of WATCH.
     pub(crate) watched: Vec<Watched>,
     /// The last XREAD, if it has found nothing.
@@ -73,6 +75,8 @@ pub(crate) struct Queued {
     pub(crate) request: OwnedRequest,
     /// Boxed: few requests have one.
     pub(crate) publication: Option<Box<Publication>>,
+    /// Its number among the commands of a session; 0 if it needs none.
+    pub(crate) number: u64,
 }
 
 impl Queued {
@@ -126,6 +130,7 @@ impl Session {
             last_active: now,
             last_command: "NULL",
             next_publication: None,
+            movable: None,
             watched: Vec::new(),
             last_reading: None,
             unblock: None,
@@ -140,18 +145,31 @@ impl Session {
     /// The next command of EXEC.
     pub(crate) fn next_executing(&mut self) -> Option<Queued> {
         let next = self.executing.as_mut()?.left.pop_front();
-        if next.is_none() {
-            self.executing = None;
+        match (&next, &mut self.movable) {
+            (None, _) => self.executing = None,
+            (Some(next), Some(movable)) => movable.numbering.run_queued(next.number),
+            (Some(_), None) => {}
         }
         next
     }
 
-    /// The number of this request, if it is a publish and the client numbers them. The client counts all that it sends,
+    /// Counts a request. Returns its number, if it is a publish and the client numbers them. The client counts all that it sends,
     /// so a rejected one counts, too.
     pub(crate) fn number(&mut self, command: Option<&CommandSpec>) -> Option<Publication> {
+        if let Some(movable) = &mut self.movable
+            && command.is_none_or(|spec| spec.id != CommandId::Carillon)
+        {
+            movable.numbering.count();
+        }
         let publication = self.next_publication.filter(|_| command.is_some_and(CommandSpec::publishes))?;
         self.next_publication = Some(Publication { number: publication.number + 1, ..publication });
         Some(publication)
+    }
+
+    /// If the client has sent the present command before, the generation of this connection. Otherwise 0.
+    pub(crate) fn repeated_by(&self) -> u64 {
+        let repeating = self.movable.as_ref().filter(|movable| movable.numbering.is_repeated());
+        repeating.map_or(0, |movable| movable.numbering.generation())
     }
 
     /// Updates CLIENT REPLY SKIP after a command.

@@ -4,3 +4,4 @@ pub(crate) mod demand;
 pub(crate) mod numbered;
 pub(crate) mod relay;
 pub(crate) mod replay;
+pub(crate) mod session;

@@ -38,6 +38,14 @@ const AFTER_TIME_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Relay {
     /// A peer may lack the connection's messages up to this one, although they have their replies.
     lacked: Option<Stamp>,
+    /// The relay has sent CARILLON SESSION, and gets the pushes for it.
+    pub(crate) has_session: bool,
+}
+
+impl Relay {
+    pub(crate) fn with_session(self) -> Self {
+        Self { has_session: true, ..self }
+    }
 }
 
 /// This node's last message with a reply, if a peer lacks it. While all peers keep up, it takes no lock.
@@ -77,7 +85,7 @@ pub(crate) fn note_published(shard: &Shard, connection: &Connection) {
 }
 
 fn tell_lacked(shard: &Shard, connection: &Connection, lacked: Option<Stamp>) {
-    connection.relay.set(Some(Relay { lacked }));
+    connection.relay.update(|relay| relay.map(|relay| Relay { lacked, ..relay }));
     notify(shard, connection, |push| write_with_stamp(push, &["carillon-alive"], lacked));
 }
 
@@ -107,7 +115,7 @@ pub(crate) fn tell_reading(shard: &Shard, connection: &Connection, reading: &Rea
     });
 }
 
-fn notify(shard: &Shard, connection: &Connection, write: impl FnOnce(&mut Encoder<'_>)) {
+pub(super) fn notify(shard: &Shard, connection: &Connection, write: impl FnOnce(&mut Encoder<'_>)) {
     shard.hub.borrow_mut().notify(connection.seat, write);
     shard.schedule_flush();
 }
@@ -142,8 +150,10 @@ pub(crate) fn tell_closed(shard: &Shard, connection: &Connection, reason: CloseR
 
 /// The same for a connection that gets no more replies, if its client is the cause. Another node would close it, too.
 pub(crate) fn tell_refused(shard: &Shard, connection: &Connection, reason: CloseReason) {
-    if !matches!(reason, CloseReason::Fenced | CloseReason::Shutdown | CloseReason::ReplyLost)
-        && !matches!(reason, CloseReason::ClientReset | CloseReason::ClientSilent | CloseReason::TlsError)
+    if !matches!(
+        reason,
+        CloseReason::Fenced | CloseReason::Shutdown | CloseReason::ReplyLost | CloseReason::Replaced
+    ) && !matches!(reason, CloseReason::ClientReset | CloseReason::ClientSilent | CloseReason::TlsError)
         && !connection.is_cut_off.get()
         && let Some(notice) = closed(shard, connection, reason)
         && shard.hub.borrow().is_between_replies(connection.seat)
@@ -169,12 +179,13 @@ fn closed(shard: &Shard, connection: &Connection, reason: CloseReason) -> Option
 
 /// Sends the node's position, and then subscribes: the relay can resume each subscription that is confirmed.
 pub(crate) fn subscribe(call: &Call<'_>, subscribe: impl FnOnce(&Call<'_>) -> Flow + 'static) -> Flow {
-    // The position would overtake messages that wait for the end of EXEC. The relay has an earlier one.
-    if call.is_queued && call.shard.hub.borrow().counts(call.connection.seat).any() {
+    // The position would overtake messages that wait for the end of EXEC, or for a replay. The relay has an earlier one.
+    let (hub, seat) = (&call.shard.hub, call.connection.seat);
+    if call.is_queued && hub.borrow().counts(seat).any() || hub.borrow().is_replaying(seat) {
         return subscribe(call);
     }
     let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
-    let queued = Queued { spec: call.spec, request: call.request.into(), publication: None };
+    let queued = Queued { spec: call.spec, request: call.request.into(), publication: None, number: 0 };
     shard.set_numbered(&connection, true);
     Flow::defer(async move {
         let call = Call::queued(&shard, &connection, &queued);

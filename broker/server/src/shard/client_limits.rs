@@ -8,7 +8,12 @@ use std::{
 
 use carillon_system::chores;
 
-use crate::{CloseReason, Shard, access, connection::Connection, resume::relay, shard::drain};
+use crate::{
+    CloseReason, Shard, access,
+    connection::Connection,
+    resume::{relay, session},
+    shard::drain,
+};
 
 /// A client that sends nothing for this time in the middle of a request has stopped.
 const STOPPED_TIME: Duration = Duration::from_secs(2);
@@ -189,6 +194,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             shard.limit_unauthenticated(&connection, now);
             connection.report_answered(&shard);
             relay::tell_alive(&shard, &connection);
+            session::tick(&shard, &connection, now);
             let hub = shard.hub.borrow();
             blocked += u64::from(connection.is_write_blocked.get());
             largest = largest.max(hub.outbox(connection.seat).pending_bytes() as u64);

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeSet,
     rc::Rc,
 };
 
@@ -13,6 +14,8 @@ use crate::connection::Connection;
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     seats: RefCell<Vec<Option<Rc<Connection>>>>,
+    /// The publisher, the generation and the seat of each connection with a session.
+    publishers: RefCell<BTreeSet<(u64, u64, Seat)>>,
     /// Number of connections that there have ever been.
     adopted: Cell<u64>,
 }
@@ -26,6 +29,19 @@ impl Connections {
     /// The connection of a client, unless it has ended.
     pub(crate) fn of_client(&self, seat: Seat, client: u64) -> Option<Rc<Connection>> {
         self.get(seat).filter(|connection| connection.id == client)
+    }
+
+    /// Lets [`of_publisher_before`](Self::of_publisher_before) find a connection until it ends.
+    pub(crate) fn register_publisher(&self, publisher: u64, generation: u64, connection: &Connection) {
+        connection.publisher.set(Some((publisher, generation)));
+        self.publishers.borrow_mut().insert((publisher, generation, connection.seat));
+    }
+
+    /// The connections of a publisher before this generation.
+    pub(crate) fn of_publisher_before(&self, publisher: u64, generation: u64) -> Vec<Rc<Connection>> {
+        let publishers = self.publishers.borrow();
+        let older = publishers.range((publisher, 0, 0)..(publisher, generation, 0));
+        older.filter_map(|(.., seat)| self.get(*seat)).collect()
     }
 
     /// All connections.
@@ -47,6 +63,9 @@ impl Connections {
     }
 
     pub(super) fn remove(&self, seat: Seat) {
-        self.seats.borrow_mut()[seat] = None;
+        let connection = self.seats.borrow_mut()[seat].take();
+        if let Some((publisher, generation)) = connection.and_then(|connection| connection.publisher.get()) {
+            self.publishers.borrow_mut().remove(&(publisher, generation, seat));
+        }
     }
 }

@@ -44,11 +44,15 @@ impl Shard {
     pub(super) fn changed(&self, ticket: Ticket, applied: Option<Applied>, parts: u32) {
         let Ticket::Client { seat, client, number, .. } = ticket else { return };
         let Some(connection) = self.connections.of_client(seat, client) else { return };
-        let Some(Applied { reply, published }) = applied else {
+        let Some(Applied { reply, published, is_replaced: false }) = applied else {
             // The client would wait for ever. If the cause is a fence, that closes it first.
             self.check_gate();
             connection.drop_held_publishes();
-            return connection.close(CloseReason::ReplyLost);
+            return connection.close(if applied.is_some() {
+                CloseReason::Replaced
+            } else {
+                CloseReason::ReplyLost
+            });
         };
         published.iter().for_each(|message| script::note_published(self, &connection, &message.publish));
         connection.changed(self, number, reply, parts);

@@ -178,6 +178,10 @@ impl FirstShard for Shard {
         self.schedule_flush();
     }
 
+    fn close_replaced(self: &Rc<Self>, publisher: u64, generation: u64) {
+        self.close_replaced_everywhere(publisher, generation);
+    }
+
     fn wants_numbers(&self) -> bool {
         self.node.numbered.load(Ordering::Relaxed) != 0
     }

@@ -77,7 +77,7 @@ impl World {
         self.hosts[host].full_since = None;
         let Some(process) = &mut self.hosts[host].process else { return };
         let message = Message::new(b"", &CONTENT[..size]);
-        let options = PublishOptions { publication: None, is_patient: size == 64 };
+        let options = PublishOptions { is_patient: size == 64, ..PublishOptions::default() };
         let Some(number) = process.exchange.send(message, options, self.now, local) else { return };
         self.published(host, number);
     }

@@ -1,6 +1,6 @@
 //! An extension, described in `docs/RESUME.md`. CARILLON SUBSCRIBE: subscriptions whose messages have numbers, resumed
 //! from the client's position. CARILLON PUBLISHER: messages whose copies subscribers recognise. CARILLON RELAY: both, for
-//! a client that knows nothing of them.
+//! a client that knows nothing of them. CARILLON SESSION: commands that run once.
 
 use std::sync::Arc;
 
@@ -8,17 +8,19 @@ use carillon_acl::Denied;
 use carillon_hub::{SubscriptionKind, digest};
 use carillon_keys::Watched;
 use carillon_proto::{
-    command,
+    command::{self, CommandId},
     position::{Cursor, Origin, Position, Publication, Stamp},
     resp::parse_integer,
+    session::SessionStart,
 };
 
 use crate::{
-    access,
-    command::dispatch::{Call, Flow},
+    Shard, access,
+    command::dispatch::{Call, Flow, Received},
     resume::{
-        relay::{self, Relay},
+        relay,
         replay::Replay,
+        session::{Movable, may_load_scripts},
     },
     subscriptions::change,
     transport::Stream,
@@ -67,7 +69,7 @@ pub(super) fn relay(call: &Call<'_>) -> Flow {
     if !matches!(call.len(), 2 | 4) && !has_watched {
         return call.error("ERR syntax error; use CARILLON RELAY [publisher number [WATCHED]]");
     }
-    connection.relay.set(Some(Relay::default()));
+    connection.relay.update(|relay| Some(relay.unwrap_or_default()));
     if has_watched {
         // Nobody has watched the keys during the move. No key has this revision, so the next EXEC fails.
         connection.session.borrow_mut().watched = vec![Watched { revision: u64::MAX, ..Watched::default() }];
@@ -77,6 +79,53 @@ pub(super) fn relay(call: &Call<'_>) -> Flow {
     }
     let needs_login = access::needs_auth(shard, connection);
     call.reply(|reply| reply.integer(u8::from(needs_login)))
+}
+
+/// Numbers the commands that follow. With or without arguments, the reply is the present period.
+pub(super) fn session(call: &Call<'_>) -> Flow {
+    let (shard, connection) = (call.shard, call.connection);
+    let Some(relay) = connection.relay.get().filter(|_| connection.publisher.get().is_none()) else {
+        return call.error("ERR CARILLON SESSION needs a connection after CARILLON RELAY, without a session");
+    };
+    if call.len() > 2 {
+        let Some(Publication { publisher, .. }) = connection.session.borrow().next_publication else {
+            return call.error("ERR CARILLON SESSION needs the publisher of CARILLON RELAY");
+        };
+        let ([Some(secret), Some(generation @ 1..), Some(first @ 1..), Some(first_new)], 6) =
+            ([2, 3, 4, 5].map(|at| number(call, at)), call.len())
+        else {
+            return call.error("ERR syntax error; use CARILLON SESSION [secret generation first first-new]");
+        };
+        Movable::begin(shard, connection, publisher, SessionStart { secret, generation, first, first_new });
+    } else if !shard.node.is_member {
+        // After a restart, publishers can return before their subscribers, which then ask for these messages.
+        shard.run_on(0, Shard::start_single_node_plane);
+    }
+    connection.relay.set(Some(relay.with_session()));
+    call.reply(|reply| reply.integer(shard.node.keys.period()))
+}
+
+/// Applies a request if it is CARILLON CONFIRM. It has no reply, waits for nothing, and is never queued.
+#[inline]
+pub(crate) fn confirm_replies(call: &Received<'_>) -> bool {
+    if call.spec.is_some_and(|spec| spec.id == CommandId::Carillon)
+        && call.len() == 4
+        && call.is(1, "CONFIRM")
+        && let (Some(confirmed), Some(period)) = (number(call, 2), number(call, 3))
+        && let Some(movable) = &mut call.connection.session.borrow_mut().movable
+    {
+        movable.numbering.confirm(confirmed, period);
+        return true;
+    }
+    false
+}
+
+/// Loads a script that the client has used at another node.
+pub(super) fn script(call: &Call<'_>) -> Flow {
+    if !may_load_scripts(call.connection) {
+        return call.error("NOPERM CARILLON SCRIPT needs the right to EVAL, EVAL_RO or SCRIPT LOAD");
+    }
+    super::script::script_load(call)
 }
 
 /// Waits for a message that the client has published at another node.
@@ -192,7 +241,8 @@ fn parse(call: &Call<'_>) -> Result<ResumeRequest, &'static str> {
         }
         wanted.names.push((kind, first..at));
     }
-    if wanted.names.iter().all(|(_, range)| range.is_empty()) {
+    let follows_more = call.shard.hub.borrow().is_replaying(call.connection.seat);
+    if !follows_more && wanted.names.iter().all(|(_, range)| range.is_empty()) {
         return Err("there are no names to subscribe to");
     }
     Ok(wanted)
@@ -221,6 +271,6 @@ fn stamp(call: &Call<'_>, at: usize) -> Option<Stamp> {
     Some(Stamp { origin, number: number(call, at + 1)? })
 }
 
-fn number(call: &Call<'_>, at: usize) -> Option<u64> {
+fn number<S>(call: &Call<'_, S>, at: usize) -> Option<u64> {
     call.request.get(at).and_then(parse_integer).and_then(|number| u64::try_from(number).ok())
 }

@@ -92,17 +92,27 @@ pub(crate) fn run_without_value(shard: &Shard, connection: &Connection, request:
 
 /// Reads the keys as they are after every change that any client knows of.
 fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<'_>) + 'static) -> Flow {
-    let node = Arc::clone(&call.shard.node);
+    let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
     let (protocol, database) = {
         let session = call.connection.session.borrow();
         (session.protocol, session.database)
     };
     let seed = call.shard.stats().commands.get();
+    // WATCH changes the connection, so it must run at each node.
+    let is_watch = call.spec.id == CommandId::Watch;
     let encode = move |request: Request<'_>, now_ms: u64| {
-        let mut reply = Vec::new();
-        let encoder = &mut Encoder::new(&mut reply, protocol);
-        node.keys.read(|keys| read(&keys.at(database, now_ms).with_seed(seed), request, encoder));
-        reply
+        shard.node.keys.read(|keys| {
+            let view = keys.at(database, now_ms).with_seed(seed);
+            if !is_watch && let Some(movable) = &mut connection.session.borrow_mut().movable {
+                let reply =
+                    movable.numbering.read((&view, request), protocol, |reply| read(&view, request, reply));
+                movable.account(&shard);
+                return reply;
+            }
+            let mut reply = Vec::new();
+            read(&view, request, &mut Encoder::new(&mut reply, protocol));
+            reply
+        })
     };
     let is_newest = !call.shard.node.is_member || call.shard.node.keys.newest_index(now_ns()).is_some();
     if let Some(ahead_ms) = if is_newest { Some(0) } else { call.connection.reads_at_once.get() } {

@@ -19,6 +19,7 @@ mod transaction;
 use carillon_hub::{ChannelKind, Message, SubscriptionKind as Kind};
 use carillon_proto::command::CommandId as Id;
 
+pub(crate) use crate::command::handlers::carillon::confirm_replies;
 pub(crate) use crate::command::handlers::client::{describe as describe_client, encoded};
 pub(crate) use crate::command::handlers::sentinel::run as run_on_sentinel_port;
 
@@ -57,8 +58,11 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::AclUsers => acl::users(call),
         Id::AclWhoami => acl::whoami(call),
         Id::CarillonAfter => carillon::after(call),
+        Id::CarillonConfirm => call.error("ERR CARILLON CONFIRM needs a session, a number and a period"),
         Id::CarillonPublisher => carillon::publisher(call),
         Id::CarillonRelay => carillon::relay(call),
+        Id::CarillonScript => carillon::script(call),
+        Id::CarillonSession => carillon::session(call),
         Id::CarillonSubscribe => carillon::subscribe(call),
         Id::Select => session::select(call),
         Id::Quit => session::quit(call),

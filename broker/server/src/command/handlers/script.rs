@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carillon_keys::NOSCRIPT;
 use carillon_proto::resp::parse_integer;
 use carillon_script::Script;
 
-use crate::command::{
-    dispatch::{Call, Flow},
-    script::{NOSCRIPT, Source, Wanted},
-    unknown,
+use crate::{
+    command::{
+        dispatch::{Call, Flow},
+        script::{Source, Wanted},
+        unknown,
+    },
+    resume::session::tell_script,
 };
 
 /// Length of a script's digest.
@@ -38,9 +42,11 @@ pub(super) fn evalsha(call: &Call<'_>, is_read_only: bool) -> Flow {
         Err(text) => return call.error(text),
     };
     let node = &call.shard.node;
-    let source = match node.scripts.get(digest) {
+    let source = match find(call, digest) {
         Some(script) => Source::Known(script),
-        None if node.census.get().is_none() => return call.error(NOSCRIPT),
+        None if node.census.get().is_none() && call.connection.session.borrow().movable.is_none() => {
+            return call.error(NOSCRIPT);
+        }
         None => Source::Unknown(digest.to_owned()),
     };
     Flow::Script(Wanted { source, keys, args, is_read_only })
@@ -54,14 +60,17 @@ pub(super) fn script_load(call: &Call<'_>) -> Flow {
 }
 
 pub(super) fn script_exists(call: &Call<'_>) -> Flow {
-    let scripts = &call.shard.node.scripts;
+    let is_known = |digest| std::str::from_utf8(digest).is_ok_and(|digest| find(call, digest).is_some());
+    let known: Vec<bool> = call.request.args(2).map(is_known).collect();
     call.reply(|reply| {
-        reply.array(call.len() - 2);
-        for digest in call.request.args(2) {
-            let is_known = std::str::from_utf8(digest).is_ok_and(|digest| scripts.get(digest).is_some());
-            reply.integer(u8::from(is_known));
-        }
+        reply.array(known.len());
+        known.into_iter().for_each(|is_known| reply.integer(u8::from(is_known)));
     })
+}
+
+/// The script with this digest. The client relies on it from now on.
+fn find(call: &Call<'_>, digest: &str) -> Option<Arc<Script>> {
+    call.shard.node.scripts.get(digest).inspect(|script| tell_script(call.shard, call.connection, script))
 }
 
 pub(super) fn script_flush(call: &Call<'_>) -> Flow {

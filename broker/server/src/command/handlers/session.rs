@@ -172,7 +172,12 @@ pub(super) fn reset(call: &Call<'_>) -> Flow {
         let users = Arc::clone(&shard.users.borrow());
         let new = Session::new(session.last_active, users.default_user());
         let next_publication = connection.relay.get().and(session.next_publication);
-        *session = Session { connected: session.connected, next_publication, ..new };
+        *session = Session {
+            connected: session.connected,
+            next_publication,
+            movable: session.movable.take(),
+            ..new
+        };
         session.last_command = "reset";
         session.replies = Replies::On;
         drop(session);

@@ -1,6 +1,8 @@
 //! [MULTI and EXEC](https://redis.io/docs/latest/develop/using-commands/transactions/). By default,
 //! redis-py's pipelines publish in transactions.
 
+use carillon_proto::session::UNKNOWN_OUTCOME;
+
 use crate::{
     command::{
         dispatch::{Call, Flow},
@@ -31,16 +33,23 @@ pub(super) fn exec(call: &Call<'_>) -> Flow {
     if let Some(flow) = keys::run_together(call, &transaction.queued, &watched) {
         return flow;
     }
-    if !keys::are_unchanged(call, &watched) {
-        return call.reply(|reply| {
-            reply.null_array();
-        });
-    }
     let mut changes = transaction.queued.iter().filter(|queued| queued.spec.changes_keys());
     let refusal =
         |queued: &Queued| call.shard.node.keys.read(|keys| keys.refusal(queued.request.as_request()));
-    if let Some(error) = changes.find_map(refusal) {
-        return call.error(format!("EXECABORT Transaction discarded because of: {error}"));
+    match (keys::are_unchanged(call, &watched), changes.find_map(refusal)) {
+        (true, None) => {}
+        // The log does not record this decision, and the previous node may have made another.
+        _ if call.connection.session.borrow().repeated_by() > 0 && !transaction.queued.is_empty() => {
+            return call.error(UNKNOWN_OUTCOME);
+        }
+        (false, _) => {
+            return call.reply(|reply| {
+                reply.null_array();
+            });
+        }
+        (true, Some(error)) => {
+            return call.error(format!("EXECABORT Transaction discarded because of: {error}"));
+        }
     }
     let flow = call.reply(|reply| reply.array(transaction.queued.len()));
     call.connection.hold_messages(call.shard);

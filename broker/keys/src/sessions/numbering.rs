@@ -1,0 +1,163 @@
+//! One connection of a session, as its node sees it.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use carillon_proto::{
+    resp::{Encoder, Protocol, Request},
+    session::{SessionStart, UNKNOWN_OUTCOME},
+};
+
+use super::{
+    Answered, History, SessionCommand, repeat_reply,
+    session::{REPLY_BYTES, fingerprint},
+};
+use crate::{NodeKeys, View};
+
+/// Limit for the replies that a change takes into the log. Fingerprints of further reads may take as much again.
+const ANSWERED_BYTES_MAX: usize = 64 * 1024;
+
+/// Counts the commands of a connection, and identifies them for the log.
+#[derive(Debug)]
+pub struct Numbering {
+    session: u64,
+    start: SessionStart,
+    /// The number of the next command that arrives.
+    next: u64,
+    /// The command that runs now. EXEC runs earlier ones.
+    running: u64,
+    confirmed: u64,
+    /// 0 if the cluster kept no sessions when the command was first sent.
+    period: u64,
+    answered: VecDeque<Answered>,
+    answered_bytes: usize,
+}
+
+impl Numbering {
+    /// The commands after `CARILLON SESSION`.
+    pub fn new(start: SessionStart) -> Self {
+        Self {
+            session: carillon_hub::digest(&start.secret.to_be_bytes()),
+            start,
+            next: start.first,
+            running: start.first,
+            confirmed: start.first,
+            period: 0,
+            answered: VecDeque::new(),
+            answered_bytes: 0,
+        }
+    }
+
+    /// The next command has arrived.
+    #[inline]
+    pub fn count(&mut self) {
+        (self.running, self.next) = (self.next, self.next + 1);
+    }
+
+    /// The number of the command that runs now.
+    #[inline]
+    pub fn running(&self) -> u64 {
+        self.running
+    }
+
+    /// EXEC runs the command with this number.
+    pub fn run_queued(&mut self, number: u64) {
+        debug_assert!(number < self.next, "it has arrived");
+        self.running = number;
+    }
+
+    /// The generation of the connection.
+    #[inline]
+    pub fn generation(&self) -> u64 {
+        self.start.generation
+    }
+
+    /// Whether an earlier connection may have run the present command, or may still run it.
+    #[inline]
+    pub fn is_repeated(&self) -> bool {
+        self.next <= self.start.first_new
+    }
+
+    /// Whether that is so, and the log has no record of it.
+    fn is_untraceable(&self) -> bool {
+        self.is_repeated() && self.period == 0
+    }
+
+    /// The error for the present command, if it must not go into the log.
+    pub fn objection(&self, keys: &NodeKeys) -> Option<&'static str> {
+        let is_unsupported = self.period > 0 && !keys.allows_sessions();
+        if self.is_untraceable() || is_unsupported && self.is_repeated() {
+            return Some(UNKNOWN_OUTCOME);
+        }
+        is_unsupported.then_some("TRYAGAIN a node that is too old for sessions has just joined the cluster")
+    }
+
+    /// Applies `CARILLON CONFIRM`.
+    pub fn confirm(&mut self, number: u64, period: u64) {
+        (self.confirmed, self.period) = (number, period);
+        let count = self.answered.partition_point(|read| read.number < number);
+        self.answered_bytes -=
+            self.answered.drain(..count).map(|read| REPLY_BYTES + read.reply.len()).sum::<usize>();
+    }
+
+    /// Identifies the present command for its proposal; `None` while the cluster keeps no sessions.
+    pub fn for_log(&mut self, protocol: Protocol, is_read: bool) -> Option<SessionCommand> {
+        let answered = std::mem::take(&mut self.answered).into();
+        self.answered_bytes = 0;
+        (self.period > 0).then(|| SessionCommand {
+            is_resp3: protocol == Protocol::Resp3,
+            is_read,
+            answered,
+            ..self.command()
+        })
+    }
+
+    fn command(&self) -> SessionCommand {
+        let Self { session, running: number, confirmed, period, .. } = *self;
+        let generation = self.generation();
+        SessionCommand { session, generation, number, confirmed, period, ..SessionCommand::default() }
+    }
+
+    /// Answers a read without the log. `run` writes its reply, unless a later change of the session has already run.
+    pub fn read(
+        &mut self,
+        (view, request): (&View<'_>, Request<'_>),
+        protocol: Protocol,
+        run: impl FnOnce(&mut Encoder<'_>),
+    ) -> Vec<u8> {
+        let mut reply = Vec::new();
+        let encoder = &mut Encoder::new(&mut reply, protocol);
+        let past = match self.is_repeated().then(|| view.sessions().history(&self.command())) {
+            _ if self.is_untraceable() => Some(None),
+            Some(History::Past(stored)) => Some(stored),
+            None | Some(History::New | History::Replaced) => None,
+        };
+        if !past.is_some_and(|stored| repeat_reply(stored, Some((view, request)), encoder)) {
+            run(encoder);
+        }
+        if past.is_none() && self.answered_bytes + reply.len() <= ANSWERED_BYTES_MAX {
+            self.keep_reply(&reply);
+        } else if past.is_none() {
+            self.keep_reply(&fingerprint(view, request));
+        }
+        reply
+    }
+
+    /// Keeps the reply to the present command for the next change, unless the client confirms it before.
+    pub fn keep_reply(&mut self, reply: &[u8]) {
+        if self.answered_bytes < 2 * ANSWERED_BYTES_MAX {
+            self.answered_bytes += REPLY_BYTES + reply.len();
+            self.answered.push_back(Answered { number: self.running, reply: Bytes::copy_from_slice(reply) });
+        }
+    }
+
+    /// The size of these replies.
+    pub fn kept_bytes(&self) -> usize {
+        self.answered_bytes
+    }
+
+    /// Drops these replies. If the client lacks one after a later change, it gets an error.
+    pub fn drop_replies(&mut self) {
+        (self.answered, self.answered_bytes) = Default::default();
+    }
+}
