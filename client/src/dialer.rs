@@ -1,18 +1,23 @@
 //! Chooses a server: those that worked last come first, and a slow one delays the connection only briefly.
 
 use std::{
-    collections::HashMap,
     io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use crate::{Address, ConnectError, Connection, ConnectionSettings, Endpoint, Transport, driver::Driver};
 
 /// After this time without an answer, the client also tries the next server. A dead address never answers.
 const STAGGER: Duration = Duration::from_millis(250);
+
+/// How long a server that has failed comes last. A restarted one must get its share of the new connections again.
+const FAILURE_TIME: Duration = Duration::from_secs(5);
 
 /// Limit for the addresses behind names that are tried in one attempt.
 const CANDIDATES_MAX: usize = 64;
@@ -89,8 +94,8 @@ pub struct Dialer {
     transport: Arc<dyn Transport>,
     settings: ConnectionSettings,
     pub(crate) backoff: Backoff,
-    /// Endpoints that have failed since their last success, numbered in the order of their last failures.
-    failures: Mutex<HashMap<String, u64>>,
+    /// Endpoints that have failed since their last success, with the time of the last failure. The latest is at the end.
+    failures: Mutex<Vec<(String, Instant)>>,
 }
 
 impl Dialer {
@@ -126,17 +131,22 @@ impl Dialer {
         let mut failed = unresolved.map(Failed::from);
         loop {
             let has_more = candidates.len() > 0;
-            if let Some(address) = candidates.next() {
+            let latest = candidates.next();
+            if let Some(address) = latest.clone() {
                 let opening = open(address.clone());
                 attempts.spawn(async move { (address, opening.await) });
             }
             let ended = tokio::select! {
                 ended = attempts.join_next() => ended,
-                () = sleep(STAGGER), if has_more => continue,
+                () = sleep(STAGGER), if has_more => {
+                    // Otherwise a dead host would delay a share of all connections: its attempts are dropped before they fail.
+                    latest.iter().for_each(|address| self.failed(&address.to_string()));
+                    continue;
+                }
             };
             match ended {
                 Some(Ok((address, Ok(connection)))) => {
-                    self.failures().remove(&address.to_string());
+                    self.failures().retain(|(failed, _)| *failed != address.to_string());
                     return Ok(connection);
                 }
                 Some(Ok((address, Err(error)))) => {
@@ -157,8 +167,8 @@ impl Dialer {
     /// ask the same server again and again.
     pub fn failed(&self, endpoint: &str) {
         let mut failures = self.failures();
-        let latest = failures.values().max().copied().unwrap_or_default();
-        failures.insert(endpoint.to_owned(), latest + 1);
+        failures.retain(|(failed, _)| failed != endpoint);
+        failures.push((endpoint.to_owned(), Instant::now()));
     }
 
     /// The configured addresses, as text.
@@ -173,7 +183,7 @@ impl Dialer {
     }
 
     /// The servers in the order of the next attempts, and the error of addresses that could not be resolved.
-    async fn candidates(&self) -> (Vec<Address>, Option<ConnectError>) {
+    pub async fn candidates(&self) -> (Vec<Address>, Option<ConnectError>) {
         let mut candidates: Vec<Address> = Vec::new();
         let mut unresolved = None;
         // All at once: a DNS server that does not answer must delay the next attempt only once.
@@ -207,14 +217,14 @@ impl Dialer {
         }
         fastrand::shuffle(&mut candidates);
         let mut failures = self.failures();
+        failures.retain(|(_, at)| at.elapsed() < FAILURE_TIME);
         // Of the servers that have not failed, prefer a node in this process.
         candidates.sort_by_key(|address| {
             let is_elsewhere = !matches!(address.endpoint, Endpoint::InProcess(_));
-            (failures.get(&address.to_string()).copied().unwrap_or_default(), is_elsewhere)
+            let endpoint = address.to_string();
+            (failures.iter().position(|(failed, _)| *failed == endpoint), is_elsewhere)
         });
         candidates.truncate(CANDIDATES_MAX);
-        // Removes endpoints that no longer exist.
-        failures.retain(|endpoint, _| candidates.iter().any(|address| address.to_string() == *endpoint));
         drop(failures);
         (candidates, unresolved)
     }
@@ -228,7 +238,7 @@ impl Dialer {
         error.into()
     }
 
-    fn failures(&self) -> std::sync::MutexGuard<'_, HashMap<String, u64>> {
+    fn failures(&self) -> std::sync::MutexGuard<'_, Vec<(String, Instant)>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -266,6 +276,9 @@ mod tests {
         let (candidates, _) = dialer.candidates().await;
         let order: Vec<String> = candidates.iter().map(ToString::to_string).collect();
         assert_eq!(order, [names[2], names[0], names[1]]);
+
+        dialer.failures()[1].1 -= FAILURE_TIME;
+        assert_eq!(dialer.candidates().await.0[2].to_string(), names[0], "the other failure has expired");
     }
 
     #[test]

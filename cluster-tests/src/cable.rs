@@ -10,6 +10,8 @@ use std::{
     thread,
 };
 
+use crate::{PATIENCE, eventually};
+
 /// Leads connections to a server, as a load balancer does.
 #[derive(Debug)]
 pub struct Cable {
@@ -22,6 +24,8 @@ pub struct Cable {
 struct State {
     to: SocketAddr,
     open: Vec<Weak<Ends>>,
+    /// These stay open towards the server.
+    holding: Vec<Arc<Ends>>,
     /// Bytes from the server after which a connection is cut.
     cut_after: Option<usize>,
     /// Connections from this address are closed at once.
@@ -34,6 +38,8 @@ struct Ends {
     server: TcpStream,
     drops_requests: AtomicBool,
     drops_replies: AtomicBool,
+    /// The requests that wait for [`Cable::release_requests`].
+    held: Mutex<Option<Vec<u8>>>,
 }
 
 impl Cable {
@@ -41,7 +47,13 @@ impl Cable {
     pub fn to(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let addr = listener.local_addr().expect("an address");
-        let state = Arc::new(Mutex::new(State { to, open: Vec::new(), cut_after: None, refused: None }));
+        let state = Arc::new(Mutex::new(State {
+            to,
+            open: Vec::new(),
+            holding: Vec::new(),
+            cut_after: None,
+            refused: None,
+        }));
         let shared = Arc::clone(&state);
         thread::spawn(move || listener.incoming().flatten().for_each(|client| connect(client, &shared)));
         Self { addr, state }
@@ -78,8 +90,43 @@ impl Cable {
         self.each(|ends| ends.drops_requests.store(true, SeqCst));
     }
 
+    /// The open connections keep what their clients send, as the kernel of a stalled server does.
+    pub fn hold_requests(&self) {
+        let mut state = lock(&self.state);
+        state.holding = state.open.iter().filter_map(Weak::upgrade).collect();
+        state.holding.iter().for_each(|ends| *lock(&ends.held) = Some(Vec::new()));
+    }
+
+    /// Waits until these requests contain each text. Then closes the connections towards their clients only.
+    pub fn cut_clients_after(&self, texts: &[&str]) {
+        let holding = lock(&self.state).holding.clone();
+        for text in texts {
+            let has_text = |ends: &&Arc<Ends>| {
+                lock(&ends.held).iter().any(|held| String::from_utf8_lossy(held).contains(text))
+            };
+            eventually(PATIENCE, || holding.iter().find(has_text)).expect("the request arrives");
+        }
+        holding.iter().for_each(|ends| drop(ends.client.shutdown(Shutdown::Both)));
+    }
+
+    /// The server gets the held requests.
+    pub fn release_requests(&self) {
+        for ends in &lock(&self.state).holding {
+            let _ = (&ends.server).write_all(&lock(&ends.held).take().unwrap_or_default());
+        }
+    }
+
     fn each(&self, act: impl Fn(&Ends)) {
         lock(&self.state).open.iter().filter_map(Weak::upgrade).for_each(|ends| act(&ends));
+    }
+}
+
+impl State {
+    /// How many of these bytes from the server come before the cut.
+    fn allow(&mut self, len: usize) -> usize {
+        let Some(left) = self.cut_after else { return len };
+        self.cut_after = left.checked_sub(len);
+        left.min(len)
     }
 }
 
@@ -95,36 +142,50 @@ impl Ends {
     }
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().expect("no thread panics")
 }
 
 fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     let Ok(server) = TcpStream::connect(lock(state).to) else { return };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    let ends = Arc::new(Ends { client, server, drops_requests: false.into(), drops_replies: false.into() });
+    let ends = Arc::new(Ends {
+        client,
+        server,
+        drops_requests: false.into(),
+        drops_replies: false.into(),
+        held: Mutex::default(),
+    });
     lock(state).open.push(Arc::downgrade(&ends));
     ends.cut_if_from(lock(state).refused);
     let (state, same) = (Arc::clone(state), Arc::clone(&ends));
-    thread::spawn(move || pass(&same.client, &same.server, &same.drops_requests, |len| len));
     thread::spawn(move || {
-        pass(&ends.server, &ends.client, &ends.drops_replies, |len| {
-            let mut state = lock(&state);
-            let Some(left) = state.cut_after else { return len };
-            state.cut_after = left.checked_sub(len);
-            left.min(len)
+        read_each(&same.client, |bytes| {
+            let is_held = lock(&same.held).as_mut().map(|held| held.extend(bytes)).is_some();
+            is_held || pass(bytes, &same.server, &same.drops_requests)
         });
+        if lock(&same.held).is_none() {
+            let _ = same.server.shutdown(Shutdown::Write);
+        }
+    });
+    thread::spawn(move || {
+        read_each(&ends.server, |bytes| {
+            let part = lock(&state).allow(bytes.len());
+            pass(&bytes[..part], &ends.client, &ends.drops_replies) && part == bytes.len()
+        });
+        let _ = ends.client.shutdown(Shutdown::Write);
     });
 }
 
-/// Copies one direction, until `allowed` allows only a part of some bytes.
-fn pass(mut from: &TcpStream, mut to: &TcpStream, drops: &AtomicBool, allowed: impl Fn(usize) -> usize) {
+/// Reads until the end of the stream, or until `take` returns false.
+fn read_each(mut from: &TcpStream, take: impl Fn(&[u8]) -> bool) {
     let mut bytes = vec![0; 64 * 1024];
-    while let Ok(len @ 1..) = from.read(&mut bytes) {
-        let part = allowed(len);
-        if !drops.load(SeqCst) && to.write_all(&bytes[..part]).is_err() || part < len {
-            break;
-        }
-    }
-    let _ = to.shutdown(Shutdown::Write);
+    while let Ok(len @ 1..) = from.read(&mut bytes)
+        && take(&bytes[..len])
+    {}
+}
+
+/// Returns false if the connection has ended.
+fn pass(bytes: &[u8], mut to: &TcpStream, drops: &AtomicBool) -> bool {
+    drops.load(SeqCst) || to.write_all(bytes).is_ok()
 }

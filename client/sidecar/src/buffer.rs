@@ -7,14 +7,15 @@ const KEPT_BYTES: usize = 2 * 1024;
 
 /// A queue of bytes that frees its memory when it drains.
 #[derive(Debug, Default)]
-pub(crate) struct Buffer {
+pub struct Buffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
 impl Buffer {
+    /// Appends bytes.
     #[inline]
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
+    pub fn push(&mut self, bytes: &[u8]) {
         if bytes.len() > self.bytes.capacity() - self.bytes.len() {
             self.reserve(bytes.len());
         }
@@ -32,7 +33,7 @@ impl Buffer {
     }
 
     /// Removes bytes at the front.
-    pub(crate) fn advance(&mut self, len: usize) {
+    pub fn advance(&mut self, len: usize) {
         self.start += len;
         if self.start == self.bytes.len() {
             self.clear();

@@ -1,4 +1,4 @@
-//! The clients of a sidecar: their memory, and the numbers under which they publish.
+//! The clients of a sidecar: their memory, and the numbers by which the cluster knows them.
 
 use std::sync::{
     Arc, Mutex,
@@ -6,9 +6,10 @@ use std::sync::{
 };
 
 use ahash::HashMap;
-use carillon_client::relay::Publication;
 use carillon_system::lock::lock;
 use tokio::sync::Notify;
+
+use crate::session::Numbers;
 
 /// Memory is counted in these steps, so that small messages need no accounting.
 const STEP_BYTES: usize = 4 * 1024;
@@ -25,16 +26,16 @@ struct Seats {
     /// By their publishers. A client that is evicted has no seat.
     taken: HashMap<i64, Arc<Seat>>,
     bytes: usize,
-    /// The publishers of clients that have left. Every subscriber remembers each publisher for minutes, and a PHP application connects
-    /// once for each request.
-    free: Vec<Publication>,
+    /// The numbers of clients that have left. Subscribers remember each publisher for minutes, and nodes each session, and a PHP
+    /// application connects once for each request.
+    free: Vec<Numbers>,
 }
 
 /// The place of one client.
 #[derive(Debug)]
 pub(crate) struct Seat {
-    /// The number of its first message.
-    pub(crate) first: Publication,
+    /// The numbers with which it begins.
+    pub(crate) first: Numbers,
     /// The client must go, because the others need its memory.
     pub(crate) evicted: Notify,
     bytes: AtomicUsize,
@@ -47,17 +48,17 @@ impl Clients {
 
     pub(crate) fn enter(&self) -> Arc<Seat> {
         let mut seats = lock(&self.seats);
-        let new = || Publication { publisher: rand::random_range(1..i64::MAX), number: 1 };
+        let new = || Numbers::new(rand::random_range(1..i64::MAX), rand::random_range(1..i64::MAX));
         let first = seats.free.pop().unwrap_or_else(new);
         let seat = Arc::new(Seat { first, evicted: Notify::new(), bytes: AtomicUsize::new(0) });
-        seats.taken.insert(first.publisher, Arc::clone(&seat));
+        seats.taken.insert(first.publisher(), Arc::clone(&seat));
         seat
     }
 
-    /// A client has left. `next` is the first number that it has not used.
-    pub(crate) fn leave(&self, next: Publication) {
+    /// A client has left. It has not used the numbers from `next` on.
+    pub(crate) fn leave(&self, next: Numbers) {
         let mut seats = lock(&self.seats);
-        seats.remove(next.publisher);
+        seats.remove(next.publisher());
         seats.free.push(next);
         self.left.notify_one();
     }
@@ -69,16 +70,16 @@ impl Clients {
             return true;
         }
         let mut seats = lock(&self.seats);
-        if seats.taken.contains_key(&seat.first.publisher) {
+        if seats.taken.contains_key(&seat.first.publisher()) {
             seats.bytes = seats.bytes + bytes - seat.bytes.swap(bytes, Relaxed);
         }
         while seats.bytes > self.bytes_max
             && let Some(largest) = seats.taken.values().max_by_key(|seat| seat.bytes.load(Relaxed)).cloned()
         {
             largest.evicted.notify_one();
-            seats.remove(largest.first.publisher);
+            seats.remove(largest.first.publisher());
         }
-        seats.taken.contains_key(&seat.first.publisher)
+        seats.taken.contains_key(&seat.first.publisher())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -119,9 +120,10 @@ mod tests {
     #[test]
     fn a_new_client_continues_the_numbers_of_one_that_has_left() {
         let clients = Clients::new(0);
-        let next = Publication { number: 7, ..clients.enter().first };
+        let mut next = clients.enter().first;
+        next.next_publication.number = 7;
         clients.leave(next);
         assert_eq!(clients.enter().first, next);
-        assert_ne!(clients.enter().first.publisher, next.publisher);
+        assert_ne!(clients.enter().first.publisher(), next.publisher());
     }
 }

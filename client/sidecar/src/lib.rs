@@ -10,7 +10,8 @@ mod link;
 mod reason;
 mod resolver;
 mod servers;
-mod session;
+#[doc(hidden)]
+pub mod session;
 mod stats;
 
 use std::{sync::Arc, time::Duration};
@@ -93,6 +94,7 @@ impl Sidecar {
         };
         tokio::select! {
             error = check => error,
+            never = self.nodes.survey(&self.stats.unreachable) => match never {},
             never = self.nodes.watch() => match never {},
         }
     }

@@ -74,6 +74,11 @@ impl Link {
         &self.input
     }
 
+    /// The input, for a reader with a scanner of its own, and the output.
+    pub(crate) fn buffers(&mut self) -> (&mut Buffer, &mut Buffer) {
+        (&mut self.input, &mut self.output)
+    }
+
     /// The first value of the input, if it is complete.
     pub(crate) fn frame(&mut self) -> io::Result<Option<&[u8]>> {
         Ok(self.scanner.scan(&self.input).map_err(io::Error::other)?.map(|len| &self.input[..len]))
@@ -134,12 +139,20 @@ impl Link {
     /// Sends a command, and returns its short reply.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> io::Result<Vec<u8>> {
         self.output.push(&encode(words));
+        self.next_reply().await
+    }
+
+    /// Writes the output, and returns the next short reply. It skips signs of life.
+    pub(crate) async fn next_reply(&mut self) -> io::Result<Vec<u8>> {
         while self.input.len() < READ_BYTES {
             if let Some(reply) = self.frame()?.map(<[u8]>::to_vec) {
                 self.consume(reply.len());
-                return Ok(reply);
+                if !reply.starts_with(b">") {
+                    return Ok(reply);
+                }
+            } else {
+                self.exchange().await?;
             }
-            self.exchange().await?;
         }
         Err(io::Error::other("the server sends an endless reply"))
     }

@@ -48,7 +48,7 @@ labelled! {
     MoveCause {
         Drained "drained" "the node stops"
         Lost "lost" "the connection to the node has ended"
-        Silent "silent" "the node is silent, and another one answers"
+        Silent "silent" "the node is silent or receives nothing, and another one answers"
         Gap "gap" "the node lacks messages that the client has missed"
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     convert::Infallible,
-    io,
+    fmt, io,
     pin::Pin,
     sync::{
         Arc, Mutex,
@@ -15,17 +15,20 @@ use carillon_client::{
     Address, ConnectError, ConnectionSettings, Endpoint, Network, Transport,
     relay::{Backoff, Dialer},
 };
+use carillon_proto::resp::Fields;
 use carillon_system::lock::lock;
 use socket2::SockRef;
 use tokio::{
     sync::{Notify, Semaphore},
+    task::JoinSet,
     time::{sleep, timeout},
 };
 
 use crate::{
+    Count,
     link::{Link, probe_when_silent, shown},
     resolver::Resolver,
-    session::UNKNOWN_CARILLON,
+    session::{Buffer, GREETING, Greeted, NodeLink, UNKNOWN_CARILLON},
 };
 
 /// Short at first: a load balancer may lead the next attempt to a better node.
@@ -46,14 +49,36 @@ const DIALS_MAX: usize = 128;
 /// After this time without a word from any node, the sidecar asks one itself.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The interval at which the sidecar checks all addresses. A single one is usually a load balancer, and shows nothing of its nodes.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
+
 /// An attempt to connect.
 pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> + Send>>;
 
-/// A connection to a node that has answered.
-pub(crate) struct Greeted {
+/// A connection to a node.
+pub(crate) struct NodeSocket {
     pub(crate) link: Link,
     pub(crate) endpoint: Endpoint,
-    pub(crate) needs_login: bool,
+}
+
+impl fmt::Display for NodeSocket {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.endpoint.fmt(formatter)
+    }
+}
+
+impl NodeLink for NodeSocket {
+    fn buffers(&mut self) -> (&mut Buffer, &mut Buffer) {
+        self.link.buffers()
+    }
+
+    fn finish(&mut self) {
+        self.link.finish();
+    }
+
+    fn is_open(&self) -> bool {
+        self.link.is_open()
+    }
 }
 
 #[derive(Debug)]
@@ -86,7 +111,7 @@ impl Nodes {
     }
 
     /// Tries each node once, after the backoff for this many failures.
-    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Greeted> {
+    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Greeted<NodeSocket>> {
         let nodes = Arc::clone(self);
         Box::pin(async move {
             back_off(failures).await;
@@ -113,6 +138,37 @@ impl Nodes {
         lock(&self.problem).clone()
     }
 
+    /// Greets every address of `--to` now and then, and warns while the clients could not move.
+    pub(crate) async fn survey(&self, unreachable: &Count) -> Infallible {
+        let mut was_alone = false;
+        loop {
+            sleep(SURVEY_INTERVAL).await;
+            let (addresses, unresolved) = self.dialer.candidates().await;
+            let is_one_address = addresses.len() == 1 && unresolved.is_none();
+            let mut probes = JoinSet::new();
+            for Address { endpoint, .. } in addresses.into_iter().filter(|_| !is_one_address) {
+                let resolver = Arc::clone(&self.resolver);
+                probes.spawn(async move {
+                    let mut node =
+                        within(CONNECT_TIME_MAX, &endpoint, greet(&*resolver, endpoint.clone())).await?.link;
+                    node.link.close().await;
+                    Ok(endpoint)
+                });
+            }
+            let (living, silent): (Vec<_>, Vec<_>) =
+                probes.join_all().await.into_iter().chain(unresolved.map(Err)).partition(Result::is_ok);
+            unreachable.set(silent.len() as u64);
+            match (&living[..], silent.first()) {
+                ([Ok(node)], Some(Err(error))) if !was_alone => {
+                    tracing::warn!(%node, %error, "only one address of --to answers, so clients cannot move; check the others");
+                }
+                ([_, _, ..], _) if was_alone => tracing::info!("several addresses of --to answer again"),
+                _ => continue,
+            }
+            was_alone = !was_alone;
+        }
+    }
+
     pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
         let mut failures = 0;
         loop {
@@ -125,7 +181,7 @@ impl Nodes {
                         tracing::info!("a node answers");
                     }
                     if let Some(mut greeted) = greeted {
-                        greeted.link.close().await;
+                        greeted.link.link.close().await;
                     }
                     sleep(WATCH_INTERVAL).await;
                 }
@@ -143,19 +199,23 @@ impl Nodes {
     }
 }
 
-async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted, ConnectError> {
-    let mut link = open(network, &endpoint).await?;
-    match link.ask(&["CARILLON", "RELAY"]).await {
-        Ok(reply) if reply.starts_with(b":") => {
-            Ok(Greeted { link, endpoint, needs_login: reply != b":0\r\n" })
-        }
-        Ok(reply) if reply.starts_with(b"-ERR unknown") => {
-            let reply = "it does not know CARILLON RELAY; --to needs nodes of the sidecar's version or newer";
-            Err(ConnectError::Refused { endpoint, reply: reply.to_owned() })
-        }
-        Ok(reply) => Err(ConnectError::Refused { endpoint, reply: shown(&reply) }),
-        Err(error) => Err(ConnectError::Ended { endpoint, error }),
-    }
+async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted<NodeSocket>, ConnectError> {
+    let mut node = NodeSocket { link: open(network, &endpoint).await?, endpoint };
+    node.link.output.push(GREETING);
+    let (needs_login, period) = (next_number(&mut node).await? != 0, next_number(&mut node).await?);
+    Ok(Greeted { link: node, needs_login, period })
+}
+
+async fn next_number(node: &mut NodeSocket) -> Result<u64, ConnectError> {
+    const TOO_OLD: &str =
+        "it does not know CARILLON SESSION; --to needs nodes of the sidecar's version or newer";
+    let endpoint = || node.endpoint.clone();
+    let reply =
+        node.link.next_reply().await.map_err(|error| ConnectError::Ended { endpoint: endpoint(), error })?;
+    Fields(&reply).integer().map(|number| number as u64).ok_or_else(|| {
+        let reply = if reply.starts_with(b"-ERR unknown") { TOO_OLD.to_owned() } else { shown(&reply) };
+        ConnectError::Refused { endpoint: endpoint(), reply }
+    })
 }
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::{CloseReason, MoveCause};
 
-/// A number that only grows.
+/// A number for a metric.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -12,6 +12,10 @@ impl Count {
     /// Adds to it.
     pub fn add(&self, more: u64) {
         self.0.fetch_add(more, Relaxed);
+    }
+
+    pub(crate) fn set(&self, value: u64) {
+        self.0.store(value, Relaxed);
     }
 
     /// Its value.
@@ -31,6 +35,8 @@ pub struct Stats {
     pub messages: Count,
     /// Commands that got an error, because nobody knows whether they have run.
     pub unknown_outcomes: Count,
+    /// Addresses of `--to` that did not answer the last check.
+    pub unreachable: Count,
     /// Times that a subscriber stopped getting the messages of the Redis.
     pub redis_interruptions: Count,
 }

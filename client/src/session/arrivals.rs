@@ -18,6 +18,16 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
+    /// With a limit for its memory, at which it forgets messages early.
+    pub fn within(bytes_max: usize) -> Self {
+        Self { seen: Seen::default(), publications: Publications::within(bytes_max) }
+    }
+
+    /// Its approximate memory.
+    pub fn bytes(&self) -> usize {
+        self.publications.bytes()
+    }
+
     /// Records a message. Returns false for a duplicate, and for the copy of a message that was published again.
     pub fn note(
         &mut self,

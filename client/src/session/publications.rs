@@ -20,12 +20,14 @@ const PERIOD_BYTES_MAX: usize = 32 * 1024 * 1024;
 const PUBLISHER_BYTES: usize = 256;
 
 /// The messages of this period and of the one before. Memory therefore follows the number of active publishers.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Publications {
     current: HashMap<i64, Arrived>,
     previous: HashMap<i64, Arrived>,
-    /// The memory of this period.
+    /// The memory of this period, of the previous one, and the limit for each.
     bytes: usize,
+    previous_bytes: usize,
+    bytes_max: usize,
     /// The end of this period.
     until: Option<Instant>,
 }
@@ -63,7 +65,30 @@ impl Arrived {
     }
 }
 
+impl Default for Publications {
+    fn default() -> Self {
+        Self::within(usize::MAX)
+    }
+}
+
 impl Publications {
+    /// With a lower limit for the memory of both periods.
+    pub(super) fn within(bytes_max: usize) -> Self {
+        let (current, previous) = Default::default();
+        Self {
+            current,
+            previous,
+            bytes: 0,
+            previous_bytes: 0,
+            bytes_max: PERIOD_BYTES_MAX.min(bytes_max / 2),
+            until: None,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes + self.previous_bytes
+    }
+
     /// Records a message. Returns false if it is a copy.
     pub(super) fn note(&mut self, Publication { publisher, number }: Publication, now: Instant) -> bool {
         if self.previous.get(&publisher).is_some_and(|arrived| arrived.has(number)) {
@@ -76,9 +101,9 @@ impl Publications {
         let before = arrived.ranges.len();
         let is_new = arrived.add(number);
         self.bytes += (arrived.ranges.len() - before) * size_of::<(i64, i64)>();
-        if self.bytes >= PERIOD_BYTES_MAX || now >= *self.until.get_or_insert_with(|| now + PERIOD) {
+        if self.bytes >= self.bytes_max || now >= *self.until.get_or_insert_with(|| now + PERIOD) {
             self.previous = std::mem::take(&mut self.current);
-            (self.bytes, self.until) = (0, Some(now + PERIOD));
+            (self.previous_bytes, self.bytes, self.until) = (self.bytes, 0, Some(now + PERIOD));
         }
         is_new
     }

@@ -5,7 +5,7 @@ use std::{
     thread,
 };
 
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Path, Server, Wire};
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Wire};
 
 #[test]
 fn a_rolling_restart_runs_each_change_exactly_once() {
@@ -49,4 +49,72 @@ fn a_moved_publisher_does_not_overtake_what_a_cut_link_delays() {
     cluster.nodes[first].vanish();
     publisher.say("publish a 2");
     assert_eq!(subscriber.hear(2), "message a 1;message a 2");
+}
+
+/// Three nodes, and a sidecar behind a load balancer that leads to one of them: the leader, or not.
+fn behind_balancer(at_leader: bool) -> (Cluster, usize, Cable, Server) {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let first = (cluster.wait_for_leader(&[0, 1, 2]) + usize::from(!at_leader)) % 3;
+    let cable = Cable::to(cluster.nodes[first].client);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    (cluster, first, cable, sidecar)
+}
+
+#[test]
+fn changes_wait_for_a_hung_leader_and_run_once() {
+    let (mut cluster, first, cable, sidecar) = behind_balancer(true);
+    let (mut client, mut direct) =
+        (Wire::connect(sidecar.addr), Wire::connect(cluster.nodes[(first + 1) % 3].client));
+    let limiter = "get n;incr n;eval return(redis.call('incr','n')) 0";
+    assert_eq!(client.say(limiter), "null;1;2");
+    cable.lead_to(cluster.nodes[(first + 1) % 3].client);
+
+    // One request has run, and one is in the socket of the node.
+    cable.drop_replies();
+    client.tell(limiter);
+    cluster.wait("it has run", || (direct.say("get n") == "4").then_some(()));
+    cluster.nodes[first].stop();
+    client.tell(limiter);
+    assert_eq!(client.hear(6), "2;3;4;4;5;6");
+}
+
+#[test]
+fn late_commands_of_a_replaced_connection_change_nothing() {
+    let (cluster, first, cable, sidecar) = behind_balancer(false);
+    let (mut writer, mut publisher) = (Wire::connect(sidecar.addr), Wire::connect(sidecar.addr));
+    assert_eq!([writer.say("ping"), publisher.say("ping")], ["PONG"; 2]);
+    cable.lead_to(cluster.nodes[(first + 1) % 3].client);
+    cable.hold_requests();
+    writer.tell("set k old;xadd s * f v");
+    publisher.tell("publish a first");
+    cable.cut_clients_after(&["xadd", "first"]);
+    let _ = (writer.hear(2), publisher.hear(1));
+
+    let mut subscribers: Vec<_> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    let mut publish = |subscribers: &mut [Wire], text: &str| {
+        publisher.say(&format!("publish a {text}"));
+        subscribers.iter_mut().for_each(|wire| assert_eq!(wire.hear(1), format!("message a {text}")));
+    };
+    subscribers.iter_mut().for_each(|wire| drop(wire.say("subscribe a")));
+    assert_eq!(writer.say("set k new"), "OK");
+    publish(&mut subscribers, "second");
+
+    cable.release_requests();
+    let replaced = || cluster.nodes[first].metric("carillon_connections_closed_total{reason=\"replaced\"}");
+    cluster.wait("the node closes both", || replaced().filter(|count| *count >= 2.0));
+    assert_eq!(writer.say("get k;xlen s"), "new;1");
+    publish(&mut subscribers, "third");
+}
+
+#[test]
+fn messages_held_during_an_outage_reach_the_subscribers() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let sidecars = [(); 2].map(|()| Server::sidecar(&cluster.client_addrs(), &[]));
+    let [mut publisher, mut subscriber] = sidecars.each_ref().map(|sidecar| Wire::connect(sidecar.addr));
+    subscriber.say("subscribe a");
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    (0..700).for_each(|number| publisher.tell(&format!("publish a {number}")));
+    cluster.nodes.iter_mut().for_each(Node::start);
+    (0..700).for_each(|number| assert_eq!(subscriber.hear(1), format!("message a {number}")));
+    assert_eq!(subscriber.bytes_until_end(), b"", "it may have missed others");
 }

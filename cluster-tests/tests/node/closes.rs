@@ -11,13 +11,14 @@ use carillon_proto::resp::Value;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Reasons that other tests cover: the reason, the file, and text in that test.
-const ELSEWHERE: [(&str, &str, &str); 8] = [
+const ELSEWHERE: [(&str, &str, &str); 9] = [
     ("memory_budget", "tests/hostile/connections.rs", "\"memory_budget\""),
     ("address_limit", "tests/hostile/connections.rs", "\"address_limit\""),
     ("no_descriptors", "tests/hostile/descriptors.rs", "\"no_descriptors\""),
     ("panic", "../broker/server/src/connection/task.rs", "CloseReason::Panic.index()"),
     ("fenced", "tests/cluster/partitions.rs", "\"fenced\""),
     ("reply_lost", "../broker/server/src/shard/publish.rs", "CloseReason::ReplyLost.index()"),
+    ("replaced", "tests/cluster/sidecar.rs", "reason=\\\"replaced"),
     ("tls_error", "tests/node/tls.rs", "\"tls_error\""),
     ("tls_timeout", "tests/node/tls.rs", "\"tls_timeout\""),
 ];

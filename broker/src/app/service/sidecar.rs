@@ -214,6 +214,11 @@ impl Observed for Sidecar {
         let moves = by("cause", &MoveCause::ALL.map(MoveCause::label), &stats.moves);
         let mut all = vec![
             Metric::gauge("sidecar_ready", "Whether a node answers", self.problem().is_none().into()),
+            Metric::gauge(
+                "sidecar_unreachable_addresses",
+                "Addresses of `--to` that do not answer, if it has several",
+                stats.unreachable.get() as f64,
+            ),
             Metric::gauge("sidecar_clients", "Connected clients", self.clients() as f64),
             Metric::gauge("sidecar_clients_bytes", "Memory of all clients", self.clients_bytes() as f64),
             Metric::counter("sidecar_messages", "Messages from nodes to clients", stats.messages.get()),
@@ -249,6 +254,7 @@ impl Observed for Sidecar {
             "problem": self.problem(),
             "to": settings.to.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
             "keys_at": settings.keys_at.as_ref().map(ToString::to_string),
+            "unreachable_addresses": stats.unreachable.get(),
             "clients": self.clients(),
             "moves": by(&MoveCause::ALL.map(MoveCause::label), &stats.moves),
             "closed": by(&CloseReason::ALL.map(CloseReason::label), &stats.closed),

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 use carillon_client::relay::encode;
 use tokio::time::Instant;
 
-use super::turn::Turn;
+use super::sockets::Turn;
 use crate::{
     CloseReason,
     link::{Link, shown},
@@ -111,7 +111,7 @@ impl Keys {
             link.output.push(&encode(&["PING"]));
             self.setup.push_back(false);
         }
-        let (session, database) = (&mut *turn.session, turn.sidecar.settings.keys_database.as_deref());
+        let (session, database) = (&mut *turn.session, turn.io.sidecar.settings.keys_database.as_deref());
         if session.waits_for(Place::Redis) || session.waits_for(Place::Either) {
             if std::mem::take(&mut session.has_new_identity) {
                 for setup in session.identity.at_redis(redis.address.credentials.as_ref(), database) {
@@ -129,14 +129,14 @@ impl Keys {
                     (self.has_sent, self.failures) = (session.uses_redis, None);
                     redis.note_ready();
                 }
-                session.send(&mut link.output);
+                session.send_to_redis(&mut link.output);
                 if turn.is_last {
                     // A blocking command must not take an element for a client that has left.
                     link.finish();
                 }
             }
         }
-        link.write(turn.context);
+        link.write(turn.io.context);
         Ok(())
     }
 

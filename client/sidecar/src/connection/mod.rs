@@ -1,10 +1,8 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
-mod failover;
 mod keys;
-mod node;
+mod sockets;
 mod tap;
-mod turn;
 
 use std::{
     future::poll_fn,
@@ -18,20 +16,23 @@ use carillon_client::Socket;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
-    failover::Failover,
     keys::Keys,
+    sockets::{Sockets, Turn},
     tap::Tap,
-    turn::{OUTPUT_BYTES_MAX, Turn},
 };
 use crate::{
     CloseReason, Sidecar,
     clients::Seat,
     link::{Link, READ_BYTES, shown},
-    session::{Place, Requests, Session},
+    servers::{Dial, NodeSocket},
+    session::{Failover, Greeted, OUTPUT_BYTES_MAX, Place, Requests, Session},
 };
 
 /// How long the last commands of a client that has left wait for a blocking one at the Redis, which could take an element that nobody gets.
 const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A client that has much output, and reads none for this long, may be blocked in a write.
+const UNREAD_TIME: Duration = Duration::from_millis(200);
 
 struct Connection {
     sidecar: Arc<Sidecar>,
@@ -39,7 +40,8 @@ struct Connection {
     client: Link,
     requests: Requests,
     session: Session,
-    failover: Failover,
+    failover: Failover<NodeSocket>,
+    search: Option<Dial<Greeted<NodeSocket>>>,
     redis: Option<Box<(Keys, Tap)>>,
     /// When the client closed its side.
     closed: Option<Instant>,
@@ -52,8 +54,9 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
     let mut connection = Connection {
         client: Link::new(socket),
         requests: Requests::new(sidecar.settings.argument_bytes_max),
-        session: Session::new(seat.first, sidecar.redis.is_some()),
-        failover: Failover::default(),
+        session: Session::new(seat.first, sidecar.redis.is_some(), sidecar.settings.clients_bytes_max),
+        failover: Failover::new(sidecar.settings.patience),
+        search: None,
         redis: sidecar.redis.as_ref().map(|_| Box::default()),
         closed: None,
         stalled_since: None,
@@ -96,8 +99,7 @@ impl Connection {
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
         let mut turn = Turn {
-            sidecar: &self.sidecar,
-            context,
+            io: Sockets { sidecar: &self.sidecar, context, search: &mut self.search },
             session: &mut self.session,
             output: &mut self.client.output,
             has_client_left: self.closed.is_some(),
@@ -124,6 +126,10 @@ impl Connection {
         let is_too_slow = stalled_since
             .zip(settings.unread_time_max)
             .is_some_and(|(since, time)| turn.is_due(since + time));
+        if let Some(since) = stalled_since {
+            // The pass at that time begins to read ahead.
+            turn.is_due(since + UNREAD_TIME);
+        }
         let Turn { wake_at, has_progress, .. } = turn;
 
         let has_written = !is_held && self.client.write(context);
@@ -143,9 +149,11 @@ impl Connection {
     /// Returns whether anything has changed.
     fn read_requests(&mut self, context: &mut Context<'_>, now: Instant) -> bool {
         // It reads ahead, to notice a client that leaves while its commands wait. During an outage of the Redis only the memory budget
-        // limits that: a library may reconnect many times, and leave a copy of its commands each time.
+        // limits that: a library may reconnect many times, and leave a copy of its commands each time. The same holds for a client
+        // that writes its whole pipeline before it reads.
         let is_wanted = self.requests.needs_input()
             || self.client.input().len() < READ_BYTES
+            || self.stalled_since.is_some_and(|since| now >= since + UNREAD_TIME)
             || self.redis.as_deref().is_some_and(|(keys, _)| keys.is_retrying());
         let read =
             if is_wanted && self.closed.is_none() { self.client.poll_read(context) } else { Poll::Pending };
@@ -173,7 +181,10 @@ impl Connection {
     fn report_unknown_outcomes(&mut self) {
         let commands = self.session.take_unknown_outcomes();
         if commands > 0 {
-            tracing::warn!(commands, "commands may have run at a node that has failed, and get an error");
+            tracing::warn!(
+                commands,
+                "commands get an error: they may have run at a node that has failed, and their replies are unknown"
+            );
             self.sidecar.stats.unknown_outcomes.add(commands);
         }
     }
@@ -191,10 +202,15 @@ impl Connection {
             self.session.give_up(&mut self.client.output);
             self.report_unknown_outcomes();
         }
-        self.redis = None;
-        if let Some(mut node) = std::mem::take(&mut self.failover).into_link() {
-            node.output.clear();
-            tokio::spawn(async move { node.close().await });
+        (self.redis, self.search) = (None, None);
+        if let Some(NodeSocket { mut link, .. }) = self.failover.take_link() {
+            if link.output.is_empty() && link.is_open() && !self.session.subscriptions.is_empty() {
+                // Otherwise counts of subscribers would wait for it to arrive at another node.
+                link.output.push(b"QUIT\r\n");
+            } else {
+                link.output.clear();
+            }
+            tokio::spawn(async move { link.close().await });
         }
         self.client.close().await;
     }
@@ -203,6 +219,6 @@ impl Connection {
 /// Also after a panic, which ends only this connection.
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.sidecar.clients.leave(self.session.next_publication);
+        self.sidecar.clients.leave(self.session.numbers());
     }
 }

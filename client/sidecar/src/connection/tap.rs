@@ -11,11 +11,12 @@ use carillon_client::{
 use carillon_proto::resp::Fields;
 use tokio::time::Instant;
 
-use super::turn::{OUTPUT_BYTES_MAX, Turn};
+use super::sockets::Turn;
 use crate::{
     CloseReason,
     link::{Link, shown},
     servers::{Dial, Redis},
+    session::OUTPUT_BYTES_MAX,
 };
 
 /// How long the confirmation of a subscription waits for the Redis. It waits once, until the Redis has caught up.
@@ -66,7 +67,7 @@ impl Tap {
             }
             if self.failures == 0 {
                 tracing::warn!(redis = %redis.address, %error, "a subscriber gets no messages from the Redis; retrying");
-                turn.sidecar.stats.redis_interruptions.add(1);
+                turn.io.sidecar.stats.redis_interruptions.add(1);
             }
             *self = Self { failures: self.failures.saturating_add(1), ..Self::default() };
             (turn.session.subscriptions.changes, turn.has_progress) = (None, true);
@@ -93,7 +94,7 @@ impl Tap {
             let command = if is_added { kind.subscribe() } else { kind.unsubscribe() };
             self.send(&mut link, &encode(&[command.as_bytes(), &name]));
         }
-        link.write(turn.context);
+        link.write(turn.io.context);
         if link.output.len() > UNSENT_BYTES_MAX + subscriptions.bytes() {
             return Err(io::Error::other("it does not read"));
         }

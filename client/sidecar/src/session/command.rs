@@ -1,12 +1,12 @@
-//! What the sidecar must know about a command: what it changes, whether it can be repeated, and where it runs.
+//! What the sidecar must know about a command: how it changes the connection, and where it runs.
 
 use carillon_client::{SubscriptionKind, relay::encode};
 use carillon_proto::{
-    command::{self, CommandId as Id, CommandSpec, Flags},
-    resp::{Fields, Request, parse_integer},
+    command::{self, CommandId as Id, CommandSpec},
+    resp::{Fields, Request},
 };
 
-use super::{identity::Identity, stream_events::StreamEvent};
+use super::identity::Identity;
 
 /// A command without a reply.
 #[derive(Debug)]
@@ -16,16 +16,29 @@ pub(super) struct Command {
     pub(super) kind: Kind,
     /// The reply that the client gets, whatever a server says.
     pub(super) instead: Option<Vec<u8>>,
+    /// Set when a node has got it.
+    pub(super) sent: Option<Sent>,
+}
+
+/// What identifies a command at every node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sent {
+    pub(super) number: u64,
+    pub(super) period: u64,
 }
 
 #[derive(Debug)]
 pub(super) enum Kind {
     /// It has one reply, and does not change the connection.
-    Plain(Effect),
+    Plain,
+    /// The same for a command that reads keys, and for one that may change them. The cluster keeps their replies until they are confirmed.
+    Read,
+    Change,
+    /// It has the text of a script: EVAL in its first argument, SCRIPT LOAD in its second.
+    Eval,
+    ScriptLoad,
     /// The node counts it, also if it is invalid.
     Publish,
-    /// An XADD of Socket.IO's Streams adapter.
-    Event(Box<StreamEvent>),
     Xread,
     /// It subscribes or unsubscribes, with a confirmation for each name. 0 names stand for all of the kind.
     Subscriptions(SubscriptionKind, usize),
@@ -40,17 +53,6 @@ pub(super) enum Kind {
     Reset,
     Monitor,
     Shutdown,
-}
-
-/// What a second run of a command does. The client for Node.js has the same table (`repeats.ts`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// It has nothing to do with keys, or subscribers drop the copy.
-    Nothing,
-    Read,
-    /// It has the same effect and reply as the first one.
-    Repeatable,
-    Once,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,23 +76,27 @@ pub(super) enum Route {
 }
 
 impl Command {
+    pub(super) fn new(request: Vec<u8>, kind: Kind) -> Self {
+        Self { request, kind, instead: None, sent: None }
+    }
+
     pub(super) fn of(request: Request<'_>) -> (Self, Route) {
         let spec = command::find(request.arg(0)).map(|spec| match request.get(1) {
             Some(name) if !spec.subcommands.is_empty() => spec.subcommand(name).unwrap_or(spec),
             _ => spec,
         });
-        let kind = spec.map_or(Kind::Plain(Effect::Once), |spec| Kind::of(spec, request));
+        let kind = spec.map_or(Kind::Plain, |spec| Kind::of(spec, request));
         let mut bytes = Vec::new();
         match kind {
             Kind::Replies(_) => bytes = encode(&["CLIENT", "REPLY", "ON"]),
             _ => request.encode(&mut bytes),
         }
-        (Self { request: bytes, kind, instead: None }, Route::of(spec, request))
+        (Self::new(bytes, kind), Route::of(spec, request))
     }
 
     /// A command that the sidecar answers itself.
     pub(super) fn answered(reply: impl Into<Vec<u8>>) -> Self {
-        Self { request: Vec::new(), kind: Kind::Plain(Effect::Nothing), instead: Some(reply.into()) }
+        Self { instead: Some(reply.into()), ..Self::new(Vec::new(), Kind::Plain) }
     }
 
     /// Its name and its arguments.
@@ -98,6 +104,20 @@ impl Command {
         let mut fields = Fields(&self.request);
         fields.aggregate();
         std::iter::from_fn(move || fields.bulk())
+    }
+
+    pub(super) fn script(&self) -> Option<&[u8]> {
+        match self.kind {
+            Kind::Eval => self.args().nth(1),
+            Kind::ScriptLoad => self.args().nth(2),
+            _ => None,
+        }
+    }
+
+    /// Whether it adds subscriptions.
+    pub(super) fn subscribes(&self) -> bool {
+        let name = self.args().next().unwrap_or_default();
+        matches!(self.kind, Kind::Subscriptions(kind, _) if name.eq_ignore_ascii_case(kind.subscribe().as_bytes()))
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -111,7 +131,7 @@ impl Kind {
         match spec.id {
             Id::Publish | Id::Spublish => Self::Publish,
             Id::Exec => Self::Exec,
-            _ if !spec.accepts(request.len()) => Self::Plain(Effect::Nothing),
+            _ if !spec.accepts(request.len()) => Self::Plain,
             Id::Subscribe | Id::Unsubscribe => Self::Subscriptions(SubscriptionKind::Channel, names),
             Id::Psubscribe | Id::Punsubscribe => Self::Subscriptions(SubscriptionKind::Pattern, names),
             Id::Ssubscribe | Id::Sunsubscribe => Self::Subscriptions(SubscriptionKind::Shard, names),
@@ -121,9 +141,10 @@ impl Kind {
             Id::ClientReply if request.is(2, "ON") => Self::Replies(Replies::On),
             Id::ClientReply if request.is(2, "OFF") => Self::Replies(Replies::Off),
             Id::ClientReply if request.is(2, "SKIP") => Self::Replies(Replies::Skip(2)),
-            Id::Xadd => {
-                StreamEvent::of(request).map_or(Self::Plain(Effect::Once), |one| Self::Event(one.into()))
-            }
+            Id::Eval | Id::EvalRo => Self::Eval,
+            Id::Evalsha | Id::EvalshaRo => Self::Change,
+            Id::ScriptLoad => Self::ScriptLoad,
+            Id::MemoryUsage => Self::Read,
             Id::Xread => Self::Xread,
             Id::Multi => Self::Multi,
             Id::Discard => Self::Discard,
@@ -132,48 +153,19 @@ impl Kind {
             Id::Reset => Self::Reset,
             Id::Monitor => Self::Monitor,
             Id::Shutdown => Self::Shutdown,
-            _ => Self::Plain(Effect::of(spec, request)),
-        }
-    }
-
-    pub(super) fn effect(&self) -> Effect {
-        match self {
-            Self::Plain(effect) => *effect,
-            Self::Xread => Effect::Read,
-            Self::Event(_) => Effect::Once,
-            _ => Effect::Nothing,
-        }
-    }
-}
-
-impl Effect {
-    fn of(spec: &CommandSpec, request: Request<'_>) -> Self {
-        let has_any = |from, words: &[&str]| {
-            (from..request.len()).any(|at| words.iter().any(|word| request.is(at, word)))
-        };
-        match spec.id {
-            Id::Mset | Id::Psetex | Id::Setex | Id::Setrange => Self::Repeatable,
-            Id::Set if !has_any(3, &["NX", "GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE"]) => Self::Repeatable,
-            // A deadline in the past deletes the key, which changes the second reply.
-            Id::Expire | Id::Pexpire if request.len() == 3 && parse_integer(request.arg(2)) > Some(0) => {
-                Self::Repeatable
-            }
-            Id::Getex if !has_any(2, &["EXAT", "PXAT"]) => Self::Repeatable,
-            Id::ConfigGet | Id::EvalRo | Id::EvalshaRo => Self::Read,
-            Id::Eval | Id::Evalsha => Self::Once,
-            _ if spec.flags.contains(Flags::WRITE) || spec.flags.contains(Flags::ADMIN) => Self::Once,
+            _ if spec.changes_keys() => Self::Change,
             _ if spec.is_about_keys() => Self::Read,
-            _ => Self::Nothing,
+            _ => Self::Plain,
         }
     }
 
-    /// The effect of both in one transaction. The second time, a read would see the changes of its own transaction.
-    pub(super) fn and(self, other: Self) -> Self {
-        match (self, other) {
-            (Self::Nothing, one) | (one, Self::Nothing) => one,
-            _ if self == other => self,
-            _ => Self::Once,
-        }
+    pub(super) fn may_change_keys(&self) -> bool {
+        matches!(self, Self::Change | Self::Eval)
+    }
+
+    /// Whether its node must know the period, and which replies have arrived.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.may_change_keys() || matches!(self, Self::Read | Self::Xread | Self::Exec)
     }
 }
 

@@ -2,163 +2,194 @@
 //!
 //! A client leaves a silent or draining node only when another one has answered. If all nodes stall, nothing is sent twice.
 
-use std::time::Duration;
+use std::{task::Poll, time::Duration};
 
 use tokio::time::Instant;
 
 use super::{
-    node::{End, Node, SILENCE},
-    turn::Turn,
+    Greeted, NodeLink, NodeNetwork, Place, Turn,
+    gaps::Gaps,
+    stay::{End, SILENCE, Stay},
 };
-use crate::{
-    CloseReason, MoveCause,
-    link::Link,
-    servers::{Dial, Greeted},
-    session::Place,
-};
+use crate::{CloseReason, MoveCause};
 
-/// By this time after its last word, a paused node has run the changes that it had, or has lost its lease.
-const SETTLING_TIME: Duration = Duration::from_secs(4);
+/// Where a client is.
+enum State<L> {
+    /// It has no node. The next one that answers leads to `At`.
+    Searching,
+    /// It has a node. The end of that connection leads to `Searching`. If the node is silent or drains, the answer of another one leads to
+    /// `HandingOver`.
+    At(Stay<L>),
+    /// It reads the last replies of its node, and sends nothing. The end of that connection, or silence, leads to `At` the next node.
+    HandingOver(Stay<L>, Greeted<L>),
+}
 
-/// How often a client asks for its missed messages. A node that has just entered lacks them, and a load balancer may lead to it several times.
-const GAPS_MAX: u32 = 20;
-
-/// If the attempts take this long, fewer are enough: the client gets no new messages meanwhile.
-const GAP_TIME: Duration = Duration::from_secs(3);
-const GAPS_MIN: u32 = 3;
-
-/// A shorter connection counts as a failure: a server may accept connections and close them again.
-const LASTING_TIME: Duration = Duration::from_secs(1);
-
-#[derive(Default)]
-pub(super) struct Failover {
-    node: Option<Node>,
-    dial: Option<Dial<Greeted>>,
-    /// The next node, while the present one sends its last replies.
-    next: Option<Greeted>,
+/// The side of a session that faces the nodes.
+pub struct Failover<L> {
+    state: State<L>,
+    patience: Duration,
+    /// Failed attempts and short connections in a row.
     failures: u32,
     /// Since when no node has served the client.
     unserved_since: Option<Instant>,
-    /// When a node first lacked the missed messages, and how many have.
-    gaps: Option<(Instant, u32)>,
-    /// Until then, new commands could overtake changes that the last node has got.
-    held_until: Option<Instant>,
+    gaps: Gaps,
     /// A node has failed, and no other one has got the client's commands yet.
     is_interrupted: bool,
 }
 
-impl Failover {
-    pub(super) fn poll(&mut self, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+impl<L: NodeLink> Failover<L> {
+    /// For a new client, which waits this long for a node.
+    pub fn new(patience: Duration) -> Self {
+        Self {
+            state: State::Searching,
+            patience,
+            failures: 0,
+            unserved_since: None,
+            gaps: Gaps::None,
+            is_interrupted: false,
+        }
+    }
+
+    /// Does what is possible without waiting. After an error, the client must be disconnected.
+    pub fn poll(&mut self, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>) -> Result<(), CloseReason> {
         if !turn.session.needs_node {
             return Ok(());
         }
-        // Reading comes first: a command that is sent to a closed connection may have run, as far as anyone knows.
-        match self.node.as_mut().map(|node| node.receive(turn)) {
+        // Reading comes first: a command that is sent to a closed connection would count as repeated.
+        match self.state.stay().map(|stay| stay.receive(&mut self.gaps, turn)) {
             Some(Err(End::Close(reason))) => return Err(reason),
             Some(Err(End::Move(cause))) => self.leave(cause, turn)?,
             Some(Ok(())) | None => {}
         }
-        let is_silent = self.node.as_ref().is_none_or(|node| node.is_silent(turn));
-        if is_silent {
-            self.check_patience(turn)?;
-        } else if self.node.as_ref().is_some_and(|node| node.has_served(turn)) {
-            (self.unserved_since, self.gaps) = (None, None);
-        }
-        if is_silent || self.node.as_ref().is_some_and(|node| node.is_leaving) {
-            self.find_next(turn);
-        } else {
-            self.dial = None;
-            if self.failures > 0
-                && self.node.as_ref().is_some_and(|node| node.heard >= node.opened + LASTING_TIME)
-            {
-                self.failures = 0;
+        let is_silent = self.state.stay().is_none_or(|stay| stay.is_silent(turn));
+        self.check_service(is_silent, turn)?;
+        self.search(is_silent, turn);
+        match &mut self.state {
+            State::Searching => {}
+            State::At(stay) => {
+                stay.send(turn, is_silent);
+                self.is_interrupted &= !stay.is_restored();
+            }
+            State::HandingOver(..) if is_silent => self.leave(MoveCause::Silent, turn)?,
+            State::HandingOver(stay, _) => {
+                stay.link.finish();
+                turn.io.write(&mut stay.link);
             }
         }
-        if turn.has_client_left && turn.session.waits_for(Place::Nodes) && self.is_delayed(turn) {
+        debug_assert!(
+            self.state.stay().is_some() || !turn.session.has_commands_at_node(),
+            "the next node gets every command without a reply"
+        );
+        Ok(())
+    }
+
+    /// Fails if the client must not wait any longer.
+    fn check_service<Io>(&mut self, is_silent: bool, turn: &mut Turn<'_, Io>) -> Result<(), CloseReason> {
+        let session = &*turn.session;
+        let has_commands = session.waits_for(Place::Nodes);
+        if !is_silent && self.state.stay().is_some_and(|stay| stay.has_served(has_commands)) {
+            self.unserved_since = None;
+            self.gaps.note_served(turn.now);
+        } else if session.uses_redis && session.subscriptions.is_empty() && !has_commands {
+            self.unserved_since = None;
+        } else if is_silent {
+            // Not since the node's last word: this process may have been paused, and not have read the later ones yet.
+            let since = *self.unserved_since.get_or_insert(turn.now);
+            if turn.is_due(since + self.patience) {
+                return Err(CloseReason::NoNode);
+            }
+        }
+        if matches!(self.gaps, Gaps::Closing(at) if turn.is_due(at)) {
+            return Err(CloseReason::Gap);
+        }
+        if turn.has_client_left && has_commands && self.is_delayed(turn) {
             // It may have timed out, and sent newer commands on another connection. These would undo them.
-            self.node = None;
+            self.state = State::Searching;
             return Err(CloseReason::Abandoned);
-        }
-        if let Some(next) = self.next.take_if(|_| is_silent) {
-            self.leave(MoveCause::Silent, turn)?;
-            turn.session.needs_login = Some(next.needs_login);
-            (self.node, turn.has_progress) = (Some(Node::new(next, turn.now)), true);
-        } else if let Some(node) = &mut self.node {
-            if self.next.is_some() {
-                // The subscriptions end here before they begin there: a server that is counted twice would be asked for two answers.
-                node.link.finish();
-            }
-            self.held_until.take_if(|until| turn.is_due(*until));
-            node.send(turn, is_silent || self.held_until.is_some());
-            self.is_interrupted &= !node.is_restored() || self.held_until.is_some();
         }
         Ok(())
     }
 
     /// Whether a failure keeps the client's commands from a node.
-    fn is_delayed(&self, turn: &mut Turn<'_, '_>) -> bool {
+    fn is_delayed<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
         self.is_interrupted
-            || self.node.is_none() && self.unserved_since.is_some_and(|since| turn.is_due(since + SILENCE))
+            || matches!(self.state, State::Searching)
+                && self.unserved_since.is_some_and(|since| turn.is_due(since + SILENCE))
     }
 
-    fn find_next(&mut self, turn: &mut Turn<'_, '_>) {
-        if self.next.is_some() {
-            return;
-        }
-        let nodes = &turn.sidecar.nodes;
-        let start = || {
-            self.node.iter().for_each(|node| nodes.avoid(&node.endpoint));
-            nodes.dial(self.failures)
+    /// Looks for a node if the client needs one.
+    fn search(&mut self, is_silent: bool, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>) {
+        let present = match &self.state {
+            State::Searching => None,
+            State::At(stay) if is_silent || stay.is_leaving => Some(&stay.link),
+            State::At(stay) => {
+                if self.failures > 0 && stay.has_lasted() {
+                    self.failures = 0;
+                }
+                return turn.io.stop_search();
+            }
+            State::HandingOver(..) => return,
         };
-        match turn.dial(&mut self.dial, start) {
-            Some(Ok(next)) => self.next = Some(next),
-            Some(Err(error)) => {
-                tracing::debug!(%error, "no node answers");
-                self.failures = self.failures.saturating_add(1);
-            }
-            None => {}
-        }
-    }
-
-    fn check_patience(&mut self, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
-        let session = &turn.session;
-        if session.uses_redis && session.subscriptions.is_empty() && !session.waits_for(Place::Nodes) {
-            self.unserved_since = None;
-            return Ok(());
-        }
-        // Not since the node's last word: this process may have been paused, and not have read the later ones yet.
-        let since = *self.unserved_since.get_or_insert(turn.now);
-        if turn.is_due(since + turn.sidecar.settings.patience) { Err(CloseReason::NoNode) } else { Ok(()) }
-    }
-
-    fn leave(&mut self, cause: MoveCause, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
-        let Some(node) = self.node.take() else { return Ok(()) };
+        let Poll::Ready(found) = turn.io.search(self.failures, present) else { return };
         turn.has_progress = true;
-        turn.sidecar.nodes.avoid(&node.endpoint);
-        turn.sidecar.stats.moves[cause as usize].add(1);
-        tracing::info!(node = %node.endpoint, cause = cause.label(), "a client leaves its node: {}", cause.meaning());
-        self.failures = self.failures.saturating_add(u32::from(turn.now < node.opened + LASTING_TIME));
+        let Some(next) = found else {
+            self.failures = self.failures.saturating_add(1);
+            return;
+        };
+        self.state = match std::mem::replace(&mut self.state, State::Searching) {
+            State::Searching => State::At(Stay::new(next, turn)),
+            State::At(stay) | State::HandingOver(stay, _) => State::HandingOver(stay, next),
+        };
+    }
 
+    fn leave(
+        &mut self,
+        cause: MoveCause,
+        turn: &mut Turn<'_, impl NodeNetwork<Link = L>>,
+    ) -> Result<(), CloseReason> {
+        let (stay, next) = match std::mem::replace(&mut self.state, State::Searching) {
+            State::Searching => unreachable!("only a client with a node can leave it"),
+            State::At(stay) => (stay, None),
+            State::HandingOver(stay, next) => (stay, Some(next)),
+        };
+        // After a gap the next attempt comes soon: the nodes work.
+        self.failures = if cause == MoveCause::Gap {
+            1
+        } else {
+            self.failures.saturating_add(u32::from(!stay.has_lasted()))
+        };
         self.is_interrupted |= cause != MoveCause::Drained;
-        let may_change_keys = turn.session.leave_node(cause == MoveCause::Drained)?;
-        if may_change_keys && cause == MoveCause::Silent {
-            self.held_until = Some(node.heard + SETTLING_TIME);
+        turn.has_progress = true;
+        turn.io.leave(stay.link, cause);
+        turn.session.leave_node(cause == MoveCause::Drained)?;
+        if self.gaps.is_accepted() {
+            return Err(CloseReason::Gap);
         }
-        if cause == MoveCause::Gap {
-            let (since, count) = self.gaps.get_or_insert((turn.now, 0));
-            (*count, self.failures) = (*count + 1, 1);
-            if *count >= GAPS_MAX || *count >= GAPS_MIN && turn.now >= *since + GAP_TIME {
-                return Err(CloseReason::Gap);
-            }
+        if let Some(next) = next {
+            self.state = State::At(Stay::new(next, turn));
         }
         Ok(())
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
-        self.node.as_ref().map_or(0, |node| node.link.held_bytes())
+    pub(crate) fn held_bytes(&mut self) -> usize {
+        let buffers = self.state.stay().map(|stay| stay.link.buffers());
+        buffers.map_or(0, |(input, output)| input.held_bytes() + output.held_bytes())
     }
 
-    pub(super) fn into_link(self) -> Option<Link> {
-        self.node.map(|node| node.link)
+    /// The connection to the present node, when the client has ended.
+    pub(crate) fn take_link(&mut self) -> Option<L> {
+        match std::mem::replace(&mut self.state, State::Searching) {
+            State::Searching => None,
+            State::At(stay) | State::HandingOver(stay, _) => Some(stay.link),
+        }
+    }
+}
+
+impl<L> State<L> {
+    fn stay(&mut self) -> Option<&mut Stay<L>> {
+        match self {
+            Self::Searching => None,
+            Self::At(stay) | Self::HandingOver(stay, _) => Some(stay),
+        }
     }
 }

@@ -1,41 +1,58 @@
-//! The state of a client that outlives a node. Pure: no sockets and no clock.
+//! The state of a client that outlives a node. Pure: no sockets and no clock, so the simulation runs it, too.
 //!
 //! The state changes only when the client gets a reply. So it is always what the client believes, and a new node needs just this state and
 //! the commands without a reply.
 
 mod command;
+mod failover;
+mod gaps;
 mod identity;
+mod intake;
+mod network;
 mod queue;
+mod reading;
 mod requests;
 mod restore;
-mod stream_events;
+mod scripts;
+mod stay;
 mod subscriptions;
 mod transaction;
+mod turn;
 
 use std::collections::VecDeque;
 
 use carillon_client::relay::{Arrivals, Publication};
-use carillon_proto::resp::{Fields, Value, ValueDecoder};
+use carillon_proto::{
+    resp::{Fields, Value, ValueDecoder},
+    session::{SessionStart, UNKNOWN_OUTCOME},
+};
 use tokio::time::Instant;
 
 use self::{
     command::{Command, Kind, Replies},
     identity::Identity,
     queue::Queue,
-    stream_events::Streams,
-    subscriptions::Subscriptions,
+    reading::Reading,
+    scripts::Scripts,
+    subscriptions::{Numbered, Subscriptions},
     transaction::Transaction,
 };
-use crate::{CloseReason, buffer::Buffer};
+use crate::CloseReason;
 
-pub(crate) use self::{
-    requests::{Requests, UNKNOWN_CARILLON},
-    restore::{Refusal, Restore},
-    subscriptions::Numbered,
+pub use self::{
+    failover::Failover,
+    network::{GREETING, Greeted, NodeLink, NodeNetwork},
+    requests::Requests,
+    turn::Turn,
 };
+pub(crate) use self::{requests::UNKNOWN_CARILLON, turn::OUTPUT_BYTES_MAX};
+pub use crate::buffer::Buffer;
 
 /// Limit for the memory of a position: a cluster has at most 1,024 origins.
 const POSITION_BYTES_MAX: usize = 256 * 1024;
+
+/// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
+const ARRIVALS_SHARE: usize = 8;
 
 /// Where commands run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,19 +63,44 @@ pub(crate) enum Place {
     Either,
 }
 
+/// How the cluster knows a client. The next client of the sidecar continues with the numbers of one that has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Numbers {
+    pub(crate) next_publication: Publication,
+    /// Of its last connection to a node, except that `first` is the number of its next command.
+    start: SessionStart,
+}
+
+impl Numbers {
+    /// For a new client with two random numbers from 1, which nobody else may know.
+    pub fn new(publisher: i64, secret: i64) -> Self {
+        let start = SessionStart { secret: secret as u64, generation: 0, first: 1, first_new: 1 };
+        Self { next_publication: Publication { publisher, number: 1 }, start }
+    }
+
+    pub(crate) fn publisher(self) -> i64 {
+        self.next_publication.publisher
+    }
+}
+
+/// What a client has been told, and its commands without a reply.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub struct Session {
     pub(crate) identity: Identity,
     /// The Redis has not heard of the last change of the identity.
     pub(crate) has_new_identity: bool,
     pub(crate) subscriptions: Subscriptions,
-    pub(crate) next_publication: Publication,
+    next_publication: Publication,
+    /// Of the present connection to a node.
+    start: SessionStart,
+    /// The arguments of the last CARILLON CONFIRM on it.
+    told: (u64, u64),
     /// The origin and the number of its last message, if that has its reply although a node lacks it.
-    pub(crate) lacked: Option<(Vec<u8>, i64)>,
+    lacked: Option<(Vec<u8>, i64)>,
     /// The client has sent a command. A probe of the port needs no node.
-    pub(crate) needs_node: bool,
+    needs_node: bool,
     /// Whether the nodes ask for a password; `None` before one has answered.
-    pub(crate) needs_login: Option<bool>,
+    needs_login: Option<bool>,
     /// The client has sent a command that only the Redis can run, and shares its failures.
     pub(crate) uses_redis: bool,
     has_redis: bool,
@@ -71,35 +113,82 @@ pub(crate) struct Session {
     transaction: Option<Transaction>,
     /// The commands whose replies are the remaining elements of the reply to EXEC.
     executing: VecDeque<Command>,
-    streams: Streams,
+    reading: Reading,
+    scripts: Scripts,
+    /// Limit for its memory.
+    bytes_max: usize,
+    /// Commands that have got [`UNKNOWN_OUTCOME`], and are not in the metric yet.
+    unknown_outcomes: u64,
     replies: Replies,
     is_watching: bool,
     is_monitor: bool,
 }
 
 impl Session {
-    pub(crate) fn new(next_publication: Publication, has_redis: bool) -> Self {
+    /// A new client, whose memory has a limit. With `has_redis`, only its pub/sub goes to the nodes.
+    pub fn new(Numbers { next_publication, start }: Numbers, has_redis: bool, bytes_max: usize) -> Self {
         Self {
             identity: Identity::default(),
             has_new_identity: false,
             subscriptions: Subscriptions::default(),
             next_publication,
+            start,
+            told: (0, 0),
             lacked: None,
             needs_node: false,
             needs_login: None,
             uses_redis: false,
             has_redis,
-            arrivals: Arrivals::default(),
-            queue: Queue::default(),
+            arrivals: Arrivals::within(bytes_max / ARRIVALS_SHARE),
+            queue: Queue::starting_at(start.first),
             place: Place::Nodes,
             confirmed: (0, 0),
             transaction: None,
             executing: VecDeque::new(),
-            streams: Streams::default(),
+            reading: Reading::default(),
+            scripts: Scripts::default(),
+            bytes_max,
+            unknown_outcomes: 0,
             replies: Replies::On,
             is_watching: false,
             is_monitor: false,
         }
+    }
+
+    /// The numbers that it has not used.
+    pub fn numbers(&self) -> Numbers {
+        Numbers {
+            next_publication: self.next_publication,
+            start: SessionStart { first: self.queue.next_number(), ..self.start },
+        }
+    }
+
+    /// The arguments of CARILLON SESSION for a new node.
+    fn begin_generation(&mut self) -> SessionStart {
+        debug_assert!(!self.has_commands_at_node(), "it has left the previous node");
+        let (first, first_new) = (self.first_unconfirmed(), self.queue.first_new());
+        (self.start, self.told) =
+            (SessionStart { generation: self.start.generation + 1, first, first_new, ..self.start }, (0, 0));
+        self.start
+    }
+
+    /// The first command that another node would get.
+    fn first_unconfirmed(&self) -> u64 {
+        let Some(transaction) = self.transaction_at_node() else { return self.queue.first_number() };
+        debug_assert_eq!(
+            transaction.first + 1 + transaction.commands().count() as u64,
+            self.queue.first_number()
+        );
+        transaction.first
+    }
+
+    fn transaction_at_node(&self) -> Option<&Transaction> {
+        self.transaction.as_ref().filter(|_| !self.has_redis)
+    }
+
+    /// Whether the present node owes replies.
+    fn has_commands_at_node(&self) -> bool {
+        self.place == Place::Nodes && self.awaited().is_some()
     }
 
     fn has_room(&self, place: Place) -> bool {
@@ -137,40 +226,47 @@ impl Session {
             && (self.place == Place::Nodes || self.is_answered() && !self.subscriptions.is_empty())
     }
 
-    pub(crate) fn has_events_in_doubt(&self) -> bool {
-        self.queue.stream_in_doubt().is_some()
-    }
-
     /// The number of commands that have failed since the last call, because they may have run.
     pub(crate) fn take_unknown_outcomes(&mut self) -> u64 {
-        std::mem::take(&mut self.queue.unknown_outcomes)
+        std::mem::take(&mut self.unknown_outcomes)
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
         let transaction = self.transaction.as_ref().map_or(0, Transaction::bytes);
-        self.queue.bytes() + transaction + self.subscriptions.bytes() + self.identity.bytes()
+        self.queue.bytes()
+            + transaction
+            + self.subscriptions.bytes()
+            + self.identity.bytes()
+            + self.scripts.bytes()
+            + self.arrivals.bytes()
     }
 
-    /// Appends the commands that the server has not got.
-    pub(crate) fn send(&mut self, to_server: &mut Buffer) {
-        for Command { request, kind, .. } in self.queue.take_unsent() {
-            to_server.push(if matches!(kind, Kind::Xread) {
-                self.streams.continued(request)
-            } else {
-                request
-            });
+    /// Appends the commands that the Redis has not got.
+    pub(crate) fn send_to_redis(&mut self, to_redis: &mut Buffer) {
+        self.queue.take_unsent().for_each(|command| to_redis.push(&command.request));
+    }
+
+    /// Appends commands that the node has not got, up to a count. They share one confirmation of the earlier replies.
+    fn send_to_node(&mut self, count_max: usize, to_node: &mut Buffer) {
+        let confirmed = self.first_unconfirmed();
+        for (Command { request, kind, .. }, sent) in self.queue.take_for_node(count_max) {
+            if kind.needs_confirmation() && self.told != (confirmed, sent.period) {
+                self.told = (confirmed, sent.period);
+                to_node.push(format!("CARILLON CONFIRM {confirmed} {}\r\n", sent.period).as_bytes());
+            }
+            to_node.push(if matches!(kind, Kind::Xread) { self.reading.continued(request) } else { request });
         }
     }
 
     /// Passes a message on, unless the client has it. Thousands of patterns can match it, so the output has a limit.
     #[inline]
-    pub(crate) fn message(
+    fn message(
         &mut self,
         message: &Numbered<'_>,
         now: Instant,
-        (output, bytes_max): (&mut Buffer, usize),
+        output: &mut Buffer,
     ) -> Result<bool, CloseReason> {
-        if message.written_bytes() > bytes_max.saturating_sub(output.len()) {
+        if message.written_bytes() > self.bytes_max.saturating_sub(output.len()) {
             return Err(CloseReason::MemoryBudget);
         }
         let is_new = self.arrivals.note(message.origin, message.number, message.publication, || now);
@@ -191,7 +287,7 @@ impl Session {
     }
 
     /// Processes a push of a node that is no message. `None` if it violates the protocol.
-    pub(crate) fn notice(&mut self, push: &[u8], output: &mut Buffer) -> Option<()> {
+    fn notice(&mut self, push: &[u8], output: &mut Buffer) -> Option<()> {
         let mut fields = Fields(push);
         match fields.aggregate().and(fields.bulk())? {
             b"carillon-position" => match ValueDecoder::new(POSITION_BYTES_MAX).decode(push) {
@@ -200,8 +296,9 @@ impl Session {
             },
             b"carillon-reading" => {
                 let ids: Vec<_> = std::iter::from_fn(|| fields.bulk()).collect();
-                self.streams.note_waiting(self.queue.awaited()?, &ids)
+                self.reading.note_waiting(self.queue.awaited()?, &ids)
             }
+            b"carillon-script" => fields.bulk().map(|text| self.scripts.note(text)),
             b"carillon-message" | b"carillon-smessage" => None,
             verb if verb.ends_with(b"subscribe") => {
                 self.confirm(push, fields.bulk(), !verb.ends_with(b"unsubscribe"), output)
@@ -285,6 +382,11 @@ impl Session {
     /// Changes the state as the server has. Returns the length of the reply's elements if they change it further.
     fn apply(&mut self, command: Command, reply: &[u8]) -> usize {
         let is_ok = !reply.starts_with(b"-");
+        self.unknown_outcomes += u64::from(!is_ok && reply[1..].starts_with(UNKNOWN_OUTCOME.as_bytes()));
+        // Also after an error: a script that fails is loaded.
+        if let Some(text) = command.script().filter(|_| !self.has_redis && !reply.starts_with(b"-NO")) {
+            self.scripts.note(text);
+        }
         if let Some(mut transaction) = self.transaction.take() {
             match command.kind {
                 Kind::Exec => return self.execute(transaction, reply),
@@ -298,27 +400,34 @@ impl Session {
         }
         match command.kind {
             _ if !is_ok => {}
-            Kind::Event(event) => self.streams.note_stored(*event, reply),
-            Kind::Xread => self.streams.note_read(reply),
+            Kind::Xread => self.reading.note_read(reply),
             Kind::Identity(part) => {
                 if part.database.is_some() {
-                    self.streams = Streams::default();
+                    self.reading = Reading::default();
                 }
                 self.identity.apply(*part);
                 self.has_new_identity |= self.place == Place::Nodes;
             }
             Kind::Replies(Replies::Skip(_)) if self.replies == Replies::Off => {}
             Kind::Replies(replies) => self.replies = replies,
-            Kind::Multi => self.transaction = Some(Transaction::default()),
+            Kind::Multi => self.transaction = Some(Transaction::new(&command)),
             Kind::Watch => self.is_watching = true,
             Kind::Discard | Kind::Unwatch => self.is_watching = false,
             Kind::Monitor => self.is_monitor = true,
             Kind::Reset => {
                 self.subscriptions.clear();
-                (self.identity, self.streams, self.replies) = Default::default();
+                (self.identity, self.reading, self.replies) = Default::default();
                 (self.is_watching, self.is_monitor, self.uses_redis) = (false, false, false);
             }
-            Kind::Plain(_) | Kind::Publish | Kind::Subscriptions(..) | Kind::Exec | Kind::Shutdown => {}
+            Kind::Plain
+            | Kind::Read
+            | Kind::Change
+            | Kind::Eval
+            | Kind::ScriptLoad
+            | Kind::Publish
+            | Kind::Subscriptions(..)
+            | Kind::Exec
+            | Kind::Shutdown => {}
         }
         0
     }
@@ -333,25 +442,25 @@ impl Session {
         elements.0.len()
     }
 
-    /// The node is gone. `is_certain` means that it has answered every command that it has run. Returns whether it may still change keys.
-    pub(crate) fn leave_node(&mut self, is_certain: bool) -> Result<bool, CloseReason> {
+    /// The node is gone. `is_certain` means that it has answered every command that it has run.
+    fn leave_node(&mut self, is_certain: bool) -> Result<(), CloseReason> {
         if self.is_monitor && !self.has_redis || !self.executing.is_empty() {
             return Err(CloseReason::Gap);
         }
-        self.streams.note_moved();
+        self.reading.note_moved();
         self.confirmed.0 = 0;
         if self.place != Place::Nodes {
-            return Ok(false);
+            return Ok(());
         }
         if self.queue.sent().any(|command| matches!(command.kind, Kind::Shutdown)) {
             // It would stop one node after the other.
             return Err(CloseReason::ClosedByNode);
         }
-        if is_certain {
-            self.queue.rewind(|_| {});
-            return Ok(false);
+        if !is_certain {
+            self.queue.doubt();
         }
-        Ok(self.queue.doubt(self.transaction.as_ref().map(Transaction::effect), self.is_watching))
+        self.queue.rewind(|_| {});
+        Ok(())
     }
 
     /// The Redis does not answer the commands of [`Place::Either`].
@@ -367,13 +476,23 @@ impl Session {
 
     /// The client is about to be disconnected. It gets the errors that it can get in order, so that it does not repeat these commands.
     pub(crate) fn give_up(&mut self, output: &mut Buffer) {
-        if self.leave_node(false).is_ok() {
-            while let Some(stream) = self.queue.stream_in_doubt().map(<[u8]>::to_vec) {
-                self.queue.end_doubts(&stream, false);
-            }
-            while let Some(command) = self.queue.pop_if(|command| command.instead.is_some()) {
-                self.answer(command, b"", output);
-            }
+        if self.leave_node(false).is_err() {
+            return;
+        }
+        loop {
+            let first_new = self.queue.first_new();
+            let is_change = |kind: &Kind| match &self.transaction {
+                Some(open) => {
+                    matches!(kind, Kind::Exec) && open.commands().any(|queued| queued.kind.may_change_keys())
+                }
+                None => kind.may_change_keys(),
+            };
+            let gets_reply = |command: &Command| {
+                command.instead.is_some()
+                    || is_change(&command.kind) && command.sent.is_some_and(|sent| sent.number < first_new)
+            };
+            let Some(command) = self.queue.pop_if(gets_reply) else { return };
+            self.answer(command, format!("-{UNKNOWN_OUTCOME}\r\n").as_bytes(), output);
         }
     }
 }

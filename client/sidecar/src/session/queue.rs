@@ -2,14 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ahash::HashSet;
-use carillon_client::relay::encode;
-use carillon_proto::resp::{Encoder, Protocol};
-
-use super::{
-    command::{Command, Effect, Kind},
-    stream_events::Entry,
-};
+use super::command::{Command, Sent};
 
 /// From this many commands or bytes on, the client waits. Subscribers recognise the copies of several times as many messages.
 const COMMANDS_MAX: usize = 1024;
@@ -18,21 +11,42 @@ const BYTES_MAX: usize = 1024 * 1024;
 /// The capacity that an empty queue keeps.
 const KEPT_COMMANDS: usize = 32;
 
-/// An error, because a library may send the command again after a disconnect.
-const UNKNOWN_OUTCOME: &str =
-    "-ERR the node failed before it replied; the command may or may not have run\r\n";
-
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     commands: VecDeque<Command>,
     /// How many of them the present server has got.
     sent: usize,
     bytes: usize,
-    /// Commands that have got [`UNKNOWN_OUTCOME`], and are not in the metric yet.
-    pub(super) unknown_outcomes: u64,
+    /// The number of the next command that a node gets for the first time.
+    next: u64,
+    /// Commands before this number may have run at a node that has failed.
+    first_new: u64,
+    /// The period that the present node has named last.
+    pub(super) period: u64,
 }
 
 impl Queue {
+    pub(super) fn starting_at(next: u64) -> Self {
+        Self { next, first_new: next, ..Self::default() }
+    }
+
+    pub(super) fn next_number(&self) -> u64 {
+        self.next
+    }
+
+    pub(super) fn first_new(&self) -> u64 {
+        self.first_new
+    }
+
+    /// The number of the first command without a reply.
+    pub(super) fn first_number(&self) -> u64 {
+        self.commands
+            .iter()
+            .find(|command| !command.request.is_empty())
+            .and_then(|first| first.sent)
+            .map_or(self.next, |sent| sent.number)
+    }
+
     pub(super) fn push(&mut self, command: Command) {
         self.bytes += command.bytes();
         self.commands.push_back(command);
@@ -68,6 +82,18 @@ impl Queue {
         self.commands.range(std::mem::replace(&mut self.sent, self.commands.len())..)
     }
 
+    /// The same for a node, up to a count. A command keeps the number and the period that it gets the first time.
+    pub(super) fn take_for_node(&mut self, count_max: usize) -> impl Iterator<Item = (&Command, Sent)> {
+        let end = self.commands.len().min(self.sent.saturating_add(count_max));
+        let unsent = self.commands.range_mut(std::mem::replace(&mut self.sent, end)..end);
+        unsent.filter(|command| !command.request.is_empty()).map(|command| {
+            let sent = *command.sent.get_or_insert(Sent { number: self.next, period: self.period });
+            debug_assert!(sent.number <= self.next, "the node counts the commands, so no number is left out");
+            self.next = self.next.max(sent.number + 1);
+            (&*command, sent)
+        })
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
@@ -86,97 +112,9 @@ impl Queue {
         (self.sent, self.bytes) = (0, self.commands.iter().map(Command::bytes).sum());
     }
 
-    /// The same if the sent commands may have run: those that must not run twice get an error. The arguments are the state before the
-    /// first one. Returns whether any of them changes keys.
-    pub(super) fn doubt(&mut self, mut transaction: Option<Effect>, mut is_watching: bool) -> bool {
-        for at in self.overtaken_reads() {
-            self.commands[at].kind = Kind::Plain(Effect::Once);
-        }
-        let mut has_changes = false;
-        for command in self.commands.iter_mut().take(self.sent) {
-            let effect = match (&command.kind, transaction) {
-                (Kind::Exec, Some(_)) if is_watching => Effect::Once,
-                (Kind::Exec, Some(together)) => together,
-                (_, Some(_)) => Effect::Nothing,
-                (kind, None) => kind.effect(),
-            };
-            (transaction, is_watching) = match (&command.kind, transaction) {
-                (Kind::Reset, _) | (Kind::Exec | Kind::Discard, Some(_)) | (Kind::Unwatch, None) => {
-                    (None, false)
-                }
-                (Kind::Multi, None) => (Some(Effect::Nothing), is_watching),
-                (Kind::Watch, None) => (None, true),
-                (kind, _) => (transaction.map(|together| together.and(kind.effect())), is_watching),
-            };
-            has_changes |= matches!(effect, Effect::Repeatable | Effect::Once);
-            if effect != Effect::Once || command.instead.is_some() {
-                continue;
-            }
-            match &mut command.kind {
-                Kind::Event(event) => event.is_in_doubt = true,
-                // The next node gets the transaction, too, because it counts the publishes in it.
-                Kind::Exec => {
-                    (command.request, command.instead) = (encode(&["DISCARD"]), Some(UNKNOWN_OUTCOME.into()));
-                }
-                _ => *command = Command::answered(UNKNOWN_OUTCOME),
-            }
-            self.unknown_outcomes += u64::from(command.instead.is_some());
-        }
-        self.rewind(|_| {});
-        has_changes
-    }
-
-    /// The sent reads that share an argument with a later change. The second time, they could see that change.
-    fn overtaken_reads(&self) -> Vec<usize> {
-        let (mut changed, mut reads) = (HashSet::default(), Vec::new());
-        for (at, command) in self.commands.range(..self.sent).enumerate().rev() {
-            let mut args = command.args().skip(1);
-            match command.kind {
-                Kind::Plain(Effect::Repeatable | Effect::Once) => changed.extend(args),
-                Kind::Plain(Effect::Read) if args.any(|arg| changed.contains(arg)) => reads.push(at),
-                _ => {}
-            }
-        }
-        reads
-    }
-
-    /// A stream that may or may not have events of this queue.
-    pub(super) fn stream_in_doubt(&self) -> Option<&[u8]> {
-        self.commands.iter().find_map(|command| match &command.kind {
-            Kind::Event(event) if event.is_in_doubt => Some(&event.stream[..]),
-            _ => None,
-        })
-    }
-
-    /// Answers the first event in doubt that is equal to this entry of the stream.
-    pub(super) fn note_entry(&mut self, stream: &[u8], entry: &Entry<'_>) {
-        for Command { request, kind, instead } in &mut self.commands {
-            if let Kind::Event(event) = kind
-                && event.is_in_doubt
-                && (event.stream == stream
-                    && event.fields == entry.fields
-                    && request.ends_with(entry.content))
-            {
-                event.is_in_doubt = false;
-                self.bytes -= std::mem::take(request).len();
-                return Encoder::new(instead.insert(Vec::new()), Protocol::Resp2).bulk(entry.id);
-            }
-        }
-    }
-
-    /// The search in a stream has ended. If it was complete, the other events have not run.
-    pub(super) fn end_doubts(&mut self, stream: &[u8], is_complete: bool) {
-        let mut failed = 0;
-        self.rewind(|command| {
-            if let Kind::Event(event) = &mut command.kind
-                && event.stream == stream
-                && std::mem::take(&mut event.is_in_doubt)
-                && !is_complete
-            {
-                *command = Command::answered(UNKNOWN_OUTCOME);
-                failed += 1;
-            }
-        });
-        self.unknown_outcomes += failed;
+    /// The node has failed, and may have run the commands that it has got.
+    pub(super) fn doubt(&mut self) {
+        let last = self.sent().filter_map(|command| command.sent).last();
+        self.first_new = self.first_new.max(last.map_or(0, |sent| sent.number + 1));
     }
 }

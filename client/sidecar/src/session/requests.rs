@@ -9,7 +9,7 @@ use carillon_proto::{
 
 use super::{
     Place, Session,
-    command::{Command, Effect, Kind, Route},
+    command::{Command, Kind, Route},
 };
 use crate::{CloseReason, link::shown};
 
@@ -17,8 +17,9 @@ use crate::{CloseReason, link::shown};
 pub(crate) const UNKNOWN_CARILLON: &[u8] =
     b"-ERR unknown command 'carillon': the sidecar resumes for its clients\r\n";
 
+/// The side of a session that faces its client.
 #[derive(Debug)]
-pub(crate) struct Requests {
+pub struct Requests {
     decoder: RequestDecoder,
     argument_bytes_max: usize,
     /// A command that waits for the replies of the other server. That keeps the order of effects, not only that of replies.
@@ -30,7 +31,8 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    pub(crate) fn new(argument_bytes_max: usize) -> Self {
+    /// With this limit for an argument.
+    pub fn new(argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
         Self { decoder, argument_bytes_max, next: None, is_in_transaction: false, end: None }
     }
@@ -45,7 +47,7 @@ impl Requests {
     }
 
     /// Passes commands to the session while it has room. Returns the number of processed bytes.
-    pub(crate) fn read(&mut self, input: &[u8], session: &mut Session) -> usize {
+    pub fn read(&mut self, input: &[u8], session: &mut Session) -> usize {
         let mut used = 0;
         while self.pass_on(session) {
             if self.end.is_some() {
@@ -130,7 +132,7 @@ impl Requests {
         match command.kind {
             Kind::Multi => self.is_in_transaction = !session.has_redis || place == Place::Redis,
             Kind::Exec | Kind::Discard | Kind::Reset => self.is_in_transaction = false,
-            Kind::Publish if place == Place::Redis => command.kind = Kind::Plain(Effect::Once),
+            Kind::Publish if place == Place::Redis => command.kind = Kind::Plain,
             _ => {}
         }
         session.push(command, place);
@@ -199,7 +201,7 @@ fn objection(request: Request<'_>, kind: &Kind, is_in_transaction: bool) -> Opti
 fn with_evicted_value(begun: Request<'_>) -> Command {
     let value = vec![0; CHANGE_BYTES_MAX + 1];
     let args: Vec<_> = begun.args(0).chain([&value[..]]).collect();
-    Command { request: encode(&args), kind: Kind::Plain(Effect::Once), instead: None }
+    Command::new(encode(&args), Kind::Change)
 }
 
 /// A command that gets this error. In a transaction the server must reject something, too, so that EXEC fails.

@@ -3,123 +3,157 @@
 use std::collections::VecDeque;
 
 use carillon_client::relay::{Publication, encode, numbered_commands};
+use carillon_proto::{resp::parse_integer, session::SessionStart};
+use tokio::time::Instant;
 
-use super::{Session, command::Kind, identity::Setup, stream_events::entries, transaction::Transaction};
-use crate::buffer::Buffer;
+use super::{Buffer, Place, Session, command::Kind, gaps::Gaps, stay::End, transaction::Transaction};
+use crate::{CloseReason, MoveCause};
 
-/// Entries of a stream in one reply, as many as the Streams adapter reads.
-const PAGE_ENTRIES: usize = 100;
-
-/// What a reply is for.
-#[derive(Debug)]
+/// What the node gets next, when it has answered everything before. A client without subscriptions needs one round trip.
+#[derive(Clone, Copy, Debug, Default)]
 enum Step {
-    Setup {
-        is_required: bool,
-    },
-    /// A page of this stream, in which events without a reply may be.
-    Search(Vec<u8>),
+    /// The login, the session, the scripts and the confirmed subscriptions, whose messages the node holds back.
+    #[default]
+    Introduce,
+    /// The client's own commands up to its last SUBSCRIBE, so that the replay includes those names.
+    Join,
+    /// The request for all missed messages.
+    Replay,
+    /// After an accepted gap: the subscriptions again, with the messages that the node has.
+    ReplayRest,
+    /// The wait for the client's last message, and its open transaction.
+    Complete,
+    Done,
 }
 
-/// Why a node does not take a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
-    /// Another node may have the missed messages.
-    Gap,
-    /// All nodes have the same users.
-    Final,
-}
-
-#[derive(Debug)]
-pub(crate) struct Restore {
-    awaited: VecDeque<Step>,
+#[derive(Debug, Default)]
+pub(super) struct Restore {
+    next: Step,
+    /// For each command of the sidecar without a reply, whether it must succeed.
+    awaited: VecDeque<bool>,
 }
 
 impl Restore {
-    pub(crate) fn begin(session: &Session, to_node: &mut Buffer) -> Self {
-        let again =
-            transaction(session).into_iter().flat_map(Transaction::commands).chain(session.queue.all());
-        let Publication { publisher, number } = session.next_publication;
-        let first = number - again.filter(|command| matches!(command.kind, Kind::Publish)).count() as i64;
-        let (publisher, first) = (publisher.to_string(), first.to_string());
-        let mut words = vec![&b"CARILLON"[..], b"RELAY", publisher.as_bytes(), first.as_bytes()];
-        words.extend((session.is_watching && !session.has_redis).then_some(&b"WATCHED"[..]));
-
-        let mut restore = Self { awaited: VecDeque::new() };
-        for setup in
-            [Setup::new(&words, true)].into_iter().chain(session.identity.at_node(!session.has_redis))
-        {
-            restore.send(&setup.request, setup.is_required, to_node);
-        }
-        restore.search_or_resume(session, to_node);
-        restore
-    }
-
-    pub(crate) fn is_done(&self) -> bool {
-        self.awaited.is_empty()
-    }
-
-    /// Processes the node's next reply.
-    pub(crate) fn take(
-        &mut self,
-        reply: &[u8],
-        session: &mut Session,
-        to_node: &mut Buffer,
-    ) -> Result<(), Refusal> {
-        match self.awaited.pop_front() {
-            _ if reply.starts_with(b"-GAP") => return Err(Refusal::Gap),
-            Some(Step::Setup { is_required: true }) if reply.starts_with(b"-") => return Err(Refusal::Final),
-            Some(Step::Search(stream)) => {
-                let entries = entries(reply);
-                entries.iter().flatten().for_each(|entry| session.queue.note_entry(&stream, entry));
-                if let Some(last) = entries.as_ref().and_then(|entries| entries.get(PAGE_ENTRIES - 1)) {
-                    self.search(&stream, last.id, to_node);
-                } else {
-                    session.queue.end_doubts(&stream, entries.is_some());
-                    self.search_or_resume(session, to_node);
+    /// Sends what is due. Returns whether the node is ready for the client's commands.
+    pub(super) fn proceed(&mut self, session: &mut Session, to_node: &mut Buffer) -> bool {
+        while !self.awaits_reply() && !session.has_commands_at_node() {
+            self.next = match self.next {
+                Step::Introduce if session.subscriptions.is_empty() => {
+                    self.introduce(session, to_node);
+                    self.complete(session, to_node);
+                    Step::Done
                 }
+                Step::Introduce => {
+                    self.introduce(session, to_node);
+                    self.subscribe(session, to_node);
+                    Step::Join
+                }
+                Step::Join => {
+                    session.send_to_node(joining_commands(session), to_node);
+                    Step::Replay
+                }
+                Step::Replay => {
+                    self.extension("SUBSCRIBE", &session.arrivals.position(true), true, to_node);
+                    Step::Complete
+                }
+                Step::ReplayRest => {
+                    self.subscribe(session, to_node);
+                    self.extension("SUBSCRIBE", &session.arrivals.position(false), true, to_node);
+                    Step::Complete
+                }
+                Step::Complete => {
+                    self.complete(session, to_node);
+                    Step::Done
+                }
+                Step::Done => return true,
+            };
+        }
+        false
+    }
+
+    /// Whether the node's next reply is for the sidecar, and not for the client.
+    pub(super) fn awaits_reply(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    /// Processes that reply.
+    pub(super) fn take(&mut self, reply: &[u8], gaps: &mut Gaps, now: Instant) -> Result<(), End> {
+        let is_required = self.awaited.pop_front() == Some(true);
+        if let Some(text) = reply.strip_prefix(b"-GAP ") {
+            // Without a number of origins, the node can send nothing at all.
+            let origins = text.split(|byte| *byte == b' ').find_map(parse_integer).map(|count| count as u64);
+            if !gaps.accepts(origins.unwrap_or(u64::MAX), now) || origins.is_none() {
+                return Err(End::Move(MoveCause::Gap));
             }
-            Some(Step::Setup { .. }) | None => {}
+            self.next = Step::ReplayRest;
+        } else if is_required && reply.starts_with(b"-") {
+            // All nodes have the same users.
+            return Err(End::Close(CloseReason::NotRestored));
         }
         Ok(())
     }
 
-    /// The search comes first: subscriptions and MULTI would keep its commands from running.
-    fn search_or_resume(&mut self, session: &Session, to_node: &mut Buffer) {
-        if let Some(stream) = session.queue.stream_in_doubt() {
-            // This removes nothing. It is a change, so it waits for earlier ones that the leader has not committed yet.
-            self.send(&encode(&[&b"XTRIM"[..], stream, b"MINID", b"0"]), false, to_node);
-            return self.search(stream, session.streams.last_id(stream), to_node);
+    fn introduce(&mut self, session: &mut Session, to_node: &mut Buffer) {
+        let again = session
+            .transaction_at_node()
+            .into_iter()
+            .flat_map(Transaction::commands)
+            .chain(session.queue.all());
+        let Publication { publisher, number } = session.next_publication;
+        let first = number - again.filter(|command| matches!(command.kind, Kind::Publish)).count() as i64;
+        let mut relay = vec![publisher.to_string(), first.to_string()];
+        relay.extend((session.is_watching && !session.has_redis).then(|| "WATCHED".to_owned()));
+        self.extension("RELAY", &relay, true, to_node);
+        for setup in session.identity.at_node(!session.has_redis) {
+            self.send(&setup.request, setup.is_required, to_node);
         }
-        for (_, words) in numbered_commands(&session.subscriptions.names(), &session.arrivals.position(true))
-        {
+        // The node counts the commands from here on, except those of the extension.
+        let SessionStart { secret, generation, first, first_new } = session.begin_generation();
+        self.extension(
+            "SESSION",
+            &[secret, generation, first, first_new].map(|number| number.to_string()),
+            true,
+            to_node,
+        );
+        session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
+    }
+
+    fn subscribe(&mut self, session: &Session, to_node: &mut Buffer) {
+        for (_, words) in numbered_commands(&session.subscriptions.names(), &["MORE".into()]) {
             self.send(&encode(&words), true, to_node);
         }
+    }
+
+    fn complete(&mut self, session: &Session, to_node: &mut Buffer) {
         if let Some((origin, number)) = &session.lacked {
-            self.send(
-                &encode(&[&b"CARILLON"[..], b"AFTER", origin, number.to_string().as_bytes()]),
-                false,
-                to_node,
-            );
+            self.extension("AFTER", &[origin, number.to_string().as_bytes()], false, to_node);
         }
-        if let Some(transaction) = transaction(session) {
+        if let Some(transaction) = session.transaction_at_node() {
             self.send(&encode(&["MULTI"]), true, to_node);
             transaction.commands().for_each(|command| self.send(&command.request, false, to_node));
         }
     }
 
-    fn search(&mut self, stream: &[u8], after: &[u8], to_node: &mut Buffer) {
-        let (start, count) = ([b"(", after].concat(), PAGE_ENTRIES.to_string());
-        to_node.push(&encode(&[&b"XRANGE"[..], stream, &start, b"+", b"COUNT", count.as_bytes()]));
-        self.awaited.push_back(Step::Search(stream.to_vec()));
+    fn extension(&mut self, name: &str, args: &[impl AsRef<[u8]>], is_required: bool, to_node: &mut Buffer) {
+        let words: Vec<_> =
+            [b"CARILLON", name.as_bytes()].into_iter().chain(args.iter().map(AsRef::as_ref)).collect();
+        self.send(&encode(&words), is_required, to_node);
     }
 
     fn send(&mut self, request: &[u8], is_required: bool, to_node: &mut Buffer) {
         to_node.push(request);
-        self.awaited.push_back(Step::Setup { is_required });
+        self.awaited.push_back(is_required);
     }
 }
 
-/// The open transaction, if it is at a node.
-fn transaction(session: &Session) -> Option<&Transaction> {
-    session.transaction.as_ref().filter(|_| !session.has_redis)
+/// The number of commands for [`Step::Join`]. They must not block, publish or change how the node treats the next ones.
+fn joining_commands(session: &Session) -> usize {
+    if !session.waits_for(Place::Nodes) || session.transaction.is_some() {
+        return 0;
+    }
+    let harmless = session
+        .queue
+        .all()
+        .take_while(|command| matches!(command.kind, Kind::Subscriptions(..) | Kind::Plain));
+    (1..).zip(harmless).filter(|(_, command)| command.subscribes()).last().map_or(0, |(count, _)| count)
 }

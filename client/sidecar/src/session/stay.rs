@@ -1,23 +1,23 @@
-//! The connection of one client to one node.
+//! The stay of one client at one node.
 
 use std::{io, time::Duration};
 
-use carillon_client::Endpoint;
-use carillon_proto::resp::Fields;
+use carillon_proto::resp::{Fields, FrameScanner};
 use tokio::time::Instant;
 
-use super::turn::Turn;
-use crate::{
-    CloseReason, MoveCause,
-    link::{Link, shown},
-    servers::Greeted,
-    session::{Numbered, Place, Refusal, Restore},
+use super::{
+    GREETING, Greeted, NodeLink, NodeNetwork, Place, Turn, gaps::Gaps, intake::Intake, restore::Restore,
+    subscriptions::Numbered,
 };
+use crate::{CloseReason, MoveCause, link::shown};
 
 /// A node speaks once a second, also while it runs a blocking command.
 pub(super) const SILENCE: Duration = Duration::from_secs(2);
 
-/// Why the connection ends.
+/// A shorter connection counts as a failure: a server may accept connections and close them again.
+const LASTING_TIME: Duration = Duration::from_secs(1);
+
+/// Why a stay ends.
 pub(super) enum End {
     Move(MoveCause),
     Close(CloseReason),
@@ -30,118 +30,162 @@ impl From<io::Error> for End {
     }
 }
 
-pub(super) struct Node {
-    pub(super) link: Link,
-    pub(super) endpoint: Endpoint,
-    pub(super) opened: Instant,
-    pub(super) heard: Instant,
-    /// It has announced that it drains.
-    pub(super) is_leaving: bool,
-    /// `None` before it has begun.
-    restore: Option<Restore>,
-    has_replied: bool,
+/// The stages of a stay, in their order.
+#[derive(Debug)]
+enum Stage {
+    /// The node gets the state of the session.
+    Restoring(Restore),
+    /// It gets the client's commands, and has answered none.
+    Restored,
+    Replying,
     /// It has got the client's last command, and the end of the stream.
-    has_all: bool,
+    Finishing,
 }
 
-impl Node {
-    pub(super) fn new(Greeted { link, endpoint, .. }: Greeted, now: Instant) -> Self {
+pub(super) struct Stay<L> {
+    pub(super) link: L,
+    /// The node has announced that it drains.
+    pub(super) is_leaving: bool,
+    stage: Stage,
+    scanner: FrameScanner,
+    opened: Instant,
+    heard: Instant,
+    sent_bytes: u64,
+    intake: Intake,
+}
+
+impl<L: NodeLink> Stay<L> {
+    pub(super) fn new<Io>(
+        Greeted { link, needs_login, period }: Greeted<L>,
+        turn: &mut Turn<'_, Io>,
+    ) -> Self {
+        (turn.session.needs_login, turn.session.queue.period) = (Some(needs_login), period);
         Self {
             link,
-            endpoint,
-            opened: now,
-            heard: now,
             is_leaving: false,
-            restore: None,
-            has_replied: false,
-            has_all: false,
+            stage: Stage::Restoring(Restore::default()),
+            scanner: FrameScanner::default(),
+            opened: turn.now,
+            heard: turn.now,
+            sent_bytes: GREETING.len() as u64,
+            intake: Intake::Fine,
         }
     }
 
-    pub(super) fn is_silent(&self, turn: &mut Turn<'_, '_>) -> bool {
-        turn.is_due(self.heard + SILENCE)
+    /// Whether one of the two directions has stopped.
+    pub(super) fn is_silent<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
+        turn.is_due(self.heard + SILENCE) || matches!(self.intake, Intake::Stuck(_))
     }
 
     pub(super) fn is_restored(&self) -> bool {
-        self.restore.as_ref().is_some_and(Restore::is_done)
+        !matches!(self.stage, Stage::Restoring(_))
     }
 
-    /// Whether it has done something for the client. Each node may close the connection at the same command.
-    pub(super) fn has_served(&self, turn: &Turn<'_, '_>) -> bool {
-        self.is_restored()
-            && (self.has_replied
-                || !turn.session.waits_for(Place::Nodes)
-                || self.heard >= self.opened + SILENCE)
+    pub(super) fn has_lasted(&self) -> bool {
+        self.heard >= self.opened + LASTING_TIME
+    }
+
+    /// Whether the node has done something for the client. Each node may close the connection at the same command.
+    pub(super) fn has_served(&self, has_commands: bool) -> bool {
+        match self.stage {
+            Stage::Restoring(_) => false,
+            Stage::Restored | Stage::Finishing => {
+                !has_commands || self.heard >= self.opened + SILENCE && self.intake == Intake::Fine
+            }
+            Stage::Replying => true,
+        }
     }
 
     /// Restores the session, and sends the client's commands unless they are held.
-    pub(super) fn send(&mut self, turn: &mut Turn<'_, '_>, is_held: bool) {
-        if self.restore.is_none() && !(is_held && turn.session.has_events_in_doubt()) {
-            self.restore = Some(Restore::begin(turn.session, &mut self.link.output));
-        }
-        if turn.session.waits_for(Place::Nodes) && self.is_restored() && !is_held && self.link.is_open() {
-            turn.session.send(&mut self.link.output);
-            if turn.is_last {
+    pub(super) fn send(&mut self, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>, is_held: bool) {
+        if self.link.is_open() && !is_held {
+            let (_, to_node) = self.link.buffers();
+            let before = to_node.len();
+            if let Stage::Restoring(restore) = &mut self.stage
+                && restore.proceed(turn.session, to_node)
+            {
+                (self.stage, turn.has_progress) = (Stage::Restored, true);
+            }
+            let has_commands =
+                !matches!(self.stage, Stage::Restoring(_)) && turn.session.waits_for(Place::Nodes);
+            if has_commands {
+                turn.session.send_to_node(usize::MAX, to_node);
+            }
+            self.sent_bytes += (to_node.len() - before) as u64;
+            if has_commands && turn.is_last {
                 // This ends a blocking command.
                 self.link.finish();
-                self.has_all = true;
+                self.stage = Stage::Finishing;
             }
         }
-        self.link.write(turn.context);
+        turn.io.write(&mut self.link);
     }
 
     /// Reads once, and processes all complete values.
-    pub(super) fn receive(&mut self, turn: &mut Turn<'_, '_>) -> Result<(), End> {
-        let is_client_slow = turn.is_client_slow();
-        if !is_client_slow && !turn.read(&mut self.link)? {
+    pub(super) fn receive(
+        &mut self,
+        gaps: &mut Gaps,
+        turn: &mut Turn<'_, impl NodeNetwork<Link = L>>,
+    ) -> Result<(), End> {
+        if turn.is_client_slow() {
+            // A node that is not read is not silent, and its reports are old.
+            (self.heard, self.intake) = (turn.now, Intake::Fine);
             return Ok(());
         }
-        // A node that is not read is not silent.
-        self.heard = turn.now;
-        while !self.link.input().is_empty() {
-            let len = match messages(self.link.input(), turn).map_err(End::Close)? {
-                0 => match self.link.frame()?.map(<[u8]>::len) {
-                    Some(len) => self.take(len, turn)?,
+        if turn.io.read(&mut self.link)?.is_pending() {
+            return Ok(());
+        }
+        (self.heard, turn.has_progress) = (turn.now, true);
+        let mut input = std::mem::take(self.link.buffers().0);
+        while !input.is_empty() {
+            let len = match messages(&input, turn).map_err(End::Close)? {
+                0 => match self.scanner.scan(&input).map_err(io::Error::other)? {
+                    Some(len) => self.take(&input[..len], gaps, turn)?,
                     None => break,
                 },
                 len => len,
             };
-            self.link.consume(len);
+            self.scanner = FrameScanner::default();
+            input.advance(len);
         }
+        *self.link.buffers().0 = input;
         Ok(())
     }
 
-    /// Processes the value of this length. Returns how much of it is done.
-    fn take(&mut self, len: usize, turn: &mut Turn<'_, '_>) -> Result<usize, End> {
-        let value = &self.link.input()[..len];
-        let done = if value.starts_with(b">") {
-            self.take_push(len, turn)?.map(|()| len)
-        } else if let Some(restore) = self.restore.as_mut().filter(|restore| !restore.is_done()) {
-            let reply = value.to_vec();
-            match restore.take(&reply, turn.session, &mut self.link.output) {
-                Ok(()) => Some(len),
-                Err(Refusal::Gap) => return Err(End::Move(MoveCause::Gap)),
-                Err(Refusal::Final) => {
-                    tracing::warn!(node = %self.endpoint, reply = shown(&reply), "the next node rejects a client");
-                    return Err(End::Close(CloseReason::NotRestored));
+    /// Processes a value. Returns how much of it is done.
+    fn take<Io>(&mut self, value: &[u8], gaps: &mut Gaps, turn: &mut Turn<'_, Io>) -> Result<usize, End> {
+        let done = match &mut self.stage {
+            _ if value.starts_with(b">") => self.take_push(value, gaps, turn)?.map(|()| value.len()),
+            Stage::Restoring(restore) if restore.awaits_reply() => {
+                let taken = restore.take(value, gaps, turn.now);
+                if let Err(End::Close(CloseReason::NotRestored)) = taken {
+                    tracing::warn!(node = %self.link, reply = shown(value), "the next node rejects a client");
                 }
+                taken.map(|()| Some(value.len()))?
             }
-        } else if turn.session.monitored(value, turn.output) {
-            Some(len)
-        } else if turn.session.waits_for(Place::Nodes) {
-            self.has_replied = true;
-            turn.session.reply(value, turn.output)
-        } else {
-            None
+            _ if turn.session.monitored(value, turn.output) => Some(value.len()),
+            stage if turn.session.waits_for(Place::Nodes) => {
+                if matches!(stage, Stage::Restored) {
+                    *stage = Stage::Replying;
+                }
+                self.intake = Intake::Fine;
+                turn.session.reply(value, turn.output)
+            }
+            _ => None,
         };
         done.ok_or_else(|| {
-            tracing::warn!(node = %self.endpoint, bytes = len, "a node has sent a value that the protocol does not allow");
+            tracing::warn!(node = %self.link, bytes = value.len(), "a node has sent a value that the protocol does not allow");
             End::Move(MoveCause::Lost)
         })
     }
 
-    fn take_push(&mut self, len: usize, turn: &mut Turn<'_, '_>) -> Result<Option<()>, End> {
-        let push = &self.link.input()[..len];
+    /// `None` if the push violates the protocol.
+    fn take_push<Io>(
+        &mut self,
+        push: &[u8],
+        gaps: &mut Gaps,
+        turn: &mut Turn<'_, Io>,
+    ) -> Result<Option<()>, End> {
         let mut fields = Fields(push);
         let mut note_lacked = |mut stamp: Fields<'_>| {
             // Until then, that of the previous node counts.
@@ -150,24 +194,30 @@ impl Node {
             }
         };
         match fields.aggregate().and(fields.bulk()).unwrap_or_default() {
-            b"carillon-alive" => {
-                note_lacked(fields);
-                turn.sidecar.nodes.note_heard();
+            b"carillon-alive" => note_lacked(fields),
+            b"carillon-session" => {
+                let Some(period) = fields.integer() else { return Ok(None) };
+                turn.session.queue.period = period as u64;
+                self.intake =
+                    self.intake.after(fields.integer().map(|bytes| bytes as u64), self.sent_bytes, turn.now);
             }
             b"carillon-leaving" => self.is_leaving = true,
+            b"carillon-gap" if gaps.accepts(1, turn.now) => {}
             b"carillon-gap" => return Err(End::Move(MoveCause::Gap)),
             b"carillon-closed" => {
                 let reason = fields.bulk().unwrap_or_default();
                 note_lacked(fields);
                 return Err(match reason {
-                    b"client_closed" if self.has_all => End::Close(CloseReason::ClientClosed),
+                    b"client_closed" if matches!(self.stage, Stage::Finishing) => {
+                        End::Close(CloseReason::ClientClosed)
+                    }
                     b"client_closed" | b"shutdown" => End::Move(MoveCause::Drained),
                     // This connection has waited while a slow client read the last output of the previous one.
                     b"auth_timeout" | b"idle" if !self.is_restored() => End::Move(MoveCause::Lost),
                     // The node does not see the commands for the Redis.
                     b"idle" if turn.session.uses_redis => End::Move(MoveCause::Lost),
                     reason => {
-                        tracing::info!(node = %self.endpoint, reason = shown(reason), "a node closes a connection");
+                        tracing::info!(node = %self.link, reason = shown(reason), "a node closes a connection");
                         End::Close(CloseReason::ClosedByNode)
                     }
                 });
@@ -179,17 +229,17 @@ impl Node {
 }
 
 /// Passes on the messages with which the input begins. Returns their length.
-fn messages(input: &[u8], turn: &mut Turn<'_, '_>) -> Result<usize, CloseReason> {
-    let (mut len, mut count, bytes_max) = (0, 0, turn.sidecar.settings.clients_bytes_max);
+fn messages(input: &[u8], turn: &mut Turn<'_, impl NodeNetwork>) -> Result<usize, CloseReason> {
+    let (mut len, mut count) = (0, 0);
     while let Some(message) = Numbered::read(&input[len..]) {
         if len == 0 {
             turn.output.reserve(input.len());
         }
-        count += u64::from(turn.session.message(&message, turn.now, (turn.output, bytes_max))?);
+        count += u64::from(turn.session.message(&message, turn.now, turn.output)?);
         len += message.len;
     }
     if count > 0 {
-        turn.sidecar.stats.messages.add(count);
+        turn.io.note_messages(count);
     }
     Ok(len)
 }

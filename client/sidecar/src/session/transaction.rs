@@ -1,15 +1,21 @@
 //! The commands since MULTI. They have their replies, but another node would have to queue them again.
 
-use super::command::{Command, Effect, Kind};
+use super::command::{Command, Kind};
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Transaction {
+    /// The number of MULTI. The client lacks the real replies from there on.
+    pub(super) first: u64,
     /// Each with whether the server has queued it. A rejected one makes EXEC fail, also at the next node.
     commands: Vec<(Command, bool)>,
     bytes: usize,
 }
 
 impl Transaction {
+    pub(super) fn new(multi: &Command) -> Self {
+        Self { first: multi.sent.map_or(0, |sent| sent.number), commands: Vec::new(), bytes: 0 }
+    }
+
     pub(super) fn push(&mut self, command: Command, is_queued: bool) {
         if !command.request.is_empty() {
             self.bytes += command.bytes();
@@ -19,10 +25,6 @@ impl Transaction {
 
     pub(super) fn commands(&self) -> impl Iterator<Item = &Command> {
         self.commands.iter().map(|(command, _)| command)
-    }
-
-    pub(super) fn effect(&self) -> Effect {
-        self.commands().map(|command| command.kind.effect()).fold(Effect::Nothing, Effect::and)
     }
 
     /// Whether the sidecar must read the elements of the reply to EXEC.

@@ -42,6 +42,35 @@ fn a_publisher_waits_while_there_is_no_node() {
 }
 
 #[test]
+fn a_client_may_write_a_whole_pipeline_before_it_reads() {
+    let (node, sidecar) = start(&[]);
+    let (key, value) = ("k".repeat(100), "v".repeat(200));
+    for server in [&node, &sidecar] {
+        let mut client = Wire::connect(server.addr);
+        client.ask(&["set", &key, &value]);
+        client.socket.set_write_timeout(Some(PATIENCE)).expect("a socket");
+        client.send(&[command(&["get", &key]).repeat(150_000), command(&["quit"])].concat());
+        let expected = format!("$200\r\n{value}\r\n").repeat(150_000) + "+OK\r\n";
+        assert!(client.bytes_until_end() == expected.as_bytes());
+    }
+}
+
+#[test]
+fn the_record_of_many_publishers_stays_within_the_budget() {
+    let (node, sidecar) = start(&["--clients-bytes-max", "8MiB"]);
+    let (mut subscriber, mut direct) = (Wire::connect(sidecar.addr), Wire::connect(node.addr));
+    subscriber.say("subscribe a");
+    for round in 1..=50 {
+        let requests: Vec<_> =
+            (0..1000).map(|at| format!("carillon publisher {} 1;publish a x", round * 1000 + at)).collect();
+        direct.say(&requests.join(";"));
+        subscriber.hear(1000);
+    }
+    let bytes = sidecar.metric("carillon_sidecar_clients_bytes") as u64;
+    assert!((MIB / 2..2 * MIB).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn an_endless_request_costs_only_its_own_connection() {
     let (_node, sidecar) = start(&["--clients-bytes-max", "8MiB"]);
     let (mut endless, mut other) = (Wire::connect(sidecar.addr), Wire::connect(sidecar.addr));
@@ -83,7 +112,7 @@ fn a_server_that_sends_nonsense_reaches_no_client() {
         ];
         for (socket, nonsense) in listener.incoming().flatten().zip(nonsense.into_iter().cycle()) {
             let mut wire = Wire::on(socket).expect("a socket");
-            for reply in [":0\r\n", "+OK\r\n", nonsense] {
+            for reply in [":0\r\n", ":1\r\n", "+OK\r\n", ":1\r\n", nonsense] {
                 let _ = wire.try_receive().and_then(|_| wire.socket.write_all(reply.as_bytes()));
             }
         }

@@ -25,13 +25,15 @@ fn start() -> (Stage, Wire, Wire) {
 #[test]
 fn a_cut_after_any_byte_changes_no_reply() {
     let (stage, ..) = start();
-    let requests = "client setname a;select 3;set k v;multi;get k;publish x 1;exec;multi;echo;exec;client reply skip;ping;\
+    let requests = "client setname a;select 3;del k;get k;incr k;get k;multi;get k;incr k;publish x 1;incr k;exec;\
+        multi;incr k;exec;eval return(redis.call('incr','k')) 0;multi;echo;exec;client reply skip;ping;\
         subscribe a b c;psubscribe p*;ping;unsubscribe a b;unsubscribe;punsubscribe;get k;client getname;reset;get k;quit";
     let converse = |server: &Server| {
         let mut wire = Wire::connect(server.addr);
         wire.tell(requests);
         wire.bytes_until_end().escape_ascii().to_string()
     };
+    converse(&stage.node);
     let expected = converse(&stage.node);
     for bytes in 0.. {
         stage.cable.cut_after(Some(bytes));
@@ -99,14 +101,122 @@ fn publishes_without_a_reply_arrive_once_also_from_transactions() {
 }
 
 #[test]
-fn a_change_without_a_reply_never_runs_twice() {
+fn a_change_without_a_reply_runs_once() {
     let (stage, mut client, mut direct) = start();
     stage.cable.drop_replies();
     client.tell("incr n;multi;incr n;publish a 1;exec;set lock 1 nx;set done 1;get n");
     wait_for(&mut direct, "get done", "1");
     stage.cable.cut();
-    assert_eq!(client.hear(8), format!("{UNKNOWN};OK;QUEUED;QUEUED;{UNKNOWN};{UNKNOWN};OK;2"));
-    assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 3.0);
+    assert_eq!(client.hear(8), "1;OK;QUEUED;QUEUED;2 0;OK;OK;2");
+}
+
+#[test]
+fn a_command_that_the_log_does_not_record_never_runs_twice() {
+    let (stage, mut client, mut direct) = start();
+    client.say("watch n");
+    stage.cable.drop_replies();
+    client.tell("multi;incr n;publish a 1;exec;acl setuser app;set done 1");
+    wait_for(&mut direct, "get done", "1");
+    stage.cable.cut();
+    assert_eq!(client.hear(6), format!("OK;QUEUED;QUEUED;{UNKNOWN};{UNKNOWN};OK"));
+    assert_eq!(client.say("get n"), "1");
+    assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 2.0);
+}
+
+#[test]
+fn stored_replies_outlive_the_process_and_its_scripts() {
+    let (mut stage, mut client, mut direct) = start();
+    let digest = direct.say("script load return(redis.call('incr','n'))");
+    client.say("hello 3;watch n");
+    stage.cable.drop_replies();
+    client.tell(&format!("multi;incr n;exec;evalsha {digest} 0"));
+    wait_for(&mut direct, "get n", "2");
+    stage.node.kill();
+    stage.node.start_again();
+    assert_eq!(client.hear(4), "OK;QUEUED;1;2", "after null or NOSCRIPT, the client would run them again");
+}
+
+#[test]
+fn scripts_stay_known_to_their_connection() {
+    let (mut stage, mut client, mut direct) = start();
+    let digests = [1, 2, 3, 4].map(|number| direct.say(&format!("script load return({number})")));
+    client.say(&format!(
+        "multi;eval return(1) 0;exec;script load return(2);evalsha {} 0;script exists {}",
+        digests[2], digests[3]
+    ));
+    stage.node.kill();
+    stage.node.start_again();
+    client.say(&format!("multi;{}", digests.map(|digest| format!("evalsha {digest} 0")).join(";")));
+    assert_eq!(client.say("exec"), "1 2 3 4");
+}
+
+#[test]
+fn a_user_without_eval_neither_reads_nor_loads_scripts() {
+    let (_stage, _, mut direct) = start();
+    let digest = direct.say("script load return(1)");
+    direct.say("acl setuser app on >pw +evalsha;auth app pw");
+    direct.tell(&format!(
+        "carillon relay 1 1;carillon session 1 1 1 1;evalsha {digest} 0;carillon script return(2);quit"
+    ));
+    let replies = direct.bytes_until_end().escape_ascii().to_string();
+    assert!(!replies.contains("return") && replies.contains("-NOPERM CARILLON SCRIPT"), "{replies}");
+}
+
+#[test]
+fn messages_of_a_repeated_script_arrive_once() {
+    let (stage, mut client, _) = start();
+    let other = Server::sidecar(&[stage.node.addr], &[]);
+    let mut subscriber = Wire::connect(other.addr);
+    subscriber.say("subscribe a");
+    stage.cable.drop_replies();
+    client.tell("eval redis.call('publish','a',1)redis.call('publish','a',2) 0;eval redis.call('publish','a',redis.call('incrby','n',3)) 0");
+    assert_eq!(subscriber.hear(3), "message a 1;message a 2;message a 3");
+    stage.cable.cut();
+    assert_eq!(client.hear(2), "null;null");
+    client.say("publish a 4");
+    assert_eq!(subscriber.hear(1), "message a 4");
+}
+
+#[test]
+fn a_room_that_is_joined_during_a_hang_misses_nothing() {
+    let (stage, mut client, mut direct) = start();
+    client.say("ssubscribe old;ssubscribe left");
+    stage.cable.hold_requests();
+    stage.cable.drop_replies();
+    client.tell("sunsubscribe left;ssubscribe new;ping last");
+    direct.say("spublish new 1;spublish old 2;spublish new 3");
+    stage.cable.cut_clients_after(&["last"]);
+    assert_eq!(
+        client.hear(6),
+        "sunsubscribe left 1;ssubscribe new 2;smessage new 1;smessage old 2;smessage new 3;pong last"
+    );
+}
+
+#[test]
+fn a_node_that_speaks_but_receives_nothing_is_left() {
+    let (stage, mut client, _) = start();
+    stage.cable.drop_requests();
+    assert_eq!(client.say("incr n"), "1");
+    assert!(stage.sidecar.metric("carillon_sidecar_moves_total{cause=\"silent\"}") > 0.0);
+}
+
+#[test]
+fn a_node_that_holds_commands_back_is_kept() {
+    let (_stage, mut client, mut direct) = start();
+    let id = client.say("client id");
+    direct.say("client pause 3000 write");
+    assert_eq!(client.say(&format!("incr n;set k {};client id", "x".repeat(900_000))), format!("1;OK;{id}"));
+}
+
+#[test]
+fn short_connections_share_their_sessions() {
+    let (stage, ..) = start();
+    for count in 1..=300 {
+        let mut client = Wire::connect(stage.sidecar.addr);
+        assert_eq!(client.say("incr n;quit"), format!("{count};OK"));
+    }
+    let sessions = stage.node.metric("carillon_sessions");
+    assert!((1.0..30.0).contains(&sessions), "{sessions}");
 }
 
 #[test]
@@ -117,7 +227,7 @@ fn a_repeated_read_sees_no_later_change_of_its_pipeline() {
     client.tell("get a;get b;set a new");
     wait_for(&mut direct, "get a", "new");
     stage.cable.cut();
-    assert_eq!(client.hear(3), format!("{UNKNOWN};old;OK"));
+    assert_eq!(client.hear(3), "old;old;OK");
 }
 
 #[test]
@@ -198,14 +308,17 @@ fn a_blocking_command_is_no_silence() {
 }
 
 #[test]
-fn a_gap_closes_the_subscriber_only() {
+fn at_a_gap_a_subscriber_gets_the_rest_and_is_closed() {
     let (mut stage, mut publisher, _) = start();
     let mut subscriber = Wire::connect(stage.sidecar.addr);
     subscriber.say("subscribe a");
     stage.node.kill();
+    publisher.tell("publish a held");
     stage.node.start_again();
+    assert_eq!(subscriber.hear(1), "message a held");
     expect_close(&stage.sidecar, &mut subscriber, "gap");
-    assert_eq!(publisher.say("publish a 1"), "0");
+    publisher.hear(1);
+    wait_for(&mut publisher, "publish a 1", "0");
 }
 
 #[test]
@@ -253,8 +366,8 @@ fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
     stage.cable.cut();
     let mut next = Wire::on(impatient.accept().expect("the sidecar comes").0).expect("a socket");
     stage.cable.lead_to(stage.node.addr);
-    assert_eq!(next.hear(1), "CARILLON RELAY");
-    next.send(b":1\r\n");
+    assert_eq!(next.hear(2), "CARILLON RELAY;CARILLON SESSION");
+    next.send(b":1\r\n:1\r\n");
     let _restore = next.try_receive();
     next.send(b">2\r\n$15\r\ncarillon-closed\r\n$12\r\nauth_timeout\r\n");
     assert_eq!(client.say("ping"), "PONG");

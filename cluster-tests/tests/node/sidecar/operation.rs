@@ -27,6 +27,21 @@ fn it_starts_before_the_nodes_and_says_what_it_lacks() {
 }
 
 #[test]
+fn a_lost_node_is_reported_and_gets_new_clients_when_it_is_back() {
+    let (mut nodes, addr) = ([(); 2].map(|()| Server::carillon(&[])), free_addr());
+    Wire::connect(nodes[1].addr).say("set node second");
+    nodes[1].kill();
+    let to = format!("{},{}", nodes[0].addr, nodes[1].addr);
+    let mut sidecar = Running::start(&["sidecar", "--to", &to, "--client-addr", &addr.to_string()]);
+    sidecar.errors_until(&["ready"]);
+    let is_at_second = || Wire::connect(addr).say("get node") == "second";
+    assert!(!(0..20).any(|_| is_at_second()));
+    sidecar.errors_until(&["only one address of --to answers"]);
+    nodes[1].start_again();
+    eventually(PATIENCE, || is_at_second().then_some(())).expect("its failure expires");
+}
+
+#[test]
 fn monitor_shows_the_commands_of_clients_and_no_probes() {
     // With one shard, the lines arrive in the order of the commands.
     let node = Server::carillon(&["--shards", "1"]);
@@ -46,7 +61,7 @@ fn without_a_node_it_closes_a_client_after_its_patience() {
     let mut client = Wire::connect(sidecar.addr);
     client.tell("publish a 1");
     expect_close(&sidecar, &mut client, "no_node");
-    wait_for_readiness(&sidecar, 503, "does not know CARILLON RELAY");
+    wait_for_readiness(&sidecar, 503, "does not know CARILLON SESSION");
 }
 
 #[test]

@@ -1,0 +1,90 @@
+//! The real network, for the session of one client.
+
+use std::{
+    io,
+    task::{Context, Poll},
+};
+
+use carillon_client::ConnectError;
+
+use crate::{
+    MoveCause, Sidecar,
+    link::Link,
+    servers::{Dial, NodeSocket},
+    session::{self, Greeted, NodeNetwork},
+};
+
+pub(super) type Turn<'a, 'b> = session::Turn<'a, Sockets<'a, 'b>>;
+
+pub(super) struct Sockets<'a, 'b> {
+    pub(super) sidecar: &'a Sidecar,
+    pub(super) context: &'a mut Context<'b>,
+    /// The client's attempt to reach a node.
+    pub(super) search: &'a mut Option<Dial<Greeted<NodeSocket>>>,
+}
+
+impl NodeNetwork for Sockets<'_, '_> {
+    type Link = NodeSocket;
+
+    fn search(&mut self, failures: u32, present: Option<&NodeSocket>) -> Poll<Option<Greeted<NodeSocket>>> {
+        let nodes = &self.sidecar.nodes;
+        let start = || {
+            present.iter().for_each(|node| nodes.avoid(&node.endpoint));
+            nodes.dial(failures)
+        };
+        poll_dial(self.search, start, self.context)
+            .map(|found| found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())
+    }
+
+    fn stop_search(&mut self) {
+        *self.search = None;
+    }
+
+    fn read(&mut self, node: &mut NodeSocket) -> Poll<io::Result<()>> {
+        node.link.poll_read(self.context).map_ok(|()| self.sidecar.nodes.note_heard())
+    }
+
+    fn write(&mut self, node: &mut NodeSocket) {
+        node.link.write(self.context);
+    }
+
+    fn leave(&mut self, node: NodeSocket, cause: MoveCause) {
+        self.sidecar.nodes.avoid(&node.endpoint);
+        self.sidecar.stats.moves[cause as usize].add(1);
+        tracing::info!(%node, cause = cause.label(), "a client leaves its node: {}", cause.meaning());
+    }
+
+    fn note_messages(&mut self, count: u64) {
+        self.sidecar.stats.messages.add(count);
+    }
+}
+
+impl Turn<'_, '_> {
+    /// Reads once. Returns whether there is new input.
+    pub(super) fn read(&mut self, link: &mut Link) -> io::Result<bool> {
+        let read = link.poll_read(self.io.context);
+        self.has_progress |= read.is_ready();
+        Ok(read?.is_ready())
+    }
+
+    /// Starts or continues an attempt to connect, and returns its result if it has ended.
+    pub(super) fn dial<T>(
+        &mut self,
+        dial: &mut Option<Dial<T>>,
+        start: impl FnOnce() -> Dial<T>,
+    ) -> Option<Result<T, ConnectError>> {
+        let Poll::Ready(result) = poll_dial(dial, start, self.io.context) else { return None };
+        self.has_progress = true;
+        Some(result)
+    }
+}
+
+fn poll_dial<T>(
+    dial: &mut Option<Dial<T>>,
+    start: impl FnOnce() -> Dial<T>,
+    context: &mut Context<'_>,
+) -> Poll<Result<T, ConnectError>> {
+    let result = std::task::ready!(dial.get_or_insert_with(start).as_mut().poll(context));
+    *dial = None;
+    Poll::Ready(result)
+}
