@@ -69,6 +69,7 @@ fn main() -> ExitCode {
         total.delivered += tally.delivered;
         total.completions += tally.completions;
         total.entries += tally.entries;
+        total.through_sidecar += tally.through_sidecar;
         events += world.events;
         seconds += world.now() / SECOND;
         if let Some(violation) = world.judge.violation() {
@@ -85,7 +86,8 @@ fn main() -> ExitCode {
     }
     let elapsed = start.elapsed().as_secs_f64();
     println!(
-        "{} seeds: {} faults, {} messages published, {} answered, {} delivered, {} completions, {} entries; {} simulated hours, \
+        "{} seeds: {} faults, {} messages published, {} answered, {} delivered, {} completions, {} entries, \
+         {} replies and messages through the sidecar; {} simulated hours, \
          {events} events in {elapsed:.1} s: {} failed{}",
         cli.seeds.end - cli.seeds.start,
         total.faults,
@@ -94,6 +96,7 @@ fn main() -> ExitCode {
         total.delivered,
         total.completions,
         total.entries,
+        total.through_sidecar,
         seconds / 3600,
         failed.len(),
         if failed.is_empty() {

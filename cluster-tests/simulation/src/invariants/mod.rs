@@ -73,6 +73,8 @@ pub struct Tally {
     pub entries: u64,
     /// Messages of scripts delivered to the subscribers of nodes.
     pub from_scripts: u64,
+    /// Replies and messages that applications have got from the sidecar.
+    pub through_sidecar: u64,
 }
 
 /// Checks all invariants. Stops with the first violation.
@@ -156,6 +158,11 @@ impl Judge {
             self.is_void = true;
         }
         self.verdict(at, "raft", Err(what));
+    }
+
+    /// What an application behind the sidecar has noticed.
+    pub(crate) fn sessions(&mut self, at: Nanos, result: Result<(), String>) {
+        self.verdict(at, "sessions", result);
     }
 
     /// A node has violated the peer protocol.

@@ -134,7 +134,8 @@ impl World {
                 self.judge.took_office(now, process.role.term, id);
                 self.moment(Moment::Elected);
             }
-            Output::Open | Output::Evicted | Output::Read(..) => {}
+            Output::Read(readers, now_ms) => readers.into_iter().for_each(|reader| _ = reader.send(now_ms)),
+            Output::Open | Output::Evicted => {}
             Output::Left { is_confirmed } => self.stop(host, is_confirmed),
             Output::End(Ended::Removed) => {
                 trace_line!(self.trace, now, id, "is no longer a member");

@@ -45,7 +45,7 @@ impl World {
     }
 
     pub(super) fn has_resuming_clients(&self, host: usize) -> bool {
-        self.clients.iter().any(|client| client.host == Some(host))
+        self.settings.has_sessions || self.clients.iter().any(|client| client.host == Some(host))
     }
 
     /// The shards check the lease themselves, with or without output.

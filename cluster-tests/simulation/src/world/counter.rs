@@ -122,8 +122,9 @@ impl World {
         }
     }
 
-    /// The subscribers of a node get a message, if it is one of the log.
+    /// The subscribers of a node get a message, if it is one of a session or of the log.
     pub(super) fn hear(&mut self, host: usize, label: Option<Label>) {
+        label.iter().for_each(|label| self.deliver_to_sessions(host, label));
         let Some(Stamp { origin, number }) =
             label.map(|label| label.stamp).filter(|stamp| stamp.origin.is_log())
         else {

@@ -13,6 +13,7 @@ mod messages;
 mod modes;
 mod processes;
 mod script;
+mod sessions;
 mod streams;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
@@ -68,6 +69,8 @@ pub struct WorldSettings {
     pub has_streams: bool,
     /// Whether clients use a counter, with scripts and reads, instead of publishing.
     pub has_counter: bool,
+    /// Whether the clients that move are applications behind a sidecar.
+    pub has_sessions: bool,
     /// One bit for each host that must serve all the time.
     pub spared: u64,
 }
@@ -140,6 +143,7 @@ impl WorldSettings {
             delay: Path::default().delay,
             has_streams: true,
             has_counter: false,
+            has_sessions: false,
             spared: 0,
         }
     }
@@ -195,6 +199,7 @@ enum Happening {
     Die(usize),
     Restore,
     Look,
+    Sessions,
 }
 
 /// A planned event of a node.
@@ -230,6 +235,7 @@ pub struct World {
     /// The host of each node, by id.
     host_of: BTreeMap<u64, usize>,
     clients: Vec<clients::Client>,
+    sessions: sessions::Sessions,
     entries: keys::Entries,
     script: Rc<[Fault]>,
     active: faults::Active,
@@ -265,6 +271,7 @@ impl World {
             hosts: (0..settings.hosts).map(|_| Host::new(&settings, &mut rng)).collect(),
             host_of: BTreeMap::new(),
             clients: Vec::new(),
+            sessions: sessions::Sessions::new(),
             entries: keys::Entries::default(),
             script: script.into(),
             active: faults::Active::default(),
@@ -289,8 +296,10 @@ impl World {
         {
             world.network.set_path(0, from, to, path, &mut world.net);
         }
-        for host in 0..settings.hosts {
-            world.clients.push(clients::Client::new(host));
+        if settings.has_sessions {
+            world.queue.push(SETTLING, (None, Happening::Sessions));
+        } else {
+            world.clients = (0..settings.hosts).map(clients::Client::new).collect();
         }
         world
     }
@@ -315,6 +324,7 @@ impl World {
         }
         if !self.judge.is_over() {
             self.final_look();
+            self.check_sessions_at_the_end();
         }
     }
 
@@ -350,6 +360,7 @@ impl World {
             Happening::Throttle(index, runs) => self.throttle(index, runs),
             // The fault may end before its second part.
             Happening::Die(host) if self.is_held_down(host) => self.take_down(host),
+            Happening::Sessions => self.step_sessions(),
             Happening::Restore => self.restore(),
             Happening::Look => {
                 self.look();

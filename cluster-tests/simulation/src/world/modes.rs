@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{MILLISECOND, Nanos, SECOND, below};
 
-/// Except in the mixed mode, faults start after this time, when the slowest cluster has its voters.
+/// Except in the modes `mixed` and `sessions`, faults start after this time, when the slowest cluster has its voters.
 pub(super) const QUIET: Nanos = 6 * SECOND;
 
 /// What a run asks. All check safety, and the recovery after the last fault.
@@ -22,17 +22,21 @@ pub enum Mode {
     NoCulprit,
     /// The cluster shrinks to three hosts, and one of those fails at about that time. The other two must serve all the time.
     Shrinking,
+    /// As `mixed`, with applications behind a sidecar, whose connections fail, too. Each command must run once.
+    Sessions,
 }
 
 impl Mode {
     /// Every mode.
-    pub const ALL: [Self; 4] = [Self::Mixed, Self::HealthyMajority, Self::NoCulprit, Self::Shrinking];
+    pub const ALL: [Self; 5] =
+        [Self::Mixed, Self::HealthyMajority, Self::NoCulprit, Self::Shrinking, Self::Sessions];
 
     /// The cluster and the faults of a seed. `hosts` overrides the number of hosts.
     pub fn plan(self, seed: u64, hosts: Option<usize>) -> (WorldSettings, Vec<Fault>) {
         let hosts = hosts.or((self == Self::Shrinking).then_some([4, 5, 5, 5, 7][seed as usize % 5]));
         let mut settings = WorldSettings::of_seed(seed, hosts);
-        if self == Self::Mixed {
+        settings.has_sessions = self == Self::Sessions;
+        if matches!(self, Self::Mixed | Self::Sessions) {
             return (settings, script::script(&settings, seed));
         }
         // A cluster that grows has no fixed majority.

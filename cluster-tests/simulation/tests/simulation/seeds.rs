@@ -349,3 +349,16 @@ fn the_same_seed_gives_the_same_run() {
         assert_eq!(trace(Keep::Nothing).0, one.0, "whether it is kept or not");
     }
 }
+
+#[test]
+fn applications_behind_the_sidecar_notice_no_fault() {
+    let mut heard = 0;
+    for seed in 20..40 {
+        let (settings, faults) = Mode::Sessions.plan(seed, None);
+        let mut world = World::new(settings, seed, &faults, Keep::Nothing);
+        world.run();
+        assert_eq!(world.judge.violation(), None, "repeat with: simulate --seeds {seed} --mode sessions");
+        heard += world.judge.tally.through_sidecar;
+    }
+    assert!(heard > 10_000, "only {heard} replies and messages");
+}

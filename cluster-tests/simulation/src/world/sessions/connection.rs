@@ -1,0 +1,348 @@
+//! A node's end of a sidecar's connection. It stands for the client plane, and leaves each decision to the real keys and the real exchange.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeSet, VecDeque},
+    rc::Rc,
+};
+
+use carillon_cluster::Input;
+use carillon_keys::{Applied, Numbering, Proposal};
+use carillon_mesh::{PublishOptions, origin};
+use carillon_proto::{
+    message::Message,
+    peer::{CompletionQueryRequest, PublishRef},
+    position::{Cursor, Label, Position, Publication, Stamp},
+    resp::{Encoder, Protocol, Request, RequestDecoder},
+    session::SessionStart,
+};
+use carillon_sidecar::session::{Buffer, GREETING};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::{World, applications::room_of, wire::Wire};
+use crate::{Nanos, SECOND};
+
+/// A command without a reply.
+#[derive(Debug)]
+enum Pending {
+    Proposal(oneshot::Receiver<Option<Applied>>),
+    /// The number of its message.
+    Publish(u64),
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) host: usize,
+    /// When its node began to serve.
+    open_since: Nanos,
+    wire: Rc<RefCell<Wire>>,
+    input: Buffer,
+    input_bytes: usize,
+    reported: Nanos,
+    numbering: Option<Numbering>,
+    next_publication: Publication,
+    pending: VecDeque<Pending>,
+    /// The question to the leader, before a read.
+    newest: Option<oneshot::Receiver<u64>>,
+    rooms: BTreeSet<String>,
+    is_replaying: bool,
+    lacked: Option<Stamp>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.wire.borrow_mut().to_client.is_closed = true;
+    }
+}
+
+fn number(word: &str) -> u64 {
+    word.parse().expect("the sidecar sends a number")
+}
+
+fn stamp(words: &[&str]) -> Stamp {
+    Stamp { origin: words[0].parse().expect("the sidecar sends an origin"), number: number(words[1]) }
+}
+
+fn write_stamp(push: &mut Encoder<'_>, stamp: &Stamp) {
+    push.bulk(stamp.origin.to_string());
+    push.integer(stamp.number);
+}
+
+impl Connection {
+    /// After the greeting.
+    pub(super) fn new(host: usize, world: &mut World, wire: Rc<RefCell<Wire>>) -> Self {
+        Self {
+            host,
+            open_since: world.hosts[host].running().open_since,
+            wire,
+            input: Buffer::default(),
+            input_bytes: GREETING.len(),
+            reported: world.now,
+            numbering: None,
+            next_publication: Publication { publisher: 0, number: 0 },
+            pending: VecDeque::new(),
+            newest: None,
+            rooms: BTreeSet::new(),
+            is_replaying: false,
+            lacked: None,
+        }
+    }
+
+    pub(super) fn is_served(&self, world: &World) -> bool {
+        world.serves(self.host) == Some(self.open_since)
+    }
+
+    /// Does what its task would do now. Returns false when it ends.
+    pub(super) fn step(&mut self, world: &mut World) -> bool {
+        if world.hosts[self.host].pause.since().is_some() {
+            return true;
+        }
+        if !self.is_served(world) || !self.reply(world) {
+            return false;
+        }
+        let mut input = std::mem::take(&mut self.input);
+        let before = input.len();
+        let has_more = self.wire.borrow_mut().to_node.deliver(&mut input, world.now, &mut world.rng);
+        self.input_bytes += input.len() - before;
+        let (mut decoder, mut is_listening) = (RequestDecoder::new(1024), true);
+        while is_listening && let Some((request, len)) = decoder.decode(&input).expect("it is RESP") {
+            is_listening = self.run(request, world);
+            input.advance(if is_listening { len } else { 0 });
+        }
+        self.input = input;
+        if world.now >= self.reported + SECOND {
+            self.report(is_listening, world);
+        }
+        has_more
+    }
+
+    /// Sends the replies that are complete. Returns false if the connection must end instead.
+    fn reply(&mut self, world: &mut World) -> bool {
+        let exchange = &world.hosts[self.host].running().exchange;
+        while let Some(pending) = self.pending.front_mut() {
+            match pending {
+                Pending::Publish(number) if *number >= exchange.outbound().first_unanswered() => break,
+                Pending::Publish(_) => {
+                    self.lacked = exchange
+                        .outbound()
+                        .lacked()
+                        .map(|number| Stamp { origin: origin(exchange.me()), number });
+                    self.push("carillon-alive", 2 * self.lacked.iter().len(), |push| {
+                        self.lacked.iter().for_each(|stamp| write_stamp(push, stamp));
+                    });
+                    self.write(|reply| reply.integer(0));
+                }
+                Pending::Proposal(result) => match result.try_recv() {
+                    Err(TryRecvError::Empty) => break,
+                    Ok(Some(applied)) if !applied.is_replaced => {
+                        self.write(|reply| reply.encoded(&applied.reply));
+                    }
+                    Ok(_) | Err(TryRecvError::Closed) => return false,
+                },
+            }
+            self.pending.pop_front();
+        }
+        true
+    }
+
+    /// Returns false if the request must wait.
+    fn run(&mut self, request: Request<'_>, world: &mut World) -> bool {
+        let words: Vec<&str> = request.args(0).map(|arg| str::from_utf8(arg).expect("it is text")).collect();
+        match words[..] {
+            ["CARILLON", "CONFIRM", confirmed, period] => {
+                self.numbering().confirm(number(confirmed), number(period));
+            }
+            ["CARILLON", ref words @ ..] => return self.run_extension(words, world),
+            ["GET", _] if self.pending.is_empty() => return self.read(request, world),
+            [name @ ("GET" | "INCR"), _] => self.propose(request, name == "GET", world),
+            ["PUBLISH", ..] if world.hosts[self.host].running().exchange.outbound().is_full() => {
+                return false;
+            }
+            ["PUBLISH", _, payload] => self.publish(number(payload), world),
+            [verb @ ("subscribe" | "unsubscribe"), room] => {
+                self.numbering().count();
+                if !self.is_replaying {
+                    self.tell_position(&world.hosts[self.host].running().exchange.position());
+                }
+                _ = if verb == "subscribe" {
+                    self.rooms.insert(room.to_owned())
+                } else {
+                    self.rooms.remove(room)
+                };
+                self.push(verb, 2, |push| {
+                    push.bulk(room);
+                    push.integer(self.rooms.len());
+                });
+            }
+            _ => panic!("no application sends {words:?}"),
+        }
+        true
+    }
+
+    fn run_extension(&mut self, words: &[&str], world: &mut World) -> bool {
+        match *words {
+            ["RELAY", publisher, first] => {
+                self.next_publication = Publication { publisher: number(publisher), number: number(first) }
+            }
+            ["SESSION", ..] => {
+                let [secret, generation, first, first_new] = [1, 2, 3, 4].map(|at| number(words[at]));
+                self.numbering = Some(Numbering::new(SessionStart { secret, generation, first, first_new }));
+            }
+            ["SUBSCRIBE", "MORE", "CHANNELS", _, ref rooms @ ..] => {
+                (self.rooms, self.is_replaying) =
+                    (rooms.iter().map(|room| (*room).to_owned()).collect(), true);
+            }
+            ["SUBSCRIBE", "COMPLETE", "POSITION", ref position @ ..] => {
+                return self.replay(position, true, world);
+            }
+            ["SUBSCRIBE", "POSITION", ref position @ ..] => return self.replay(position, false, world),
+            ["AFTER", ref lacked @ ..] => {
+                let Stamp { origin, number } = stamp(lacked);
+                let query =
+                    CompletionQueryRequest { epoch: 0, origin: origin.node, incarnation: origin.incarnation };
+                let mut processes = world.hosts.iter().filter_map(|host| host.process.as_ref());
+                if processes
+                    .any(|process| (1..=number).contains(&process.exchange.answer_query(&query).awaited))
+                {
+                    return false;
+                }
+            }
+            _ => panic!("no sidecar sends {words:?}"),
+        }
+        self.write(|reply| reply.simple("OK"));
+        true
+    }
+
+    fn numbering(&mut self) -> &mut Numbering {
+        self.numbering.as_mut().expect("the session comes first")
+    }
+
+    fn read(&mut self, request: Request<'_>, world: &mut World) -> bool {
+        let keys = world.hosts[self.host].running().keys.clone();
+        let newest = self.newest.get_or_insert_with(|| {
+            let (reader, newest) = oneshot::channel();
+            keys.queue_readers(vec![reader]);
+            world.input(self.host, Input::Wake);
+            newest
+        });
+        let Ok(now_ms) = newest.try_recv() else { return false };
+        self.newest = None;
+        self.numbering().count();
+        let read = keys.read(|keys| {
+            let view = keys.at(0, now_ms);
+            self.numbering().read((&view, request), Protocol::Resp2, |reply| view.read(request, reply))
+        });
+        self.write(|reply| reply.encoded(&read));
+        true
+    }
+
+    fn propose(&mut self, request: Request<'_>, is_read: bool, world: &mut World) {
+        self.numbering().count();
+        let (session, (answer, result)) =
+            (self.numbering().for_log(Protocol::Resp2, is_read), oneshot::channel());
+        let proposal = |me, number| Proposal { session, ..Proposal::new(me, number, request) };
+        let answer = Box::new(move |applied| drop(answer.send(applied)));
+        world.hosts[self.host].running().keys.propose(self.open_since, Protocol::Resp2, answer, proposal);
+        world.input(self.host, Input::Wake);
+        self.pending.push_back(Pending::Proposal(result));
+    }
+
+    fn publish(&mut self, payload: u64, world: &mut World) {
+        assert_eq!(payload, self.next_publication.number, "a message has the same number at every node");
+        let (publication, numbering) = (Some(self.next_publication), self.numbering());
+        numbering.count();
+        let generation = numbering.generation();
+        let repeated_by = if numbering.is_repeated() { generation } else { 0 };
+        self.next_publication.number += 1;
+        let options = PublishOptions { publication, repeated_by, is_patient: false };
+        let (local, exchange) = (world.local(self.host), &mut world.hosts[self.host].running().exchange);
+        let number = exchange.send(Message::default(), options, world.now, local).expect("the node serves");
+        let (label, key) = (exchange.label_own(number, options), (origin(exchange.me()), number));
+        world.sessions.generations.insert(key, generation);
+        world.hear(self.host, label);
+        world.published(self.host, number);
+        self.pending.push_back(Pending::Publish(number));
+    }
+
+    fn replay(&mut self, position: &[&str], is_strict: bool, world: &mut World) -> bool {
+        let seen = position[2..].chunks(2).map(stamp).collect();
+        let mut cursor = Cursor::from(Position { epoch: number(position[0]), seen });
+        let (mut gaps, mut labels) = (0, Vec::new());
+        let end = loop {
+            let recent = world.hosts[self.host].running().exchange.recent(&mut cursor);
+            if recent.is_early {
+                return false;
+            }
+            gaps += recent.gaps.len();
+            for (stamp, frame) in recent.frames {
+                labels.push(Label {
+                    stamp,
+                    publication: PublishRef::of_frame(&frame).expect("it was sent").publication,
+                });
+            }
+            if let Some(end) = recent.end {
+                break end;
+            }
+        };
+        if gaps > 0 && is_strict {
+            let numbers = labels.iter().filter_map(|label| Some(label.publication?.number));
+            self.wire.borrow_mut().offered = numbers.max().unwrap_or(0);
+            self.write(|reply| reply.error(format!("GAP messages of {gaps} origins")));
+            return true;
+        }
+        self.is_replaying = false;
+        labels.iter().for_each(|label| self.deliver(label));
+        self.tell_position(&end);
+        self.write(|reply| reply.simple("OK"));
+        true
+    }
+
+    pub(super) fn deliver(&self, label: &Label) {
+        let Some(Publication { publisher, number }) = label.publication else { return };
+        if !self.is_replaying && self.rooms.contains(room_of(number)) {
+            self.push("carillon-message", 7, |push| {
+                write_stamp(push, &label.stamp);
+                push.array(1);
+                push.null();
+                push.integer(publisher);
+                push.integer(number);
+                push.bulk(room_of(number));
+                push.bulk(number.to_string());
+            });
+        }
+    }
+
+    fn report(&mut self, is_listening: bool, world: &mut World) {
+        self.reported = world.now;
+        let process = world.hosts[self.host].running();
+        self.push("carillon-session", 1 + usize::from(is_listening), |push| {
+            push.integer(process.keys.period());
+            if is_listening {
+                push.integer(self.input_bytes);
+            }
+        });
+        if !self.is_replaying && !self.rooms.is_empty() {
+            self.tell_position(&process.exchange.position());
+        }
+    }
+
+    fn tell_position(&self, position: &Position) {
+        self.push("carillon-position", 2, |push| {
+            push.integer(position.epoch);
+            push.array(2 * position.seen.len());
+            position.seen.iter().for_each(|stamp| write_stamp(push, stamp));
+        });
+    }
+
+    fn push(&self, name: &str, fields: usize, write: impl FnOnce(&mut Encoder<'_>)) {
+        self.write(|push| {
+            push.push(1 + fields);
+            push.bulk(name);
+            write(push);
+        });
+    }
+
+    fn write(&self, write: impl FnOnce(&mut Encoder<'_>)) {
+        write(&mut Encoder::new(&mut self.wire.borrow_mut().to_client.bytes, Protocol::Resp3));
+    }
+}

@@ -1,0 +1,194 @@
+//! Applications behind the sidecar's own state machine, which speaks RESP with the simulated nodes.
+
+mod applications;
+mod connection;
+mod wire;
+
+use std::{cell::RefCell, collections::BTreeMap, fmt, rc::Rc, time::Duration};
+
+use carillon_proto::{
+    position::{Label, Origin},
+    resp::ValueDecoder,
+};
+use carillon_sidecar::{
+    CloseReason,
+    session::{Buffer, Failover, Greeted, Numbers, Requests, Session, Turn},
+};
+use tokio::time::Instant;
+
+use self::{
+    applications::{Application, Facts, Subscriber},
+    connection::Connection,
+    wire::{Link, Wire, Wires},
+};
+use super::{Happening, SETTLING, World};
+use crate::{MILLISECOND, Nanos, SECOND, trace_line};
+
+/// The time between two turns of each client and each connection.
+const STEP: Nanos = 20 * MILLISECOND;
+
+/// The mean number of steps between two commands of an application, and between two faults of its connection.
+const SPEAKS_EVERY: u32 = 10;
+const STRUCK_EVERY: u32 = 200;
+
+/// Longer than a run, so that every command gets a reply.
+const PATIENCE: Duration = Duration::from_secs(3600);
+
+/// A client with its part of the sidecar.
+struct Client {
+    application: Application,
+    requests: Requests,
+    session: Session,
+    failover: Failover<Link>,
+    /// Its last connection, and the period when that was opened.
+    wire: Rc<RefCell<Wire>>,
+    period: u64,
+}
+
+impl Client {
+    fn new(application: Application, numbers: Numbers) -> Self {
+        let (session, failover) = (Session::new(numbers, false, usize::MAX), Failover::new(PATIENCE));
+        Self { application, requests: Requests::new(1024), session, failover, wire: Rc::default(), period: 1 }
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.application.fmt(formatter)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Sessions {
+    /// Stands for the simulated time 0. Only differences to it count.
+    start: Instant,
+    clients: Vec<Client>,
+    connections: Vec<Connection>,
+    facts: Facts,
+    /// The generation of the connection on which each message was published.
+    generations: BTreeMap<(Origin, u64), u64>,
+    /// The newest generation from which a host has delivered a publication, since it began to serve at that time.
+    delivered: BTreeMap<(usize, Nanos, u64), u64>,
+}
+
+impl Sessions {
+    pub(super) fn new() -> Self {
+        let limiter = Application::Limiter { count: 0, unanswered: [].into(), unknown: 0 };
+        let all = [
+            limiter,
+            Application::Publisher { unanswered: 0 },
+            Application::Subscriber(Subscriber::default()),
+        ];
+        let clients =
+            (1..).zip(all).map(|(id, application)| Client::new(application, Numbers::new(id, id))).collect();
+        let (connections, facts, generations, delivered) = Default::default();
+        Self { start: Instant::now(), clients, connections, facts, generations, delivered }
+    }
+}
+
+impl World {
+    /// Gives each client and each connection a turn.
+    pub(super) fn step_sessions(&mut self) {
+        let periods = self.hosts.iter().filter_map(|host| Some(host.process.as_ref()?.keys.period()));
+        self.sessions.facts.periods.1 = periods.fold(self.sessions.facts.periods.1, u64::max);
+        let mut clients = std::mem::take(&mut self.sessions.clients);
+        let result = clients.iter_mut().try_for_each(|client| self.step_client(client));
+        self.judge.sessions(self.now, result);
+        self.sessions.clients = clients;
+        // The others stay in their place, and get the messages that this one publishes.
+        for _ in 0..self.sessions.connections.len() {
+            let mut connection = self.sessions.connections.remove(0);
+            if connection.step(self) {
+                self.sessions.connections.push(connection);
+            }
+        }
+        self.queue.push(self.now + STEP, (None, Happening::Sessions));
+    }
+
+    fn step_client(&mut self, client: &mut Client) -> Result<(), String> {
+        let (now, faults_end) = (self.now, SETTLING + self.settings.faults);
+        if now < faults_end && self.rng.u32(..STRUCK_EVERY) == 0 {
+            client.wire.borrow_mut().strike(now, &mut self.rng);
+        }
+        if now < faults_end + 5 * SECOND && self.rng.u32(..SPEAKS_EVERY) == 0 {
+            let facts = &mut self.sessions.facts;
+            (facts.is_cut_off, facts.periods.0) =
+                (client.wire.borrow().to_client.stalled_until == Nanos::MAX, client.period);
+            let commands = client.application.speak(facts, &mut self.rng);
+            assert_eq!(client.requests.read(commands.as_bytes(), &mut client.session), commands.len());
+        }
+        let (mut output, mut decoder) = (Buffer::default(), ValueDecoder::new(usize::MAX));
+        let result = self.poll_sidecar(client, &mut output);
+        while let Some((value, len)) = decoder.decode(&output).map_err(|error| error.to_string())? {
+            self.judge.tally.through_sidecar += 1;
+            self.trace.mix(len as u64);
+            client.application.hear(&value, &self.sessions.facts)?;
+            output.advance(len);
+        }
+        match (result, &client.application) {
+            (Ok(()), _) => {}
+            (Err(CloseReason::Gap), Application::Subscriber(subscriber)) => {
+                trace_line!(self.trace, now, 0, "a gap closes {subscriber:?}");
+                if client.wire.borrow().is_intact() {
+                    subscriber.check_gap(client.wire.borrow().offered)?;
+                }
+                *client =
+                    Client::new(Application::Subscriber(Subscriber::default()), client.session.numbers());
+            }
+            (Err(reason), _) => return Err(format!("the sidecar closes {client:?}: {}", reason.meaning())),
+        }
+        Ok(())
+    }
+
+    fn poll_sidecar(&mut self, client: &mut Client, output: &mut Buffer) -> Result<(), CloseReason> {
+        let (now, start, rng) = (self.now, self.sessions.start, self.rng.fork());
+        let connect = &mut || {
+            let host = self.rng.usize(..self.hosts.len());
+            self.serves(host).filter(|_| self.hosts[host].pause.since().is_none())?;
+            trace_line!(self.trace, now, self.hosts[host].id, "greets {:?}", client.application);
+            let (link, period) = (Link::new(), self.hosts[host].running().keys.period());
+            let connection = Connection::new(host, self, Rc::clone(&link.wire));
+            self.sessions.connections.push(connection);
+            (client.wire, client.period) = (Rc::clone(&link.wire), period);
+            Some(Greeted { link, needs_login: false, period })
+        };
+        client.failover.poll(&mut Turn {
+            io: Wires { now, rng, connect },
+            session: &mut client.session,
+            output,
+            has_client_left: false,
+            is_last: false,
+            now: start + Duration::from_nanos(now),
+            wake_at: None,
+            has_progress: false,
+        })
+    }
+
+    /// Since when a host has served, if it may write to clients now.
+    fn serves(&self, host: usize) -> Option<Nanos> {
+        let process = self.hosts[host].process.as_ref()?;
+        (process.is_open && self.local(host) < process.lease_until).then_some(process.open_since)
+    }
+
+    /// A node delivers a message. A replaced connection must not bring one that the node has delivered from a newer one.
+    pub(super) fn deliver_to_sessions(&mut self, host: usize, label: &Label) {
+        let (Some(publication), Some(since)) = (label.publication, self.serves(host)) else { return };
+        let generation = self.sessions.generations[&(label.stamp.origin, label.stamp.number)];
+        if self.sessions.delivered.insert((host, since, publication.number), generation) > Some(generation) {
+            self.judge.sessions(
+                self.now,
+                Err(format!("host {host} delivers message {} of a replaced connection", publication.number)),
+            );
+        }
+        let connections = self.sessions.connections.iter();
+        connections.filter(|one| one.host == host && one.is_served(self)).for_each(|one| one.deliver(label));
+    }
+
+    pub(super) fn check_sessions_at_the_end(&mut self) {
+        let Sessions { clients, facts, .. } = &self.sessions;
+        self.judge.sessions(
+            self.now,
+            clients.iter().try_for_each(|client| client.application.check_end(facts.published)),
+        );
+    }
+}
