@@ -2,7 +2,7 @@
 //
 //   node sidecar-faults.mjs                                     100 faults
 //   node sidecar-faults.mjs --faults 20 --kinds kill,restart    see sidecar/faults.mjs
-//   node sidecar-faults.mjs --rate 200                          events a second of each of the twelve instances
+//   node sidecar-faults.mjs --rate 200                          events a second of each instance
 //   node sidecar-faults.mjs --faults 7 --direct                 what the applications lose without sidecars
 
 import { isDeepStrictEqual, parseArgs } from 'node:util';
@@ -25,12 +25,12 @@ for (const kind of kinds) if (!faults[kind]) throw new Error(`no fault '${kind}'
 
 console.log(`SEED=${SEED}`);
 const log = (line) => console.log(new Date().toISOString(), line);
-const { events, verdicts, unmoved } = await Judge.run({ seed: SEED, kinds, count, rate, isDirect: values.direct, log });
+const { events, questions, verdicts, unmoved } = await Judge.run({ seed: SEED, kinds, count, rate, isDirect: values.direct, log });
 
 const rows = Object.entries(verdicts);
 for (const [name, { errors }] of rows) for (const error of new Set(errors)) console.log(`${name}: ${error}`);
 if (!values.direct) for (const name of unmoved) console.log(`no move: ${name}`);
 console.table(Object.fromEntries(rows.map(([name, verdict]) => [name, { ...verdict, errors: verdict.errors.length }])));
 const hasPassed = unmoved.length === 0 && rows.every(([, verdict]) => isDeepStrictEqual(verdict, UNHARMED));
-console.log(`${hasPassed ? 'passed' : 'FAILED'}: ${count} faults, ${events} events, SEED=${SEED}`);
+console.log(`${hasPassed ? 'passed' : 'FAILED'}: ${count} faults, ${events} events, ${questions} questions, SEED=${SEED}`);
 process.exitCode = hasPassed ? 0 : 1;

@@ -1,5 +1,5 @@
-// A node without connected servers stops responding: it is paused, then killed. The adapters send PUBSUB NUMSUB on the connection
-// on which they publish, so requests between the servers on the other nodes must not wait for it longer than the grace.
+// A node without connected servers stops responding: it is paused, then killed. Nobody knows that it has no subscribers, so
+// requests between the servers on the other nodes wait until it is gone, and then succeed.
 //
 // Skipped for brokers other than Carillon: there is nothing to compare.
 
@@ -12,9 +12,8 @@ import { Cluster } from './lib/cluster.mjs';
 import { Service } from './lib/service.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
-/** The default, and the same again for a busy machine. */
-const GRACE_MS = 50;
-const MARGIN_MS = 50;
+/** For a busy machine. */
+const MARGIN_MS = 100;
 const EVERY_MS = 50;
 /** Longer than the failure of the node's link and its eviction. */
 const WATCHED_MS = 4_500;
@@ -67,11 +66,11 @@ describe('a node that falls silent', { skip: brokerName === 'redis' && 'redis-se
     await cluster?.stop();
   });
 
-  for (const [what, silence] of [
-    ['is stopped', () => victim.pause()],
-    ['is killed', () => victim.kill()],
+  for (const [what, lateMs, silence] of [
+    ['is stopped', 4_000, () => victim.pause()],
+    ['is killed', 200, () => victim.kill()],
   ]) {
-    test(`no request between servers on other nodes waits for one that ${what}`, async () => {
+    test(`requests between servers on other nodes wait ${lateMs} ms at most for one that ${what}`, async () => {
       const healthy = await Promise.all(stages.map((stage) => longest(stage, HEALTHY_MS)));
       await silence();
       const silent = await Promise.all(stages.map((stage) => longest(stage, WATCHED_MS)));
@@ -84,10 +83,8 @@ describe('a node that falls silent', { skip: brokerName === 'redis' && 'redis-se
         return `${client}, ${mode}: ${ms} ms, ${before} ms while all was well`;
       });
       console.log(`the longest request when a node ${what}:\n  ${told.join('\n  ')}`);
-      // Replies are in the order of the commands: a count may follow a PUBLISH that waits for the grace, and then wait for it
-      // itself.
       for (const [index, ms] of silent.entries()) {
-        assert.ok(ms <= 2 * GRACE_MS + MARGIN_MS + healthy[index], told[index]);
+        assert.ok(ms <= lateMs + MARGIN_MS + healthy[index], told[index]);
       }
       for (const stage of stages) stage.assertUnharmed();
     });

@@ -59,8 +59,13 @@ impl Server {
 
     /// Starts `carillon sidecar` for these nodes, with additional `flags`.
     pub fn sidecar(nodes: &[SocketAddr], flags: &[&str]) -> Self {
+        Self::sidecar_of(&carillon_binary(), nodes, flags)
+    }
+
+    /// The same of another build.
+    pub fn sidecar_of(binary: &Path, nodes: &[SocketAddr], flags: &[&str]) -> Self {
         Self::start(|addr, admin| {
-            let mut command = Command::new(carillon_binary());
+            let mut command = Command::new(binary);
             command.arg("sidecar").args(nodes.iter().map(|node| format!("--to={node}")));
             command
                 .args(["--client-addr", &addr.to_string(), "--admin-addr", &admin.to_string()])

@@ -1,5 +1,10 @@
 //! What a node and a client with a session must agree on. `docs/RESUME.md` describes the commands.
 
+use std::time::Duration;
+
+/// How long a count waits for a known subscriber that has lost its node. Its process may have ended.
+pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
+
 /// The error for a repeated command whose reply the cluster does not have. A library may send the command again after a disconnect.
 pub const UNKNOWN_OUTCOME: &str =
     "ERR the node failed before it replied; the command may or may not have run";

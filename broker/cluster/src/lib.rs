@@ -2,6 +2,7 @@
 //!
 //! [`Core`] makes the decisions. [`ClusterNode`] executes them with real links and Raft, and the simulation with simulated ones.
 
+mod census;
 mod core;
 mod discovery;
 mod identity;
@@ -18,8 +19,8 @@ pub use self::{
     identity::{Identity, endpoint_keys, joined_name},
     own_addr::own_addr,
     shell::{
-        ClientPort, ClusterNode, ClusterSettings, Counters, Delays, LocalNode, StartError, Subscriptions,
-        UsersError, number_of,
+        ClientPort, ClusterNode, ClusterSettings, Counted, Counters, Delays, LocalNode, StartError,
+        Subscriptions, UsersError, number_of,
     },
     status::Status,
 };

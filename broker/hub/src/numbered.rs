@@ -8,7 +8,8 @@ use carillon_proto::{
 };
 
 use super::{
-    ChannelKind, Client, Hub, Message, Numbered, Seat, frame::MessageFrame, mark_dirty, outbox::BufferPool,
+    ChannelKind, Client, Hub, Message, Numbered, Seat, SubscriptionKind, frame::MessageFrame, mark_dirty,
+    outbox::BufferPool,
 };
 
 /// The first word of a message.
@@ -77,6 +78,18 @@ impl Hub {
     /// Whether `seat` gets messages with numbers.
     pub fn is_numbered(&self, seat: Seat) -> bool {
         self.clients[seat].numbered != Numbered::No
+    }
+
+    /// The number of connections that have subscribed to exactly this name, and those of them that get numbers.
+    pub fn subscribers_of_name(
+        &self,
+        kind: SubscriptionKind,
+        name: &[u8],
+    ) -> (u64, impl Iterator<Item = Seat>) {
+        let [plain, numbered] = [&self.tables, &self.numbered]
+            .map(|tables| tables.find(kind, name).map(|id| tables.names(kind).subscribers(id)));
+        let count = plain.iter().chain(&numbered).map(|seats| seats.len() as u64).sum();
+        (count, numbered.into_iter().flat_map(|seats| seats.iter().map(|seat| seat as Seat)))
     }
 
     /// Whether new messages for `seat` are held back.

@@ -1,20 +1,26 @@
 //! The current links, one for each other node.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Mutex, time::Instant};
 
+use carillon_system::lock::lock;
 use tokio::sync::watch;
 
-use super::quic::Link;
+use super::quic::{Link, PeerPort};
+
+/// Limit for the remembered lost links: more than a cluster has nodes.
+const LOST_MAX: usize = 64;
 
 /// Shared by all threads that send to other nodes.
 #[derive(Debug)]
 pub struct Links {
     links: watch::Sender<BTreeMap<u64, Link>>,
+    /// The last lost link to each node, the latest one first.
+    lost: Mutex<Vec<(u64, PeerPort, Instant)>>,
 }
 
 impl Default for Links {
     fn default() -> Self {
-        Self { links: watch::Sender::new(BTreeMap::new()) }
+        Self { links: watch::Sender::new(BTreeMap::new()), lost: Mutex::default() }
     }
 }
 
@@ -34,6 +40,11 @@ impl Links {
             .collect()
     }
 
+    /// Where a node without a link had its last one, and when that was lost.
+    pub fn lost(&self, node: u64) -> Option<(PeerPort, Instant)> {
+        lock(&self.lost).iter().find(|(other, ..)| *other == node).map(|(_, port, at)| (port.clone(), *at))
+    }
+
     /// Signals each new and each lost link.
     pub fn subscribe(&self) -> watch::Receiver<BTreeMap<u64, Link>> {
         self.links.subscribe()
@@ -47,6 +58,7 @@ impl Links {
     /// Adds a link. Closes the previous one to the same node.
     pub fn set(&self, link: Link) {
         self.links.send_modify(|links| {
+            lock(&self.lost).retain(|(node, ..)| *node != link.peer.node);
             if let Some(old) = links.insert(link.peer.node, link) {
                 old.close("replaced by a newer connection");
             }
@@ -59,6 +71,9 @@ impl Links {
             let is_there = links.get(&link.peer.node).is_some_and(|there| there.is(link));
             if is_there {
                 links.remove(&link.peer.node);
+                let mut lost = lock(&self.lost);
+                lost.insert(0, (link.peer.node, link.port(), Instant::now()));
+                lost.truncate(LOST_MAX);
             }
             is_there
         });

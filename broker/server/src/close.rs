@@ -118,6 +118,20 @@ impl CloseReason {
         )
     }
 
+    /// Whether the cause is the node or the network, so that another node would serve the client.
+    pub(crate) fn lets_relay_move(self) -> bool {
+        matches!(
+            self,
+            Self::Fenced
+                | Self::Shutdown
+                | Self::ReplyLost
+                | Self::Replaced
+                | Self::ClientReset
+                | Self::ClientSilent
+                | Self::TlsError
+        )
+    }
+
     /// Whether it deserves an operator's attention.
     pub fn is_notable(self) -> bool {
         !matches!(self, Self::Quit | Self::ClientClosed | Self::Shutdown)

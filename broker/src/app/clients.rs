@@ -6,9 +6,13 @@ use bytes::Bytes;
 use carillon_cluster::{ClientPort, LocalNode, Subscriptions};
 use carillon_hub::{ChannelKind, SubscriptionKind};
 use carillon_keys::NodeKeys;
-use carillon_proto::pipe::{ClientEnd, Form};
+use carillon_proto::{
+    peer::Counts,
+    pipe::{ClientEnd, Form},
+};
 use carillon_server::{FutureAnswer, Node};
 use carillon_system::Tasks;
+use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -75,8 +79,13 @@ impl ClientPort for NodeClients {
 }
 
 impl Subscriptions for NodeClients {
-    fn subscribers(&self, kind: SubscriptionKind, names: &[Bytes]) -> Vec<u64> {
-        names.iter().map(|name| self.node.directory.subscribers(kind, name)).collect()
+    fn subscribers(
+        &self,
+        kind: SubscriptionKind,
+        names: Vec<Bytes>,
+        wants_roster: bool,
+    ) -> BoxFuture<'_, Option<Counts>> {
+        Box::pin(self.node.count_subscribers(kind, names, wants_roster))
     }
 
     fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>> {

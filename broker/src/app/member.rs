@@ -51,7 +51,7 @@ impl MemberNode {
         users: Option<Arc<ClusterUsers>>,
         recorder: Arc<Recorder>,
     ) -> Self {
-        let census = Arc::new(ClusterCensus::new(grace, node.tasks.clone()));
+        let census = Arc::new(ClusterCensus::new(grace));
         // The node is new, so this is the first call.
         let _ = node.census.set(Arc::clone(&census) as _);
         let clients = Arc::new(NodeClients {

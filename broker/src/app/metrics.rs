@@ -25,8 +25,8 @@ impl AdminApi {
         if let Some(member) = &self.member {
             metrics.push(Metric::counter(
                 "counts_incomplete",
-                "PUBSUB replies without the counts of a node that did not answer within the grace period",
-                member.census.overlooked(),
+                "Counts of subscribers that are estimates, because a node did not answer or subscribers kept moving",
+                member.census.incomplete(),
             ));
         }
         metrics

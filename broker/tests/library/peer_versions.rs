@@ -198,7 +198,14 @@ async fn only_members_get_names_or_their_digests() {
     };
     let question = |as_digests| {
         let what = Some(query_request::What::Matching("a*".into()));
-        request::Kind::Query(QueryRequest { kind: 0, what, in_parts: true, as_digests })
+        request::Kind::Query(QueryRequest {
+            of: None,
+            wants_roster: false,
+            kind: 0,
+            what,
+            in_parts: true,
+            as_digests,
+        })
     };
     let refused = stranger.call(question(false), PATIENCE).await;
     assert!(matches!(refused, Err(PeerError::Refused(_))), "{refused:?}");

@@ -7,6 +7,8 @@ import { eventually } from '../lib/wait.mjs';
 const START_TIMEOUT_MS = 15_000;
 /** A client that waits for each reply catches up slowly on a busy machine. A longer backlog would look like a stall. */
 const BACKLOG_MAX = 10;
+const QUESTIONS = ['fetchSockets', 'serverSideEmitWithAck', 'emitWithAck'];
+const QUESTION_INTERVAL_MS = 100;
 
 /** The verdict of an application that has noticed nothing. */
 export const UNHARMED = { lost: 0, doubled: 0, reordered: 0, errors: [], reconnects: 0, ended: 0 };
@@ -14,11 +16,14 @@ export const UNHARMED = { lost: 0, doubled: 0, reordered: 0, errors: [], reconne
 export class Application {
   /** The last number that each instance has emitted. */
   emitted = 0;
+  asked = 0;
   #instances;
   #inboxes = [new Inbox(), new Inbox()];
   #errors = [];
   #firstSockets;
   #ticking;
+  #asking;
+  #questions = new Set();
 
   constructor(name, newInstance) {
     this.name = name;
@@ -45,10 +50,12 @@ export class Application {
   /** `rate` is the maximum number of events a second of each instance. */
   startTicking(rate) {
     this.#ticking = setInterval(() => this.#isBusy || this.#emit(++this.emitted), 1_000 / rate);
+    if (this.#instances[0].answers) this.#asking = setInterval(() => this.#ask(), QUESTION_INTERVAL_MS);
   }
 
   stopTicking() {
     clearInterval(this.#ticking);
+    clearInterval(this.#asking);
   }
 
   get isRunning() {
@@ -69,16 +76,21 @@ export class Application {
     this.#errors.push(text);
   }
 
-  /** Asks each instance once. A failure or a wrong answer is an error in the verdict. */
-  async checkFetchSockets(when) {
-    const expected = this.#instances.map(({ browser }) => browser).sort().join();
-    for (const instance of this.#instances.filter(({ names }) => names)) {
-      const found = await instance.names().then((names) => names.sort().join(), (error) => error.message);
-      if (found !== expected) this.addError(`${when}: fetchSockets should find ${expected}: ${found}`);
-    }
+  /** Asks the next question, without waiting for earlier ones. A failure or a wrong answer is an error in the verdict. */
+  #ask() {
+    const [instance, question] = [this.#instances, QUESTIONS].map((all) => all[this.asked % all.length]);
+    const began = new Date().toISOString();
+    const end = (result) => {
+      if (result !== this.#instances.length) this.addError(`${began}: ${question} should find both instances: ${result}`);
+      this.#questions.delete(ended);
+    };
+    const ended = instance.answers(question).then(end, (error) => end(error.message));
+    this.#questions.add(ended);
+    this.asked += 1;
   }
 
   async verdict() {
+    await Promise.all(this.#questions);
     const sum = (count) => this.#inboxes.reduce((total, inbox) => total + count(inbox), 0);
     const reported = await Promise.all(this.#instances.map(async (instance) => instance.errors?.() ?? []));
     return {

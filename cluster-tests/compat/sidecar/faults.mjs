@@ -10,6 +10,8 @@ const KILLED_MS_MAX = 1_500;
 const SHORT_PAUSE_MS = { min: 200, max: 2_400 };
 /** On both sides of the time that the cluster needs to notice the cut, and to evict one end of the link 3.5 s later. */
 const CUT_LINK_MS = { min: 2_500, max: 5_500 };
+/** Twice this is shorter than a lease. */
+const RESET_MS = { min: 300, max: 900 };
 
 const between = (random, { min, max }) => min + random(max - min);
 
@@ -43,6 +45,19 @@ export const faults = {
       await cluster.votedOut(node);
       await flows();
       node.resume();
+    },
+  },
+  reset: {
+    moves: true,
+    async run({ node, cluster, route, random }) {
+      // A balancer gives up a stalled node, which wakes up with its lease and with the old commands in its sockets.
+      node.pause();
+      await pause(between(random, RESET_MS));
+      route.cut();
+      await pause(between(random, RESET_MS));
+      node.resume();
+      route.heal();
+      await cluster.outlastLeases();
     },
   },
   'black-hole': {

@@ -5,7 +5,7 @@
 //   processes           each with pid, isRunning, printed and stop()
 //   backlog             optional: the events that wait for a client that publishes one at a time
 //   errors()            optional: the errors that the client library has reported without printing them
-//   names()             optional: the browsers that fetchSockets finds
+//   answers(question)   optional: the number of instances that answer one of Socket.IO's questions
 
 import { fileURLToPath } from 'node:url';
 import { Listener } from '../lib/listener.mjs';
@@ -13,13 +13,15 @@ import { Program } from '../lib/program.mjs';
 import { SocketIoServer } from '../lib/server.mjs';
 import { unique } from '../lib/stage.mjs';
 
+/** The adapters' default. */
+const QUESTION_MS = 5_000;
+
 const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
 
 /** The browser does not reconnect, so it ends with its server. */
 async function openBrowser(url, hear) {
-  const { socket, name } = await Listener.connect(unique('browser'), url);
-  socket.offAny().onAny(hear);
-  return name;
+  const { socket } = await Listener.connect(unique('browser'), url);
+  socket.offAny().onAny((event, argument) => (event === 'question' ? argument('here') : hear(event, argument)));
 }
 
 /** A Socket.IO server with the official adapter. */
@@ -35,7 +37,7 @@ export class NodeInstance {
     this.#server = await SocketIoServer.start(this.client, this.mode, port, `${this.client} ${this.mode}`);
     this.processes.push(this.#server);
     await this.#server.ask('recordFailedPublishes');
-    this.browser = await openBrowser(this.#server.url, hear);
+    await openBrowser(this.#server.url, hear);
   }
 
   emit(sender, number) {
@@ -46,8 +48,9 @@ export class NodeInstance {
     return this.#server.isRunning ? this.#server.ask('connectionErrors') : [];
   }
 
-  async names() {
-    return (await this.#server.ask('fetchSockets')).map(({ data }) => data.name);
+  async answers(question) {
+    const answers = await this.#server.ask(question, { event: 'question', timeout: QUESTION_MS });
+    return answers.length + (question === 'serverSideEmitWithAck' ? 1 : 0);
   }
 }
 

@@ -9,6 +9,7 @@ import { Application } from './application.mjs';
 import { faults } from './faults.mjs';
 import { NodeInstance, PhpInstance, PythonInstance } from './instances.mjs';
 import { Network } from './network.mjs';
+import { Storefront } from './storefront.mjs';
 
 // By default SIGTERM ends a process without its exit handlers, which kill the nodes and the sidecars.
 process.once('SIGTERM', () => process.exit(1));
@@ -18,15 +19,17 @@ const APPLICATIONS = {
   'ioredis 6, sharded': () => new NodeInstance('ioredis6', 'sharded dynamic'),
   'node-redis 6, classic': () => new NodeInstance('redis6', 'classic'),
   'node-redis 5, sharded': () => new NodeInstance('redis5', 'sharded dynamic'),
+  'ioredis 6, streams': () => new NodeInstance('ioredis6', 'streams'),
   'python-socketio': () => new PythonInstance(),
   phpredis: () => new PhpInstance(),
 };
+const STOREFRONT = 'limiter, sessions, lock';
 
 const LOGS = new URL('../results/sidecar-faults.log', import.meta.url);
 /** An election and an eviction take about half of it. */
 const STALL_MS_MAX = 10_000;
 /** Pause between the end of a fault and the next one. */
-const CALM_MS_MAX = 300;
+const CALM_MS = { min: 200, max: 400 };
 
 export class Judge {
   #applications = Object.entries(APPLICATIONS).map(([name, newInstance]) => new Application(name, newInstance));
@@ -35,6 +38,7 @@ export class Judge {
   /** The nodes whose connections have had to move. */
   #emptied = new Set();
   #unmoved = [];
+  #storefront;
   #network;
   #random;
 
@@ -42,7 +46,7 @@ export class Judge {
    * Causes `count` faults, in shuffled rounds of all `kinds`. `rate` is in events a second of each instance. With `isDirect` there are no
    * sidecars: the applications connect to the balancer. The logs of nodes and sidecars go to `LOGS`. Returns:
    *
-   * - `events`: the number of events that had to arrive
+   * - `events`, `questions`: the number of events that had to arrive, and of questions that had to get all answers
    * - `verdicts`: by application, to compare with `UNHARMED`
    * - `unmoved`: the faults and the sidecars that lack a move, and so prove nothing
    */
@@ -72,12 +76,12 @@ export class Judge {
       this.#sidecars.set(name, await Sidecar.start(to));
       return this.#sidecars.get(name).port;
     };
-    for (const application of this.#applications) {
-      const { name } = application;
+    const twoPorts = async (name) => {
       ports.push(ports.shift());
-      if (isDirect) await application.start([balancer.port, balancer.port]);
-      else await application.start([await sidecar(`${name}, list`, ports), await sidecar(`${name}, balancer`, [balancer.port])]);
-    }
+      return isDirect ? [balancer.port, balancer.port] : [await sidecar(`${name}, list`, ports), await sidecar(`${name}, balancer`, [balancer.port])];
+    };
+    for (const application of this.#applications) await application.start(await twoPorts(application.name));
+    this.#storefront = new Storefront(await twoPorts(STOREFRONT), rate);
     for (const application of this.#applications) application.startTicking(rate);
     await this.#flows('before the faults');
   }
@@ -86,8 +90,7 @@ export class Judge {
   async #strike(number, kind) {
     const { cluster, routes } = this.#network;
     const fault = faults[kind];
-    await pause(this.#random(CALM_MS_MAX));
-    const node = this.#victim();
+    const node = await this.#victim();
     const name = `fault ${number}, ${kind} of ${node.name}${node === (await cluster.leader()) ? ' (leader)' : ''}`;
     const movesBefore = await this.#moves();
 
@@ -95,21 +98,22 @@ export class Judge {
     if (!fault.moves) await cluster.outlastLeases();
     await this.#network.complete();
     await this.#flows(`after ${name}`);
-    const lateBefore = await this.#lateCounts();
-    await Promise.all(this.#running.map((application) => application.checkFetchSockets(`after ${name}`)));
-    const late = (await this.#lateCounts()) - lateBefore;
 
     const moves = (await this.#moves()) - movesBefore;
     if (fault.moves) this.#emptied.add(node);
     if (fault.moves && moves === 0) this.#unmoved.push(name);
     const pauseMs = Math.max(...this.#applications.map((application) => application.takePauseMs()));
-    return `${name}: ${moves} moves, longest pause ${pauseMs} ms${late > 0 ? `, ${late} late counts of subscribers` : ''}`;
+    return `${name}: ${moves} moves, longest pause ${pauseMs} ms`;
   }
 
   /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
-  #victim() {
+  async #victim() {
     const { cluster, routes } = this.#network;
-    const used = cluster.nodes.filter((node) => routes.get(node).targets.length > 0);
+    const isUsed = (node) => routes.get(node).targets.length > 0;
+    // Sidecars also open short connections, to check their addresses.
+    const usedBefore = cluster.nodes.filter(isUsed);
+    await pause(CALM_MS.min + this.#random(CALM_MS.max - CALM_MS.min));
+    const used = usedBefore.filter(isUsed);
     const candidates = [used.filter((node) => !this.#emptied.has(node)), used, cluster.nodes].find((nodes) => nodes.length > 0);
     return candidates[this.#random(candidates.length)];
   }
@@ -124,19 +128,14 @@ export class Judge {
     return counts.reduce((sum, count) => sum + count, 0);
   }
 
-  /** A node that misses the grace period, as on an overloaded machine, can be missing from NUMSUB: that explains a short fetchSockets. */
-  async #lateCounts() {
-    const counts = await Promise.all(this.#network.cluster.nodes.map((node) => node.metric('carillon_counts_incomplete_total')));
-    return counts.reduce((sum, count) => sum + count, 0);
-  }
-
   async #result() {
     for (const application of this.#applications) application.stopTicking();
     await Promise.all(this.#running.map((application) => arrival(application, application.emitted, 'at the end')));
     for (const [name, sidecar] of this.#sidecars) if ((await sidecar.moves()) === 0) this.#unmoved.push(name);
-    const verdicts = {};
+    const verdicts = { [STOREFRONT]: await this.#storefront.verdict() };
     for (const application of this.#applications) verdicts[application.name] = await application.verdict();
-    return { events: this.#applications.reduce((sum, { emitted }) => sum + 2 * emitted, 0), verdicts, unmoved: this.#unmoved };
+    const total = (count) => this.#applications.reduce((sum, application) => sum + application[count], 0);
+    return { events: 2 * total('emitted'), questions: total('asked'), verdicts, unmoved: this.#unmoved };
   }
 
   get #running() {
@@ -149,6 +148,7 @@ export class Judge {
   }
 
   async #stop() {
+    this.#storefront?.stop();
     await Promise.all(this.#applications.map((application) => application.stop()));
     await Promise.all([...this.#sidecars.values()].map((sidecar) => sidecar.stop()));
     await this.#network.stop();

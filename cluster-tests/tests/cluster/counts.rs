@@ -1,24 +1,11 @@
 //! PUBSUB reports the numbers of the whole cluster on every node.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Node, Wire};
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire};
 use carillon_proto::resp::Value;
 
 use crate::ms;
-
-/// How long the numbers may be wrong after a crash.
-const RIGHT_AGAIN_MS: u64 = 1000;
-
-/// Tolerance on the time for a reply after a crash, in addition to the grace and the longest time before the
-/// crash.
-const MARGIN_MS: u64 = 50;
-
-/// Interval of the clients that ask continuously.
-const EVERY_MS: u64 = 10;
 
 /// A node's replies about all channels, two channels, and patterns.
 #[derive(Debug, PartialEq)]
@@ -53,7 +40,7 @@ fn counts(wire: &mut Wire) -> Counts {
 }
 
 #[test]
-fn every_node_reports_correct_numbers_within_a_second_of_a_crash() {
+fn every_node_reports_correct_numbers_around_a_crash() {
     let mut cluster = Cluster::form(ClusterSettings::of(3));
     let mut subscribers = Vec::new();
     for (index, node) in cluster.nodes.iter().enumerate() {
@@ -81,15 +68,8 @@ fn every_node_reports_correct_numbers_within_a_second_of_a_crash() {
         shardnumsub: 3,
     };
     for wire in &mut wires {
-        // On a busy machine a node may not run during the whole grace; then the reply is sent without it.
-        let mut told = counts(wire);
-        let began = Instant::now();
-        while told != all && began.elapsed() < ms(RIGHT_AGAIN_MS) {
-            told = counts(wire);
-        }
-        assert_eq!(told, all);
+        assert_eq!(counts(wire), all);
     }
-    let killed = Instant::now();
     cluster.nodes[1].kill();
     let rest = Counts {
         channels: names(&["all", "only on 0", "only on 2"]),
@@ -97,138 +77,140 @@ fn every_node_reports_correct_numbers_within_a_second_of_a_crash() {
         numpat: 1,
         shardnumsub: 2,
     };
-    // Both at the same time.
-    std::thread::scope(|scope| {
-        for (index, wire) in wires.iter_mut().enumerate().filter(|(index, _)| *index != 1) {
-            let rest = &rest;
-            scope.spawn(move || {
-                let mut told = counts(wire);
-                while told != *rest && killed.elapsed() < ms(RIGHT_AGAIN_MS) {
-                    told = counts(wire);
-                }
-                let after = killed.elapsed();
-                eprintln!("node {index} is right {after:?} after the kill");
-                assert_eq!(told, *rest, "node {index}, {after:?} after the kill");
-                assert!(after <= ms(RIGHT_AGAIN_MS), "node {index} was right only {after:?} after the kill");
-            });
-        }
-    });
+    for index in [0, 2] {
+        assert_eq!(counts(&mut wires[index]), rest, "node {index}");
+    }
 }
 
-/// The result of one client.
-#[derive(Debug)]
-struct Asked {
-    /// The longest wait for a reply before the fault.
-    longest_before: Duration,
-    /// The longest wait since then.
-    longest: Duration,
-    /// When the number was last wrong.
-    wrong_until: Instant,
-    questions: u64,
+/// Three nodes with a subscriber each. The one at the second node is behind a sidecar and a load balancer, which now leads to the third.
+struct Stage {
+    cluster: Cluster,
+    cable: Cable,
+    sidecar: Server,
+    subscribers: [Wire; 3],
+    /// A client of the first node.
+    asker: Wire,
 }
 
-/// Asks a node repeatedly, as Socket.IO's adapters do, with a PUBLISH after each question, as they do.
-fn ask_until(
-    [has_begun, end]: [&AtomicBool; 2],
-    addr: std::net::SocketAddr,
-    question: &[&str],
-    right: i64,
-) -> Asked {
-    let mut wire = Wire::connect(addr);
-    let mut asked = Asked {
-        longest_before: Duration::ZERO,
-        longest: Duration::ZERO,
-        wrong_until: Instant::now(),
-        questions: 0,
-    };
-    while !end.load(Relaxed) {
+const COUNT: &str = "pubsub numsub all";
+
+fn start() -> Stage {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let addrs = cluster.client_addrs();
+    let cable = Cable::to(addrs[1]);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    let mut subscribers = [addrs[0], sidecar.addr, addrs[2]].map(Wire::connect);
+    subscribers.iter_mut().for_each(|wire| drop(wire.say("subscribe all")));
+    cable.lead_to(addrs[2]);
+    let mut asker = Wire::connect(addrs[0]);
+    assert_eq!(asker.say(COUNT), "all 3");
+    Stage { cluster, cable, sidecar, subscribers, asker }
+}
+
+/// Nodes ask for each other's sessions once a second. Nothing shows that.
+fn wait_for_rosters() {
+    std::thread::sleep(ms(2000));
+}
+
+/// Counts until the failed node has left the view. Returns the longest wait.
+fn count_during(fault: impl Fn(&mut Node)) -> Duration {
+    let mut stage = start();
+    wait_for_rosters();
+    fault(&mut stage.cluster.nodes[1]);
+    let (end, mut longest) = (Instant::now() + stage.cluster.settings.eviction + ms(1000), Duration::ZERO);
+    while Instant::now() < end {
         let began = Instant::now();
-        let told = wire.ask(question);
-        let longest = if has_begun.load(Relaxed) { &mut asked.longest } else { &mut asked.longest_before };
-        *longest = began.elapsed().max(*longest);
-        asked.questions += 1;
-        let number = match &told {
-            Value::Array(values) if values.len() == 2 => integer(&values[1]),
-            Value::Array(values) => values.len() as i64,
-            number => integer(number),
-        };
-        if number != right {
-            asked.wrong_until = Instant::now();
-        }
-        std::thread::sleep(ms(EVERY_MS).saturating_sub(began.elapsed()));
+        assert_eq!(stage.asker.say(&format!("{COUNT};pubsub channels")), "all 3;all");
+        longest = longest.max(began.elapsed());
     }
-    asked
+    assert_eq!(stage.cluster.nodes[0].metric("carillon_counts_incomplete_total"), Some(0.0));
+    eprintln!("the longest count took {longest:?}");
+    longest
 }
 
-/// One of three nodes stops responding while clients ask the others continuously.
-fn falls_silent(silence: impl Fn(&mut Node)) {
-    let mut cluster = Cluster::form(ClusterSettings::of(3));
-    let mut subscribers = Vec::new();
-    for node in &cluster.nodes {
-        for subscription in [["subscribe", "all"], ["ssubscribe", "s"], ["psubscribe", "p*"]] {
-            let mut wire = Wire::connect(node.client);
-            wire.ask(&subscription);
-            subscribers.push(wire);
+#[test]
+fn a_count_is_whole_and_hardly_late_after_a_kill() {
+    assert!(count_during(Node::kill) < ms(1000), "it has waited for the lease");
+}
+
+#[test]
+fn a_count_is_whole_after_a_hang() {
+    count_during(Node::stop);
+}
+
+#[test]
+fn a_publish_does_not_wait_behind_a_count() {
+    let mut stage = start();
+    stage.cluster.nodes[2].stop();
+    stage.asker.tell(&format!("{COUNT};ping;{COUNT};publish all x"));
+    assert_eq!(stage.subscribers[0].hear(1), "message all x");
+    stage.cluster.nodes[2].go_on();
+    assert_eq!(stage.asker.hear(3), "all 3;PONG;all 3");
+}
+
+#[test]
+fn a_moving_subscriber_counts_once() {
+    let mut stage = start();
+    for round in 0..5 {
+        stage.cable.lead_to(stage.cluster.nodes[round % 3].client);
+        if round == 4 {
+            // Its node does not notice the end of this connection.
+            stage.cable.hold_requests();
+            stage.cable.cut_clients_after(&[]);
+        } else {
+            stage.cable.cut();
         }
-    }
-    let leader = cluster.wait_for_leader(&[0, 1, 2]);
-    let victim = (leader + 1) % 3;
-    let (has_begun, end) = (AtomicBool::new(false), AtomicBool::new(false));
-    let questions: [(&[&str], i64); 5] = [
-        (&["pubsub", "numsub", "all"], 2),
-        (&["pubsub", "shardnumsub", "s"], 2),
-        (&["pubsub", "channels", "al*"], 1),
-        (&["pubsub", "shardchannels"], 1),
-        (&["pubsub", "numpat"], 1),
-    ];
-    let (silent, asked) = std::thread::scope(|scope| {
-        let survivors = (0..3).filter(|index| *index != victim).map(|index| cluster.nodes[index].client);
-        let askers: Vec<_> = survivors
-            .flat_map(|addr| questions.map(|(question, right)| (addr, question, right)))
-            .map(|(addr, question, right)| {
-                let times = [&has_begun, &end];
-                (addr, question, scope.spawn(move || ask_until(times, addr, question, right)))
-            })
-            .collect();
-        // Long enough for every client to get its first replies.
-        std::thread::sleep(ms(300));
-        let silent = Instant::now();
-        has_begun.store(true, Relaxed);
-        silence(&mut cluster.nodes[victim]);
-        // Over the end of the link, and of the view that it was in.
-        std::thread::sleep(cluster.settings.eviction + ms(1000));
-        end.store(true, Relaxed);
-        let asked: Vec<_> = askers
-            .into_iter()
-            .map(|(addr, question, asker)| (addr, question, asker.join().expect("an asker ends")))
-            .collect();
-        (silent, asked)
-    });
-    for (addr, question, asked) in &asked {
-        let right_after = asked.wrong_until.saturating_duration_since(silent);
-        eprintln!(
-            "{addr} {question:?}: {} questions, the longest {:?}, {:?} before, right after {right_after:?}",
-            asked.questions, asked.longest, asked.longest_before
-        );
-    }
-    for (addr, question, asked) in asked {
-        let (longest, before) = (asked.longest, asked.longest_before);
-        let bound = cluster.settings.grace + ms(MARGIN_MS) + before;
-        assert!(longest <= bound, "{addr} took {longest:?} to answer {question:?}, {before:?} before");
-        let right_after = asked.wrong_until.saturating_duration_since(silent);
-        assert!(
-            right_after <= ms(RIGHT_AGAIN_MS),
-            "{addr} was right about {question:?} only after {right_after:?}"
-        );
+        assert_eq!(stage.asker.say(COUNT), "all 3");
+        stage.subscribers[1].say("ping");
+        assert_eq!(stage.asker.say(COUNT), "all 3");
     }
 }
 
 #[test]
-fn a_count_does_not_wait_for_a_killed_node() {
-    falls_silent(Node::kill);
+fn the_first_count_waits_for_a_slow_subscriber_of_a_dead_node() {
+    let mut stage = start();
+    let mut asker = Wire::connect(stage.cluster.nodes[2].client);
+    wait_for_rosters();
+    stage.sidecar.signal(Signal::STOP);
+    stage.cluster.nodes[1].kill();
+    asker.tell(COUNT);
+    std::thread::sleep(ms(400));
+    stage.sidecar.signal(Signal::CONT);
+    assert_eq!(asker.hear(1), "all 3");
 }
 
 #[test]
-fn a_count_does_not_wait_for_a_paused_node() {
-    falls_silent(Node::stop);
+fn a_subscriber_that_dies_with_its_sidecar_is_not_counted() {
+    let mut stage = start();
+    stage.sidecar.kill();
+    stage.cluster.wait("it is gone", || (stage.asker.say(COUNT) == "all 2").then_some(()));
+}
+
+#[test]
+fn counts_are_whole_at_a_distance() {
+    let mut stage = start();
+    stage.cluster.network.set_all(Path { delay: ms(40), ..Path::default() });
+    (0..10).for_each(|_| assert_eq!(stage.asker.say(COUNT), "all 3"));
+    let is_whole = || (0..5).all(|_| stage.asker.say("publish all x") == "3").then_some(());
+    stage.cluster.wait("the grace period of a PUBLISH begins after the round trip", is_whole);
+}
+
+#[test]
+fn counts_are_whole_beside_a_throttled_node() {
+    let mut stage = start();
+    stage.cluster.nodes[2].set_throttle(Some(20));
+    let end = Instant::now() + ms(1500);
+    for number in (0..u64::MAX).take_while(|_| Instant::now() < end) {
+        // No earlier answer can stand in for this one.
+        stage.subscribers[2].say(&format!("subscribe {number}"));
+        assert_eq!(stage.asker.say(&format!("{COUNT} {number}")), format!("all 3 {number} 1"));
+    }
+}
+
+#[test]
+fn a_count_goes_around_a_cut_link() {
+    let mut stage = start();
+    stage.cluster.network.set_both(0, 2, Path::CUT);
+    assert_eq!(stage.asker.say(COUNT), "all 3");
+    assert_eq!(stage.cluster.nodes[0].metric("carillon_counts_incomplete_total"), Some(0.0));
 }

@@ -118,3 +118,18 @@ fn a_stored_change_keeps_its_message_when_its_node_dies() {
     cluster.nodes[dying].kill();
     assert_eq!(subscriber.hear(1), "message c 1");
 }
+
+#[test]
+fn a_message_of_a_script_does_not_overtake_an_earlier_publish() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let [sender, behind] = [1, 2].map(|next| (leader + next) % 3);
+    let [mut publisher, mut subscriber] =
+        [sender, behind].map(|node| Wire::connect(cluster.nodes[node].client));
+    subscriber.say("subscribe a");
+
+    // The PUBLISH gets its reply without the subscriber's node, which has a faster way to the log.
+    cluster.network.set(sender, behind, Path { delay: crate::ms(400), ..Path::default() });
+    publisher.say("publish a 0;eval redis.call('publish','a',redis.call('incr','n')) 0");
+    assert_eq!(subscriber.hear(2), "message a 0;message a 1");
+}

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, PATIENCE, Wire, carillon_binary, eventually,
+    Cable, Cluster, ClusterSettings, PATIENCE, Server, Wire, carillon_binary, eventually,
     scenario::{Scenario, assert_closed, clients_of},
 };
-use carillon_proto::resp::Value;
+use carillon_proto::{resp::Value, session::UNKNOWN_OUTCOME};
 
 /// Each node sees the changes of keys at the others, and their subscriptions.
 fn assert_one_cluster(cluster: &Cluster) {
@@ -52,10 +52,8 @@ fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) {
     }
 }
 
-/// Upgrades to the build under test, and downgrades again.
-#[test]
-#[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
-fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
+/// Three nodes of the earlier build, and its binary.
+fn of_previous_build() -> (Cluster, PathBuf) {
     let previous = std::env::var_os("CARILLON_PREVIOUS_BIN").map(PathBuf::from);
     let previous = previous.expect("CARILLON_PREVIOUS_BIN names the binary of an earlier build");
     let [before, now] = [&previous, &carillon_binary()].map(|path| std::fs::read(path).expect("a binary"));
@@ -66,6 +64,14 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
         node.start();
     }
     cluster.wait_until_serving(&[0, 1, 2]);
+    (cluster, previous)
+}
+
+/// Upgrades to the build under test, and downgrades again.
+#[test]
+#[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
+fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
+    let (cluster, previous) = of_previous_build();
     let before = cluster.status(0).expect("answers");
     let (publishers, subscribers) = clients_of(&[0, 1, 2]);
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
@@ -82,4 +88,38 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
     let (_cluster, history) = scenario.finish();
     // In each direction, the two subscribers of each node once, and those of two nodes that were killed.
     assert_closed(&history, 2 * (3 + 2) * 2, start, "only clients of nodes that went were disconnected");
+}
+
+#[test]
+#[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
+fn sessions_begin_at_the_end_of_a_rolling_upgrade() {
+    let (mut cluster, previous) = of_previous_build();
+    let old_sidecar = Server::sidecar_of(&previous, &cluster.client_addrs(), &[]);
+    let [mut old_client, mut old_subscriber] = [(); 2].map(|()| Wire::connect(old_sidecar.addr));
+    old_subscriber.say("subscribe a");
+    let cable = Cable::to(cluster.nodes[0].client);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    for (index, reply) in [UNKNOWN_OUTCOME, UNKNOWN_OUTCOME, "3"].into_iter().enumerate() {
+        cluster.nodes[index].terminate();
+        cluster.nodes[index].binary = None;
+        cluster.nodes[index].start();
+        cluster.wait_until_serving(&[0, 1, 2]);
+
+        let (mut client, count) = (Wire::connect(sidecar.addr), (index + 1).to_string());
+        client.say("publish a x");
+        assert_eq!(old_subscriber.hear(1), "message a x");
+        cable.drop_replies();
+        client.tell("incr n");
+        cluster.wait("it has run", || (old_client.say("get n") == count).then_some(()));
+        cable.cut();
+        assert_eq!([client.hear(1), client.say("get n")], [reply, &count]);
+    }
+    // The earlier build would run repeated commands twice.
+    cluster.nodes[2].terminate();
+    cluster.nodes[2].wipe();
+    cluster.nodes[2].binary = Some(previous);
+    cluster.nodes[2].start();
+    cluster.wait("it is rejected", || {
+        cluster.nodes[0].log().contains("this cluster keeps sessions").then_some(())
+    });
 }

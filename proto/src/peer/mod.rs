@@ -23,7 +23,8 @@ pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
     CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, JoinReply, JoinRequest, LeaseReply,
     LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, RaftPayload, RaftRequest,
-    Refusal, Reply, StreamHead, ViewChangeRequest, WhoReply, query_request, reply, request, stream_head,
+    Refusal, Reply, StreamHead, SubscribedSessions, ViewChangeRequest, WhoReply, query_request, reply,
+    request, stream_head,
 };
 pub use users::{UsersReply, UsersRequest};
 

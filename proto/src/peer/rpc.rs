@@ -464,6 +464,12 @@ pub struct QueryRequest {
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
     pub as_digests: bool,
+    /// The member whose subscribers to count. If it is another one than the asked node, that asks it.
+    #[prost(message, optional, tag = "12")]
+    pub of: Option<super::Incarnation>,
+    /// Whether the counts need their roster.
+    #[prost(bool, tag = "13")]
+    pub wants_roster: bool,
 }
 
 /// Forms of [`QueryRequest`].
@@ -496,6 +502,29 @@ pub struct Counts {
     /// The numbers.
     #[prost(uint64, repeated, tag = "1")]
     pub counts: Vec<u64>,
+    /// The subscribers with a session, for each name. Empty if the node has none.
+    #[prost(message, repeated, tag = "2")]
+    pub sessions: Vec<SubscribedSessions>,
+    /// Instead of numbers: the incarnation has ended, as far as the asked node can tell.
+    #[prost(bool, tag = "3")]
+    pub is_gone: bool,
+    /// All subscribers with a session, whatever their names.
+    #[prost(message, optional, tag = "4")]
+    pub roster: Option<SubscribedSessions>,
+    /// The number of its clients.
+    #[prost(uint64, tag = "5")]
+    pub clients: u64,
+}
+
+/// Subscribers that can move between nodes, by their numbers as publishers.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SubscribedSessions {
+    /// Those that are counted.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub present: Vec<u64>,
+    /// Those whose connection has just ended without QUIT.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub moving: Vec<u64>,
 }
 
 /// Names.

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use carillon_hub::{Glob, SubscriptionKind, digest};
 use carillon_mesh::quic::{Channel, PeerError, StreamEnd};
-use carillon_proto::peer::{Counts, NamesPart, Refusal, Reply, encode_frame, reply};
+use carillon_proto::peer::{NamesPart, Reply, encode_frame, reply};
 
 use super::{ClusterNode, Subscriptions};
 
@@ -22,9 +22,6 @@ const PART_TIME: Duration = Duration::from_millis(10);
 
 /// Highest overhead of a name in a frame.
 const NAME_OVERHEAD: usize = 8;
-
-/// Limit for the names whose subscribers are counted at once on this thread.
-const COUNTED_AT_ONCE: usize = 256;
 
 /// The number of a kind in a [`QueryRequest`](carillon_proto::peer::QueryRequest).
 pub fn number_of(kind: SubscriptionKind) -> u32 {
@@ -102,7 +99,7 @@ impl ClusterNode {
     /// Creates the next part of a list on another thread. Others wait in order: one core is enough for all of them. Returns its frame, and
     /// the cursor unless the list has ended.
     async fn list(&self, mut cursor: DirectoryCursor) -> Result<(Bytes, Option<DirectoryCursor>), PeerError> {
-        let _one_at_a_time = self.census.lock().await;
+        let _one_at_a_time = self.listing.lock().await;
         let listed = tokio::task::spawn_blocking(move || {
             let part = cursor.next_part();
             let rest = (!part.is_last).then_some(cursor);
@@ -111,8 +108,8 @@ impl ClusterNode {
         listed.await.map_err(|_| StreamEnd::Stopping.into())
     }
 
-    /// Sends names in parts. If it must wait for its turn, it first sends a part without names: a node that
-    /// sends nothing in time counts as one without subscribers.
+    /// Sends names in parts. If it must wait for its turn, it first sends a part without names: the asking
+    /// node gives up after a time without any.
     pub(super) async fn reply_in_parts(
         &self,
         mut cursor: DirectoryCursor,
@@ -130,19 +127,6 @@ impl ClusterNode {
             channel.sender.write_chunk(part).await?;
             let Some(rest) = rest else { return Ok(()) };
             cursor = rest;
-        }
-    }
-
-    /// Counts the subscribers of each name.
-    pub(super) async fn count_subscribers(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> reply::Kind {
-        let clients = Arc::clone(&self.clients);
-        if names.len() <= COUNTED_AT_ONCE {
-            return reply::Kind::Counts(Counts { counts: clients.subscribers(kind, &names) });
-        }
-        let counted = tokio::task::spawn_blocking(move || clients.subscribers(kind, &names)).await;
-        match counted {
-            Ok(counts) => reply::Kind::Counts(Counts { counts }),
-            Err(error) => reply::Kind::Refusal(Refusal::temporary(error.to_string())),
         }
     }
 }

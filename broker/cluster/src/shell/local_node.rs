@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_keys::NodeKeys;
-use carillon_proto::pipe::ClientEnd;
+use carillon_proto::{peer::Counts, pipe::ClientEnd};
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -36,8 +36,13 @@ pub trait ClientPort {
 
 /// What a census of another node can ask.
 pub trait Subscriptions: Debug + Send + Sync {
-    /// The number of subscribers of each name on this node.
-    fn subscribers(&self, kind: SubscriptionKind, names: &[Bytes]) -> Vec<u64>;
+    /// The subscribers of each name on this node; `None` if it stops.
+    fn subscribers(
+        &self,
+        kind: SubscriptionKind,
+        names: Vec<Bytes>,
+        wants_roster: bool,
+    ) -> BoxFuture<'_, Option<Counts>>;
     /// A part of the names with subscribers on this node; `None` after the last part.
     fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>>;
     /// The clients of this node that get messages of a channel, as JSON.

@@ -104,6 +104,7 @@ impl ClusterNode {
                 let _ = self.plane.send(PlaneCommand::Begin { node: self.node(), incarnation });
             }
             Output::Install { view, voters, voters_at_entry } => {
+                lock(&self.census).follow_view(&view, clock::now_ns());
                 if std::mem::replace(&mut *lock(&self.view), view.clone()) != view {
                     Self::count(&self.counters.views);
                     tracing::info!(epoch = view.epoch, members = ?view.members.keys().collect::<Vec<_>>(), "view");
@@ -112,7 +113,10 @@ impl ClusterNode {
             }
             Output::GiveUp(peer) => drop(self.plane.send(PlaneCommand::GiveUp(peer))),
             Output::Prolong(until) => self.clients.prolong(until),
-            Output::KeepRecent => self.clients.expect_resuming_clients(),
+            Output::KeepRecent => {
+                self.clients.expect_resuming_clients();
+                self.refresh_rosters();
+            }
             Output::Open => {
                 self.clients.open();
                 let view = self.view();

@@ -7,6 +7,7 @@ mod bootstrap;
 mod census;
 mod connections;
 mod consent;
+mod counts;
 mod delays;
 mod foreign_clusters;
 mod hosts;
@@ -50,7 +51,8 @@ use self::{
     connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
     member::Asker,
 };
-use crate::{Condition, Core, Identity, Input, LeaseTimes, discovery};
+use crate::{Condition, Core, Identity, Input, LeaseTimes, census::Census, discovery};
+pub use counts::Counted;
 
 /// Settings of a node's membership.
 #[derive(Clone, Debug)]
@@ -130,7 +132,11 @@ pub struct ClusterNode {
     slow_links: Mutex<Vec<u64>>,
     foreign: ForeignClusters,
     /// Held while names are listed for another node.
-    census: tokio::sync::Mutex<()>,
+    listing: tokio::sync::Mutex<()>,
+    census: Mutex<Census>,
+    /// When to ask for the rosters again, on the clock of leases.
+    rosters_due: AtomicU64,
+    counts_at_once: tokio::sync::Semaphore,
     /// Chooses the other nodes in turn that serve clients of this process.
     next_host: AtomicUsize,
 }
@@ -181,7 +187,10 @@ impl ClusterNode {
             renewal_slack: AtomicU64::default(),
             slow_links: Mutex::default(),
             foreign: ForeignClusters::default(),
-            census: tokio::sync::Mutex::default(),
+            listing: tokio::sync::Mutex::default(),
+            census: Mutex::default(),
+            rosters_due: AtomicU64::new(0),
+            counts_at_once: tokio::sync::Semaphore::new(counts::COUNTS_AT_ONCE),
             next_host: AtomicUsize::default(),
         })
     }

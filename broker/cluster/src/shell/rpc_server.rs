@@ -10,7 +10,7 @@ use carillon_proto::peer::{
 use carillon_raft::serve_rpc;
 use tokio::sync::oneshot;
 
-use super::{ClusterNode, census};
+use super::{ClusterNode, census, counts::CountQuestion};
 use crate::core::{Condition, Input};
 
 /// How long the node waits for the view of a question.
@@ -104,7 +104,20 @@ impl ClusterNode {
     async fn answer_query(&self, query: QueryRequest) -> reply::Kind {
         let kind = census::kind_of(query.kind);
         match query.what {
-            Some(query_request::What::Counts(Names { names })) => self.count_subscribers(kind, names).await,
+            Some(query_request::What::Counts(Names { names })) => {
+                let member =
+                    query.of.map_or((self.node(), self.incarnation()), |of| (of.node, of.incarnation));
+                let counts = self
+                    .counts_of(
+                        member,
+                        CountQuestion { kind, names: &names, wants_roster: query.wants_roster },
+                    )
+                    .await;
+                counts.map_or_else(
+                    || refuse(Refusal::temporary("that node does not answer")),
+                    reply::Kind::Counts,
+                )
+            }
             // Answered elsewhere, because there can be several answers.
             Some(query_request::What::Matching(_)) => {
                 refuse(Refusal::lasting("subscription names need a stream of their own"))

@@ -81,7 +81,7 @@ impl Peers for RaftOverLinks {
     fn has_ended(&self, node: u64) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             match self.0.get(node) {
-                Some(link) => link.is_port_closed(PROBE_TIME_MAX).await,
+                Some(link) => link.port().is_closed(PROBE_TIME_MAX).await,
                 None => false,
             }
         })

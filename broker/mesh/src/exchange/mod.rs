@@ -241,6 +241,11 @@ impl<T> Exchange<T> {
         &self.outbound
     }
 
+    /// See [`Outbound::set_round_trips`].
+    pub fn set_round_trips(&mut self, links: &[(Nanos, Nanos)]) {
+        self.outbound.set_round_trips(links);
+    }
+
     /// Starts a new incarnation of this node, or none with 0. Drops the state of the previous one, except for
     /// messages that others may lack. All streams must end first. The present view may already contain the new incarnation.
     pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) -> Installed {

@@ -24,6 +24,9 @@ pub type Nanos = u64;
 /// A complete publish: its ticket, and the number of receivers on other nodes.
 pub type Answered<T> = (T, u64);
 
+/// Publishers do not wait for the round trip to a peer that is farther away than this.
+const ROUND_TRIP_MAX: Nanos = 200_000_000;
+
 /// A peer in the view.
 #[derive(Debug)]
 struct Peer {
@@ -87,6 +90,8 @@ pub struct Outbound<T> {
     node: u64,
     voters: Voters,
     settings: ExchangeSettings,
+    /// How long a message waits for a silent peer: the grace period, after the round trip.
+    wait: Nanos,
     /// The times of earlier messages, to compute the age of those that a peer lacks. The oldest first.
     marks: VecDeque<Mark>,
     /// The majority was slow. Until every peer has caught up, the node accepts no message, and replies wait for all peers. Otherwise the
@@ -105,6 +110,7 @@ impl<T> Outbound<T> {
             node,
             voters: Voters::from([node]),
             settings,
+            wait: settings.grace,
             marks: VecDeque::new(),
             is_congested: false,
             age: Age::new(1, settings.recent.time),
@@ -138,6 +144,14 @@ impl<T> Outbound<T> {
             self.peers.push(peer);
         }
         self.forget_acked();
+    }
+
+    /// Takes the shortest and the present round trip of each link. The grace period begins after the distance to the farthest peer, or
+    /// after a delay that all links share. The queue of a single slow peer makes nobody wait.
+    pub fn set_round_trips(&mut self, links: &[(Nanos, Nanos)]) {
+        let shared = links.iter().map(|(_, present)| *present).min();
+        let times = links.iter().map(|(shortest, _)| *shortest).chain(shared);
+        self.wait = self.settings.grace + times.filter(|time| *time <= ROUND_TRIP_MAX).max().unwrap_or(0);
     }
 
     /// Numbers and stores a message. Returns its number. `arrival` is its number among the messages of all
@@ -288,7 +302,7 @@ impl<T> Outbound<T> {
         for peer in self.peers.iter_mut().filter(|peer| !peer.keeps_up) {
             match peer.goal {
                 Some(goal) if peer.acked + 1 < goal.end.next => {}
-                Some(goal) if now <= goal.end.at + self.settings.grace => peer.keeps_up = true,
+                Some(goal) if now <= goal.end.at + self.wait => peer.keeps_up = true,
                 _ => peer.goal = Some(Goal { end, acked: peer.acked, held, bytes }),
             }
         }
@@ -309,8 +323,7 @@ impl<T> Outbound<T> {
                 number += 1;
             }
             let Some(oldest) = self.pending.front() else { return };
-            if number > held_by_majority || self.is_congested || now < oldest.published + self.settings.grace
-            {
+            if number > held_by_majority || self.is_congested || now < oldest.published + self.wait {
                 return;
             }
             // The grace period is over: publishers do not wait for peers that lack this message until these
@@ -324,7 +337,7 @@ impl<T> Outbound<T> {
     /// When to call [`complete`](Self::complete) again without an event.
     pub fn deadline(&self) -> Option<Nanos> {
         let oldest = self.pending.front().filter(|_| !self.is_congested)?;
-        Some(oldest.published + self.settings.grace)
+        Some(oldest.published + self.wait)
     }
 
     /// Whether the majority was slow, and not all peers have caught up since.

@@ -1,4 +1,4 @@
-//! Waits until every node has a message, so that a publisher that has moved here does not overtake it.
+//! Waits until every node has a message, so that the next one of its publisher does not overtake it on another way.
 
 use std::time::Duration;
 
@@ -17,19 +17,26 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl<S: FirstShard> Plane<S> {
-    /// Ends when each node of the view has delivered this message, or never will.
-    pub async fn wait_until_everywhere(&self, stamp: Stamp) {
-        while !self.is_everywhere(stamp).await {
+    /// Ends when each node of the view has delivered this message, or never will. The nodes that are `gone` have no subscribers.
+    pub async fn wait_until_everywhere(&self, stamp: Stamp, gone: &[u64]) {
+        while !self.is_everywhere(stamp, gone).await {
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    async fn is_everywhere(&self, Stamp { origin: Origin { node, incarnation }, number }: Stamp) -> bool {
+    async fn is_everywhere(
+        &self,
+        Stamp { origin: Origin { node, incarnation }, number }: Stamp,
+        gone: &[u64],
+    ) -> bool {
         let query = CompletionQueryRequest { epoch: 0, origin: node, incarnation };
         let has_it = |awaited| awaited == 0 || awaited > number;
         let (own, peers): (_, Vec<_>) = {
             let exchange = &self.state.borrow().exchange;
-            let peers = exchange.received().map(|((peer, _), _)| peer).filter(|peer| *peer != node);
+            let peers = exchange
+                .received()
+                .map(|((peer, _), _)| peer)
+                .filter(|peer| *peer != node && !gone.contains(peer));
             (exchange.answer_query(&query).awaited, peers.collect())
         };
         let ask = async |peer| {

@@ -64,6 +64,13 @@ impl<S: FirstShard> Plane<S> {
             if self.shard.take_demand_for_recent() {
                 state.exchange.keep_recent(now);
             }
+            let links = state.exchange.view().members.keys().filter_map(|node| self.links.get(*node));
+            let round_trips: Vec<_> = links
+                .map(|link| {
+                    (link.shortest_round_trip().as_nanos() as u64, link.round_trip().as_nanos() as u64)
+                })
+                .collect();
+            state.exchange.set_round_trips(&round_trips);
             state.exchange.tick(now);
             self.warn_of_lags(
                 state.exchange.lags(now),

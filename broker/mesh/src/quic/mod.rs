@@ -17,7 +17,7 @@ pub use certificates::Credentials;
 pub use credentials_error::CredentialsError;
 pub use endpoint::{EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint};
 pub use error::{PeerError, StreamEnd, Violation};
-pub use stream::{Channel, Incoming, Link, PeerIdentity, Receiver};
+pub use stream::{Channel, Incoming, Link, PeerIdentity, PeerPort, Receiver};
 
 /// The sending direction of a stream.
 pub type Sender = quinn::SendStream;

@@ -59,6 +59,31 @@ pub struct PeerIdentity {
 /// The end of the refusal with which every release answers a node that is too new for it.
 const ONE_AT_A_TIME: &str = "upgrade one version at a time";
 
+/// The port at which a peer was linked.
+#[derive(Clone, Debug)]
+pub struct PeerPort {
+    socket: Weak<PeerSocket>,
+    addr: SocketAddr,
+    since: Instant,
+}
+
+impl PeerPort {
+    /// Whether the peer's system rejects datagrams to its port (ICMP port unreachable, RFC 792): its process has
+    /// ended. False if there is no such answer within this time.
+    pub async fn is_closed(&self, time: Duration) -> bool {
+        let Some(socket) = self.socket.upgrade() else { return false };
+        let (addr, is_recent) = (self.addr, |at: Instant| at > self.since && at.elapsed() < REJECTION_TIME);
+        // The link may have had nothing to send.
+        socket.probe(addr);
+        let rejected = async {
+            while !socket.rejected_at(addr).is_some_and(is_recent) {
+                tokio::time::sleep(PROBE_PAUSE).await;
+            }
+        };
+        tokio::time::timeout(time, rejected).await.is_ok()
+    }
+}
+
 /// A connection to another node.
 #[derive(Clone, Debug)]
 pub struct Link {
@@ -274,6 +299,11 @@ impl Link {
         self.connection.close(VarInt::from_u32(0), why.as_bytes());
     }
 
+    /// The shortest round trip so far: the distance.
+    pub fn shortest_round_trip(&self) -> Duration {
+        self.connection.min_rtt()
+    }
+
     /// The smoothed round-trip time.
     pub fn round_trip(&self) -> Duration {
         self.connection.rtt()
@@ -295,19 +325,9 @@ impl Link {
         self.connection.remote_address()
     }
 
-    /// Whether the peer's system rejects datagrams to its port (ICMP port unreachable, RFC 792): its process has
-    /// ended. False if there is no such answer within this time.
-    pub async fn is_port_closed(&self, time: Duration) -> bool {
-        let Some(socket) = self.socket.upgrade() else { return false };
-        let (addr, is_recent) = (self.addr(), |at: Instant| at > self.since && at.elapsed() < REJECTION_TIME);
-        // The link may have had nothing to send.
-        socket.probe(addr);
-        let rejected = async {
-            while !socket.rejected_at(addr).is_some_and(is_recent) {
-                tokio::time::sleep(PROBE_PAUSE).await;
-            }
-        };
-        tokio::time::timeout(time, rejected).await.is_ok()
+    /// The peer's port, which can be probed also after the end of the link.
+    pub fn port(&self) -> PeerPort {
+        PeerPort { socket: self.socket.clone(), addr: self.addr(), since: self.since }
     }
 
     /// Whether both are the same connection.

@@ -14,7 +14,7 @@ use crate::{
     command::{handlers::keys, oversized},
     connection::{Connection, in_flight::Kind, reader::Reader},
     observe::monitor,
-    resume::session::tell_script,
+    resume::{relay::until_everywhere, session::tell_script},
 };
 
 /// Limit for the steps of a script without keys. Other clients are served while it runs.
@@ -63,6 +63,7 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
             // After the commit, its messages cannot wait for other nodes that are behind.
             let held = shard.memory_account.part();
             held.set(keys.iter().chain(&args).map(Bytes::len).sum());
+            wait_for_earlier_messages(reader).await;
             wait_until_next_may_go(reader).await;
         }
         if !connection.is_closing() {
@@ -164,6 +165,15 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
 async fn wait_until_answered(reader: &Reader<'_>) {
     while !reader.connection.is_closing() && reader.connection.requests_in_flight() > 0 {
         reader.wait_for_room().await;
+    }
+}
+
+/// The messages of the log reach a node on every way, and would overtake a PUBLISH that got its reply without that node.
+async fn wait_for_earlier_messages(reader: &Reader<'_>) {
+    let node = &reader.shard.node;
+    if let Some(stamp) = node.lacked.get().and(reader.connection.lacked_publish.take()) {
+        let everywhere = until_everywhere(reader.shard, stamp, node.census.get().cloned());
+        reader.hold_back_for_others(async { drop(everywhere.await) }).await;
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::{collections::VecDeque, time::Instant};
 
+use tokio::sync::oneshot;
+
 /// Limit for the requests of a connection that wait for other shards or nodes.
 const IN_FLIGHT_MAX: usize = 1024;
 
@@ -29,6 +31,8 @@ pub(crate) enum Kind {
     Change,
     /// A read that has a place in the log, between the changes of its connection.
     Read,
+    /// A count of subscribers.
+    Count,
     /// Nothing more: only its reply waits.
     Done,
 }
@@ -40,6 +44,8 @@ pub(super) enum PendingResult {
     Receivers(u64),
     /// None yet: requests of this size wait for the log.
     Proposed(usize),
+    /// None yet: a task counts, until this is dropped.
+    Counting { bytes: usize, _wanted: oneshot::Sender<()> },
     /// The encoded reply.
     Reply(Vec<u8>),
 }
@@ -54,9 +60,10 @@ pub(crate) struct InFlight {
     bytes: usize,
     /// The numbers of the requests in the log, from the first incomplete one on.
     in_log: VecDeque<u64>,
-    /// The numbers after those of the last change and the last publish.
+    /// The numbers after those of the last change, the last publish and the last count.
     changes_end: u64,
     publishes_end: u64,
+    counts_end: u64,
     /// Size of the largest change since the last moment without any.
     largest_change: usize,
 }
@@ -72,6 +79,10 @@ impl InFlight {
 
     pub(crate) fn has_publish(&self) -> bool {
         self.publishes_end > self.first
+    }
+
+    pub(crate) fn has_count(&self) -> bool {
+        self.counts_end > self.first
     }
 
     /// At least the size of each change in flight.
@@ -109,6 +120,7 @@ impl InFlight {
                 self.in_log.push_back(number);
             }
             Kind::Read => self.in_log.push_back(number),
+            Kind::Count => self.counts_end = number + 1,
             Kind::Done => {}
         }
         self.bytes += request.bytes;

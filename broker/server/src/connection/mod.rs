@@ -13,6 +13,7 @@ use std::{
     cell::{Cell, Ref, RefCell},
     future::Future,
     pin::Pin,
+    rc::Rc,
     sync::Arc,
     task::Waker,
     time::Instant,
@@ -23,7 +24,12 @@ use carillon_acl::User;
 use carillon_hub::{Message, SHARED_BYTES_MIN, Seat};
 use carillon_keys::{Proposal, Proposer};
 use carillon_mesh::PublishOptions;
-use carillon_proto::{limits::CHANGE_BYTES_MAX, position::Publication, resp::Encoder};
+use carillon_proto::{
+    limits::CHANGE_BYTES_MAX,
+    position::{Publication, Stamp},
+    resp::Encoder,
+};
+use tokio::sync::oneshot;
 
 use crate::{
     CloseReason, Shard,
@@ -128,6 +134,8 @@ pub(crate) struct Connection {
     changes: AccountedBytes,
     /// Receivers of the last completed publish, for a script.
     pub(crate) last_receivers: Cell<u64>,
+    /// A peer may lack its publishes up to this one, although they have their replies.
+    pub(crate) lacked_publish: Cell<Option<Stamp>>,
     /// After EXEC, messages for this client are held back until the publishes before this one have their replies.
     held_until: Cell<Option<u64>>,
     pub(crate) closing: Cell<Option<CloseReason>>,
@@ -182,6 +190,7 @@ impl Connection {
             patience: RefCell::default(),
             changes: memory_account.part(),
             last_receivers: Cell::new(0),
+            lacked_publish: Cell::new(None),
             held_until: Cell::new(None),
             closing: Cell::new(None),
             is_cut_off: Cell::new(false),
@@ -387,6 +396,35 @@ impl Connection {
         shard.submit_soon();
     }
 
+    /// Replies to a count of this size when it ends. It can wait seconds for a hung node, so later publishes start meanwhile.
+    pub(crate) fn count(
+        &self,
+        shard: &Rc<Shard>,
+        bytes: usize,
+        reply: impl Future<Output = Vec<u8>> + 'static,
+    ) {
+        let (mut in_flight, (wanted, unwanted)) = (self.in_flight.borrow_mut(), oneshot::channel());
+        let (number, seat, id, own) = (in_flight.next_number(), self.seat, self.id, Rc::clone(shard));
+        in_flight.push(Pending {
+            parts_left: 1,
+            kind: Kind::Count,
+            result: PendingResult::Counting { bytes, _wanted: wanted },
+            wants_reply: self.session.borrow().wants_reply(),
+            bytes,
+            began: None,
+        });
+        self.changes.set(self.changes.get() + bytes);
+        shard.node.tasks.spawn_local("count of subscribers", async move {
+            let reply = tokio::select! {
+                reply = reply => reply,
+                _ = unwanted => return,
+            };
+            if let Some(connection) = own.connections.of_client(seat, id) {
+                connection.changed(&own, number, reply, 0);
+            }
+        });
+    }
+
     /// Delays its next commands until then, if a time is given.
     pub(crate) fn wait_for_subscribers(&self, until: Option<Instant>) {
         if until > self.waits_for_subscribers.get() {
@@ -404,12 +442,12 @@ impl Connection {
         });
     }
 
-    /// A change of keys has this reply. It waits for this many parts of the publishes of a script.
+    /// A change of keys or a count has this reply. It waits for this many parts of the publishes of a script.
     pub(crate) fn changed(&self, shard: &Shard, number: u64, reply: Vec<u8>, parts: u32) {
         shard.stats().count_reply(&reply);
         self.complete(shard, number, |request| {
             self.changes.set(self.changes.get() + reply.len());
-            if let PendingResult::Proposed(bytes) =
+            if let PendingResult::Proposed(bytes) | PendingResult::Counting { bytes, .. } =
                 std::mem::replace(&mut request.result, PendingResult::Reply(reply))
             {
                 self.changes.set(self.changes.get().saturating_sub(bytes));
@@ -432,11 +470,12 @@ impl Connection {
             match request.result {
                 PendingResult::Receivers(receivers) => {
                     self.last_receivers.set(receivers);
+                    self.lacked_publish.set(shard.node.lacked.get());
                     if request.wants_reply {
                         self.push(shard, |reply| reply.integer(receivers));
                     }
                 }
-                PendingResult::Proposed(_) => {}
+                PendingResult::Proposed(_) | PendingResult::Counting { .. } => {}
                 PendingResult::Reply(encoded) => {
                     self.changes.set(self.changes.get().saturating_sub(encoded.len()));
                     if request.wants_reply {

@@ -583,7 +583,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The same as [`hold_back`](Self::hold_back), for a time that may be long. The client then counts neither as idle nor as stopped.
-    async fn hold_back_for_others(&self, over: impl Future<Output = ()>) {
+    pub(crate) async fn hold_back_for_others(&self, over: impl Future<Output = ()>) {
         self.connection.is_held_back.set(true);
         self.hold_back(over).await;
         self.connection.is_held_back.set(false);

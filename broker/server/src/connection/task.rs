@@ -31,6 +31,9 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
     shard.hub.borrow_mut().silence(connection.seat);
+    if reason.lets_relay_move() || reason == CloseReason::ClientClosed {
+        change::unsubscribe_for_move(&shard, &connection).await;
+    }
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
     // Its changes are stored even if the client has left, and others may wait for the messages between them.

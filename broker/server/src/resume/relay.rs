@@ -6,7 +6,7 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::Poll,
@@ -22,7 +22,7 @@ use carillon_system::lock::lock;
 use tokio::sync::oneshot;
 
 use crate::{
-    CloseReason, Shard,
+    Census, CloseReason, Shard,
     command::{
         dispatch::{Call, Flow},
         precheck::denial,
@@ -30,7 +30,7 @@ use crate::{
     connection::{Connection, session::Queued},
 };
 
-/// How long CARILLON AFTER waits. A node that lacks a message for so long is leaving the view.
+/// How long a client waits until its last message is everywhere. A node that lacks a message for so long is leaving the view.
 const AFTER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The state of a connection after CARILLON RELAY.
@@ -63,7 +63,8 @@ impl Lacked {
         }
     }
 
-    fn get(&self) -> Option<Stamp> {
+    #[inline]
+    pub(crate) fn get(&self) -> Option<Stamp> {
         if self.is_set.load(Relaxed) { *lock(&self.last) } else { None }
     }
 }
@@ -120,18 +121,35 @@ pub(super) fn notify(shard: &Shard, connection: &Connection, write: impl FnOnce(
     shard.schedule_flush();
 }
 
-/// Replies when every node has this message.
-pub(crate) fn after(call: &Call<'_>, stamp: Stamp) -> Flow {
-    let (mut done, mut waiting) = oneshot::channel::<()>();
-    call.shard.node.on_shard(0, move |first| {
+/// Ends when every node has this message. With a census, it does not wait for the eviction of a dead one.
+pub(crate) fn until_everywhere(
+    shard: &Shard,
+    stamp: Stamp,
+    census: Option<Arc<dyn Census>>,
+) -> oneshot::Receiver<()> {
+    let (mut done, waiting) = oneshot::channel::<()>();
+    shard.node.on_shard(0, move |first| {
         let Some(plane) = first.plane.borrow().clone() else { return };
-        first.node.tasks.spawn_local("wait of a relay", async move {
+        first.node.tasks.spawn_local("wait for a message", async move {
+            let everywhere = async {
+                let gone = match census {
+                    Some(census) => census.gone().await,
+                    None => Vec::new(),
+                };
+                plane.wait_until_everywhere(stamp, &gone).await;
+            };
             tokio::select! {
-                _ = tokio::time::timeout(AFTER_TIME_MAX, plane.wait_until_everywhere(stamp)) => {}
+                _ = tokio::time::timeout(AFTER_TIME_MAX, everywhere) => {}
                 () = done.closed() => {}
             }
         });
     });
+    waiting
+}
+
+/// Replies when every node has this message.
+pub(crate) fn after(call: &Call<'_>, stamp: Stamp) -> Flow {
+    let mut waiting = until_everywhere(call.shard, stamp, None);
     let connection = Rc::clone(call.connection);
     Flow::defer(poll_fn(move |context| {
         if connection.is_closing() {
@@ -150,10 +168,7 @@ pub(crate) fn tell_closed(shard: &Shard, connection: &Connection, reason: CloseR
 
 /// The same for a connection that gets no more replies, if its client is the cause. Another node would close it, too.
 pub(crate) fn tell_refused(shard: &Shard, connection: &Connection, reason: CloseReason) {
-    if !matches!(
-        reason,
-        CloseReason::Fenced | CloseReason::Shutdown | CloseReason::ReplyLost | CloseReason::Replaced
-    ) && !matches!(reason, CloseReason::ClientReset | CloseReason::ClientSilent | CloseReason::TlsError)
+    if !reason.lets_relay_move()
         && !connection.is_cut_off.get()
         && let Some(notice) = closed(shard, connection, reason)
         && shard.hub.borrow().is_between_replies(connection.seat)

@@ -66,11 +66,13 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
                 pause *= 2;
             }
             ReplayProgress::Early(_) => {
+                change::unsubscribe_for_move(shard, connection).await;
                 change::unsubscribe_from_everything_in_turns(shard, connection).await;
                 return Some(b"-GAP the position has a newer view than this node\r\n".to_vec());
             }
             ReplayProgress::Done => return Some(b"+OK\r\n".to_vec()),
             ReplayProgress::Missing(origins) => {
+                change::unsubscribe_for_move(shard, connection).await;
                 change::unsubscribe_from_everything_in_turns(shard, connection).await;
                 let text = format!("-GAP messages of {origins} origins are no longer stored\r\n");
                 return Some(text.into_bytes());

@@ -186,6 +186,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
         // Also without output, and if the thread that should fence the node is blocked.
         shard.check_gate();
         let now = Instant::now();
+        shard.moving.borrow_mut().expire(now);
         let (mut blocked, mut largest, mut subscriptions) = (0, 0, 0);
         for connection in shard.connections.all() {
             shard.close_if_slow(&connection, now);

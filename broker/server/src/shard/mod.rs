@@ -49,6 +49,7 @@ use crate::{
         rest::Pace,
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
     },
+    subscriptions::counts::Moving,
     transport::{Socket, Stream},
 };
 
@@ -72,6 +73,7 @@ pub struct Shard {
     /// Some proposals are not submitted yet.
     has_proposed: Cell<bool>,
     pub(crate) connections: Connections,
+    pub(crate) moving: RefCell<Moving>,
     pub(crate) monitors: Monitors,
     /// Memory of connections outside of the hub.
     pub(crate) memory_account: MemoryAccount,
@@ -132,6 +134,7 @@ impl Shard {
             has_served: Cell::new(false),
             has_proposed: Cell::new(false),
             connections: Connections::default(),
+            moving: RefCell::default(),
             monitors: Monitors::default(),
             memory_account: MemoryAccount::default(),
             large_requests: LargeRequests::default(),

@@ -8,11 +8,13 @@ use carillon_hub::SubscriptionKind;
 /// An answer that needs other nodes.
 pub type FutureAnswer<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Asks every other node of the view. Omits unreachable nodes, whose subscribers are gone, too. The error
-/// names a reachable node without an answer, and the reason.
+/// Asks the nodes of the view, and waits for each until it has answered or is gone. An error names a node without an answer.
 pub trait Census: std::fmt::Debug + Send + Sync {
-    /// The number of subscribers of each name on all other nodes.
-    fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Result<Vec<u64>, String>>;
+    /// The number of subscribers of each of these different names, on all nodes with this one.
+    fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>>;
+
+    /// The nodes of the view that have no clients any more.
+    fn gone(&self) -> FutureAnswer<Vec<u64>>;
 
     /// Names with subscribers on other nodes that match `pattern`, if it is set. The result may contain
     /// duplicates. Each node may return `bytes_max`.

@@ -57,6 +57,17 @@ pub(crate) async fn unsubscribe_from_everything_in_turns(shard: &Shard, connecti
     shard.set_numbered(connection, false);
 }
 
+/// Removes the subscriptions of a session whose connection has failed. Counts wait until it has them at another node.
+pub(crate) async fn unsubscribe_for_move(shard: &Shard, connection: &Connection) {
+    let Some((session, _)) = connection.publisher.get().filter(|_| shard.node.is_member) else { return };
+    for kind in SubscriptionKind::ALL {
+        unsubscribe_in_turns(shard, connection.seat, &[kind], |name| {
+            shard.moving.borrow_mut().add(kind, name, session);
+        })
+        .await;
+    }
+}
+
 /// Removes all subscriptions of a connection, with and without message numbers.
 pub(crate) fn unsubscribe_from_everything(shard: &Shard, connection: &Connection) {
     for kind in SubscriptionKind::ALL {

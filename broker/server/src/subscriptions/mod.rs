@@ -2,5 +2,6 @@
 
 pub(crate) mod census;
 pub(crate) mod change;
+pub(crate) mod counts;
 pub(crate) mod directory;
 pub(crate) mod lists;

@@ -1,5 +1,6 @@
 //! [PUBSUB](https://redis.io/docs/latest/commands/pubsub/): the subscriptions of the whole cluster.
 
+use ahash::{HashMap, HashMapExt as _};
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 
@@ -15,6 +16,10 @@ use crate::{
 /// Limits for one question to the other nodes: number of names, and their bytes.
 const NAMES_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 1024 * 1024;
+
+/// Memory of a waiting count, and of each of its names besides the text.
+const COUNT_BYTES: usize = 2048;
+const NAME_BYTES: usize = 128;
 
 /// CHANNELS and SHARDCHANNELS.
 pub(super) fn channels(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
@@ -41,28 +46,28 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         });
     };
     let names: Vec<Bytes> = call.request.args(2).map(Bytes::copy_from_slice).collect();
-    let mut counts: Vec<u64> = names.iter().map(|name| local(name)).collect();
+    let bytes = COUNT_BYTES + names.iter().map(|name| name.len() + NAME_BYTES).sum::<usize>();
     let protocol = call.connection.session.borrow().protocol;
-    Flow::defer(async move {
-        let mut at = 0;
-        while at < names.len() {
-            let len = question_len(&names[at..]);
-            match census.counts(kind, names[at..at + len].to_vec()).await {
-                Ok(elsewhere) => {
-                    counts[at..].iter_mut().zip(elsewhere).for_each(|(count, more)| *count += more);
-                }
-                Err(why) => return encoded(protocol, |reply| reply.error(format!("ERR {why}"))),
-            }
-            at += len;
+    call.connection.count(call.shard, bytes, async move {
+        // The answer for a name lists its sessions, so each is asked once.
+        let mut counts = HashMap::with_capacity(names.len());
+        let different: Vec<Bytes> =
+            names.iter().filter(|name| counts.insert((*name).clone(), 0).is_none()).cloned().collect();
+        let mut rest = &different[..];
+        while !rest.is_empty() {
+            let asked;
+            (asked, rest) = rest.split_at(question_len(rest));
+            counts.extend(asked.iter().cloned().zip(census.counts(kind, asked.to_vec()).await));
         }
         encoded(protocol, |reply| {
             reply.array(names.len() * 2);
-            for (name, count) in names.iter().zip(counts) {
+            for name in &names {
                 reply.bulk(name);
-                reply.integer(count);
+                reply.integer(counts[name]);
             }
         })
-    })
+    });
+    Flow::Continue
 }
 
 /// How many of these names fit into one question: at least one.
