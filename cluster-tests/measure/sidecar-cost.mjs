@@ -1,4 +1,4 @@
-// What a sidecar costs, beside HAProxy in TCP mode with one thread and beside no proxy. Needs `haproxy`, and an idle machine.
+// What a sidecar costs, beside HAProxy in TCP mode with one thread and beside no proxy. Needs `haproxy`, `redis-benchmark`, and an idle machine.
 //
 //   node cluster-tests/measure/sidecar-cost.mjs [--rounds 5] [--seconds 5] [--rate 2000] [--subscribers 10] [--reconnects 1000000]
 //
@@ -19,6 +19,10 @@ import { Sidecar } from '../compat/lib/sidecar.mjs';
 const DEFAULTS = { rounds: 5, seconds: 5, rate: 2_000, subscribers: 10, reconnects: 1_000_000 };
 /** Messages in flight at full speed. */
 const PIPELINE = 64;
+const CHANGES = [
+  { clients: 50, pipeline: 1, count: 20_000 },
+  { clients: 4, pipeline: PIPELINE, count: 128_000 },
+];
 const RECONNECTING_CLIENTS = 16;
 const MEMORY_SAMPLES = 10;
 const REPLY_TIMEOUT_MS = 10_000;
@@ -103,6 +107,23 @@ async function compare(title, paths, { rounds, seconds, subscribers }, flags) {
   console.log(`median latency, sidecar − direct: ${spread(results.map(({ sidecar, direct }) => sidecar.p50_us - direct.p50_us), 0)} µs`);
 }
 
+/** The sidecar's changes have a session, and those through HAProxy are plain. */
+async function compareChanges({ sidecar, HAProxy }, { rounds }) {
+  printHead('INCR a second', 'connections', 'in flight on each', 'sidecar', 'sidecar ÷ HAProxy');
+  for (const { clients, pipeline, count } of CHANGES) {
+    const rate = async ({ port }) => {
+      const { stdout } = await run('redis-benchmark', ['-p', port, '-c', clients, '-P', pipeline, '-n', count, '-t', 'incr', '--csv'].map(String));
+      return Number(stdout.trim().split('","').at(-7));
+    };
+    const [rates, ratios] = [[], []];
+    for (let round = 0; round < rounds; round += 1) {
+      rates.push(await rate(sidecar));
+      ratios.push(rates.at(-1) / (await rate(HAProxy)));
+    }
+    printRow(clients, pipeline, spread(rates, 0), spread(ratios, 2));
+  }
+}
+
 async function reconnect(sidecar, broker, count) {
   printHead('Clients that connect, publish and close', 'clients', 'seconds', 'sidecar, MiB', 'anonymous', 'node, MiB', 'anonymous');
   const began = performance.now();
@@ -138,6 +159,7 @@ try {
   if (settings.rounds > 0) {
     await compare(`${settings.rate} messages a second`, paths, settings, ['--rate', settings.rate]);
     await compare(`Full speed, ${PIPELINE} messages in flight`, paths, settings, ['--pipeline', PIPELINE]);
+    await compareChanges(paths, settings);
   }
   if (settings.reconnects > 0) {
     // A new process: memory that the load has left behind could hide growth.

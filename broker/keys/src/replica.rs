@@ -109,6 +109,11 @@ pub struct Watched {
 }
 
 impl Watched {
+    /// Makes a transaction fail: no key has this revision.
+    pub fn changed() -> Self {
+        Self { revision: u64::MAX, ..Self::default() }
+    }
+
     /// Whether the key is as it was.
     pub fn is_unchanged(&self, keys: &Keyspace, now_ms: u64) -> bool {
         let view = keys.at(self.database as u8, now_ms);

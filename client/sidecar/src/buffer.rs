@@ -2,6 +2,8 @@
 
 use std::ops::Deref;
 
+use carillon_proto::resp::{Encoder, Protocol};
+
 /// The capacity that an empty buffer keeps. Thousands of connections may be idle.
 const KEPT_BYTES: usize = 2 * 1024;
 
@@ -20,6 +22,11 @@ impl Buffer {
             self.reserve(bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
+    }
+
+    /// Appends short values.
+    pub(crate) fn encoder(&mut self) -> Encoder<'_> {
+        Encoder::new(&mut self.bytes, Protocol::Resp2)
     }
 
     /// Reserves capacity for `len` more bytes.

@@ -89,9 +89,10 @@ impl ClusterNode {
     /// Counts the subscribers of these different names on all nodes.
     pub fn count_everywhere(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> BoxFuture<'_, Counted> {
         Box::pin(async move {
-            let (mut left, mut is_first) = (self.count_time_max(), true);
+            let (until, mut is_first) = (Instant::now() + self.count_time_max(), true);
             loop {
                 let turn = self.counts_at_once.acquire().await;
+                let left = until.saturating_duration_since(Instant::now());
                 let (view, began) = (self.view(), clock::now_ns());
                 let wants_roster = lock(&self.census).needs_rosters(began);
                 let question = CountQuestion { kind, names: &names, wants_roster };
@@ -119,8 +120,7 @@ impl ClusterNode {
                         gone: Some(gone.into_iter().map(|((node, _), _)| node).collect()),
                     };
                 }
-                left = left.saturating_sub(time + PAUSE);
-                if left.is_zero() {
+                if Instant::now() >= until && !is_outdated {
                     return Counted {
                         counts: lock(&self.census).at_most(names.len(), began, &answers),
                         gone: None,
@@ -153,13 +153,14 @@ impl ClusterNode {
                 }
                 // The fault may be between this node and the member only.
                 let mut others = self.peers_in_view();
-                others.retain(|link| link.peer.node != node && link.peer.version >= VERSION_WITH_SESSIONS);
+                others.retain(|link| link.peer.node != node);
+                let unasked = others.extract_if(.., |link| link.peer.version < VERSION_WITH_SESSIONS).count();
                 let answers = join_all(others.iter().map(|link| self.ask_peer(link, member, question))).await;
                 if let Some(counts) = answers.iter().flatten().find(|counts| !counts.is_gone) {
                     return counts.clone();
                 }
-                if own.is_some() && answers.iter().all(Option::is_some) {
-                    let is_silent = self.links.lost(node).is_some_and(|(_, at)| self.is_lease_over(at));
+                let is_silent = self.links.lost(node).is_some_and(|(_, at)| self.is_lease_over(at));
+                if own.is_some() && answers.iter().all(Option::is_some) && (unasked == 0 || !is_silent) {
                     lock(&self.census).note_gone(
                         member,
                         clock::now_ns().saturating_sub(if is_silent { HEAD_START } else { 0 }),

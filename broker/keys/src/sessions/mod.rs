@@ -30,6 +30,12 @@ const SESSION_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Longer replies get only half of [`BYTES_MAX`], so that they leave room for those of counters, locks and streams.
 const SHORT_REPLY_BYTES: usize = 128;
 
+/// Each session has this much room, whatever the others take.
+const OWN_BYTES: usize = 256;
+
+/// Only its next change confirms the last replies of a client. When room gets short, sessions that have been idle for this long lose them.
+const SWEEP_MS: u64 = 10_000;
+
 /// What identifies a command of a session in the log.
 #[derive(Clone, Eq, PartialEq, prost::Message)]
 pub struct SessionCommand {
@@ -90,6 +96,8 @@ pub(crate) struct PeriodClock {
     ended: u64,
     #[prost(uint64, tag = "2")]
     began_ms: u64,
+    #[prost(uint64, tag = "3")]
+    swept_ms: u64,
 }
 
 /// All sessions. A copy takes constant time.
@@ -122,8 +130,15 @@ impl Sessions {
         // A clock that was corrected must not stop the periods.
         clock.began_ms = clock.began_ms.min(now_ms);
         if now_ms - clock.began_ms >= PERIOD_MS || self.present.sessions.len() >= PERIOD_SESSIONS_MAX {
-            *clock = PeriodClock { ended: clock.ended + 1, began_ms: now_ms };
+            (clock.ended, clock.began_ms) = (clock.ended + 1, now_ms);
             self.previous = std::mem::take(&mut self.present);
+        }
+        if self.present.bytes + self.previous.bytes > BYTES_MAX / 4
+            && now_ms.abs_diff(clock.swept_ms) >= SWEEP_MS
+        {
+            clock.swept_ms = now_ms;
+            self.present.sweep(now_ms);
+            self.previous.sweep(now_ms);
         }
     }
 
@@ -142,7 +157,7 @@ impl Sessions {
     /// Records a [new](History::New) command that has run.
     pub(crate) fn record(&mut self, command: &SessionCommand, reply: &[u8], now_ms: u64) {
         debug_assert_eq!(self.history(command), History::New);
-        self.clock.get_or_insert(PeriodClock { ended: 0, began_ms: now_ms });
+        self.clock.get_or_insert(PeriodClock { ended: 0, began_ms: now_ms, swept_ms: now_ms });
         let (id, all_bytes) = (command.session, self.bytes());
         if self.present.get(id).is_none() {
             // The commands before a session's first one may belong to a forgotten session.
@@ -152,12 +167,16 @@ impl Sessions {
         let session = self.present.sessions.get_mut(id, |_| true).expect("it was just inserted");
         let session = Arc::make_mut(session);
         let before = session.bytes();
-        session.generation = command.generation;
+        (session.generation, session.used_ms) = (command.generation, now_ms);
         session.forget_before(command.confirmed);
         let earlier = command.answered.iter().map(|read| (read.number, &read.reply[..]));
         for (number, reply) in earlier.chain([(command.number, reply)]) {
             let bytes_max = if reply.len() <= SHORT_REPLY_BYTES { BYTES_MAX } else { BYTES_MAX / 2 };
-            session.store(number, reply, bytes_max.saturating_sub(all_bytes - before).min(SESSION_BYTES_MAX));
+            session.store(
+                number,
+                reply,
+                bytes_max.saturating_sub(all_bytes - before).clamp(OWN_BYTES, SESSION_BYTES_MAX),
+            );
         }
         if !command.is_read {
             session.last_change = command.number;
@@ -187,6 +206,15 @@ impl Period {
     fn insert(&mut self, session: Arc<Session>) {
         self.bytes += session.bytes();
         self.sessions.insert(session.id, session);
+    }
+
+    fn sweep(&mut self, now_ms: u64) {
+        for (id, session) in self.sessions.clone().starting_at(0) {
+            if session.bytes() > OWN_BYTES && now_ms.abs_diff(session.used_ms) >= SWEEP_MS {
+                self.remove(*id);
+                self.insert(session.without_replies().into());
+            }
+        }
     }
 
     fn remove(&mut self, id: u64) -> Option<Arc<Session>> {

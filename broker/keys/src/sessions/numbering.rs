@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use carillon_proto::{
     resp::{Encoder, Protocol, Request},
     session::{SessionStart, UNKNOWN_OUTCOME},
@@ -10,7 +9,7 @@ use carillon_proto::{
 
 use super::{
     Answered, History, SessionCommand, repeat_reply,
-    session::{REPLY_BYTES, fingerprint},
+    session::{REPLY_BYTES, fingerprint, unknown_outcome},
 };
 use crate::{NodeKeys, View};
 
@@ -143,11 +142,20 @@ impl Numbering {
         reply
     }
 
+    /// The first reply to the present command, if a later change has run and has stored it.
+    pub fn stored_reply<'a>(&self, view: &View<'a>) -> Option<&'a [u8]> {
+        match self.is_repeated().then(|| view.sessions().history(&self.command()))? {
+            History::Past(stored) => stored,
+            History::New | History::Replaced => None,
+        }
+    }
+
     /// Keeps the reply to the present command for the next change, unless the client confirms it before.
     pub fn keep_reply(&mut self, reply: &[u8]) {
         if self.answered_bytes < 2 * ANSWERED_BYTES_MAX {
+            let reply = if reply.len() <= ANSWERED_BYTES_MAX { reply.to_vec() } else { unknown_outcome() };
             self.answered_bytes += REPLY_BYTES + reply.len();
-            self.answered.push_back(Answered { number: self.running, reply: Bytes::copy_from_slice(reply) });
+            self.answered.push_back(Answered { number: self.running, reply: reply.into() });
         }
     }
 

@@ -6,6 +6,7 @@ use carillon_proto::{
     session::UNKNOWN_OUTCOME,
 };
 
+use super::OWN_BYTES;
 use crate::View;
 
 /// Memory of a reply besides its text.
@@ -32,12 +33,19 @@ pub(crate) struct Session {
     ends: Vec<u32>,
     #[prost(bytes = "vec", tag = "6")]
     replies: Vec<u8>,
+    /// The time of its last command.
+    #[prost(uint64, tag = "7")]
+    pub(super) used_ms: u64,
 }
 
 impl Session {
     /// A session whose commands begin at this number.
     pub(super) fn new(id: u64, first: u64) -> Self {
         Self { id, last_change: first.saturating_sub(1), ..Self::default() }
+    }
+
+    pub(super) fn without_replies(&self) -> Self {
+        Self { numbers: Vec::new(), ends: Vec::new(), replies: Vec::new(), ..*self }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -59,9 +67,14 @@ impl Session {
         }
         let count = self.numbers.partition_point(|stored| *stored < number);
         let start = self.start(count);
-        // New buffers, so that an idle session does not keep the memory of its longest pipeline.
-        (self.numbers, self.replies) = (self.numbers[count..].to_vec(), self.replies[start..].to_vec());
-        self.ends = self.ends[count..].iter().map(|end| end - start as u32).collect();
+        self.numbers.drain(..count);
+        self.ends.drain(..count);
+        self.ends.iter_mut().for_each(|end| *end -= start as u32);
+        self.replies.drain(..start);
+        if start > OWN_BYTES {
+            // An idle session must not keep the memory of its longest pipeline.
+            *self = self.clone();
+        }
     }
 
     /// Stores a reply if the session then has at most `bytes_max`. A read that has run again replaces the replies from its number on.
@@ -88,7 +101,15 @@ pub(super) fn fingerprint(view: &View<'_>, request: Request<'_>) -> Vec<u8> {
     let keys = spec.into_iter().flat_map(|spec| spec.keys.positions(request.len(), |at| request.arg(at)));
     let revisions: Vec<u8> =
         keys.filter_map(|at| request.get(at)).flat_map(|key| view.revision_of(key).to_be_bytes()).collect();
+    if revisions.is_empty() {
+        // KEYS and SCAN read all keys, so any later change counts.
+        return unknown_outcome();
+    }
     [&[FINGERPRINT][..], &carillon_hub::digest(&revisions).to_be_bytes()].concat()
+}
+
+pub(super) fn unknown_outcome() -> Vec<u8> {
+    format!("-{UNKNOWN_OUTCOME}\r\n").into_bytes()
 }
 
 /// Answers a command that may have run. Returns false instead if it is this read, and a second run has the same reply.

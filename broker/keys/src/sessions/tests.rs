@@ -20,7 +20,7 @@ fn request(words: &str) -> OwnedRequest {
 
 /// The last line of a reply, without its type.
 fn text(reply: &[u8]) -> String {
-    let line = str::from_utf8(reply).unwrap().lines().last().unwrap();
+    let line = str::from_utf8(reply).expect("text").lines().last().expect("a line");
     line.trim_start_matches([':', '+', '-']).to_owned()
 }
 
@@ -66,7 +66,7 @@ impl Log {
     }
 
     fn restart(&mut self) {
-        let restored = Replica::restore(self.replica.parts(), LIMITS).unwrap();
+        let restored = Replica::restore(self.replica.parts(), LIMITS).expect("a snapshot");
         assert!(restored.parts().eq(self.replica.parts()));
         assert_eq!(restored.keys().sessions.bytes(), self.sessions().bytes());
         self.replica = restored;
@@ -153,6 +153,31 @@ fn long_replies_leave_room_for_short_ones() {
     assert!(log.sessions().bytes() <= BYTES_MAX / 2);
     assert_eq!(log.propose(&mut connection(19, 2), "getex k"), UNKNOWN_OUTCOME);
     assert_eq!([1, 2].map(|generation| log.propose(&mut connection(20, generation), "incr n")), ["1"; 2]);
+}
+
+#[test]
+fn idle_sessions_give_up_their_long_replies_when_room_is_short() {
+    let (mut log, long) = (Log::new(), "x".repeat(1 << 20));
+    log.propose(&mut connection(1, 1), &format!("set k {long}"));
+    (2..20).for_each(|secret| drop(log.propose(&mut connection(secret, 1), "getex k")));
+    for _ in 0..2 {
+        log.pass(SWEEP_MS);
+        log.restart();
+    }
+    assert!([1, 2].map(|generation| log.propose(&mut connection(20, generation), "getdel k")) == [&*long; 2]);
+    assert_eq!(
+        [1, 2].map(|secret| log.propose(&mut connection(secret, 2), "del k")),
+        ["OK", UNKNOWN_OUTCOME]
+    );
+}
+
+#[test]
+fn a_long_list_of_keys_is_not_repeated_after_a_later_change() {
+    let (mut log, mut old) = (Log::new(), connection(7, 1));
+    log.propose(&mut connection(8, 1), &format!("mset {0}a v {0}b v", "k".repeat(40_000)));
+    assert!(log.read(&mut old, "keys *").len() > 40_000);
+    log.propose(&mut old, "flushdb");
+    assert_eq!(log.read(&mut connection(7, 2), "keys *"), UNKNOWN_OUTCOME);
 }
 
 #[test]

@@ -58,6 +58,12 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
         grown.mark_unchanged();
         let found = keys.read(|keys| {
             let view = keys.at(database, unix_ms());
+            // A later change of the client may have removed the entries that it has read at another node.
+            let movable = &connection.session.borrow().movable;
+            if let Some(stored) = movable.as_ref().and_then(|movable| movable.numbering.stored_reply(&view)) {
+                reply.extend_from_slice(stored);
+                return Some(unix_ms());
+            }
             view.read_streams(&reading, &mut Encoder::new(&mut reply, protocol))
         });
         if let Some(oldest_ms) = found {
@@ -95,6 +101,9 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     if !has_reply {
         connection.session.borrow_mut().last_reading = Some(reading);
         Encoder::new(&mut reply, protocol).null_array();
+    } else if let Some(movable) = &mut connection.session.borrow_mut().movable {
+        movable.numbering.keep_reply(&reply);
+        movable.account(shard);
     }
     reader.answer(reply.into());
     None

@@ -122,6 +122,7 @@ pub struct Session {
     replies: Replies,
     is_watching: bool,
     is_monitor: bool,
+    has_moved: bool,
 }
 
 impl Session {
@@ -152,6 +153,7 @@ impl Session {
             replies: Replies::On,
             is_watching: false,
             is_monitor: false,
+            has_moved: false,
         }
     }
 
@@ -252,7 +254,7 @@ impl Session {
         for (Command { request, kind, .. }, sent) in self.queue.take_for_node(count_max) {
             if kind.needs_confirmation() && self.told != (confirmed, sent.period) {
                 self.told = (confirmed, sent.period);
-                to_node.push(format!("CARILLON CONFIRM {confirmed} {}\r\n", sent.period).as_bytes());
+                write_confirmation(confirmed, sent.period, to_node);
             }
             to_node.push(if matches!(kind, Kind::Xread) { self.reading.continued(request) } else { request });
         }
@@ -448,7 +450,7 @@ impl Session {
             return Err(CloseReason::Gap);
         }
         self.reading.note_moved();
-        self.confirmed.0 = 0;
+        (self.confirmed.0, self.has_moved) = (0, true);
         if self.place != Place::Nodes {
             return Ok(());
         }
@@ -494,5 +496,13 @@ impl Session {
             let Some(command) = self.queue.pop_if(gets_reply) else { return };
             self.answer(command, format!("-{UNKNOWN_OUTCOME}\r\n").as_bytes(), output);
         }
+    }
+}
+
+/// It allocates nothing, because a client that waits for each reply sends one with each command.
+fn write_confirmation(confirmed: u64, period: u64, to_node: &mut Buffer) {
+    to_node.push(b"*4\r\n$8\r\nCARILLON\r\n$7\r\nCONFIRM\r\n");
+    for number in [confirmed, period] {
+        to_node.encoder().bulk(itoa::Buffer::new().format(number));
     }
 }

@@ -109,12 +109,9 @@ impl Restore {
         }
         // The node counts the commands from here on, except those of the extension.
         let SessionStart { secret, generation, first, first_new } = session.begin_generation();
-        self.extension(
-            "SESSION",
-            &[secret, generation, first, first_new].map(|number| number.to_string()),
-            true,
-            to_node,
-        );
+        let mut words = [secret, generation, first, first_new].map(|number| number.to_string()).to_vec();
+        words.extend(session.has_moved.then(|| "MOVED".to_owned()));
+        self.extension("SESSION", &words, true, to_node);
         session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
     }
 

@@ -124,6 +124,29 @@ fn a_command_that_the_log_does_not_record_never_runs_twice() {
 }
 
 #[test]
+fn a_repeated_watch_does_not_vouch_for_a_stored_read() {
+    let (stage, mut client, mut direct) = start();
+    stage.cable.drop_replies();
+    client.tell("watch k;get k;set done 1");
+    wait_for(&mut direct, "get done", "1");
+    direct.say("set k other");
+    stage.cable.cut();
+    assert_eq!(client.hear(3), "OK;null;OK");
+    assert_eq!(client.say("multi;set k own;exec"), "OK;QUEUED;null");
+}
+
+#[test]
+fn a_blocking_read_keeps_the_entries_that_its_pipeline_deletes() {
+    let (stage, mut client, mut direct) = start();
+    client.say("xadd s 1 f v");
+    stage.cable.drop_replies();
+    client.tell("xread block 1000 streams s 0;del s");
+    wait_for(&mut direct, "exists s", "0");
+    stage.cable.cut();
+    assert_eq!(client.hear(2), "s 1-0 f v;1");
+}
+
+#[test]
 fn stored_replies_outlive_the_process_and_its_scripts() {
     let (mut stage, mut client, mut direct) = start();
     let digest = direct.say("script load return(redis.call('incr','n'))");

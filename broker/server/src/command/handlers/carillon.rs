@@ -52,6 +52,9 @@ pub(super) fn publisher(call: &Call<'_>) -> Flow {
             "ERR CARILLON PUBLISHER needs a number for the publisher, from 1, and one for its next message, up to {NUMBER_MAX}",
         ));
     };
+    if call.connection.publisher.get().is_some() {
+        return call.error("ERR the publisher of a session cannot change");
+    }
     // 53 bits are exact in JavaScript. 0 stands for no publisher.
     let shown = (digest(&publisher.to_be_bytes()) >> 11).max(1);
     call.connection.session.borrow_mut().next_publication =
@@ -71,8 +74,8 @@ pub(super) fn relay(call: &Call<'_>) -> Flow {
     }
     connection.relay.update(|relay| Some(relay.unwrap_or_default()));
     if has_watched {
-        // Nobody has watched the keys during the move. No key has this revision, so the next EXEC fails.
-        connection.session.borrow_mut().watched = vec![Watched { revision: u64::MAX, ..Watched::default() }];
+        // Nobody has watched the keys during the move, so the next EXEC fails.
+        connection.session.borrow_mut().watched = vec![Watched::changed()];
     }
     if call.len() > 2 {
         return publisher(call);
@@ -91,15 +94,18 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
         let Some(Publication { publisher, .. }) = connection.session.borrow().next_publication else {
             return call.error("ERR CARILLON SESSION needs the publisher of CARILLON RELAY");
         };
+        let has_moved = call.is(6, "MOVED");
         let ([Some(secret), Some(generation @ 1..), Some(first @ 1..), Some(first_new)], 6) =
-            ([2, 3, 4, 5].map(|at| number(call, at)), call.len())
+            ([2, 3, 4, 5].map(|at| number(call, at)), call.len() - usize::from(has_moved))
         else {
-            return call.error("ERR syntax error; use CARILLON SESSION [secret generation first first-new]");
+            return call
+                .error("ERR syntax error; use CARILLON SESSION [secret generation first first-new [MOVED]]");
         };
         Movable::begin(shard, connection, publisher, SessionStart { secret, generation, first, first_new });
-    } else if !shard.node.is_member {
-        // After a restart, publishers can return before their subscribers, which then ask for these messages.
-        shard.run_on(0, Shard::start_single_node_plane);
+        if has_moved && !shard.node.is_member && !access::needs_auth(shard, connection) {
+            // After a restart, publishers can return before their subscribers, which then ask for these messages.
+            shard.node.on_shard(0, Shard::start_single_node_plane);
+        }
     }
     connection.relay.set(Some(relay.with_session()));
     call.reply(|reply| reply.integer(shard.node.keys.period()))

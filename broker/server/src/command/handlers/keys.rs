@@ -150,6 +150,10 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
     let connection = Rc::clone(call.connection);
     read(call, move |keys, request, reply| {
         let session = &mut *connection.session.borrow_mut();
+        if session.repeated_by() > 0 {
+            // The reads that follow can get their first replies, which are older than this WATCH.
+            session.watched = vec![Watched::changed()];
+        }
         let (all, database) = (&mut session.watched, u32::from(session.database));
         let bytes: usize =
             all.iter().map(|watched| watched.key.len()).chain(request.args(1).map(<[u8]>::len)).sum();
