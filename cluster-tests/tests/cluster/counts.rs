@@ -180,6 +180,22 @@ fn the_first_count_waits_for_a_slow_subscriber_of_a_dead_node() {
 }
 
 #[test]
+fn a_count_from_an_outage_waits_for_returning_subscribers() {
+    let mut stage = start();
+    let other = Server::sidecar(&[stage.cluster.nodes[2].client], &[]);
+    let mut asker = Wire::connect(other.addr);
+    asker.say("ping");
+    stage.sidecar.signal(Signal::STOP);
+    stage.cluster.nodes.iter_mut().for_each(Node::kill);
+    asker.tell(&format!("ping;{COUNT}"));
+    stage.cluster.nodes.iter_mut().for_each(Node::start);
+    assert_eq!(asker.hear(1), "PONG");
+    std::thread::sleep(ms(200));
+    stage.sidecar.signal(Signal::CONT);
+    assert_eq!(asker.hear(1), "all 1");
+}
+
+#[test]
 fn a_subscriber_that_dies_with_its_sidecar_is_not_counted() {
     let mut stage = start();
     stage.sidecar.kill();

@@ -37,6 +37,8 @@ const OF_SCRIPTS: u64 = 1;
 #[derive(Debug)]
 pub(crate) struct Movable {
     pub(crate) numbering: Numbering,
+    /// The client has lost another connection.
+    pub(crate) has_moved: bool,
     /// The client, as subscribers know it.
     publisher: u64,
     told_scripts: HashSet<String>,
@@ -45,11 +47,18 @@ pub(crate) struct Movable {
 
 impl Movable {
     /// Begins the session of a connection, and closes the client's earlier connection at this shard.
-    pub(crate) fn begin(shard: &Shard, connection: &Connection, publisher: u64, start: SessionStart) {
+    pub(crate) fn begin(
+        shard: &Shard,
+        connection: &Connection,
+        publisher: u64,
+        start: SessionStart,
+        has_moved: bool,
+    ) {
         shard.close_replaced_here(publisher, start.generation);
         shard.connections.register_publisher(publisher | OF_SCRIPTS, start.generation, connection);
         connection.session.borrow_mut().movable = Some(Box::new(Self {
             numbering: Numbering::new(start),
+            has_moved,
             publisher,
             told_scripts: HashSet::new(),
             kept: shard.memory_account.part(),

@@ -1,6 +1,9 @@
 //! The lease: whether the node may serve its clients now.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::{
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    time::Duration,
+};
 
 use carillon_system::clock;
 
@@ -17,17 +20,29 @@ pub struct Gate {
     fences: AtomicU64,
     /// Whether the node accepts new connections.
     admits: AtomicBool,
+    /// When it last began to do so.
+    admits_since_ns: AtomicU64,
 }
 
 impl Gate {
     /// For a single node.
     pub fn of_single_node() -> Self {
-        Self { until_ns: AtomicU64::new(FOREVER), fences: AtomicU64::new(0), admits: AtomicBool::new(true) }
+        Self {
+            until_ns: AtomicU64::new(FOREVER),
+            fences: AtomicU64::new(0),
+            admits: AtomicBool::new(true),
+            admits_since_ns: AtomicU64::new(0),
+        }
     }
 
     /// For a member of a cluster, which must enter the view first.
     pub fn of_member() -> Self {
-        Self { until_ns: AtomicU64::new(0), fences: AtomicU64::new(0), admits: AtomicBool::new(false) }
+        Self {
+            until_ns: AtomicU64::new(0),
+            fences: AtomicU64::new(0),
+            admits: AtomicBool::new(false),
+            admits_since_ns: AtomicU64::new(0),
+        }
     }
 
     /// Whether the node may deliver, acknowledge and answer now.
@@ -51,6 +66,11 @@ impl Gate {
         self.admits.load(Ordering::SeqCst) && self.is_open()
     }
 
+    /// How long the node has accepted connections.
+    pub(crate) fn admitting_time(&self) -> Duration {
+        Duration::from_nanos(clock::now_ns().saturating_sub(self.admits_since_ns.load(Ordering::SeqCst)))
+    }
+
     /// Extends the lease.
     pub fn prolong(&self, until_ns: u64) {
         self.until_ns.fetch_max(until_ns, Ordering::SeqCst);
@@ -58,6 +78,7 @@ impl Gate {
 
     /// Starts to accept connections.
     pub fn admit(&self) {
+        self.admits_since_ns.store(clock::now_ns(), Ordering::SeqCst);
         self.admits.store(true, Ordering::SeqCst);
     }
 

@@ -204,8 +204,9 @@ impl Connection {
         }
         (self.redis, self.search) = (None, None);
         if let Some(NodeSocket { mut link, .. }) = self.failover.take_link() {
-            if link.output.is_empty() && link.is_open() && !self.session.subscriptions.is_empty() {
-                // Otherwise counts of subscribers would wait for it to arrive at another node.
+            // Without QUIT, counts wait for a subscriber to arrive again. After a gap it does: its library reconnects.
+            let is_final = reason != CloseReason::Gap && !self.session.subscriptions.is_empty();
+            if is_final && link.output.is_empty() && link.is_open() {
                 link.output.push(b"QUIT\r\n");
             } else {
                 link.output.clear();

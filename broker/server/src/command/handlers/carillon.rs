@@ -101,7 +101,13 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
             return call
                 .error("ERR syntax error; use CARILLON SESSION [secret generation first first-new [MOVED]]");
         };
-        Movable::begin(shard, connection, publisher, SessionStart { secret, generation, first, first_new });
+        Movable::begin(
+            shard,
+            connection,
+            publisher,
+            SessionStart { secret, generation, first, first_new },
+            has_moved,
+        );
         if has_moved && !shard.node.is_member && !access::needs_auth(shard, connection) {
             // After a restart, publishers can return before their subscribers, which then ask for these messages.
             shard.node.on_shard(0, Shard::start_single_node_plane);

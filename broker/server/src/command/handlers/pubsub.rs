@@ -3,6 +3,7 @@
 use ahash::{HashMap, HashMapExt as _};
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
+use carillon_proto::session::MOVE_TIME_MAX;
 
 use crate::{
     command::{
@@ -48,7 +49,14 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     let names: Vec<Bytes> = call.request.args(2).map(Bytes::copy_from_slice).collect();
     let bytes = COUNT_BYTES + names.iter().map(|name| name.len() + NAME_BYTES).sum::<usize>();
     let protocol = call.connection.session.borrow().protocol;
+    // After an outage no node knows the subscribers. They return at about the same time as this client.
+    let has_moved =
+        call.connection.session.borrow().movable.as_ref().is_some_and(|movable| movable.has_moved);
+    let wait = MOVE_TIME_MAX.checked_sub(call.shard.node.gate.admitting_time()).filter(|_| has_moved);
     call.connection.count(call.shard, bytes, async move {
+        if let Some(time) = wait {
+            tokio::time::sleep(time).await;
+        }
         // The answer for a name lists its sessions, so each is asked once.
         let mut counts = HashMap::with_capacity(names.len());
         let different: Vec<Bytes> =
