@@ -203,10 +203,10 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
             buffer.put_slice(field);
         }
     }
-    for (tag, number) in numbers {
+    numbers.for_each(|(tag, number)| {
         encode_key(tag, WireType::Varint, buffer);
         encode_varint(number, buffer);
-    }
+    });
 }
 
 #[cfg(test)]
