@@ -345,6 +345,17 @@ fn at_a_gap_a_subscriber_gets_the_rest_and_is_closed() {
 }
 
 #[test]
+fn a_single_node_keeps_a_message_that_arrives_together_with_a_moved_session() {
+    let node = Server::carillon(&["--shards", "1"]);
+    let (mut publisher, mut subscriber) = (Wire::connect(node.addr), Wire::connect(node.addr));
+    publisher.tell("carillon relay 2 1;carillon session 7 2 1 1 moved;publish a held");
+    publisher.hear(3);
+    subscriber.say("hello 3");
+    let first = subscriber.say("carillon subscribe channels 1 a position 0 0");
+    assert!(first.ends_with("a held"), "{first}");
+}
+
+#[test]
 fn a_rejected_login_does_not_continue_as_the_default_user() {
     let (stage, mut client, mut direct) = start();
     direct.say("acl setuser app on >old +@all ~*");

@@ -13,9 +13,10 @@ use carillon_proto::{
     resp::parse_integer,
     session::SessionStart,
 };
+use tokio::sync::oneshot;
 
 use crate::{
-    Shard, access,
+    access,
     command::dispatch::{Call, Flow, Received},
     resume::{
         relay,
@@ -90,11 +91,11 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
     let Some(relay) = connection.relay.get().filter(|_| connection.publisher.get().is_none()) else {
         return call.error("ERR CARILLON SESSION needs a connection after CARILLON RELAY, without a session");
     };
+    let has_moved = call.is(6, "MOVED");
     if call.len() > 2 {
         let Some(Publication { publisher, .. }) = connection.session.borrow().next_publication else {
             return call.error("ERR CARILLON SESSION needs the publisher of CARILLON RELAY");
         };
-        let has_moved = call.is(6, "MOVED");
         let ([Some(secret), Some(generation @ 1..), Some(first @ 1..), Some(first_new)], 6) =
             ([2, 3, 4, 5].map(|at| number(call, at)), call.len() - usize::from(has_moved))
         else {
@@ -108,13 +109,22 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
             SessionStart { secret, generation, first, first_new },
             has_moved,
         );
-        if has_moved && !shard.node.is_member && !access::needs_auth(shard, connection) {
-            // After a restart, publishers can return before their subscribers, which then ask for these messages.
-            shard.node.on_shard(0, Shard::start_single_node_plane);
-        }
     }
     connection.relay.set(Some(relay.with_session()));
-    call.reply(|reply| reply.integer(shard.node.keys.period()))
+    let period = shard.node.keys.period();
+    if !has_moved || shard.node.is_member || access::needs_auth(shard, connection) {
+        return call.reply(|reply| reply.integer(period));
+    }
+    // After a restart, publishers can return before their subscribers. The next command waits until the node keeps messages for them.
+    let (start, started) = oneshot::channel();
+    shard.node.on_shard(0, move |first| {
+        first.start_single_node_plane();
+        let _ = start.send(());
+    });
+    Flow::defer(async move {
+        let _ = started.await;
+        format!(":{period}\r\n").into_bytes()
+    })
 }
 
 /// Applies a request if it is CARILLON CONFIRM. It has no reply, waits for nothing, and is never queued.
