@@ -13,7 +13,7 @@ import { Service } from './lib/service.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
 /** For a busy machine. */
-const MARGIN_MS = 100;
+const MARGIN_MS = 50;
 const EVERY_MS = 50;
 /** Longer than the failure of the node's link and its eviction. */
 const WATCHED_MS = 4_500;

@@ -35,6 +35,11 @@ export class Proxy {
     return [...this.#links].map(({ target }) => target);
   }
 
+  /** The socket of each client. */
+  get clients() {
+    return [...this.#links].map(({ client }) => client);
+  }
+
   /** On the open connections, the broker gets the commands, and its replies wait. */
   holdReplies() {
     for (const { replies } of this.#links) replies.hold();

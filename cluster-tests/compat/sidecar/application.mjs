@@ -1,5 +1,6 @@
 // Two instances of an application that send each other numbered events, and the count of all that went wrong for them.
 
+import assert from 'node:assert/strict';
 import { readdirSync, readlinkSync } from 'node:fs';
 import { Tally } from '../lib/tally.mjs';
 import { eventually } from '../lib/wait.mjs';
@@ -7,7 +8,12 @@ import { eventually } from '../lib/wait.mjs';
 const START_TIMEOUT_MS = 15_000;
 /** A client that waits for each reply catches up slowly on a busy machine. A longer backlog would look like a stall. */
 const BACKLOG_MAX = 10;
-const QUESTIONS = ['fetchSockets', 'serverSideEmitWithAck', 'emitWithAck'];
+/** Each question, with the check of its answers. `browsers` has the sorted names of the browsers, one for each instance. */
+const QUESTIONS = {
+  fetchSockets: (sockets, browsers) => assert.deepEqual(sockets.map(({ data }) => data.name).sort(), browsers),
+  serverSideEmitWithAck: (answers, browsers) => assert.equal(answers.length, browsers.length - 1),
+  emitWithAck: (names, browsers) => assert.deepEqual(names.sort(), browsers),
+};
 const QUESTION_INTERVAL_MS = 100;
 
 /** The verdict of an application that has noticed nothing. */
@@ -76,17 +82,26 @@ export class Application {
     this.#errors.push(text);
   }
 
-  /** Asks the next question, without waiting for earlier ones. A failure or a wrong answer is an error in the verdict. */
+  /** Asks each instance once. */
+  async checkFetchSockets(when) {
+    for (const instance of this.#instances) await this.#check(instance, 'fetchSockets', when);
+  }
+
+  /** Asks the next question, without waiting for earlier ones. */
   #ask() {
-    const [instance, question] = [this.#instances, QUESTIONS].map((all) => all[this.asked % all.length]);
-    const began = new Date().toISOString();
-    const end = (result) => {
-      if (result !== this.#instances.length) this.addError(`${began}: ${question} should find both instances: ${result}`);
-      this.#questions.delete(ended);
-    };
-    const ended = instance.answers(question).then(end, (error) => end(error.message));
+    const [instance, question] = [this.#instances, Object.keys(QUESTIONS)].map((all) => all[this.asked % all.length]);
+    const ended = this.#check(instance, question, new Date().toISOString()).finally(() => this.#questions.delete(ended));
     this.#questions.add(ended);
     this.asked += 1;
+  }
+
+  /** A failure or a wrong answer is an error in the verdict. */
+  async #check(instance, question, when) {
+    try {
+      QUESTIONS[question](await instance.answers(question), this.#instances.map(({ browser }) => browser).sort());
+    } catch (error) {
+      this.addError(`${when}: ${question} should find both instances: ${error.message}`);
+    }
   }
 
   async verdict() {

@@ -5,7 +5,7 @@
 //   processes           each with pid, isRunning, printed and stop()
 //   backlog             optional: the events that wait for a client that publishes one at a time
 //   errors()            optional: the errors that the client library has reported without printing them
-//   answers(question)   optional: the number of instances that answer one of Socket.IO's questions
+//   answers(question)   optional: the answers to one of Socket.IO's questions
 
 import { fileURLToPath } from 'node:url';
 import { Listener } from '../lib/listener.mjs';
@@ -20,8 +20,9 @@ const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
 
 /** The browser does not reconnect, so it ends with its server. */
 async function openBrowser(url, hear) {
-  const { socket } = await Listener.connect(unique('browser'), url);
-  socket.offAny().onAny((event, argument) => (event === 'question' ? argument('here') : hear(event, argument)));
+  const { socket, name } = await Listener.connect(unique('browser'), url);
+  socket.offAny().onAny((event, argument) => (event === 'question' ? argument(name) : hear(event, argument)));
+  return name;
 }
 
 /** A Socket.IO server with the official adapter. */
@@ -37,7 +38,7 @@ export class NodeInstance {
     this.#server = await SocketIoServer.start(this.client, this.mode, port, `${this.client} ${this.mode}`);
     this.processes.push(this.#server);
     await this.#server.ask('recordFailedPublishes');
-    await openBrowser(this.#server.url, hear);
+    this.browser = await openBrowser(this.#server.url, hear);
   }
 
   emit(sender, number) {
@@ -48,9 +49,8 @@ export class NodeInstance {
     return this.#server.isRunning ? this.#server.ask('connectionErrors') : [];
   }
 
-  async answers(question) {
-    const answers = await this.#server.ask(question, { event: 'question', timeout: QUESTION_MS });
-    return answers.length + (question === 'serverSideEmitWithAck' ? 1 : 0);
+  answers(question) {
+    return this.#server.ask(question, { event: 'question', timeout: QUESTION_MS });
   }
 }
 

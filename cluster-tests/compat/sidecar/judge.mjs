@@ -93,8 +93,14 @@ export class Judge {
     const node = await this.#victim();
     const name = `fault ${number}, ${kind} of ${node.name}${node === (await cluster.leader()) ? ' (leader)' : ''}`;
     const movesBefore = await this.#moves();
+    const flows = async () => {
+      await this.#flows(`during ${name}`);
+      // The connections of the node may carry no events.
+      const hasMoved = async () => (await this.#moves()) > movesBefore;
+      if (this.#sidecars.size > 0) await eventually(`a client moves during ${name}`, hasMoved, { timeoutMs: STALL_MS_MAX });
+    };
 
-    await fault.run({ node, cluster, route: routes.get(node), random: this.#random, flows: () => this.#flows(`during ${name}`) });
+    await fault.run({ node, cluster, route: routes.get(node), random: this.#random, flows });
     if (!fault.moves) await cluster.outlastLeases();
     await this.#network.complete();
     await this.#flows(`after ${name}`);
@@ -109,11 +115,10 @@ export class Judge {
   /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
   async #victim() {
     const { cluster, routes } = this.#network;
-    const isUsed = (node) => routes.get(node).targets.length > 0;
-    // Sidecars also open short connections, to check their addresses.
-    const usedBefore = cluster.nodes.filter(isUsed);
+    // Sidecars also open short connections, to check their addresses. Only those count that outlast the pause.
+    const clients = cluster.nodes.map((node) => routes.get(node).clients);
     await pause(CALM_MS.min + this.#random(CALM_MS.max - CALM_MS.min));
-    const used = usedBefore.filter(isUsed);
+    const used = cluster.nodes.filter((_, index) => clients[index].some(({ readable }) => readable));
     const candidates = [used.filter((node) => !this.#emptied.has(node)), used, cluster.nodes].find((nodes) => nodes.length > 0);
     return candidates[this.#random(candidates.length)];
   }
