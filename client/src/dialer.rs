@@ -146,7 +146,8 @@ impl Dialer {
             };
             match ended {
                 Some(Ok((address, Ok(connection)))) => {
-                    self.failures().retain(|(failed, _)| *failed != address.to_string());
+                    let endpoint = address.to_string();
+                    self.failures().retain(|(failed, _)| *failed != endpoint);
                     return Ok(connection);
                 }
                 Some(Ok((address, Err(error)))) => {

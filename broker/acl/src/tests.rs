@@ -16,7 +16,7 @@ fn user(rules: &str) -> User {
 fn check(user: &User, request: &str) -> Result<(), Denied> {
     let words: Vec<&[u8]> = request.split_whitespace().map(str::as_bytes).collect();
     let spec = command::find(words[0]).expect("a command");
-    let spec = words.get(1).and_then(|word| spec.subcommand(word)).unwrap_or(spec);
+    let spec = spec.most_specific(words.get(1).copied());
     user.check(spec, words.len(), |at| words[at])
 }
 

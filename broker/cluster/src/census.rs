@@ -179,7 +179,7 @@ mod tests {
         assert_eq!([sum(&[8]), sum(&[7, 8])], [None, Some(vec![2])]);
     }
 
-    /// Only the sessions of earlier counts were awaited, and the asking client may have just moved to this node.
+    /// The asking client may have just moved to this node, which then has no earlier count of the channel.
     #[test]
     fn the_roster_of_a_departed_node_is_awaited() {
         let sum = |at_b, began, at_a| {

@@ -198,4 +198,9 @@ impl CommandSpec {
         let prefix = self.name.len() + 1;
         self.subcommands.iter().find(|sub| sub.name.as_bytes()[prefix..].eq_ignore_ascii_case(name))
     }
+
+    /// The subcommand that the first argument names, or else this command.
+    pub fn most_specific(&self, first_argument: Option<&[u8]>) -> &Self {
+        first_argument.and_then(|name| self.subcommand(name)).unwrap_or(self)
+    }
 }

@@ -51,7 +51,7 @@ pub(super) struct CountQuestion<'a> {
 pub struct Counted {
     /// The number of subscribers of each name.
     pub counts: Vec<u64>,
-    /// The members that have no clients any more; `None` if the time ended without all answers, and the numbers are too high.
+    /// The members whose process or lease has ended. `None` if the count timed out: its numbers are then estimates.
     pub gone: Option<Vec<u64>>,
 }
 
@@ -136,11 +136,7 @@ impl ClusterNode {
         let (node, incarnation) = member;
         if node == self.node() {
             // Without a look at the core, whose thread must not be able to block a shard.
-            return self
-                .clients
-                .subscribers(question.kind, question.names.to_vec(), question.wants_roster)
-                .await
-                .unwrap_or_else(gone);
+            return self.own_counts(question).await.unwrap_or_else(gone);
         }
         let asked = async {
             loop {
@@ -199,10 +195,7 @@ impl ClusterNode {
     ) -> Option<Counts> {
         let (node, incarnation) = member;
         if node == self.node() {
-            let counts = self
-                .clients
-                .subscribers(question.kind, question.names.to_vec(), question.wants_roster)
-                .await?;
+            let counts = self.own_counts(question).await?;
             return Some(if incarnation == self.incarnation() { counts } else { gone() });
         }
         if let Some(link) = self.links.get(node) {
@@ -210,6 +203,10 @@ impl ClusterNode {
         }
         let (port, since) = self.links.lost(node)?;
         (self.is_lease_over(since) || port.is_closed(PAUSE).await).then(gone)
+    }
+
+    async fn own_counts(&self, question: CountQuestion<'_>) -> Option<Counts> {
+        self.clients.subscribers(question.kind, question.names.to_vec(), question.wants_roster).await
     }
 
     /// Nobody extends the lease of a member without any link.

@@ -105,8 +105,9 @@ impl ClusterNode {
         let kind = census::kind_of(query.kind);
         match query.what {
             Some(query_request::What::Counts(Names { names })) => {
-                let member =
-                    query.of.map_or((self.node(), self.incarnation()), |of| (of.node, of.incarnation));
+                let member = query
+                    .of
+                    .map_or_else(|| (self.node(), self.incarnation()), |of| (of.node, of.incarnation));
                 let counts = self
                     .counts_of(
                         member,

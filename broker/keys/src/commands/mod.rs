@@ -33,8 +33,7 @@ type Done = Result<(), KeyError>;
 
 /// The row of a request, if it can run by these rules.
 fn command(request: Request<'_>, rules: Rules) -> Result<Id, KeyError> {
-    let row = request.get(0).and_then(find).ok_or(KeyError::UnknownCommand)?;
-    let row = request.get(1).and_then(|name| row.subcommand(name)).unwrap_or(row);
+    let row = request.get(0).and_then(find).ok_or(KeyError::UnknownCommand)?.most_specific(request.get(1));
     rules.admit(row)?;
     if row.accepts(request.len()) { Ok(row.id) } else { Err(KeyError::WrongArity(row.name)) }
 }

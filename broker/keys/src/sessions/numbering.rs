@@ -77,7 +77,13 @@ impl Numbering {
         self.next <= self.start.first_new
     }
 
-    /// Whether that is so, and the log has no record of it.
+    /// The generation of the connection if the present command is repeated. Otherwise 0.
+    #[inline]
+    pub fn repeated_by(&self) -> u64 {
+        if self.is_repeated() { self.generation() } else { 0 }
+    }
+
+    /// Whether the present command is repeated, and the log has no record of it.
     fn is_untraceable(&self) -> bool {
         self.is_repeated() && self.period == 0
     }

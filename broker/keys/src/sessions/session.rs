@@ -96,8 +96,7 @@ impl Session {
 
 /// Stands for the long reply to a read: it stays the same while the keys of the request do.
 pub(super) fn fingerprint(view: &View<'_>, request: Request<'_>) -> Vec<u8> {
-    let spec = command::find(request.arg(0));
-    let spec = spec.map(|spec| request.get(1).and_then(|name| spec.subcommand(name)).unwrap_or(spec));
+    let spec = command::find(request.arg(0)).map(|spec| spec.most_specific(request.get(1)));
     let keys = spec.into_iter().flat_map(|spec| spec.keys.positions(request.len(), |at| request.arg(at)));
     let revisions: Vec<u8> =
         keys.filter_map(|at| request.get(at)).flat_map(|key| view.revision_of(key).to_be_bytes()).collect();

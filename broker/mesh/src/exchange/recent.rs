@@ -94,7 +94,8 @@ impl<T> Exchange<T> {
                 break;
             };
             bytes += frame.len();
-            if !self.was_late(frame, rings[&stamp.origin].0.arrival(stamp.number)) {
+            if self.repeats.is_empty() || !self.was_late(frame, rings[&stamp.origin].0.arrival(stamp.number))
+            {
                 recent.frames.push((stamp, frame.clone()));
             }
             if let Some(next) = cursor.next.get_mut(&stamp.origin) {
@@ -106,13 +107,12 @@ impl<T> Exchange<T> {
 
     /// Whether a stored message was [not delivered](super::repeats), because its publisher had already repeated it.
     fn was_late(&self, frame: &[u8], arrival: Option<u64>) -> bool {
-        !self.repeats.is_empty()
-            && PublishRef::of_frame(frame).is_ok_and(|publish| {
-                let known = publish.publication.zip(arrival);
-                known.is_some_and(|(publication, arrival)| {
-                    self.repeats.is_late(publication, publish.repeated_by, arrival)
-                })
+        PublishRef::of_frame(frame).is_ok_and(|publish| {
+            let known = publish.publication.zip(arrival);
+            known.is_some_and(|(publication, arrival)| {
+                self.repeats.is_late(publication, publish.repeated_by, arrival)
             })
+        })
     }
 
     /// Makes room for a message that is about to be stored. Returns its number among the messages of all origins.

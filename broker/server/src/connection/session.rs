@@ -168,8 +168,7 @@ impl Session {
 
     /// If the client has sent the present command before, the generation of this connection. Otherwise 0.
     pub(crate) fn repeated_by(&self) -> u64 {
-        let repeating = self.movable.as_ref().filter(|movable| movable.numbering.is_repeated());
-        repeating.map_or(0, |movable| movable.numbering.generation())
+        self.movable.as_ref().map_or(0, |movable| movable.numbering.repeated_by())
     }
 
     /// Updates CLIENT REPLY SKIP after a command.

@@ -43,7 +43,7 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
     let (shard, connection) = (reader.shard, reader.connection);
     let Replay { mut cursor, is_strict } = replay;
     let (mut is_first, began, mut pause) = (true, Instant::now(), EARLY_PAUSE);
-    loop {
+    let gap = loop {
         while shard.hub.borrow().outbox(connection.seat).pending_bytes() > WAITING_BYTES_MAX {
             if connection.is_closing() {
                 return None;
@@ -65,18 +65,14 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
                 tokio::time::sleep(pause).await;
                 pause *= 2;
             }
-            ReplayProgress::Early(_) => {
-                change::unsubscribe_for_move(shard, connection).await;
-                change::unsubscribe_from_everything_in_turns(shard, connection).await;
-                return Some(b"-GAP the position has a newer view than this node\r\n".to_vec());
-            }
+            ReplayProgress::Early(_) => break "the position has a newer view than this node".to_owned(),
             ReplayProgress::Done => return Some(b"+OK\r\n".to_vec()),
             ReplayProgress::Missing(origins) => {
-                change::unsubscribe_for_move(shard, connection).await;
-                change::unsubscribe_from_everything_in_turns(shard, connection).await;
-                let text = format!("-GAP messages of {origins} origins are no longer stored\r\n");
-                return Some(text.into_bytes());
+                break format!("messages of {origins} origins are no longer stored");
             }
         }
-    }
+    };
+    change::unsubscribe_for_move(shard, connection).await;
+    change::unsubscribe_from_everything_in_turns(shard, connection).await;
+    Some(format!("-GAP {gap}\r\n").into_bytes())
 }

@@ -13,7 +13,7 @@ pub trait Census: std::fmt::Debug + Send + Sync {
     /// The number of subscribers of each of these different names, on all nodes with this one.
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>>;
 
-    /// The nodes of the view that have no clients any more.
+    /// The nodes of the view whose process or lease has ended.
     fn gone(&self) -> FutureAnswer<Vec<u64>>;
 
     /// Names with subscribers on other nodes that match `pattern`, if it is set. The result may contain

@@ -81,10 +81,7 @@ impl Command {
     }
 
     pub(super) fn of(request: Request<'_>) -> (Self, Route) {
-        let spec = command::find(request.arg(0)).map(|spec| match request.get(1) {
-            Some(name) if !spec.subcommands.is_empty() => spec.subcommand(name).unwrap_or(spec),
-            _ => spec,
-        });
+        let spec = command::find(request.arg(0)).map(|spec| spec.most_specific(request.get(1)));
         let kind = spec.map_or(Kind::Plain, |spec| Kind::of(spec, request));
         let mut bytes = Vec::new();
         match kind {

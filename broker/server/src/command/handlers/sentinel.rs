@@ -75,9 +75,7 @@ pub(crate) fn run(call: &Received<'_>) -> Option<Flow> {
 
 /// Commands of operators belong to the client port: an anonymous Sentinel client has the rights of the default user.
 fn is_for_operators(call: &Received<'_>) -> bool {
-    let spec =
-        call.spec.and_then(|spec| call.request.get(1).and_then(|name| spec.subcommand(name)).or(Some(spec)));
-    spec.is_some_and(|spec| spec.flags.contains(Flags::ADMIN))
+    call.spec.is_some_and(|spec| spec.most_specific(call.request.get(1)).flags.contains(Flags::ADMIN))
 }
 
 fn names<R>(call: &Received<'_>, use_names: impl FnOnce(&SentinelNames) -> R) -> R {

@@ -46,7 +46,6 @@ pub(super) struct Connection {
     newest: Option<oneshot::Receiver<u64>>,
     rooms: BTreeSet<String>,
     is_replaying: bool,
-    lacked: Option<Stamp>,
 }
 
 impl Drop for Connection {
@@ -84,7 +83,6 @@ impl Connection {
             newest: None,
             rooms: BTreeSet::new(),
             is_replaying: false,
-            lacked: None,
         }
     }
 
@@ -123,12 +121,12 @@ impl Connection {
             match pending {
                 Pending::Publish(number) if *number >= exchange.outbound().first_unanswered() => break,
                 Pending::Publish(_) => {
-                    self.lacked = exchange
+                    let lacked = exchange
                         .outbound()
                         .lacked()
                         .map(|number| Stamp { origin: origin(exchange.me()), number });
-                    self.push("carillon-alive", 2 * self.lacked.iter().len(), |push| {
-                        self.lacked.iter().for_each(|stamp| write_stamp(push, stamp));
+                    self.push("carillon-alive", 2 * lacked.iter().len(), |push| {
+                        lacked.iter().for_each(|stamp| write_stamp(push, stamp));
                     });
                     self.write(|reply| reply.integer(0));
                 }
@@ -251,8 +249,7 @@ impl Connection {
         assert_eq!(payload, self.next_publication.number, "a message has the same number at every node");
         let (publication, numbering) = (Some(self.next_publication), self.numbering());
         numbering.count();
-        let generation = numbering.generation();
-        let repeated_by = if numbering.is_repeated() { generation } else { 0 };
+        let (generation, repeated_by) = (numbering.generation(), numbering.repeated_by());
         self.next_publication.number += 1;
         let options = PublishOptions { publication, repeated_by, is_patient: false };
         let (local, exchange) = (world.local(self.host), &mut world.hosts[self.host].running().exchange);
