@@ -343,7 +343,8 @@ impl Leader {
             self.reports.note_request(request, now);
         }
         let may_lack_messages = is_completing || self.reports.may_lack_messages(by, now);
-        let asking = Asking { by, echo, voters_index, may_lack_messages, can_ask_voters };
+        let may_be_evicted = role.last_applied < self.reports.inherited();
+        let asking = Asking { by, echo, voters_index, may_lack_messages, can_ask_voters, may_be_evicted };
         let grant = self.leases.request(asking, &state.view, &role.voters, now);
         Ok(LeaseReply {
             stamp_ns: now,

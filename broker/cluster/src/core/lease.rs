@@ -76,6 +76,8 @@ pub(super) struct Asking {
     pub(super) may_lack_messages: bool,
     /// The voters can extend its lease.
     pub(super) can_ask_voters: bool,
+    /// The leader has not applied the log of earlier leaders, which may have the member's eviction.
+    pub(super) may_be_evicted: bool,
 }
 
 /// Why a member gets no lease.
@@ -93,6 +95,9 @@ pub(super) enum Denial {
     /// The member would count majorities among earlier voters.
     #[error("the node does not know the current voters: its log is behind entry {0}")]
     VotersUnknown(u64),
+    /// An earlier leader may have found that the node has no lease, and written its eviction.
+    #[error("the new leader has not applied the log yet")]
+    ViewUnknown,
     /// Only the voters can tell whether it has all messages.
     #[error("the node may lack messages of another member")]
     Doubt,
@@ -143,7 +148,7 @@ impl LeaderLeases {
         voters: &Voters,
         now: Nanos,
     ) -> Result<Nanos, Denial> {
-        let Asking { by, echo, voters_index, may_lack_messages, can_ask_voters } = asking;
+        let Asking { by, echo, voters_index, may_lack_messages, can_ask_voters, may_be_evicted } = asking;
         let member = self.members.entry(by).or_default();
         member.echo = member.echo.max(echo.min(now));
         let (until, is_doubted) =
@@ -162,6 +167,8 @@ impl LeaderLeases {
             Err(Denial::VotersUnknown(self.voters_index))
         } else if until <= now {
             Err(Denial::NoMajority)
+        } else if may_be_evicted && !can_ask_voters {
+            Err(Denial::ViewUnknown)
         } else if member.doubted.is_some_and(|since| now >= since + patience) {
             Err(Denial::Doubt)
         } else {
@@ -436,6 +443,17 @@ mod tests {
         };
         assert_eq!(ask(true, 10), Err(Denial::Doubt));
         assert_eq!([5000, 5300].map(|now| ask(false, now)), [Ok(2500), Err(Denial::Doubt)]);
+    }
+
+    #[test]
+    fn a_first_lease_waits_for_the_evictions_of_earlier_leaders() {
+        let (view, voters) = (view(&[2]), Voters::from([1, 2, 3]));
+        let mut leader = LeaderLeases::new(1, 7, TIMES, 0);
+        let ask = |can_ask_voters| {
+            let asking = Asking { can_ask_voters, may_be_evicted: true, ..asking(2, 2000) };
+            leader.request(asking, &view, &voters, 2000)
+        };
+        assert_eq!([false, true].map(ask), [Err(Denial::ViewUnknown), Ok(2500)]);
     }
 
     /// A new incarnation was once evicted at once, because it had not sent a request yet, and entered again
