@@ -362,10 +362,6 @@ impl World {
             self.read_entries(host);
         }
         self.judge.look(self.now);
-        if let Some(violation) = self.raft.violations().first() {
-            let text = violation.to_string();
-            self.judge.raft_broke(self.now, text);
-        }
         let all_serve = serving.len() == self.hosts.len() && {
             let view = |host: usize| self.hosts[host].process.as_ref().map(|process| process.exchange.view());
             serving.iter().all(|host| view(*host) == view(serving[0]))

@@ -321,6 +321,10 @@ impl World {
             self.trace.mix(now);
             self.step(host, happening);
             self.pump();
+            // At once, because other invariants rely on Raft.
+            if let Some(violation) = self.raft.violations().first() {
+                self.judge.raft_broke(now, violation.to_string());
+            }
         }
         if !self.judge.is_over() {
             self.final_look();

@@ -281,9 +281,9 @@ impl Connection {
                 break end;
             }
         };
+        let numbers = labels.iter().filter_map(|label| Some(label.publication?.number));
+        self.wire.borrow_mut().offered = numbers.max().unwrap_or(0);
         if gaps > 0 && is_strict {
-            let numbers = labels.iter().filter_map(|label| Some(label.publication?.number));
-            self.wire.borrow_mut().offered = numbers.max().unwrap_or(0);
             self.write(|reply| reply.error(format!("GAP messages of {gaps} origins")));
             return true;
         }

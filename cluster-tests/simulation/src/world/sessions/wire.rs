@@ -40,7 +40,7 @@ pub(super) struct Wire {
     pub(super) to_client: Direction,
     /// The client's end is gone. The node still gets what was on its way.
     pub(super) is_reset: bool,
-    /// The last message that the node had when it reported a gap.
+    /// The last message that the node had at the latest request for a replay.
     pub(super) offered: u64,
 }
 
