@@ -66,7 +66,7 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Waits until every node has a message, so that the next ones cannot overtake it.",
     ),
-    row(CommandId::CarillonConfirm, "carillon|confirm", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
+    row(CommandId::CarillonConfirm, "carillon|confirm", -4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",
         "Lets the cluster forget the replies that a session has received.",

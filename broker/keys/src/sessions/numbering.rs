@@ -1,6 +1,6 @@
 //! One connection of a session, as its node sees it.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use carillon_proto::{
     resp::{Encoder, Protocol, Request},
@@ -61,7 +61,6 @@ impl Numbering {
 
     /// EXEC runs the command with this number.
     pub fn run_queued(&mut self, number: u64) {
-        debug_assert!(number < self.next, "it has arrived");
         self.running = number;
     }
 
@@ -100,9 +99,18 @@ impl Numbering {
     /// Applies `CARILLON CONFIRM`.
     pub fn confirm(&mut self, number: u64, period: u64) {
         (self.confirmed, self.period) = (number, period);
-        let count = self.answered.partition_point(|read| read.number < number);
+        self.forget(0..self.answered.partition_point(|read| read.number < number));
+    }
+
+    /// The next command has this number. Any that were counted with it or a higher one are never repeated.
+    pub fn continue_at(&mut self, next: u64) {
+        self.next = next;
+        self.forget(self.answered.partition_point(|read| read.number < next)..self.answered.len());
+    }
+
+    fn forget(&mut self, reads: Range<usize>) {
         self.answered_bytes -=
-            self.answered.drain(..count).map(|read| REPLY_BYTES + read.reply.len()).sum::<usize>();
+            self.answered.drain(reads).map(|read| REPLY_BYTES + read.reply.len()).sum::<usize>();
     }
 
     /// Identifies the present command for its proposal; `None` while the cluster keeps no sessions.

@@ -28,6 +28,7 @@ use crate::{
         precheck::denial,
     },
     connection::{Connection, session::Queued},
+    transport::Stream,
 };
 
 /// How long a client waits until its last message is everywhere. A node that lacks a message for so long is leaving the view.
@@ -67,6 +68,12 @@ impl Lacked {
     pub(crate) fn get(&self) -> Option<Stamp> {
         if self.is_set.load(Relaxed) { *lock(&self.last) } else { None }
     }
+}
+
+/// Whether the connection is a relay's with a socket. One in this process has no other node to go to when this one stops or dies, and its
+/// pipe has the reason of its end.
+pub(crate) fn is_on_socket(connection: &Connection) -> bool {
+    connection.relay.get().is_some() && !matches!(connection.stream, Stream::Pipe(_))
 }
 
 /// Shows that the node is alive, whatever the connection waits for.
@@ -179,7 +186,7 @@ pub(crate) fn tell_refused(shard: &Shard, connection: &Connection, reason: Close
 }
 
 fn closed(shard: &Shard, connection: &Connection, reason: CloseReason) -> Option<Vec<u8>> {
-    let relay = connection.relay.get()?;
+    let relay = connection.relay.get().filter(|_| is_on_socket(connection))?;
     // It would become an element of the reply to EXEC.
     connection.session.try_borrow().ok().filter(|session| session.executing.is_none())?;
     let mut notice = Vec::new();

@@ -40,7 +40,7 @@ pub(crate) struct Movable {
     /// The client has lost another connection.
     pub(crate) has_moved: bool,
     /// The client, as subscribers know it.
-    publisher: u64,
+    pub(crate) publisher: u64,
     told_scripts: HashSet<String>,
     kept: AccountedBytes,
 }

@@ -185,7 +185,7 @@ impl Shard {
 
     fn by_subscribing(&self) -> (Vec<Rc<Connection>>, Vec<Rc<Connection>>) {
         let hub = self.hub.borrow();
-        let direct = self.connections.all().into_iter().filter(|connection| connection.relay.get().is_none());
+        let direct = self.connections.all().into_iter().filter(|one| !relay::is_on_socket(one));
         direct.partition(|connection| hub.counts(connection.seat).any())
     }
 
@@ -201,7 +201,7 @@ impl Shard {
         let later =
             others.into_iter().enumerate().map(move |(place, one)| (plan.other(place, counts.1), one));
         let mut leaving: Vec<_> = planned.chain(later).map(|(at, one)| (at, Rc::downgrade(&one))).collect();
-        for connection in self.connections.all().iter().filter(|one| one.relay.get().is_some()) {
+        for connection in self.connections.all().iter().filter(|one| relay::is_on_socket(one)) {
             relay::tell_leaving(self, connection);
             leaving.push((plan.end(), Rc::downgrade(connection)));
         }

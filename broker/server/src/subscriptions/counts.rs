@@ -10,7 +10,7 @@ use carillon_proto::{
     session::MOVE_TIME_MAX,
 };
 
-use crate::{Node, Shard};
+use crate::{Node, Shard, resume::relay};
 
 /// Limit for the names that are counted on the asking thread, which may be the one that extends the lease.
 const COUNTED_AT_ONCE: usize = 256;
@@ -89,7 +89,10 @@ impl Node {
 /// A session that is being restored may still lack some of its names.
 fn roster(shard: &Shard) -> SubscribedSessions {
     let hub = shard.hub.borrow();
-    let present = shard.connections.publishers(|seat| hub.counts(seat).any() && !hub.is_replaying(seat));
+    let outlives_node = |seat| shard.connections.get(seat).is_some_and(|one| relay::is_on_socket(&one));
+    let present = shard
+        .connections
+        .publishers(|seat| hub.counts(seat).any() && !hub.is_replaying(seat) && outlives_node(seat));
     SubscribedSessions { present, moving: shard.moving.borrow().under(ANY_NAME, Instant::now()) }
 }
 

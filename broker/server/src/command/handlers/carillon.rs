@@ -19,12 +19,11 @@ use crate::{
     access,
     command::dispatch::{Call, Flow, Received},
     resume::{
-        relay,
+        relay::{self, Relay},
         replay::Replay,
         session::{Movable, may_load_scripts},
     },
     subscriptions::change,
-    transport::Stream,
 };
 
 /// Limit for the origins in a position: a node's peers and those that have recently left.
@@ -53,11 +52,11 @@ pub(super) fn publisher(call: &Call<'_>) -> Flow {
             "ERR CARILLON PUBLISHER needs a number for the publisher, from 1, and one for its next message, up to {NUMBER_MAX}",
         ));
     };
-    if call.connection.publisher.get().is_some() {
-        return call.error("ERR the publisher of a session cannot change");
-    }
     // 53 bits are exact in JavaScript. 0 stands for no publisher.
     let shown = (digest(&publisher.to_be_bytes()) >> 11).max(1);
+    if call.connection.session.borrow().movable.as_ref().is_some_and(|movable| movable.publisher != shown) {
+        return call.error("ERR the publisher of a session cannot change");
+    }
     call.connection.session.borrow_mut().next_publication =
         Some(Publication { publisher: shown, number: first });
     call.ok()
@@ -66,14 +65,14 @@ pub(super) fn publisher(call: &Call<'_>) -> Flow {
 /// Marks the connection as a relay's. Without arguments, the reply says whether its client must log in.
 pub(super) fn relay(call: &Call<'_>) -> Flow {
     let (shard, connection) = (call.shard, call.connection);
-    if shard.hub.borrow().counts(connection.seat).any() || matches!(connection.stream, Stream::Pipe(_)) {
-        return call.error("ERR CARILLON RELAY needs a socket without subscriptions");
-    }
     let has_watched = call.len() == 5 && call.is(4, "WATCHED");
     if !matches!(call.len(), 2 | 4) && !has_watched {
         return call.error("ERR syntax error; use CARILLON RELAY [publisher number [WATCHED]]");
     }
-    connection.relay.update(|relay| Some(relay.unwrap_or_default()));
+    let Some(relay) = as_relay(call) else {
+        return call.error("ERR CARILLON RELAY needs a connection without subscriptions");
+    };
+    connection.relay.set(Some(relay));
     if has_watched {
         // Nobody has watched the keys during the move, so the next EXEC fails.
         connection.session.borrow_mut().watched = vec![Watched::changed()];
@@ -85,11 +84,18 @@ pub(super) fn relay(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.integer(u8::from(needs_login)))
 }
 
+/// The connection's state as a relay's; `None` if it is too late to become one.
+fn as_relay(call: &Call<'_>) -> Option<Relay> {
+    let is_subscribed = call.shard.hub.borrow().counts(call.connection.seat).any();
+    call.connection.relay.get().or_else(|| (!is_subscribed).then(Relay::default))
+}
+
 /// Numbers the commands that follow. With or without arguments, the reply is the present period.
 pub(super) fn session(call: &Call<'_>) -> Flow {
     let (shard, connection) = (call.shard, call.connection);
-    let Some(relay) = connection.relay.get().filter(|_| connection.publisher.get().is_none()) else {
-        return call.error("ERR CARILLON SESSION needs a connection after CARILLON RELAY, without a session");
+    let Some(relay) = as_relay(call).filter(|_| connection.publisher.get().is_none()) else {
+        return call
+            .error("ERR CARILLON SESSION needs a connection without subscriptions and without a session");
     };
     let has_moved = call.is(6, "MOVED");
     if call.len() > 2 {
@@ -131,12 +137,15 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
 #[inline]
 pub(crate) fn confirm_replies(call: &Received<'_>) -> bool {
     if call.spec.is_some_and(|spec| spec.id == CommandId::Carillon)
-        && call.len() == 4
+        && (call.len() == 4 || call.len() == 5 && number(call, 4) > Some(0))
         && call.is(1, "CONFIRM")
         && let (Some(confirmed), Some(period)) = (number(call, 2), number(call, 3))
         && let Some(movable) = &mut call.connection.session.borrow_mut().movable
     {
         movable.numbering.confirm(confirmed, period);
+        if let Some(next) = number(call, 4) {
+            movable.numbering.continue_at(next);
+        }
         return true;
     }
     false
