@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc, Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicI64, AtomicU64, Ordering},
+    atomic::{AtomicU64, Ordering},
 };
 
 use tokio::{sync::mpsc, time::Instant};
@@ -12,16 +12,15 @@ use crate::{
     SubscriptionBuilder, Transport, Value,
     connection::check_request,
     dialer::{Backoff, Dialer},
-    message::Publication,
-    session::{self, SubscriptionOrder},
+    subscriptions::{self, SubscriptionOrder},
 };
 
 /// A client of a Carillon cluster, or of any server with Redis's pub/sub. Clones share it.
 ///
 /// It connects when it is first used. All requests share one connection and all subscriptions another one, so
 /// that an unread subscription does not delay requests. When a connection is lost, the client connects to the
-/// next server. Subscriptions continue and report what they may have missed. Publishes without a reply are repeated, other
-/// requests are not.
+/// next server. Subscriptions continue and report what they may have missed. Requests without a reply go to the
+/// next node, and Carillon runs each once. Other servers get only publishes again.
 ///
 /// ```
 /// let nodes = "10.0.0.1:6379,10.0.0.2:6379";
@@ -49,11 +48,8 @@ struct Inner {
     requests: Mutex<Option<Connection>>,
     /// Held while a task connects, so that several waiting requests open only one connection.
     dialling: tokio::sync::Mutex<()>,
-    session: Mutex<Option<mpsc::UnboundedSender<SubscriptionOrder>>>,
+    subscriptions: Mutex<Option<mpsc::UnboundedSender<SubscriptionOrder>>>,
     next_subscription: AtomicU64,
-    /// Identifies this client in the numbers of its messages.
-    publisher: i64,
-    next_publication: AtomicI64,
 }
 
 impl Client {
@@ -78,11 +74,8 @@ impl Client {
             settings,
             requests: Mutex::default(),
             dialling: tokio::sync::Mutex::default(),
-            session: Mutex::default(),
+            subscriptions: Mutex::default(),
             next_subscription: AtomicU64::new(1),
-            // Exact in JavaScript.
-            publisher: fastrand::i64(1..i64::MAX),
-            next_publication: AtomicI64::new(1),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -90,7 +83,7 @@ impl Client {
     /// Publishes to a channel and returns the number of subscribers in the whole cluster that received the
     /// message.
     ///
-    /// Simultaneous publishes are pipelined; a lost connection can change their order. If the connection is lost before the reply, the client
+    /// Simultaneous publishes are pipelined; a lost connection to a Redis can change their order. If the connection is lost before the reply, the client
     /// [publishes again](ClientSettings::repeats_publishes) at another server. After
     /// [`Unanswered`](ClientError::Unanswered) the message may or may not have been published. A dropped future has
     /// published everything or nothing.
@@ -126,7 +119,7 @@ impl Client {
         let words = [b"pubsub".as_slice(), b"numsub", channel.as_ref()];
         let (deadline, mut failures) = (self.deadline(), 0);
         let (endpoint, got) = loop {
-            let reply = self.sent(&words, None, deadline).await?;
+            let reply = self.sent(&words, deadline).await?;
             let endpoint = reply.endpoint().clone();
             match reply.value().await {
                 // It changes nothing, so another server can answer it.
@@ -159,10 +152,7 @@ impl Client {
     ) -> Result<Value, ClientError> {
         let args: Vec<A> = args.into_iter().collect();
         check_request(&args).map_err(ClientError::Request)?;
-        let verb = args.first().map_or(&b""[..], AsRef::as_ref);
-        let is_publish = verb.eq_ignore_ascii_case(b"publish") || verb.eq_ignore_ascii_case(b"spublish");
-        let publication = is_publish.then(|| self.next_publication());
-        let reply = self.sent(&args, publication, self.deadline()).await?;
+        let reply = self.sent(&args, self.deadline()).await?;
         reply.value().await.map_err(after_sending)
     }
 
@@ -207,16 +197,17 @@ impl Client {
     }
 
     async fn count(&self, args: &[&[u8]; 3]) -> Result<u64, ClientError> {
-        let (publication, deadline) = (Some(self.next_publication()), self.deadline());
+        let deadline = self.deadline();
         let (mut failures, mut unanswered) = (0, None);
         loop {
-            let reply = match self.sent(args, publication, deadline).await {
+            let reply = match self.sent(args, deadline).await {
                 Ok(reply) => reply,
                 // An earlier server may have published it.
                 Err(error) => return Err(unanswered.map_or(error, ClientError::Unanswered)),
             };
+            let repeats = self.inner.settings.repeats_publishes && !reply.is_roaming();
             let lost = match reply.receivers().await {
-                Err(RequestError::Lost(lost)) if self.inner.settings.repeats_publishes => lost,
+                Err(RequestError::Lost(lost)) if repeats => lost,
                 counted => return counted.map_err(after_sending),
             };
             self.inner.dialer.failed(&lost.endpoint.to_string());
@@ -228,26 +219,16 @@ impl Client {
         }
     }
 
-    fn next_publication(&self) -> Publication {
-        let number = self.inner.next_publication.fetch_add(1, Ordering::Relaxed);
-        Publication { publisher: self.inner.publisher, number }
-    }
-
     fn deadline(&self) -> Instant {
         Instant::now() + self.inner.settings.patience
     }
 
     /// Sends a command on a working connection.
-    async fn sent<A: AsRef<[u8]>>(
-        &self,
-        args: &[A],
-        publication: Option<Publication>,
-        deadline: Instant,
-    ) -> Result<crate::Reply, ClientError> {
+    async fn sent<A: AsRef<[u8]>>(&self, args: &[A], deadline: Instant) -> Result<crate::Reply, ClientError> {
         let mut failures = 0;
         loop {
             let connection = self.connection(deadline).await?;
-            let lost = match connection.send_words(args, publication).await {
+            let lost = match connection.send_words(args).await {
                 Ok(reply) => return Ok(reply),
                 // The connection was lost before it accepted the command.
                 Err(RequestError::Lost(lost)) => lost,
@@ -261,14 +242,23 @@ impl Client {
     }
 
     async fn connection(&self, deadline: Instant) -> Result<Connection, ClientError> {
-        if let Some(connection) = self.connected() {
-            return Ok(connection);
+        let mut last = None;
+        while let Some(connection) = self.connected() {
+            if !connection.is_searching() {
+                return Ok(connection);
+            }
+            // The request waits here, where it is certainly not sent.
+            let waited = tokio::time::timeout_at(deadline, connection.search_ended()).await;
+            last = connection.search_error();
+            if waited.is_err() {
+                return Err(self.inner.out_of_patience(last));
+            }
         }
         let _dialling = self.inner.dialling.lock().await;
         if let Some(connection) = self.connected() {
             return Ok(connection);
         }
-        let connection = self.inner.connect(deadline).await?;
+        let connection = self.inner.connect(deadline, last).await?;
         *lock(&self.inner.requests) = Some(connection.clone());
         Ok(connection)
     }
@@ -278,14 +268,14 @@ impl Client {
     }
 
     /// The task that stores the subscriptions. The first subscription starts it.
-    pub(crate) fn session(&self) -> mpsc::UnboundedSender<SubscriptionOrder> {
-        let mut session = lock(&self.inner.session);
-        if let Some(running) = session.as_ref().filter(|orders| !orders.is_closed()) {
+    pub(crate) fn subscriptions(&self) -> mpsc::UnboundedSender<SubscriptionOrder> {
+        let mut subscriptions = lock(&self.inner.subscriptions);
+        if let Some(running) = subscriptions.as_ref().filter(|orders| !orders.is_closed()) {
             return running.clone();
         }
         let (orders, taken) = mpsc::unbounded_channel();
-        session::start(Arc::clone(&self.inner.dialer), taken);
-        *session = Some(orders.clone());
+        subscriptions::start(Arc::clone(&self.inner.dialer), taken);
+        *subscriptions = Some(orders.clone());
         orders
     }
 
@@ -300,11 +290,15 @@ impl Client {
 
 impl Inner {
     /// Connects to a server. Retries until the time is over or the error is permanent.
-    async fn connect(&self, deadline: Instant) -> Result<Connection, ClientError> {
+    async fn connect(
+        &self,
+        deadline: Instant,
+        mut last: Option<Arc<ConnectError>>,
+    ) -> Result<Connection, ClientError> {
         let mut failures = 0;
-        let mut last = None;
+        let patience = self.settings.repeats_publishes.then_some(self.settings.patience);
         loop {
-            let error = match tokio::time::timeout_at(deadline, self.dialer.connect()).await {
+            let error = match tokio::time::timeout_at(deadline, self.dialer.connect(patience)).await {
                 Ok(Ok((connection, driver))) => {
                     tokio::spawn(driver.run());
                     return Ok(connection);

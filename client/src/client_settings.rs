@@ -28,8 +28,8 @@ pub struct ClientSettings {
     /// than a failover or the restart of a service.
     pub patience: Duration,
     /// Whether a message is published again, at another server, if the connection was lost before the reply. Carillon's
-    /// clients recognise the copy; other subscribers can get it twice. Default: true, because otherwise nobody may get
-    /// it.
+    /// clients recognise the copy; other subscribers can get it twice. Carillon also gets other requests again,
+    /// and runs each once. Default: true, because otherwise nobody may get the message.
     pub repeats_publishes: bool,
     /// First pause when no server was reachable. It doubles each time; the actual pause is a random time
     /// between half of it and all of it. Default: 50 ms, less than a restart takes.

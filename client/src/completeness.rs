@@ -47,6 +47,11 @@ impl Completeness {
         (self.asked, self.asked_at) = (SystemTime::now(), Instant::now());
     }
 
+    /// The time since the last PING.
+    pub(crate) fn waited(&self) -> Duration {
+        self.asked_at.elapsed()
+    }
+
     pub(crate) fn answered(&mut self) {
         self.until = self.asked;
         self.heard_since = false;

@@ -1,28 +1,31 @@
 //! A connection.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::BytesMut;
-use carillon_proto::resp::{Encoder, Protocol, Value};
-use tokio::{
-    sync::{mpsc, oneshot},
-    time,
+use carillon_proto::{
+    resp::{Protocol, Value},
+    session::UNKNOWN_OUTCOME,
 };
+use carillon_session::encode;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     Address, ConnectError, ConnectionLost, ConnectionSettings, Endpoint, LossCause, RequestError,
+    dialer::Dialer,
     driver::Driver,
-    handshake,
-    message::Publication,
+    handshake::{self, Opened, Server},
+    line::{Direct, Line},
     order::Order,
+    roaming::{Outage, Roaming},
     transport::{Network, Transport},
 };
 
 /// Limit for requests that wait for the connection's task; further ones wait in `send`.
 const ORDERS_MAX: usize = 64;
-
-/// Upper limit for the header of a string in a command: a sign, a length and two line ends.
-const HEADER_BYTES_MAX: usize = 16;
 
 /// Commands with more or fewer than one reply, and commands that change the protocol or affect later
 /// requests: other users of the connection would not expect that.
@@ -70,7 +73,7 @@ pub(crate) fn check_request<A: AsRef<[u8]>>(args: &[A]) -> Result<(), RequestErr
 #[derive(Clone, Debug)]
 pub struct Connection {
     orders: mpsc::Sender<Order>,
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// The state that the connection's users and its task share.
@@ -80,7 +83,10 @@ pub(crate) struct Shared {
     pub(crate) protocol: Protocol,
     pub(crate) settings: ConnectionSettings,
     /// Why the database of the address is not selected.
-    select_error: Option<String>,
+    pub(crate) select_error: Option<String>,
+    /// Whether it moves between nodes. `endpoint` is then the first one.
+    is_roaming: bool,
+    pub(crate) outage: watch::Sender<Outage>,
     /// Set once, when the connection is lost.
     pub(crate) lost: OnceLock<ConnectionLost>,
 }
@@ -115,35 +121,58 @@ impl Connection {
         address: &Address,
         settings: ConnectionSettings,
     ) -> Result<Self, ConnectError> {
-        let (connection, driver) = Self::establish(transport, address, settings).await?;
+        let settings = settings.bounded();
+        let (connection, driver) =
+            Self::new(handshake::open(transport, address, settings, false).await?, settings, None);
         tokio::spawn(driver.run());
         Ok(connection)
     }
 
-    /// Like [`open_over`](Self::open_over), but the caller must [run](Driver::run) the driver.
-    pub(crate) async fn establish(
-        transport: &dyn Transport,
-        address: &Address,
+    /// The caller must [run](Driver::run) the driver. With a dialer, the connection outlives a node if another one answers within this time.
+    pub(crate) fn new(
+        opened: Opened,
         settings: ConnectionSettings,
-    ) -> Result<(Self, Driver), ConnectError> {
-        let (endpoint, settings) = (address.endpoint.clone(), settings.bounded());
-        let opening = async {
-            let opened = transport.open(&endpoint).await;
-            let mut socket = opened.map_err(|error| ConnectError::of_opening(endpoint.clone(), error))?;
-            let mut input = BytesMut::new();
-            let protocol = handshake::greet(&mut socket, &mut input, address).await?;
-            let select_error = handshake::select(&mut socket, &mut input, address).await?;
-            Ok((socket, input, protocol, select_error))
+        nodes: Option<(&Arc<Dialer>, Duration)>,
+    ) -> (Self, Driver) {
+        let nodes = nodes.filter(|_| opened.server != Server::Plain);
+        let shared = Arc::new(Shared {
+            endpoint: opened.endpoint.clone(),
+            protocol: opened.protocol,
+            settings,
+            select_error: opened.select_error.clone(),
+            is_roaming: nodes.is_some(),
+            outage: watch::Sender::default(),
+            lost: OnceLock::new(),
+        });
+        let is_in_process = opened.socket.is_pipe();
+        let (line, input) = match nodes {
+            Some((dialer, patience)) => {
+                (Line::Roaming(Roaming::new(opened, dialer, &shared, patience).into()), BytesMut::new())
+            }
+            None => (Line::Direct(Direct::new(opened.socket)), opened.input),
         };
-        let after = settings.connect_time_max;
-        let (socket, input, protocol, select_error) = match time::timeout(after, opening).await {
-            Ok(opened) => opened?,
-            Err(_) => return Err(ConnectError::TimedOut { endpoint, after }),
-        };
-        let shared = Arc::new(Shared { endpoint, protocol, settings, select_error, lost: OnceLock::new() });
         let (orders, taken) = mpsc::channel(ORDERS_MAX);
-        let driver = Driver::new(socket, input, Arc::clone(&shared), taken);
-        Ok((Self { orders, shared }, driver))
+        let driver = Driver::new(line, input, is_in_process, Arc::clone(&shared), taken);
+        (Self { orders, shared }, driver)
+    }
+
+    /// Whether it looks for a node now.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.shared.outage.borrow().is_searching
+    }
+
+    /// Why that search has failed so far.
+    pub(crate) fn search_error(&self) -> Option<Arc<ConnectError>> {
+        self.shared.outage.borrow().error.clone()
+    }
+
+    /// Waits until it has a node, or is lost.
+    pub(crate) async fn search_ended(&self) {
+        let mut outage = self.shared.outage.subscribe();
+        tokio::select! {
+            _ = outage.wait_for(|outage| !outage.is_searching) => {}
+            () = self.orders.closed() => {}
+        }
     }
 
     /// The server's endpoint.
@@ -196,23 +225,22 @@ impl Connection {
     ) -> Result<Reply, RequestError> {
         let args: Vec<A> = args.into_iter().collect();
         check_request(&args)?;
-        self.send_words(&args, None).await
+        self.send_words(&args).await
     }
 
     /// Like [`send`](Self::send), for a command that has been [checked](check_request).
-    /// A connection has numbers for all its publishes, or for none.
-    pub(crate) async fn send_words<A: AsRef<[u8]>>(
-        &self,
-        args: &[A],
-        publication: Option<Publication>,
-    ) -> Result<Reply, RequestError> {
+    pub(crate) async fn send_words<A: AsRef<[u8]>>(&self, args: &[A]) -> Result<Reply, RequestError> {
         if let (Some(reply), Some(verb)) = (&self.shared.select_error, args.first())
             && !WITHOUT_DATABASE.iter().any(|known| verb.as_ref().eq_ignore_ascii_case(known.as_bytes()))
         {
             return Err(RequestError::Refused { endpoint: self.endpoint().clone(), reply: reply.clone() });
         }
+        if self.shared.is_roaming && args[0].as_ref().eq_ignore_ascii_case(b"carillon") {
+            // It would change the numbers of the session.
+            return Err(RequestError::NotARequest { verb: "carillon".to_owned() });
+        }
         let (reply, value) = oneshot::channel();
-        self.order(Order::Request { bytes: encode(args), reply, publication }).await?;
+        self.order(Order::Request { bytes: encode(args), reply }).await?;
         Ok(Reply { value, shared: Arc::clone(&self.shared) })
     }
 
@@ -225,7 +253,7 @@ impl Connection {
     pub async fn is_replica(&self) -> Result<Option<bool>, RequestError> {
         let words: &[&str] = if self.protocol() == Protocol::Resp3 { &["hello", "3"] } else { &["role"] };
         let is = |value: &Value, word: &str| matches!(value, Value::Bulk(bytes) if bytes == word.as_bytes());
-        let role = match self.send_words(words, None).await?.value().await {
+        let role = match self.send_words(words).await?.value().await {
             Ok(Value::Map(fields)) => {
                 fields.into_iter().find(|(name, _)| is(name, "role")).map(|(_, role)| role)
             }
@@ -263,6 +291,12 @@ impl Connection {
 }
 
 impl Shared {
+    /// The loss of a node, if this error says that a command has not survived it.
+    pub(crate) fn loss_behind(&self, error: &RequestError) -> Option<ConnectionLost> {
+        let is_unknown = matches!(error, RequestError::Refused { reply, .. } if reply == UNKNOWN_OUTCOME);
+        is_unknown.then(|| self.outage.borrow().lost.clone())?
+    }
+
     pub(crate) fn lost(&self) -> ConnectionLost {
         self.lost.get().cloned().unwrap_or_else(|| ConnectionLost {
             endpoint: self.endpoint.clone(),
@@ -280,30 +314,16 @@ impl Reply {
     ///
     /// [`Refused`](RequestError::Refused) with an error reply, and [`Lost`](RequestError::Lost).
     pub async fn value(self) -> Result<Value, RequestError> {
-        self.value.await.unwrap_or_else(|_| Err(self.shared.lost().into()))
+        let result = self.value.await.unwrap_or_else(|_| Err(self.shared.lost().into()));
+        result.map_err(|error| self.shared.loss_behind(&error).map_or(error, RequestError::Lost))
+    }
+
+    /// Whether its connection repeats the request by itself.
+    pub(crate) fn is_roaming(&self) -> bool {
+        self.shared.is_roaming
     }
 
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.shared.endpoint
-    }
-}
-
-/// Encodes a command as an array of bulk strings.
-pub fn encode<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
-    let len: usize = args.iter().map(|arg| HEADER_BYTES_MAX + arg.as_ref().len()).sum();
-    let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + len);
-    let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
-    encoder.array(args.len());
-    args.iter().for_each(|arg| encoder.bulk(arg));
-    bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::encode;
-
-    #[test]
-    fn commands_are_arrays_of_bulk_strings() {
-        assert_eq!(encode(&["ping", ""]), b"*2\r\n$4\r\nping\r\n$0\r\n\r\n");
     }
 }

@@ -8,6 +8,9 @@ pub(crate) const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// Lower limit for the silence timeout: with less, connections to other machines would be lost repeatedly.
 const SILENCE_TIME_MIN: Duration = Duration::from_millis(100);
 
+/// How much longer a message can be than its longest string, in bytes: headers and the channel's name.
+const FRAME_BYTES_MAX: usize = 64 * 1024;
+
 /// The limits of a connection. The defaults suit a broker in the same network.
 ///
 /// ```
@@ -24,7 +27,7 @@ pub struct ConnectionSettings {
     /// half of this time, or each second while messages arrive, and gives up after another half of silence.
     /// It also limits how long a request waits for a server that no longer answers. At least 100 ms. Default:
     /// 10 seconds, which is shorter than the timeout of most load balancers and longer than a server's
-    /// slowest command.
+    /// slowest command. A [`Client`](crate::Client) leaves a node after 2 seconds, if another one answers.
     pub silence_time_max: Duration,
     /// Longest reply or message, in bytes, plus about 32 bytes for each element of an array. Default: 512
     /// MiB, Redis's limit for a string.
@@ -51,6 +54,11 @@ impl Default for ConnectionSettings {
 }
 
 impl ConnectionSettings {
+    /// Limit for an encoded reply or message.
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        self.reply_bytes_max.saturating_add(FRAME_BYTES_MAX)
+    }
+
     /// The same settings, with times that do not overflow the clock.
     pub(crate) fn bounded(self) -> Self {
         Self {

@@ -11,7 +11,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{Address, ConnectError, Connection, ConnectionSettings, Endpoint, Transport, driver::Driver};
+use crate::{
+    Address, ConnectError, Connection, ConnectionSettings, Endpoint, Transport,
+    driver::Driver,
+    handshake::{self, Opened},
+};
 
 /// After this time without an answer, the client also tries the next server. A dead address never answers.
 const STAGGER: Duration = Duration::from_millis(250);
@@ -110,11 +114,20 @@ impl Dialer {
     }
 
     /// Connects to a server. Ends when each was tried once without success. The caller must run the driver of
-    /// the connection.
-    pub(crate) async fn connect(&self) -> Result<(Connection, Driver), Failed> {
+    /// the connection. With a patience, the connection moves between nodes.
+    pub(crate) async fn connect(
+        self: &Arc<Self>,
+        patience: Option<Duration>,
+    ) -> Result<(Connection, Driver), Failed> {
+        let opened = self.open(patience.is_some()).await?;
+        Ok(Connection::new(opened, self.settings, patience.map(|patience| (self, patience))))
+    }
+
+    /// The same for a stream.
+    pub(crate) async fn open(&self, may_roam: bool) -> Result<Opened, Failed> {
         self.connect_with(|address| {
             let (transport, settings) = (Arc::clone(&self.transport), self.settings);
-            async move { Connection::establish(&*transport, &address, settings).await }
+            async move { handshake::open(&*transport, &address, settings, may_roam).await }
         })
         .await
     }
@@ -176,11 +189,6 @@ impl Dialer {
     pub fn servers(&self) -> String {
         let servers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         servers.join(", ")
-    }
-
-    /// Number of configured addresses.
-    pub(crate) fn addresses(&self) -> usize {
-        self.addresses.len()
     }
 
     /// The servers in the order of the next attempts, and the error of addresses that could not be resolved.

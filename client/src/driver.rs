@@ -2,68 +2,45 @@
 //! a silent server, and reports the end of the connection.
 
 use std::{
-    collections::VecDeque,
-    io,
     pin::pin,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use carillon_proto::{
-    pipe::Piece,
-    position::Origin,
-    resp::{Value, ValueDecoder},
-};
+use carillon_proto::resp::ValueDecoder;
+use carillon_session::encode;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::mpsc,
     time::{Instant, sleep_until},
 };
 
 use crate::{
     ConnectionLost, LossCause, RequestError, SubscriptionKind,
     completeness::Completeness,
-    connection::{Shared, encode},
-    message::{Publication, Pushed},
+    connection::Shared,
+    line::{Line, give_back},
+    message::Pushed,
     order::Order,
     pending_replies::PendingReplies,
-    pushes,
     queue::{QueueSender, Room},
-    socket::{Socket, take_bytes},
+    roaming::Arrival,
 };
-
-/// Buffer space for one read, in bytes. Buffers shrink to this size after a burst.
-const READ_BYTES: usize = 64 * 1024;
-/// While more bytes wait to be written, no further request is accepted.
-const WRITE_BYTES_MAX: usize = 64 * 1024;
-/// How much longer a message can be than its longest string, in bytes: headers and the channel's name.
-const FRAME_BYTES_MAX: usize = 64 * 1024;
 
 /// Longest silence that can be set: an infinite duration would overflow the clock.
 const SILENCE_CEILING: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Drives a connection. Nothing happens on it unless [`run`](Self::run) is polled.
 pub(crate) struct Driver {
-    socket: Socket,
+    line: Line,
+    /// Whether the first server is a node in this process.
+    pub(crate) is_in_process: bool,
     input: BytesMut,
     /// Has decoded the start of the input, if that is an incomplete value.
     decoder: ValueDecoder,
-    /// Data from a node in this process that follows the input. It starts with a message.
-    pieces: VecDeque<Piece>,
-    /// The text of the last origin in these messages.
-    origin: Option<(Origin, Bytes)>,
-    output: BytesMut,
-    /// The error after which nothing can be written. Input that the server sent before is still read.
-    write_error: Option<io::Error>,
     orders: mpsc::Receiver<Order>,
     has_users: bool,
     pending_replies: PendingReplies,
-    /// The number that the server gives to the next publish.
-    next_publication: Option<Publication>,
-    /// The server's last reply about these numbers.
-    numbered: Option<oneshot::Receiver<Result<Value, RequestError>>>,
-    /// False for a Redis, and for a user who may not number messages.
-    has_numbers: bool,
     queue: Option<QueueSender>,
     /// A message that does not fit into the queue, and the time since when. Reading stops meanwhile.
     parked: Option<(Pushed, Instant)>,
@@ -76,26 +53,21 @@ pub(crate) struct Driver {
 
 impl Driver {
     pub(crate) fn new(
-        socket: Socket,
+        line: Line,
         input: BytesMut,
+        is_in_process: bool,
         shared: Arc<Shared>,
         orders: mpsc::Receiver<Order>,
     ) -> Self {
-        let decoder = ValueDecoder::new(shared.settings.reply_bytes_max.saturating_add(FRAME_BYTES_MAX));
+        let decoder = ValueDecoder::new(shared.settings.value_bytes_max());
         Self {
-            socket,
+            line,
+            is_in_process,
             input,
             decoder,
-            pieces: VecDeque::new(),
-            origin: None,
-            output: BytesMut::new(),
-            write_error: None,
             orders,
             has_users: true,
             pending_replies: PendingReplies::new(shared.protocol, shared.endpoint.clone()),
-            next_publication: None,
-            numbered: None,
-            has_numbers: true,
             queue: None,
             parked: None,
             last_heard: SystemTime::now(),
@@ -105,16 +77,11 @@ impl Driver {
         }
     }
 
-    /// Whether the server is a node in this process.
-    pub(crate) fn is_in_process(&self) -> bool {
-        self.socket.is_pipe()
-    }
-
     /// Runs until the connection is lost, or until it is unused and all requests have their replies.
     pub(crate) async fn run(mut self) {
         let Err(cause) = self.serve().await else { return };
         let lost = ConnectionLost {
-            endpoint: self.shared.endpoint.clone(),
+            endpoint: self.pending_replies.endpoint.clone(),
             cause,
             last_heard: self.last_heard,
             complete_until: self.completeness.complete_until(),
@@ -138,7 +105,6 @@ impl Driver {
             if deadline < timer.deadline() {
                 timer.as_mut().reset(deadline);
             }
-            self.input.reserve(READ_BYTES);
             // The order matters. Limited work comes first, so that nothing starves. The clock comes last, so
             // that a delayed task does not treat the server as silent.
             tokio::select! {
@@ -155,15 +121,12 @@ impl Driver {
                     self.farewell();
                     self.receive()?;
                 }
-                written = self.socket.writer.write(&mut self.output), if self.must_write() => {
-                    if let Err(error) = written {
-                        self.output.clear();
-                        self.write_error = Some(error);
+                exchanged = self.line.exchange(self.parked.is_none().then_some(&mut self.input), self.has_users) => {
+                    if exchanged? {
+                        (self.last_heard, self.last_sign) = (SystemTime::now(), Instant::now());
+                        self.completeness.heard();
+                        self.receive()?;
                     }
-                }
-                read = self.socket.reader.read(&mut self.input, &mut self.pieces), if self.parked.is_none() => {
-                    self.heard(read)?;
-                    self.receive()?;
                 }
                 () = &mut timer => {
                     if self.deadline() <= Instant::now() {
@@ -172,19 +135,14 @@ impl Driver {
                     timer.as_mut().reset(self.deadline());
                 }
             }
-            self.give_back_buffers();
+            give_back(&mut self.input);
         }
         Ok(())
     }
 
-    fn must_write(&self) -> bool {
-        !self.output.is_empty() || self.write_error.is_none() && self.socket.writer.needs_flush()
-    }
-
     fn takes_orders(&self) -> bool {
         self.has_users
-            && self.write_error.is_none()
-            && self.output.len() < WRITE_BYTES_MAX
+            && self.line.has_room()
             && self.pending_replies.waiting() < self.shared.settings.requests_in_flight_max.max(1)
     }
 
@@ -198,36 +156,11 @@ impl Driver {
         }
     }
 
-    /// Appends to the output. Avoids copying large data if possible.
-    fn put(&mut self, bytes: Vec<u8>) {
-        if self.output.is_empty() && bytes.len() >= READ_BYTES / 4 {
-            self.output = BytesMut::from(Bytes::from(bytes));
-        } else {
-            self.output.extend_from_slice(&bytes);
-        }
-    }
-
-    fn heard(&mut self, read: io::Result<usize>) -> Result<(), LossCause> {
-        match read {
-            Ok(0) => Err(match (self.socket.reader.end(), self.write_error.take()) {
-                (Some(reason), _) => LossCause::ClosedBecause(reason),
-                (None, Some(error)) => io_cause(error),
-                (None, None) => LossCause::Closed,
-            }),
-            Ok(_) => {
-                (self.last_heard, self.last_sign) = (SystemTime::now(), Instant::now());
-                self.completeness.heard();
-                Ok(())
-            }
-            Err(error) => Err(io_cause(error)),
-        }
-    }
-
     /// Processes all complete values, as long as there is room for messages.
     fn receive(&mut self) -> Result<(), LossCause> {
         while self.parked.is_none() {
             let Some((value, used)) = self.decoder.decode(&self.input)? else {
-                if self.input.is_empty() && self.receive_message() {
+                if self.receive_arrival() {
                     continue;
                 }
                 break;
@@ -238,18 +171,24 @@ impl Driver {
             if had_ping && !self.pending_replies.has_ping() {
                 self.completeness.answered();
             }
-            self.hand_on(pushed);
+            self.hand_on(pushed.map(Pushed::Message));
         }
         Ok(())
     }
 
-    /// Processes a message from a node in this process. Returns false if there is none.
-    fn receive_message(&mut self) -> bool {
-        let Some(Piece::Message(message)) = self.pieces.pop_front() else { return false };
-        take_bytes(&mut self.input, &mut self.pieces);
-        if self.pending_replies.takes_messages() {
-            let pushed = pushes::delivered(message, &mut self.origin);
-            self.hand_on(Some(pushed));
+    /// Processes what follows the input on a roaming connection. Returns false if there is nothing.
+    fn receive_arrival(&mut self) -> bool {
+        let Line::Roaming(roaming) = &mut self.line else { return false };
+        match roaming.next_arrival() {
+            None => return false,
+            Some(Arrival::Bytes(bytes)) => self.input.extend_from_slice(&bytes),
+            Some(Arrival::Node(endpoint)) => self.pending_replies.endpoint = endpoint,
+            Some(Arrival::Pushed(mut pushed)) => {
+                if let Pushed::Interrupted(lost) = &mut pushed {
+                    lost.complete_until = self.completeness.complete_until();
+                }
+                self.hand_on(self.pending_replies.takes_messages().then_some(pushed));
+            }
         }
         true
     }
@@ -278,11 +217,8 @@ impl Driver {
             Order::Request { reply, .. } if !self.pending_replies.takes_requests() => {
                 let _ = reply.send(Err(RequestError::OnlySubscriptions { endpoint: endpoint() }));
             }
-            Order::Request { bytes, reply, publication } => {
-                if let Some(publication) = publication {
-                    self.tell_number(publication);
-                }
-                self.put(bytes);
+            Order::Request { bytes, reply } => {
+                self.line.put(bytes);
                 self.pending_replies.sent_request(reply);
             }
             Order::Subscribe { done, queue: Some(_), .. }
@@ -295,40 +231,14 @@ impl Driver {
                     self.farewell();
                     self.queue = queue;
                 }
-                self.put(bytes);
+                self.line.put(bytes);
                 self.pending_replies.sent_subscribe(kind, names, done);
             }
-            Order::Numbered { bytes, names, reply, queue } => {
-                if queue.is_some() {
-                    self.farewell();
-                    self.queue = queue;
-                }
-                self.put(bytes);
-                self.pending_replies.sent_numbered(names, reply);
-            }
             Order::Unsubscribe { bytes, kind, names, done } => {
-                self.put(bytes);
+                self.line.put(bytes);
                 self.pending_replies.sent_unsubscribe(kind, &names, done);
             }
         }
-    }
-
-    /// The server counts the publishes of a connection. This sets the counter when its value is not the next one.
-    fn tell_number(&mut self, publication: Publication) {
-        if let Some(numbered) = &mut self.numbered
-            && matches!(numbered.try_recv(), Ok(Err(RequestError::Refused { .. })))
-        {
-            self.has_numbers = false;
-        }
-        if self.has_numbers && self.next_publication != Some(publication) {
-            let Publication { publisher, number } = publication;
-            let words = ["carillon", "publisher", &publisher.to_string(), &number.to_string()];
-            self.output.extend_from_slice(&encode(&words));
-            let (reply, numbered) = oneshot::channel();
-            self.pending_replies.sent_request(reply);
-            self.numbered = Some(numbered);
-        }
-        self.next_publication = Some(Publication { number: publication.number + 1, ..publication });
     }
 
     /// Unsubscribes after the subscriber was dropped.
@@ -340,7 +250,7 @@ impl Driver {
             if !names.is_empty() {
                 let mut words = vec![Bytes::from_static(kind.unsubscribe().as_bytes())];
                 words.extend(names);
-                self.output.extend_from_slice(&encode(&words));
+                self.line.put(encode(&words));
             }
         }
     }
@@ -366,7 +276,8 @@ impl Driver {
     fn check_silence(&mut self) -> Result<(), LossCause> {
         let silence_max = self.silence_max();
         if let Some((_, since)) = &mut self.parked {
-            if self.pending_replies.waiting() > 0 {
+            // The subscriptions of a `Client` have their own time limits.
+            if self.pending_replies.waiting() > 0 && matches!(self.line, Line::Direct(_)) {
                 return Err(LossCause::SubscriberTooSlow(silence_max));
             }
             // Only the subscriber itself waits: the server has its own limits.
@@ -374,22 +285,14 @@ impl Driver {
             return Ok(());
         }
         if self.pending_replies.has_ping() {
-            return Err(LossCause::Silent(silence_max));
+            self.last_sign = Instant::now();
+            return self.line.leave_server(LossCause::Silent(silence_max), self.completeness.waited());
         }
         self.completeness.asked();
-        self.output.extend_from_slice(&encode(&["ping"]));
+        self.line.put(encode(&["ping"]));
         self.pending_replies.sent_ping();
         self.last_sign = Instant::now();
         Ok(())
-    }
-
-    /// Frees memory after a large message.
-    fn give_back_buffers(&mut self) {
-        for buffer in [&mut self.input, &mut self.output] {
-            if buffer.is_empty() && buffer.capacity() > 4 * READ_BYTES {
-                *buffer = BytesMut::new();
-            }
-        }
     }
 }
 
@@ -405,8 +308,4 @@ async fn wait_for_end(queue: Option<&QueueSender>) {
         Some(queue) => queue.closed().await,
         None => std::future::pending().await,
     }
-}
-
-fn io_cause(error: io::Error) -> LossCause {
-    LossCause::Io(Arc::new(error))
 }

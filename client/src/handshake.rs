@@ -1,49 +1,75 @@
 //! The handshake: negotiates the protocol and authenticates.
 
-use std::{collections::VecDeque, io};
+use std::io;
 
 use bytes::{Buf as _, BytesMut};
 use carillon_proto::resp::{Protocol, Value, ValueDecoder};
+use carillon_session::encode;
 
-use crate::{Address, ConnectError, Socket, connection::encode};
+use crate::{Address, ConnectError, ConnectionSettings, Endpoint, Socket, Transport};
 
 /// Limit for the server's answer, in bytes. Real ones have a few hundred.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// Performs the handshake and returns the negotiated protocol.
-pub(crate) async fn greet(
-    socket: &mut Socket,
-    input: &mut BytesMut,
-    address: &Address,
-) -> Result<Protocol, ConnectError> {
-    let mut greeting = Greeting { socket, input, address };
-    if greeting.hello().await? {
-        return Ok(Protocol::Resp3);
-    }
-    greeting.authenticate_in_resp2().await?;
-    Ok(Protocol::Resp2)
+/// A stream after its handshake.
+pub(crate) struct Opened {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) socket: Socket,
+    /// What has arrived behind the last reply.
+    pub(crate) input: BytesMut,
+    pub(crate) sent_bytes: u64,
+    pub(crate) protocol: Protocol,
+    /// Why the database of the address is not selected.
+    pub(crate) select_error: Option<String>,
+    pub(crate) server: Server,
 }
 
-/// Selects the database of the address. Returns the reason if the server does not allow that.
-pub(crate) async fn select(
-    socket: &mut Socket,
-    input: &mut BytesMut,
+/// What a server can do for a client that loses it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Server {
+    /// Nothing, or it was not asked.
+    Plain,
+    /// Another node continues. One of 0.2.0 has no period.
+    Node { period: Option<u64> },
+}
+
+/// Connects, negotiates the protocol and authenticates. `may_roam` also asks whether the server is a node.
+pub(crate) async fn open(
+    transport: &dyn Transport,
     address: &Address,
-) -> Result<Option<String>, ConnectError> {
-    let Some(database @ 1..) = address.database else { return Ok(None) };
-    let mut greeting = Greeting { socket, input, address };
-    match greeting.ask(&["select", &database.to_string()]).await? {
-        Value::Error(reply) if reply.starts_with("ERR") || reply.starts_with("NOPERM") => {
-            Ok(Some(format!("{reply} (for SELECT {database}; allow it, or change the address)")))
-        }
-        Value::Error(reply) => Err(greeting.refusal(reply)),
-        _ => Ok(None),
-    }
+    settings: ConnectionSettings,
+    may_roam: bool,
+) -> Result<Opened, ConnectError> {
+    let endpoint = || address.endpoint.clone();
+    let opening = async {
+        let opened = transport.open(&address.endpoint).await;
+        let socket = opened.map_err(|error| ConnectError::of_opening(endpoint(), error))?;
+        let mut greeting = Greeting { socket, input: BytesMut::new(), sent_bytes: 0, address };
+        let protocol = if greeting.hello().await? {
+            Protocol::Resp3
+        } else {
+            greeting.authenticate_in_resp2().await?;
+            Protocol::Resp2
+        };
+        let select_error = greeting.select().await?;
+        let server = if may_roam && protocol == Protocol::Resp3 {
+            greeting.ask_for_session().await?
+        } else {
+            Server::Plain
+        };
+        let Greeting { socket, input, sent_bytes, .. } = greeting;
+        Ok(Opened { endpoint: endpoint(), socket, input, sent_bytes, protocol, select_error, server })
+    };
+    let after = settings.connect_time_max;
+    tokio::time::timeout(after, opening)
+        .await
+        .map_err(|_| ConnectError::TimedOut { endpoint: endpoint(), after })?
 }
 
 struct Greeting<'a> {
-    socket: &'a mut Socket,
-    input: &'a mut BytesMut,
+    socket: Socket,
+    input: BytesMut,
+    sent_bytes: u64,
     address: &'a Address,
 }
 
@@ -80,8 +106,34 @@ impl Greeting<'_> {
         }
     }
 
+    /// Selects the database of the address. Returns the reason if the server does not allow that.
+    async fn select(&mut self) -> Result<Option<String>, ConnectError> {
+        let Some(database @ 1..) = self.address.database else { return Ok(None) };
+        match self.ask(&["select", &database.to_string()]).await? {
+            Value::Error(reply) if reply.starts_with("ERR") || reply.starts_with("NOPERM") => {
+                Ok(Some(format!("{reply} (for SELECT {database}; allow it, or change the address)")))
+            }
+            Value::Error(reply) => Err(self.refusal(reply)),
+            _ => Ok(None),
+        }
+    }
+
+    async fn ask_for_session(&mut self) -> Result<Server, ConnectError> {
+        Ok(match self.ask(&["carillon", "session"]).await? {
+            Value::Integer(period) => Server::Node { period: Some(period as u64) },
+            Value::Error(reply) if reply.starts_with("ERR unknown subcommand") => {
+                match self.ask(&["carillon", "relay"]).await? {
+                    Value::Integer(_) => Server::Node { period: None },
+                    _ => Server::Plain,
+                }
+            }
+            _ => Server::Plain,
+        })
+    }
+
     async fn say(&mut self, words: &[&str]) -> io::Result<()> {
         let mut output = BytesMut::from(&encode(words)[..]);
+        self.sent_bytes += output.len() as u64;
         while !output.is_empty() {
             self.socket.writer.write(&mut output).await?;
         }
@@ -93,9 +145,9 @@ impl Greeting<'_> {
         // A full or protected server sends an error and closes: that error matters more than the failed
         // write.
         let written = self.say(words).await;
-        let (mut pieces, mut decoder) = (VecDeque::new(), ValueDecoder::new(ANSWER_BYTES_MAX));
+        let mut decoder = ValueDecoder::new(ANSWER_BYTES_MAX);
         loop {
-            match decoder.decode(self.input) {
+            match decoder.decode(&self.input) {
                 Ok(Some((value, used))) => {
                     self.input.advance(used);
                     return Ok(value);
@@ -107,7 +159,7 @@ impl Greeting<'_> {
                 }
                 Err(error) => return Err(ConnectError::NotRedis { endpoint: endpoint(), error }),
             }
-            let ended = match self.socket.reader.read(self.input, &mut pieces).await {
+            let ended = match self.socket.reader.read(&mut self.input).await {
                 Ok(0) => written.as_ref().err().map_or(io::ErrorKind::UnexpectedEof, io::Error::kind).into(),
                 Ok(_) => continue,
                 Err(error) => error,

@@ -2,8 +2,8 @@
 //!
 //! A [`Client`] has several servers and connects to the next one when a connection is lost. Its
 //! [`Subscription`]s continue: with Carillon where they were interrupted, so that each message arrives once
-//! and in order; with other servers after a [`Gap`] that reports what may be missing. If a
-//! publish has no reply, the client repeats it; it sends other requests once.
+//! and in order; with other servers after a [`Gap`] that reports what may be missing. Requests without
+//! a reply go to the next node, and Carillon runs each once. Other servers get only publishes again.
 //!
 //! ```
 //! use carillon_client::{Client, Event};
@@ -79,6 +79,8 @@ mod driver;
 mod error;
 mod event;
 mod handshake;
+mod line;
+mod link;
 mod message;
 mod order;
 mod outlet;
@@ -88,10 +90,11 @@ mod pushes;
 mod queue;
 #[doc(hidden)]
 pub mod relay;
-mod session;
+mod roaming;
 mod socket;
 mod subscriber;
 mod subscription;
+mod subscriptions;
 mod tls;
 mod transport;
 mod trusted_file;
@@ -103,13 +106,14 @@ struct Readme;
 
 pub use address::{Address, Credentials, Endpoint};
 pub use carillon_proto::resp::{Protocol, Value, ValueError};
+pub use carillon_session::SubscriptionKind;
 pub use client::Client;
 pub use client_settings::ClientSettings;
 pub use connection::{Connection, Reply};
 pub use connection_settings::ConnectionSettings;
 pub use error::{AddressError, ConnectError, ConnectionLost, LossCause, RequestError};
 pub use event::{ClientError, Event, Gap, GapCause};
-pub use message::{Message, SubscriptionKind, Via};
+pub use message::{Message, Via};
 pub use outlet::SlowReader;
 pub use socket::Socket;
 pub use subscriber::Subscriber;

@@ -1,6 +1,10 @@
-//! Messages and the kinds of subscriptions.
+//! Messages, and the events between them.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
+
+use crate::{ConnectError, ConnectionLost};
 
 /// A message. Clones share its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,74 +29,18 @@ pub enum Via {
     Shard,
 }
 
-/// The kinds of subscriptions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum SubscriptionKind {
-    /// Channels, by name.
-    Channel,
-    /// Channels, by pattern.
-    Pattern,
-    /// Shard channels, by name.
-    Shard,
-}
-
-impl SubscriptionKind {
-    /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
-
-    /// The command that subscribes.
-    pub fn subscribe(self) -> &'static str {
-        match self {
-            Self::Channel => "subscribe",
-            Self::Pattern => "psubscribe",
-            Self::Shard => "ssubscribe",
-        }
-    }
-
-    /// The command that unsubscribes.
-    pub fn unsubscribe(self) -> &'static str {
-        match self {
-            Self::Channel => "unsubscribe",
-            Self::Pattern => "punsubscribe",
-            Self::Shard => "sunsubscribe",
-        }
-    }
-}
-
-/// What a server sends to a subscriber.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What a subscriber gets. Only a [roaming](crate::roaming) connection has more than messages.
+#[derive(Clone, Debug)]
 pub(crate) enum Pushed {
-    /// An ordinary message.
     Message(Message),
-    /// A message with its number, and all matching subscriptions.
-    Numbered { stamp: Stamp, publication: Option<Publication>, messages: Vec<Message> },
-    /// The server no longer has some messages of an origin.
+    /// The connection has lost its node.
+    Interrupted(Box<ConnectionLost>),
+    /// No other node has answered the first attempt.
+    Unreachable(Arc<ConnectError>),
+    /// The next node lacks some of the missed messages.
     Gap,
-    /// The server's position.
-    Position(Position),
-}
-
-/// The number of a message and its origin, as the server names it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
-    pub(crate) origin: Bytes,
-    pub(crate) number: i64,
-}
-
-/// The publisher's number for a message, which its copy has, too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Publication {
-    /// The publisher.
-    pub publisher: i64,
-    /// The number of the message.
-    pub number: i64,
-}
-
-/// The position of a server or a subscriber.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
-    pub(crate) epoch: i64,
-    pub(crate) seen: Vec<Stamp>,
+    /// It has sent the others.
+    Resumed,
 }
 
 impl Pushed {
@@ -100,8 +48,7 @@ impl Pushed {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.bytes(),
-            Self::Numbered { messages, .. } => messages.first().map_or(0, Message::bytes),
-            Self::Gap | Self::Position(_) => 0,
+            _ => 0,
         }
     }
 }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use crate::{
     RequestError, SubscriptionKind,
-    message::Publication,
     pending_replies::{ConfirmationSender, ReplySender},
     queue::QueueSender,
 };
@@ -15,8 +14,6 @@ pub(crate) enum Order {
     Request {
         bytes: Vec<u8>,
         reply: ReplySender,
-        /// The number of a publish of a [`Client`](crate::Client).
-        publication: Option<Publication>,
     },
     Subscribe {
         bytes: Vec<u8>,
@@ -24,13 +21,6 @@ pub(crate) enum Order {
         names: Vec<Bytes>,
         done: ConfirmationSender,
         /// The queue of a new subscriber; `None` adds names to the existing one.
-        queue: Option<QueueSender>,
-    },
-    /// CARILLON SUBSCRIBE, which has one reply for all names.
-    Numbered {
-        bytes: Vec<u8>,
-        names: Vec<(SubscriptionKind, Bytes)>,
-        reply: ReplySender,
         queue: Option<QueueSender>,
     },
     Unsubscribe {
@@ -45,7 +35,7 @@ impl Order {
     /// Reports to the waiting side that the request failed.
     pub(crate) fn refuse(self, error: RequestError) {
         match self {
-            Self::Request { reply, .. } | Self::Numbered { reply, .. } => drop(reply.send(Err(error))),
+            Self::Request { reply, .. } => drop(reply.send(Err(error))),
             Self::Subscribe { done, .. } | Self::Unsubscribe { done, .. } => drop(done.send(Err(error))),
         }
     }

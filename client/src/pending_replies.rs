@@ -10,7 +10,7 @@ use bytes::Bytes;
 use carillon_proto::resp::{Protocol, Value};
 use tokio::sync::oneshot;
 
-use crate::{ConnectionLost, Endpoint, LossCause, RequestError, SubscriptionKind, message::Pushed, pushes};
+use crate::{ConnectionLost, Endpoint, LossCause, Message, RequestError, SubscriptionKind, pushes};
 
 pub(crate) type ReplySender = oneshot::Sender<Result<Value, RequestError>>;
 pub(crate) type ConfirmationSender = oneshot::Sender<Result<(), RequestError>>;
@@ -22,7 +22,8 @@ const SHOWN_MAX: usize = 200;
 #[derive(Debug)]
 pub(crate) struct PendingReplies {
     protocol: Protocol,
-    endpoint: Endpoint,
+    /// The present server.
+    pub(crate) endpoint: Endpoint,
     waiting: VecDeque<Waiting>,
     names: HashSet<(SubscriptionKind, Bytes)>,
     /// Pending unsubscriptions of a dropped subscriber. Until they are confirmed, messages belong to that
@@ -96,12 +97,6 @@ impl PendingReplies {
         self.sent_confirmed(kind.subscribe(), left, By::Subscribe(done, kind, names));
     }
 
-    /// CARILLON SUBSCRIBE was sent: one reply confirms all its names.
-    pub(crate) fn sent_numbered(&mut self, names: Vec<(SubscriptionKind, Bytes)>, reply: ReplySender) {
-        self.names.extend(names);
-        self.waiting.push_back(Waiting::Reply(reply));
-    }
-
     pub(crate) fn sent_unsubscribe(
         &mut self,
         kind: SubscriptionKind,
@@ -131,7 +126,7 @@ impl PendingReplies {
     }
 
     /// Processes a value from the server. Returns a message for the subscriber, if it is one.
-    pub(crate) fn receive(&mut self, value: Value) -> Result<Option<Pushed>, LossCause> {
+    pub(crate) fn receive(&mut self, value: Value) -> Result<Option<Message>, LossCause> {
         match value {
             Value::Push(items) => self.push(items),
             Value::Array(items)
@@ -157,10 +152,10 @@ impl PendingReplies {
         }
     }
 
-    fn push(&mut self, items: Vec<Value>) -> Result<Option<Pushed>, LossCause> {
-        // Fast path: most values are messages with numbers, which only RESP3 has.
+    fn push(&mut self, items: Vec<Value>) -> Result<Option<Message>, LossCause> {
+        // Fast path: most values are messages.
         if let Some(Value::Bulk(head)) = items.first()
-            && head.starts_with(b"carillon-")
+            && head.ends_with(b"message")
             && self.protocol == Protocol::Resp3
         {
             return Ok(self.pushed(items));
@@ -191,7 +186,7 @@ impl PendingReplies {
         }
     }
 
-    fn pushed(&self, items: Vec<Value>) -> Option<Pushed> {
+    fn pushed(&self, items: Vec<Value>) -> Option<Message> {
         pushes::read(items).filter(|_| self.takes_messages())
     }
 
@@ -201,7 +196,7 @@ impl PendingReplies {
     }
 
     /// Confirms an unsubscription. If nobody requested it, it is an error.
-    fn unsubscribed(&mut self, items: &[Value], name: String) -> Result<Option<Pushed>, LossCause> {
+    fn unsubscribed(&mut self, items: &[Value], name: String) -> Result<Option<Message>, LossCause> {
         match (self.waiting.front(), &items[0]) {
             (Some(Waiting::Confirmations { verb, .. }), Value::Bulk(got)) if verb.as_bytes() == got => {
                 self.confirm(items)
@@ -210,7 +205,7 @@ impl PendingReplies {
         }
     }
 
-    fn confirm(&mut self, items: &[Value]) -> Result<Option<Pushed>, LossCause> {
+    fn confirm(&mut self, items: &[Value]) -> Result<Option<Message>, LossCause> {
         match (self.waiting.front_mut(), &items[0]) {
             (Some(Waiting::Confirmations { verb, left, .. }), Value::Bulk(got)) if verb.as_bytes() == got => {
                 *left -= 1;

@@ -31,11 +31,8 @@ fn subscribe(
     receiver
 }
 
-fn message(pushed: Option<Pushed>) -> Message {
-    match pushed {
-        Some(Pushed::Message(message)) => message,
-        other => panic!("{other:?} is no message"),
-    }
+fn message(pushed: Option<Message>) -> Message {
+    pushed.expect("it is a message")
 }
 
 #[test]

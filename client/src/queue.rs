@@ -98,7 +98,7 @@ mod tests {
         let room = sender.room_now(&message(800)).expect("is empty");
         sender.push(message(800), room);
         assert!(sender.room_now(&message(0)).is_none());
-        assert_eq!(receiver.next_now(), Some(message(800)));
+        assert_eq!(receiver.next_now().map(|pushed| pushed.bytes()), Some(801));
         assert!(sender.room_now(&message(100_000)).is_some(), "a larger one goes in alone");
     }
 }

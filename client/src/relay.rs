@@ -1,12 +1,10 @@
-//! The parts of a client's session that the sidecar shares: choosing a server, the position, copies, and the commands that resume.
+//! The parts of the client that the sidecar and the bridge share.
 //!
 //! They are no part of this crate's stable interface.
 
 pub use crate::{
-    connection::encode,
     dialer::{Backoff, Dialer, Failed},
-    message::Publication,
-    session::{Name, arrivals::Arrivals, commands::numbered_commands},
+    link::{Link, NodeSocket, READ_BYTES},
 };
 
 /// The channel to which every bridge subscribes, and on which it announces itself.

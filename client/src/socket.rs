@@ -51,17 +51,6 @@ impl Socket {
         Self { reader: Reader::Pipe(Arc::clone(&end)), writer: Writer::Pipe(end) }
     }
 
-    /// The two directions; `None` for a node in the same process.
-    #[doc(hidden)]
-    pub fn into_halves(
-        self,
-    ) -> Option<(Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>)> {
-        match (self.reader, self.writer) {
-            (Reader::Stream(reader), Writer::Stream { stream, .. }) => Some((reader, stream)),
-            _ => None,
-        }
-    }
-
     pub(crate) fn is_pipe(&self) -> bool {
         matches!(self.reader, Reader::Pipe(_))
     }
@@ -74,18 +63,19 @@ impl fmt::Debug for Socket {
 }
 
 impl Reader {
-    /// Reads bytes into `input`, and data that follows them into `pieces`. Returns the approximate number of
-    /// bytes, or 0 at the end. Cancellation is safe.
-    pub(crate) async fn read(
-        &mut self,
-        input: &mut BytesMut,
-        pieces: &mut VecDeque<Piece>,
-    ) -> io::Result<usize> {
+    /// Reads bytes. Returns their approximate number, or 0 at the end. Cancellation is safe.
+    pub(crate) async fn read(&mut self, input: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Stream(stream) => stream.read_buf(input).await,
             Self::Pipe(end) => {
-                let count = std::future::poll_fn(|context| end.poll_receive(context, pieces)).await;
-                take_bytes(input, pieces);
+                let mut pieces = VecDeque::new();
+                let count = std::future::poll_fn(|context| end.poll_receive(context, &mut pieces)).await;
+                // Only a session gets messages as values.
+                for piece in pieces {
+                    if let Piece::Bytes(bytes) = piece {
+                        input.extend_from_slice(&bytes);
+                    }
+                }
                 Ok(count)
             }
         }
@@ -97,14 +87,6 @@ impl Reader {
             Self::Stream(_) => None,
             Self::Pipe(end) => end.end(),
         }
-    }
-}
-
-/// Moves bytes from the front of `pieces` to the end of `input`.
-pub(crate) fn take_bytes(input: &mut BytesMut, pieces: &mut VecDeque<Piece>) {
-    while let Some(Piece::Bytes(bytes)) = pieces.front() {
-        input.extend_from_slice(bytes);
-        pieces.pop_front();
     }
 }
 

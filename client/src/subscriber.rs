@@ -3,11 +3,11 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
+use carillon_session::encode;
 use tokio::sync::oneshot;
 
 use crate::{
     Connection, ConnectionLost, Message, RequestError, SubscriptionKind,
-    connection::encode,
     message::Pushed,
     order::Order,
     queue::{QueueReceiver, QueueSender, queue},
@@ -79,18 +79,6 @@ impl Connection {
         Ok(self.confirmation(confirmed))
     }
 
-    /// Sends a subscription with message numbers. `words` is the whole command, `names` are the names in it.
-    pub(crate) async fn add_numbered(
-        &self,
-        words: &[Bytes],
-        names: Vec<(SubscriptionKind, Bytes)>,
-        queue: Option<QueueSender>,
-    ) -> Result<Confirmation, RequestError> {
-        let (reply, value) = oneshot::channel();
-        self.order(Order::Numbered { bytes: encode(words), names, reply, queue }).await?;
-        Ok(self.confirmation(value))
-    }
-
     /// Sends an unsubscription from names.
     pub(crate) async fn drop_names(
         &self,
@@ -103,12 +91,9 @@ impl Connection {
         Ok(self.confirmation(confirmed))
     }
 
-    fn confirmation<T: Send + 'static>(
-        &self,
-        reply: oneshot::Receiver<Result<T, RequestError>>,
-    ) -> Confirmation {
+    fn confirmation(&self, reply: oneshot::Receiver<Result<(), RequestError>>) -> Confirmation {
         let connection = self.clone();
-        Box::pin(async move { reply.await.unwrap_or_else(|_| Err(connection.lost().into())).map(drop) })
+        Box::pin(async move { reply.await.unwrap_or_else(|_| Err(connection.lost().into())) })
     }
 
     /// Subscribes to names of any kind. Otherwise like [`subscribe`](Self::subscribe).
@@ -130,7 +115,7 @@ impl Subscriber {
     /// Cancellation is safe.
     pub async fn next(&mut self) -> Result<Message, ConnectionLost> {
         loop {
-            // Other pushes arrive only for subscriptions with message numbers.
+            // Other pushes arrive only on the connections of a `Client`.
             if let Pushed::Message(message) = self.next_pushed().await? {
                 return Ok(message);
             }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::{
     Client, ClientError, ClientSettings, Event, RequestError, SlowReader, SubscriptionKind,
     outlet::{Inlet, outlet},
-    session::{SubscriptionOrder, Wanted},
+    subscriptions::{SubscriptionOrder, Wanted},
 };
 
 /// The messages of some channels, in the order in which they arrive, with a [`Gap`](Event::Gap) wherever some
@@ -143,7 +143,7 @@ impl SubscriptionBuilder {
         let patience = self.client.settings().patience;
         let (outlet, inlet) = outlet(self.unread_bytes_max, self.slow_reader);
         let (done, confirmed) = oneshot::channel();
-        let (id, orders) = (self.client.next_subscription(), self.client.session());
+        let (id, orders) = (self.client.next_subscription(), self.client.subscriptions());
         let wanted = Wanted { names: self.names, outlet, done: Some(done), patience };
         // Created before anything is sent: dropping it unsubscribes.
         let subscription = Subscription { inlet, id, orders, _client: self.client };

@@ -6,10 +6,9 @@ use std::sync::{
 };
 
 use ahash::HashMap;
+use carillon_session::Numbers;
 use carillon_system::lock::lock;
 use tokio::sync::Notify;
-
-use crate::session::Numbers;
 
 /// Memory is counted in these steps, so that small messages need no accounting.
 const STEP_BYTES: usize = 4 * 1024;

@@ -3,16 +3,12 @@
 //! Each client has its own connection to a node, which runs its commands unchanged and checks its rights. The sidecar only remembers what
 //! another node would have to know. `DESIGN.md` explains how, and `docs/CONNECTING.md` is the manual.
 
-mod buffer;
 mod clients;
 mod connection;
-mod link;
-mod reason;
 mod resolver;
 mod servers;
-#[doc(hidden)]
-pub mod session;
 mod stats;
+mod tcp;
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,10 +19,11 @@ use crate::{
     servers::{Nodes, Redis},
 };
 
+pub use carillon_session::{CloseReason, MoveCause};
+
 pub use crate::{
-    link::tcp_socket,
-    reason::{CloseReason, MoveCause},
     stats::{Count, Stats},
+    tcp::tcp_socket,
 };
 
 /// The settings of a sidecar. The table of settings describes them, and has their defaults.

@@ -2,7 +2,7 @@
 
 use std::{
     convert::Infallible,
-    fmt, io,
+    io,
     pin::Pin,
     sync::{
         Arc, Mutex,
@@ -13,9 +13,10 @@ use std::{
 
 use carillon_client::{
     Address, ConnectError, ConnectionSettings, Endpoint, Network, Transport,
-    relay::{Backoff, Dialer},
+    relay::{Backoff, Dialer, Link, NodeSocket},
 };
 use carillon_proto::resp::Fields;
+use carillon_session::{Greeted, Identity, Setup, shown};
 use carillon_system::lock::lock;
 use socket2::SockRef;
 use tokio::{
@@ -24,12 +25,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{
-    Count,
-    link::{Link, probe_when_silent, shown},
-    resolver::Resolver,
-    session::{Buffer, GREETING, Greeted, NodeLink, UNKNOWN_CARILLON},
-};
+use crate::{Count, connection::UNKNOWN_CARILLON, resolver::Resolver, tcp::probe_when_silent};
+
+/// The first commands on a connection to a node. Their replies say whether clients must log in, and the period.
+const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
 
 /// Short at first: a load balancer may lead the next attempt to a better node.
 const BACKOFF: Backoff = Backoff { min: Duration::from_millis(5), max: Duration::from_millis(500) };
@@ -54,32 +53,6 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An attempt to connect.
 pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> + Send>>;
-
-/// A connection to a node.
-pub(crate) struct NodeSocket {
-    pub(crate) link: Link,
-    pub(crate) endpoint: Endpoint,
-}
-
-impl fmt::Display for NodeSocket {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.endpoint.fmt(formatter)
-    }
-}
-
-impl NodeLink for NodeSocket {
-    fn buffers(&mut self) -> (&mut Buffer, &mut Buffer) {
-        self.link.buffers()
-    }
-
-    fn finish(&mut self) {
-        self.link.finish();
-    }
-
-    fn is_open(&self) -> bool {
-        self.link.is_open()
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Nodes {
@@ -203,7 +176,7 @@ async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted<No
     let mut node = NodeSocket { link: open(network, &endpoint).await?, endpoint };
     node.link.output.push(GREETING);
     let (needs_login, period) = (next_number(&mut node).await? != 0, next_number(&mut node).await?);
-    Ok(Greeted { link: node, needs_login, period })
+    Ok(Greeted { link: node, needs_login, period: Some(period), sent_bytes: GREETING.len() as u64 })
 }
 
 async fn next_number(node: &mut NodeSocket) -> Result<u64, ConnectError> {
@@ -246,6 +219,21 @@ impl Redis {
             let link = within(CONNECT_TIME_MAX, endpoint, open(&redis.network, endpoint)).await;
             link.inspect_err(|_| redis.note_failure())
         })
+    }
+
+    /// The login of `--keys-at`, otherwise the client's own. A Redis without a password rejects that of the default user.
+    pub(crate) fn login(&self, client: &Identity) -> Option<Setup> {
+        let configured = self.address.credentials.as_ref();
+        let (user, password) = match configured {
+            Some(login) => {
+                (login.username.as_deref().unwrap_or("default").as_bytes(), login.password.as_bytes())
+            }
+            None => client.login.as_ref().map(|(user, password)| (&user[..], &password[..]))?,
+        };
+        // Redis 5 has no users.
+        let words: &[&[u8]] =
+            if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
+        Some(Setup::new(words, configured.is_some() || user != b"default"))
     }
 
     /// A new connection has failed.

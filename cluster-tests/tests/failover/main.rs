@@ -10,4 +10,5 @@ mod refusals;
 mod rejected_subscriptions;
 mod resume_cases;
 mod rooms;
+mod sessions;
 mod wire;

@@ -2,15 +2,14 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use carillon_client::relay::encode;
+use carillon_client::relay::Link;
+use carillon_session::{Identity, Place, encode, shown};
 use tokio::time::Instant;
 
-use super::sockets::Turn;
+use super::sockets::{self, Turn};
 use crate::{
     CloseReason,
-    link::{Link, shown},
     servers::{Dial, Redis},
-    session::Place,
 };
 
 /// How long a client that may only want pub/sub waits for the Redis.
@@ -80,7 +79,7 @@ impl Keys {
         if is_rejected {
             return Err(CloseReason::NotRestored);
         }
-        if self.has_sent || !turn.session.identity.has_offline_queue() && turn.now >= since + RETRY_TIME {
+        if self.has_sent || !has_offline_queue(&turn.session.identity) && turn.now >= since + RETRY_TIME {
             return Err(CloseReason::RedisLost);
         }
         redis.note_failure();
@@ -92,11 +91,11 @@ impl Keys {
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let Some(link) = &mut self.link else {
             let start = || redis.dial(self.failures.map_or(0, |(_, count)| count));
-            self.link = turn.dial(&mut self.dial, start).transpose().map_err(io::Error::other)?;
+            self.link = sockets::dial(turn, &mut self.dial, start).transpose().map_err(io::Error::other)?;
             turn.session.has_new_identity = true;
             return Ok(());
         };
-        if !turn.is_client_slow() && turn.read(link)? {
+        if !turn.is_client_slow() && sockets::read(turn, link)? {
             while let Some(value) = link.frame()? {
                 if !self.has_sent && NOT_READY.iter().any(|error| value.starts_with(error)) {
                     return Err(io::Error::other(shown(value)));
@@ -114,7 +113,9 @@ impl Keys {
         let (session, database) = (&mut *turn.session, turn.io.sidecar.settings.keys_database.as_deref());
         if session.waits_for(Place::Redis) || session.waits_for(Place::Either) {
             if std::mem::take(&mut session.has_new_identity) {
-                for setup in session.identity.at_redis(redis.address.credentials.as_ref(), database) {
+                let identity = &session.identity;
+                let database = identity.database.as_deref().or(database.map(str::as_bytes));
+                for setup in redis.login(identity).into_iter().chain(identity.after_login(database)) {
                     link.output.push(&setup.request);
                     self.setup.push_back(setup.is_required);
                 }
@@ -183,4 +184,9 @@ fn is_outage(reply: &[u8]) -> bool {
         [b'-', error @ ..] => !error.starts_with(b"ERR "),
         _ => reply.windows(LOADING.len()).any(|text| text == LOADING),
     }
+}
+
+/// Whether the client's library queues commands while it is disconnected. The sidecar holds such a client's commands while the Redis is down.
+fn has_offline_queue(client: &Identity) -> bool {
+    client.library().starts_with(b"node-redis") || client.library().starts_with(b"ioredis")
 }

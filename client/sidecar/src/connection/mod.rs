@@ -1,6 +1,8 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
 mod keys;
+mod requests;
+mod router;
 mod sockets;
 mod tap;
 
@@ -12,21 +14,28 @@ use std::{
     time::Duration,
 };
 
-use carillon_client::Socket;
+use carillon_client::{
+    Socket,
+    relay::{Link, NodeSocket, READ_BYTES},
+};
+use carillon_session::{Failover, Greeted, Place, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
     keys::Keys,
+    requests::Requests,
     sockets::{Sockets, Turn},
     tap::Tap,
 };
-use crate::{
-    CloseReason, Sidecar,
-    clients::Seat,
-    link::{Link, READ_BYTES, shown},
-    servers::{Dial, NodeSocket},
-    session::{Failover, Greeted, OUTPUT_BYTES_MAX, Place, Requests, Session},
-};
+use crate::{CloseReason, Sidecar, clients::Seat, servers::Dial};
+
+pub(crate) use self::requests::UNKNOWN_CARILLON;
+
+/// From this much unread output on, the sidecar reads no more messages. They wait at the server, whose limits apply.
+const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The same for the replies of a client that uses the Redis. Some write a whole pipeline before they read.
+const REPLIES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How long the last commands of a client that has left wait for a blocking one at the Redis, which could take an element that nobody gets.
 const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
@@ -98,10 +107,12 @@ impl Connection {
     fn turn(&mut self, context: &mut Context<'_>, now: Instant) -> Result<Option<Instant>, CloseReason> {
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
+        let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
         let mut turn = Turn {
             io: Sockets { sidecar: &self.sidecar, context, search: &mut self.search },
             session: &mut self.session,
             output: &mut self.client.output,
+            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX },
             has_client_left: self.closed.is_some(),
             is_last: has_all && self.closed.is_some(),
             now,

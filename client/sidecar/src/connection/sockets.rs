@@ -5,16 +5,15 @@ use std::{
     task::{Context, Poll},
 };
 
-use carillon_client::ConnectError;
-
-use crate::{
-    MoveCause, Sidecar,
-    link::Link,
-    servers::{Dial, NodeSocket},
-    session::{self, Greeted, NodeNetwork},
+use carillon_client::{
+    ConnectError,
+    relay::{Link, NodeSocket},
 };
+use carillon_session::{Greeted, NodeNetwork};
 
-pub(super) type Turn<'a, 'b> = session::Turn<'a, Sockets<'a, 'b>>;
+use crate::{MoveCause, Sidecar, servers::Dial};
+
+pub(super) type Turn<'a, 'b> = carillon_session::Turn<'a, Sockets<'a, 'b>>;
 
 pub(super) struct Sockets<'a, 'b> {
     pub(super) sidecar: &'a Sidecar,
@@ -59,24 +58,22 @@ impl NodeNetwork for Sockets<'_, '_> {
     }
 }
 
-impl Turn<'_, '_> {
-    /// Reads once. Returns whether there is new input.
-    pub(super) fn read(&mut self, link: &mut Link) -> io::Result<bool> {
-        let read = link.poll_read(self.io.context);
-        self.has_progress |= read.is_ready();
-        Ok(read?.is_ready())
-    }
+/// Reads once. Returns whether there is new input.
+pub(super) fn read(turn: &mut Turn<'_, '_>, link: &mut Link) -> io::Result<bool> {
+    let read = link.poll_read(turn.io.context);
+    turn.has_progress |= read.is_ready();
+    Ok(read?.is_ready())
+}
 
-    /// Starts or continues an attempt to connect, and returns its result if it has ended.
-    pub(super) fn dial<T>(
-        &mut self,
-        dial: &mut Option<Dial<T>>,
-        start: impl FnOnce() -> Dial<T>,
-    ) -> Option<Result<T, ConnectError>> {
-        let Poll::Ready(result) = poll_dial(dial, start, self.io.context) else { return None };
-        self.has_progress = true;
-        Some(result)
-    }
+/// Starts or continues an attempt to connect, and returns its result if it has ended.
+pub(super) fn dial<T>(
+    turn: &mut Turn<'_, '_>,
+    dial: &mut Option<Dial<T>>,
+    start: impl FnOnce() -> Dial<T>,
+) -> Option<Result<T, ConnectError>> {
+    let Poll::Ready(result) = poll_dial(dial, start, turn.io.context) else { return None };
+    turn.has_progress = true;
+    Some(result)
 }
 
 fn poll_dial<T>(

@@ -6,17 +6,19 @@ use std::{io, sync::Arc, time::Duration};
 
 use carillon_client::{
     SubscriptionKind,
-    relay::{BRIDGE_CHANNEL, encode},
+    relay::{BRIDGE_CHANNEL, Link},
 };
 use carillon_proto::resp::Fields;
+use carillon_session::{encode, shown};
 use tokio::time::Instant;
 
-use super::sockets::Turn;
+use super::{
+    OUTPUT_BYTES_MAX,
+    sockets::{self, Turn},
+};
 use crate::{
     CloseReason,
-    link::{Link, shown},
     servers::{Dial, Redis},
-    session::OUTPUT_BYTES_MAX,
 };
 
 /// How long the confirmation of a subscription waits for the Redis. It waits once, until the Redis has caught up.
@@ -107,9 +109,11 @@ impl Tap {
         if self.link.is_some() {
             return Ok(self.link.take());
         }
-        let Some(dialled) = turn.dial(&mut self.dial, || redis.dial(self.failures)) else { return Ok(None) };
+        let Some(dialled) = sockets::dial(turn, &mut self.dial, || redis.dial(self.failures)) else {
+            return Ok(None);
+        };
         let mut link = dialled.map_err(io::Error::other)?;
-        if let Some(login) = turn.session.identity.login_at_redis(redis.address.credentials.as_ref()) {
+        if let Some(login) = redis.login(&turn.session.identity) {
             self.send(&mut link, &login.request);
             self.needs_login = login.is_required;
         }
@@ -123,7 +127,7 @@ impl Tap {
     }
 
     fn receive(&mut self, link: &mut Link, turn: &mut Turn<'_, '_>) -> io::Result<()> {
-        if !turn.read(link)? {
+        if !sockets::read(turn, link)? {
             // tokio also stops a task that has read much.
             self.has_backlog &= !tokio::task::coop::has_budget_remaining();
             return Ok(());

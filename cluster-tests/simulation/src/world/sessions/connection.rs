@@ -16,7 +16,7 @@ use carillon_proto::{
     resp::{Encoder, Protocol, Request, RequestDecoder},
     session::SessionStart,
 };
-use carillon_sidecar::session::{Buffer, GREETING};
+use carillon_session::Buffer;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::{World, applications::room_of, wire::Wire};
@@ -75,7 +75,7 @@ impl Connection {
             open_since: world.hosts[host].running().open_since,
             wire,
             input: Buffer::default(),
-            input_bytes: GREETING.len(),
+            input_bytes: 0,
             reported: world.now,
             numbering: None,
             next_publication: Publication { publisher: 0, number: 0 },
@@ -186,10 +186,7 @@ impl Connection {
                 let [secret, generation, first, first_new] = [1, 2, 3, 4].map(|at| number(words[at]));
                 self.numbering = Some(Numbering::new(SessionStart { secret, generation, first, first_new }));
             }
-            ["SUBSCRIBE", "MORE", "CHANNELS", _, ref rooms @ ..] => {
-                (self.rooms, self.is_replaying) =
-                    (rooms.iter().map(|room| (*room).to_owned()).collect(), true);
-            }
+            ["SUBSCRIBE", "MORE", ref names @ ..] => self.restore(names),
             ["SUBSCRIBE", "COMPLETE", "POSITION", ref position @ ..] => {
                 return self.replay(position, true, world);
             }
@@ -261,8 +258,16 @@ impl Connection {
         self.pending.push_back(Pending::Publish(number));
     }
 
+    /// Subscribes to the names after `CHANNELS count`, and holds their messages back.
+    fn restore(&mut self, names: &[&str]) {
+        self.rooms.extend(names.iter().skip(2).map(|room| (*room).to_owned()));
+        self.is_replaying = true;
+    }
+
     fn replay(&mut self, position: &[&str], is_strict: bool, world: &mut World) -> bool {
-        let seen = position[2..].chunks(2).map(stamp).collect();
+        let (stamps, names) = position[2..].split_at(2 * number(position[1]) as usize);
+        self.restore(names);
+        let seen = stamps.chunks(2).map(stamp).collect();
         let mut cursor = Cursor::from(Position { epoch: number(position[0]), seen });
         let (mut gaps, mut labels) = (0, Vec::new());
         let end = loop {

@@ -8,11 +8,10 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, rc::Rc, time::Duration};
 
 use carillon_proto::{
     position::{Label, Origin},
-    resp::ValueDecoder,
+    resp::{RequestDecoder, ValueDecoder},
 };
-use carillon_sidecar::{
-    CloseReason,
-    session::{Buffer, Failover, Greeted, Numbers, Requests, Session, Turn},
+use carillon_session::{
+    Buffer, CloseReason, Command, Failover, Greeted, Numbers, Place, Session, Turn, encode,
 };
 use tokio::time::Instant;
 
@@ -37,7 +36,6 @@ const PATIENCE: Duration = Duration::from_secs(3600);
 /// A client with its part of the sidecar.
 struct Client {
     application: Application,
-    requests: Requests,
     session: Session,
     failover: Failover<Link>,
     /// Its last connection, and the period when that was opened.
@@ -48,7 +46,7 @@ struct Client {
 impl Client {
     fn new(application: Application, numbers: Numbers) -> Self {
         let (session, failover) = (Session::new(numbers, false, usize::MAX), Failover::new(PATIENCE));
-        Self { application, requests: Requests::new(1024), session, failover, wire: Rc::default(), period: 1 }
+        Self { application, session, failover, wire: Rc::default(), period: 1 }
     }
 }
 
@@ -115,7 +113,10 @@ impl World {
             (facts.is_cut_off, facts.periods.0) =
                 (client.wire.borrow().to_client.stalled_until == Nanos::MAX, client.period);
             let commands = client.application.speak(facts, &mut self.rng);
-            assert_eq!(client.requests.read(commands.as_bytes(), &mut client.session), commands.len());
+            for line in commands.lines() {
+                let request = encode(&line.split(' ').collect::<Vec<_>>());
+                client.session.push(Command::encoded(request, &mut RequestDecoder::new(1024)), Place::Nodes);
+            }
         }
         let (mut output, mut decoder) = (Buffer::default(), ValueDecoder::new(usize::MAX));
         let result = self.poll_sidecar(client, &mut output);
@@ -150,12 +151,13 @@ impl World {
             let connection = Connection::new(host, self, Rc::clone(&link.wire));
             self.sessions.connections.push(connection);
             (client.wire, client.period) = (Rc::clone(&link.wire), period);
-            Some(Greeted { link, needs_login: false, period })
+            Some(Greeted { link, needs_login: false, period: Some(period), sent_bytes: 0 })
         };
         client.failover.poll(&mut Turn {
             io: Wires { now, rng, connect },
             session: &mut client.session,
             output,
+            output_bytes_max: usize::MAX,
             has_client_left: false,
             is_last: false,
             now: start + Duration::from_nanos(now),

@@ -2,10 +2,7 @@
 
 use std::{cell::RefCell, fmt, io, rc::Rc, task::Poll};
 
-use carillon_sidecar::{
-    MoveCause,
-    session::{Buffer, Greeted, NodeLink, NodeNetwork},
-};
+use carillon_session::{Buffer, Greeted, MoveCause, NodeLink, NodeNetwork};
 use fastrand::Rng;
 
 use crate::{Nanos, SECOND};

@@ -1,34 +1,39 @@
-//! What the sidecar must know about a command: how it changes the connection, and where it runs.
+//! What a session must know about a command: how it changes the connection, and what the cluster records of it.
 
-use carillon_client::{SubscriptionKind, relay::encode};
 use carillon_proto::{
     command::{self, CommandId as Id, CommandSpec},
-    resp::{Fields, Request},
+    resp::{Encoder, Fields, Protocol, Request, RequestDecoder},
 };
 
-use super::identity::Identity;
+use crate::{Identity, SubscriptionKind};
+
+/// Upper limit for the header of a string in a command: a sign, a length and two line ends.
+const HEADER_BYTES_MAX: usize = 16;
 
 /// A command without a reply.
 #[derive(Debug)]
-pub(super) struct Command {
+pub struct Command {
     /// Empty if no server needs to see it.
-    pub(super) request: Vec<u8>,
-    pub(super) kind: Kind,
+    pub request: Vec<u8>,
+    /// Its effect.
+    pub kind: Kind,
     /// The reply that the client gets, whatever a server says.
-    pub(super) instead: Option<Vec<u8>>,
+    pub(crate) instead: Option<Vec<u8>>,
     /// Set when a node has got it.
-    pub(super) sent: Option<Sent>,
+    pub(crate) sent: Option<Sent>,
 }
 
 /// What identifies a command at every node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sent {
-    pub(super) number: u64,
-    pub(super) period: u64,
+pub(crate) struct Sent {
+    pub(crate) number: u64,
+    pub(crate) period: u64,
 }
 
+/// The effect of a command.
 #[derive(Debug)]
-pub(super) enum Kind {
+#[expect(missing_docs, reason = "most have the name of their command")]
+pub enum Kind {
     /// It has one reply, and does not change the connection.
     Plain,
     /// The same for a command that reads keys, and for one that may change them. The cluster keeps their replies until they are confirmed.
@@ -55,55 +60,59 @@ pub(super) enum Kind {
     Shutdown,
 }
 
+/// Whether the client gets replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Replies {
+pub enum Replies {
+    /// It gets all.
     #[default]
     On,
+    /// It gets none.
     Off,
     /// This many replies are dropped.
     Skip(u8),
 }
 
-/// Where a command belongs if there is a Redis.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
-    Nodes,
-    Redis,
-    /// It tests the connection: to the Redis if the client uses that, otherwise to the nodes.
-    Ping,
-    /// Libraries send it when they connect: to the Redis, or to the nodes if that does not answer.
-    Handshake,
-}
-
 impl Command {
-    pub(super) fn new(request: Vec<u8>, kind: Kind) -> Self {
+    /// An encoded request with a known effect.
+    pub fn new(request: Vec<u8>, kind: Kind) -> Self {
         Self { request, kind, instead: None, sent: None }
     }
 
-    pub(super) fn of(request: Request<'_>) -> (Self, Route) {
-        let spec = command::find(request.arg(0)).map(|spec| spec.most_specific(request.get(1)));
-        let kind = spec.map_or(Kind::Plain, |spec| Kind::of(spec, request));
+    /// A request, and its row in the table of commands.
+    pub fn of(request: Request<'_>) -> (Self, Option<&'static CommandSpec>) {
+        let (kind, spec) = Kind::find(request);
         let mut bytes = Vec::new();
         match kind {
             Kind::Replies(_) => bytes = encode(&["CLIENT", "REPLY", "ON"]),
             _ => request.encode(&mut bytes),
         }
-        (Self::new(bytes, kind), Route::of(spec, request))
+        (Self::new(bytes, kind), spec)
     }
 
-    /// A command that the sidecar answers itself.
-    pub(super) fn answered(reply: impl Into<Vec<u8>>) -> Self {
+    /// One encoded request other than CLIENT REPLY. The node rejects it if it is invalid.
+    pub fn encoded(request: Vec<u8>, decoder: &mut RequestDecoder) -> Self {
+        let kind = if let Ok(Some((request, _))) = decoder.decode(&request) {
+            Kind::find(request).0
+        } else {
+            *decoder = RequestDecoder::new(usize::MAX);
+            Kind::Plain
+        };
+        Self::new(request, kind)
+    }
+
+    /// A command that gets this reply without a server.
+    pub fn answered(reply: impl Into<Vec<u8>>) -> Self {
         Self { instead: Some(reply.into()), ..Self::new(Vec::new(), Kind::Plain) }
     }
 
     /// Its name and its arguments.
-    pub(super) fn args(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn args(&self) -> impl Iterator<Item = &[u8]> {
         let mut fields = Fields(&self.request);
         fields.aggregate();
         std::iter::from_fn(move || fields.bulk())
     }
 
-    pub(super) fn script(&self) -> Option<&[u8]> {
+    pub(crate) fn script(&self) -> Option<&[u8]> {
         match self.kind {
             Kind::Eval => self.args().nth(1),
             Kind::ScriptLoad => self.args().nth(2),
@@ -111,18 +120,27 @@ impl Command {
         }
     }
 
-    /// Whether it adds subscriptions.
-    pub(super) fn subscribes(&self) -> bool {
-        let name = self.args().next().unwrap_or_default();
-        matches!(self.kind, Kind::Subscriptions(kind, _) if name.eq_ignore_ascii_case(kind.subscribe().as_bytes()))
+    pub(crate) fn is(&self, name: &str) -> bool {
+        self.args().next().is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()))
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    /// Whether it adds subscriptions.
+    pub(crate) fn subscribes(&self) -> bool {
+        matches!(self.kind, Kind::Subscriptions(kind, _) if self.is(kind.subscribe()))
+    }
+
+    /// Its approximate memory.
+    pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.request.len()
     }
 }
 
 impl Kind {
+    fn find(request: Request<'_>) -> (Self, Option<&'static CommandSpec>) {
+        let spec = request.get(0).and_then(command::find).map(|spec| spec.most_specific(request.get(1)));
+        (spec.map_or(Self::Plain, |spec| Self::of(spec, request)), spec)
+    }
+
     fn of(spec: &CommandSpec, request: Request<'_>) -> Self {
         let names = request.len() - 1;
         match spec.id {
@@ -156,44 +174,32 @@ impl Kind {
         }
     }
 
-    pub(super) fn may_change_keys(&self) -> bool {
+    pub(crate) fn may_change_keys(&self) -> bool {
         matches!(self, Self::Change | Self::Eval)
     }
 
     /// Whether its node must know the period, and which replies have arrived.
-    pub(super) fn needs_confirmation(&self) -> bool {
+    pub(crate) fn needs_confirmation(&self) -> bool {
         self.may_change_keys() || matches!(self, Self::Read | Self::Xread | Self::Exec)
     }
 }
 
-impl Route {
-    fn of(spec: Option<&CommandSpec>, request: Request<'_>) -> Self {
-        let Some(spec) = spec else {
-            return if request.is(0, "SENTINEL") { Self::Handshake } else { Self::Redis };
-        };
-        match spec.id {
-            _ if spec.group == "pubsub" => Self::Nodes,
-            Id::Auth
-            | Id::Hello
-            | Id::Reset
-            | Id::ClientReply
-            | Id::ClientSetname
-            | Id::ClientGetname
-            | Id::ClientSetinfo => Self::Nodes,
-            // A Redis that accepts it could send the client to another address.
-            Id::Client if request.is(1, "MAINT_NOTIFICATIONS") => Self::Nodes,
-            Id::Ping | Id::Echo => Self::Ping,
-            Id::Info | Id::Select | Id::ClientId | Id::ClientInfo | Id::Time | Id::ConfigGet | Id::Role => {
-                Self::Handshake
-            }
-            Id::Command
-            | Id::CommandCount
-            | Id::CommandDocs
-            | Id::CommandInfo
-            | Id::ClusterInfo
-            | Id::ClusterNodes
-            | Id::ClusterSlots => Self::Handshake,
-            _ => Self::Redis,
-        }
+/// Encodes a command as an array of bulk strings.
+pub fn encode<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
+    let len: usize = args.iter().map(|arg| HEADER_BYTES_MAX + arg.as_ref().len()).sum();
+    let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + len);
+    let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
+    encoder.array(args.len());
+    args.iter().for_each(|arg| encoder.bulk(arg));
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::encode;
+
+    #[test]
+    fn commands_are_arrays_of_bulk_strings() {
+        assert_eq!(encode(&["ping", ""]), b"*2\r\n$4\r\nping\r\n$0\r\n\r\n");
     }
 }

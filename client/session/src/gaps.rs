@@ -14,12 +14,12 @@ const REFUSALS_MIN: u32 = 3;
 /// Further attempts, to find the node again that has lacked the least.
 const RETURNS_MAX: u32 = 10;
 
-/// How long a client stays after a gap. Other sidecars find a node within this time and send the messages that they have held, which
+/// How long a client stays after a gap. Other clients find a node within this time and send the messages that they have held, which
 /// the client would miss while it reconnects.
 const LAST_MESSAGES_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Gaps {
+pub(crate) enum Gaps {
     None,
     /// Nodes have refused to resume. The best of them lacked messages of `fewest` origins.
     Searching {
@@ -36,7 +36,7 @@ pub(super) enum Gaps {
 
 impl Gaps {
     /// A node lacks messages of this many origins. Returns whether the client stays there anyway.
-    pub(super) fn accepts(&mut self, origins: u64, now: Instant) -> bool {
+    pub(crate) fn accepts(&mut self, origins: u64, now: Instant) -> bool {
         if *self == Self::None {
             *self = Self::Searching { since: now, refusals: 0, returns: 0, fewest: origins };
         }
@@ -52,12 +52,12 @@ impl Gaps {
         self.is_accepted()
     }
 
-    pub(super) fn is_accepted(self) -> bool {
+    pub(crate) fn is_accepted(self) -> bool {
         matches!(self, Self::Accepted | Self::Closing(_))
     }
 
     /// A node has restored the client.
-    pub(super) fn note_served(&mut self, now: Instant) {
+    pub(crate) fn note_served(&mut self, now: Instant) {
         match self {
             Self::Searching { .. } => *self = Self::None,
             Self::Accepted => *self = Self::Closing(now + LAST_MESSAGES_TIME),

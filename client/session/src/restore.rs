@@ -2,17 +2,18 @@
 
 use std::collections::VecDeque;
 
-use carillon_client::relay::{Publication, encode, numbered_commands};
-use carillon_proto::{resp::parse_integer, session::SessionStart};
-use tokio::time::Instant;
+use bytes::Bytes;
+use carillon_proto::{position::Publication, resp::parse_integer, session::SessionStart};
 
-use super::{Buffer, Place, Session, command::Kind, gaps::Gaps, stay::End, transaction::Transaction};
-use crate::{CloseReason, MoveCause};
+use crate::{
+    Buffer, CloseReason, Kind, MoveCause, NodeNetwork, Notice, Place, Session, Turn, encode, gaps::Gaps,
+    stay::End, transaction::Transaction,
+};
 
 /// What the node gets next, when it has answered everything before. A client without subscriptions needs one round trip.
 #[derive(Clone, Copy, Debug, Default)]
 enum Step {
-    /// The login, the session, the scripts and the confirmed subscriptions, whose messages the node holds back.
+    /// The login, the session, the scripts and the confirmed subscriptions. Unless `Join` follows, also the request of `Replay`.
     #[default]
     Introduce,
     /// The client's own commands up to its last SUBSCRIBE, so that the replay includes those names.
@@ -27,15 +28,15 @@ enum Step {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Restore {
+pub(crate) struct Restore {
     next: Step,
-    /// For each command of the sidecar without a reply, whether it must succeed.
+    /// For each command of its own without a reply, whether it must succeed.
     awaited: VecDeque<bool>,
 }
 
 impl Restore {
     /// Sends what is due. Returns whether the node is ready for the client's commands.
-    pub(super) fn proceed(&mut self, session: &mut Session, to_node: &mut Buffer) -> bool {
+    pub(crate) fn proceed(&mut self, session: &mut Session, to_node: &mut Buffer) -> bool {
         while !self.awaits_reply() && !session.has_commands_at_node() {
             self.next = match self.next {
                 Step::Introduce if session.subscriptions.is_empty() => {
@@ -43,9 +44,14 @@ impl Restore {
                     self.complete(session, to_node);
                     Step::Done
                 }
+                Step::Introduce if joining_commands(session) == 0 => {
+                    self.introduce(session, to_node);
+                    self.subscribe(session, &session.arrivals.position(true), to_node);
+                    Step::Complete
+                }
                 Step::Introduce => {
                     self.introduce(session, to_node);
-                    self.subscribe(session, to_node);
+                    self.subscribe(session, &["MORE".into()], to_node);
                     Step::Join
                 }
                 Step::Join => {
@@ -57,8 +63,7 @@ impl Restore {
                     Step::Complete
                 }
                 Step::ReplayRest => {
-                    self.subscribe(session, to_node);
-                    self.extension("SUBSCRIBE", &session.arrivals.position(false), true, to_node);
+                    self.subscribe(session, &session.arrivals.position(false), to_node);
                     Step::Complete
                 }
                 Step::Complete => {
@@ -71,24 +76,31 @@ impl Restore {
         false
     }
 
-    /// Whether the node's next reply is for the sidecar, and not for the client.
-    pub(super) fn awaits_reply(&self) -> bool {
+    /// Whether the node's next reply is not for the client.
+    pub(crate) fn awaits_reply(&self) -> bool {
         !self.awaited.is_empty()
     }
 
     /// Processes that reply.
-    pub(super) fn take(&mut self, reply: &[u8], gaps: &mut Gaps, now: Instant) -> Result<(), End> {
+    pub(crate) fn take(
+        &mut self,
+        reply: &[u8],
+        gaps: &mut Gaps,
+        turn: &mut Turn<'_, impl NodeNetwork>,
+    ) -> Result<(), End> {
         let is_required = self.awaited.pop_front() == Some(true);
         if let Some(text) = reply.strip_prefix(b"-GAP ") {
             // Without a number of origins, the node can send nothing at all.
             let origins = text.split(|byte| *byte == b' ').find_map(parse_integer).map(|count| count as u64);
-            if !gaps.accepts(origins.unwrap_or(u64::MAX), now) || origins.is_none() {
+            if !gaps.accepts(origins.unwrap_or(u64::MAX), turn.now) || origins.is_none() {
                 return Err(End::Move(MoveCause::Gap));
             }
             self.next = Step::ReplayRest;
         } else if is_required && reply.starts_with(b"-") {
             // All nodes have the same users.
             return Err(End::Close(CloseReason::NotRestored));
+        } else if matches!(self.next, Step::Complete) && self.awaited.is_empty() {
+            turn.io.notify(Notice::Resumed, turn.output);
         }
         Ok(())
     }
@@ -100,12 +112,15 @@ impl Restore {
             .flat_map(Transaction::commands)
             .chain(session.queue.all());
         let Publication { publisher, number } = session.next_publication;
-        let first = number - again.filter(|command| matches!(command.kind, Kind::Publish)).count() as i64;
+        let first = number - again.filter(|command| matches!(command.kind, Kind::Publish)).count() as u64;
         let mut relay = vec![publisher.to_string(), first.to_string()];
         relay.extend((session.is_watching && !session.has_redis).then(|| "WATCHED".to_owned()));
         self.extension("RELAY", &relay, true, to_node);
         for setup in session.identity.at_node(!session.has_redis) {
             self.send(&setup.request, setup.is_required, to_node);
+        }
+        if session.is_at_old_node {
+            return;
         }
         // The node counts the commands from here on, except those of the extension.
         let SessionStart { secret, generation, first, first_new } = session.begin_generation();
@@ -115,10 +130,8 @@ impl Restore {
         session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
     }
 
-    fn subscribe(&mut self, session: &Session, to_node: &mut Buffer) {
-        for (_, words) in numbered_commands(&session.subscriptions.names(), &["MORE".into()]) {
-            self.send(&encode(&words), true, to_node);
-        }
+    fn subscribe(&mut self, session: &Session, last: &[Bytes], to_node: &mut Buffer) {
+        session.subscriptions.commands(last).iter().for_each(|command| self.send(command, true, to_node));
     }
 
     fn complete(&mut self, session: &Session, to_node: &mut Buffer) {
@@ -145,7 +158,7 @@ impl Restore {
 
 /// The number of commands for [`Step::Join`]. They must not block, publish or change how the node treats the next ones.
 fn joining_commands(session: &Session) -> usize {
-    if !session.waits_for(Place::Nodes) || session.transaction.is_some() {
+    if !session.waits_for(Place::Nodes) || session.transaction.is_some() || session.is_at_old_node {
         return 0;
     }
     let harmless = session

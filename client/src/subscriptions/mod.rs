@@ -1,7 +1,7 @@
 //! The task that stores a client's subscriptions and keeps them across connections.
 //!
-//! All subscriptions share one connection. After a reconnect, the task subscribes to all names again: it
-//! resumes if the server supports that, otherwise it reports a gap. It sends changes without waiting for
+//! All subscriptions share one connection. At Carillon it [moves between nodes](crate::roaming), and the task only reports
+//! that. If it ends, the task subscribes to all names again, and reports a gap. It sends changes without waiting for
 //! earlier replies, unless such a reply decides what to send next.
 //!
 //! A server may close the connection because of a certain name. To protect the other subscriptions, the task
@@ -10,11 +10,8 @@
 //! The same task drives the connection, so that a message passes through only one task from the socket to its
 //! subscription.
 
-pub(crate) mod arrivals;
-pub(crate) mod commands;
+mod commands;
 mod names;
-mod position;
-mod publications;
 mod serve;
 
 use std::{
@@ -24,24 +21,20 @@ use std::{
     time::SystemTime,
 };
 
-use bytes::Bytes;
+pub(crate) use carillon_session::Name;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, sleep_until},
 };
 
 use crate::{
-    ClientError, ConnectError, Connection, ConnectionLost, Event, Gap, GapCause, SubscriptionKind,
+    ClientError, ConnectError, Connection, ConnectionLost, Event, Gap, GapCause,
     connection_settings::NEVER,
     dialer::{Dialer, Failed},
     driver::Driver,
     outlet::Outlet,
 };
-use arrivals::Arrivals;
 use names::Names;
-
-/// A name and its kind.
-pub type Name = (SubscriptionKind, Bytes);
 
 /// If servers close the connection this many times in a row while only one subscription is requested, that
 /// subscription is given up. With a lower number, a server that dies at the wrong moment would look like one
@@ -80,6 +73,8 @@ struct Sub {
 struct Missed {
     since: SystemTime,
     lost: ConnectionLost,
+    /// The connection has only moved since then. A new one has no position.
+    can_resume: bool,
     /// A gap up to `since` was reported.
     was_told: bool,
     /// Another gap follows it, which is not reported yet.
@@ -88,14 +83,13 @@ struct Missed {
     is_unreachable: bool,
 }
 
-struct Session {
+struct Subscriptions {
     dialer: Arc<Dialer>,
     orders: mpsc::UnboundedReceiver<SubscriptionOrder>,
     subs: HashMap<u64, Sub>,
     names: Names,
-    arrivals: Arrivals,
-    /// Number of servers that may still have all missed messages. At 0, the task accepts a gap.
-    strict_left: usize,
+    /// The connection is between two nodes, or missed messages are arriving.
+    is_moving: bool,
     /// Consecutive failed attempts and short connections.
     failures: u32,
     /// Subscriptions that were requested when a connection was lost or a command was rejected. They are
@@ -110,27 +104,25 @@ struct Session {
 
 /// Starts the task. It ends when all senders of requests are dropped.
 pub(crate) fn start(dialer: Arc<Dialer>, orders: mpsc::UnboundedReceiver<SubscriptionOrder>) {
-    let session = Session {
+    let task = Subscriptions {
         dialer,
         orders,
         subs: HashMap::new(),
         names: Names::default(),
-        arrivals: Arrivals::default(),
-        strict_left: 0,
+        is_moving: false,
         failures: 0,
         suspects: BTreeSet::new(),
         alone: None,
         last_error: None,
         deadline: None,
     };
-    tokio::spawn(session.run());
+    tokio::spawn(task.run());
 }
 
-impl Session {
+impl Subscriptions {
     async fn run(mut self) {
         loop {
             while self.subs.is_empty() {
-                self.arrivals = Arrivals::default();
                 self.names = Names::default();
                 // New subscriptions start without the failures of earlier ones.
                 (self.failures, self.last_error) = (0, None);
@@ -143,18 +135,20 @@ impl Session {
             (self.alone, self.last_error) = (None, None);
             let connected = Instant::now();
             let lost = serve::serve(&mut self, &connection, driver).await;
-            let asked = self.names.lost();
+            let (asked, was_moving) = (self.names.lost(), std::mem::take(&mut self.is_moving));
             if let Some(lost) = lost {
                 // A short connection counts as a failure: some servers accept connections and close them
                 // again.
                 let has_lasted = connected.elapsed() >= self.dialer.backoff.whole(self.failures);
                 self.failures = if has_lasted { 0 } else { self.failures.saturating_add(1) };
                 self.dialer.failed(&lost.endpoint.to_string());
-                self.interrupted(&lost);
+                if !was_moving {
+                    self.interrupted(&lost);
+                }
+                for missed in self.subs.values_mut().filter_map(|sub| sub.missed.as_mut()) {
+                    (missed.can_resume, missed.was_told) = (false, false);
+                }
                 self.suspect(&asked, &lost);
-            } else {
-                // The connection worked well, but another server may have more messages.
-                self.failures = 0;
             }
         }
     }
@@ -170,10 +164,7 @@ impl Session {
                     Some(order) => self.execute(order),
                     None => return None,
                 },
-                () = sleep_until(deadline) => {
-                    let (servers, last) = (self.dialer.servers(), self.last_error.clone());
-                    self.expire(|patience| ClientError::NoServer { patience, servers: servers.clone(), last: last.clone() });
-                }
+                () = sleep_until(deadline) => self.expire_without_server(),
                 result = &mut attempt => match result {
                     Ok(connected) => return Some(connected),
                     Err(failed) if failed.is_final => self.end_all(&ClientError::GivenUp(Arc::new(failed.error))),
@@ -197,7 +188,7 @@ impl Session {
                 let deadline = Instant::now() + wanted.patience;
                 self.deadline = Some(self.deadline.map_or(deadline, |other| other.min(deadline)));
                 self.subs.insert(id, Sub { wanted, deadline, missed: None, rejections: 0 });
-                self.confirm(id, true);
+                self.confirm(id);
             }
             SubscriptionOrder::Unsubscribe { id } => self.forget(id),
         }
@@ -222,16 +213,16 @@ impl Session {
 
     /// If all names of a subscription are confirmed, reports that it has started or continues. Reports a gap
     /// if missed messages will not arrive.
-    fn confirm(&mut self, id: u64, with_gap: bool) {
+    fn confirm(&mut self, id: u64) {
         let Some(sub) = self.subs.get_mut(&id) else { return };
-        if !self.names.are_confirmed(&sub.wanted.names) {
+        if self.is_moving || !self.names.are_confirmed(&sub.wanted.names) {
             return;
         }
         if let Some(done) = sub.wanted.done.take() {
             // If nobody waits, the subscription was dropped, which sends its own request.
             let _ = done.send(Ok(()));
         }
-        if with_gap && let Some(mut missed) = sub.missed.take() {
+        if let Some(mut missed) = sub.missed.take() {
             sub.wanted.outlet.tell(missed.gap(GapCause::Reconnected));
         }
     }
@@ -243,6 +234,7 @@ impl Session {
             let missed = sub.missed.get_or_insert_with(|| Missed {
                 since: lost.complete_until,
                 lost: lost.clone(),
+                can_resume: true,
                 was_told: false,
                 has_more_gaps: false,
                 is_unreachable: false,
@@ -250,8 +242,6 @@ impl Session {
             // The application waits for the end of this interruption, too.
             missed.was_told = false;
         }
-        // One attempt for each address, and two if a single address may stand for several servers.
-        self.strict_left = self.dialer.addresses().max(2);
     }
 
     fn tell_unreachable(&mut self, error: &Arc<ConnectError>) {
@@ -292,6 +282,15 @@ impl Session {
         self.deadline = waiting.map(|sub| sub.deadline).min();
     }
 
+    fn expire_without_server(&mut self) {
+        let (servers, last) = (self.dialer.servers(), self.last_error.clone());
+        self.expire(|patience| ClientError::NoServer {
+            patience,
+            servers: servers.clone(),
+            last: last.clone(),
+        });
+    }
+
     /// Ends a subscription with an error.
     fn end(&mut self, id: u64, error: ClientError) {
         if let Some(sub) = self.subs.get_mut(&id) {
@@ -321,5 +320,5 @@ impl Missed {
 
 async fn attempt(dialer: Arc<Dialer>, pause: Duration) -> Result<(Connection, Driver), Failed> {
     sleep(pause).await;
-    dialer.connect().await
+    dialer.connect(Some(NEVER)).await
 }

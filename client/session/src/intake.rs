@@ -8,7 +8,7 @@ use tokio::time::Instant;
 const REPORTS_APART: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Intake {
+pub(crate) enum Intake {
     /// The node has all bytes, or has its own reason to read no more.
     Fine,
     /// It had only this many at that time, and waited for more.
@@ -19,7 +19,7 @@ pub(super) enum Intake {
 
 impl Intake {
     /// The state after a report. `received` is set if the node waits for input.
-    pub(super) fn after(self, received: Option<u64>, sent: u64, now: Instant) -> Self {
+    pub(crate) fn after(self, received: Option<u64>, sent: u64, now: Instant) -> Self {
         match (self, received.filter(|received| *received < sent)) {
             (_, None) => Self::Fine,
             (Self::Behind(before, since), Some(bytes)) if bytes == before && now < since + REPORTS_APART => {
@@ -47,7 +47,7 @@ mod tests {
         assert!(is_stuck(Some(40), Some(40), 1000));
         assert!(!is_stuck(Some(40), Some(41), 1000), "a thin link");
         assert!(!is_stuck(Some(40), None, 1000), "backpressure");
-        assert!(!is_stuck(Some(40), Some(40), 1), "a pause of the sidecar");
+        assert!(!is_stuck(Some(40), Some(40), 1), "a pause of the client");
         assert!(!is_stuck(Some(100), Some(100), 1000), "an idle client");
     }
 }

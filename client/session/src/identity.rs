@@ -1,39 +1,44 @@
 //! What a client has told a server about itself.
 
-use carillon_client::{Credentials, relay::encode};
 use carillon_proto::{
     command::CommandId as Id,
     resp::{Protocol, Request},
 };
 
+use crate::encode;
+
 /// The identity of a connection, or the part of it that one command sets.
 #[derive(Clone, Default)]
-pub(crate) struct Identity {
+pub struct Identity {
     /// User and password.
-    pub(super) login: Option<(Vec<u8>, Vec<u8>)>,
-    pub(super) protocol: Option<Protocol>,
-    pub(super) database: Option<Vec<u8>>,
+    pub login: Option<(Vec<u8>, Vec<u8>)>,
+    /// The protocol of HELLO.
+    pub protocol: Option<Protocol>,
+    /// The argument of SELECT.
+    pub database: Option<Vec<u8>>,
     name: Option<Vec<u8>>,
     lib_name: Option<Vec<u8>>,
     lib_ver: Option<Vec<u8>>,
 }
 
 /// A command that prepares a connection. The client does not see its reply.
-pub(crate) struct Setup {
-    pub(crate) request: Vec<u8>,
+pub struct Setup {
+    /// The encoded command.
+    pub request: Vec<u8>,
     /// After an error, the client's commands would run with other rights or another meaning.
-    pub(crate) is_required: bool,
+    pub is_required: bool,
 }
 
 impl Setup {
-    pub(super) fn new(words: &[&[u8]], is_required: bool) -> Self {
+    /// Encodes a command.
+    pub fn new(words: &[&[u8]], is_required: bool) -> Self {
         Self { request: encode(words), is_required }
     }
 }
 
 impl Identity {
     /// What a command sets if the server accepts it.
-    pub(super) fn of(id: Id, request: Request<'_>) -> Self {
+    pub(crate) fn of(id: Id, request: Request<'_>) -> Self {
         let arg = |at| request.get(at).map(<[u8]>::to_vec);
         let mut part = Self::default();
         match id {
@@ -59,7 +64,7 @@ impl Identity {
         part
     }
 
-    pub(super) fn apply(&mut self, part: Self) {
+    pub(crate) fn apply(&mut self, part: Self) {
         self.login = part.login.or(self.login.take());
         self.protocol = part.protocol.or(self.protocol);
         self.database = part.database.or(self.database.take());
@@ -68,52 +73,34 @@ impl Identity {
         self.lib_ver = part.lib_ver.or(self.lib_ver.take());
     }
 
-    pub(super) fn is_resp3(&self) -> bool {
+    /// Whether messages are pushes.
+    pub fn is_resp3(&self) -> bool {
         self.protocol == Some(Protocol::Resp3)
     }
 
-    /// Whether the client's library queues commands while it is disconnected. The sidecar holds such a client's commands while the Redis is down.
-    pub(crate) fn has_offline_queue(&self) -> bool {
-        let library = self.lib_name.as_deref().unwrap_or_default();
-        library.starts_with(b"node-redis") || library.starts_with(b"ioredis")
+    /// The name of the client's library.
+    pub fn library(&self) -> &[u8] {
+        self.lib_name.as_deref().unwrap_or_default()
     }
 
-    pub(crate) fn name(&self) -> &[u8] {
+    /// The name of the connection.
+    pub fn name(&self) -> &[u8] {
         self.name.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let texts = [&self.name, &self.lib_name, &self.lib_ver].into_iter().flatten();
         texts.chain(self.login.iter().map(|(_, password)| password)).map(Vec::len).sum()
     }
 
     /// The commands that give it to a node. If the keys are at a Redis, the database is, too.
-    pub(super) fn at_node(&self, has_keys: bool) -> Vec<Setup> {
+    pub(crate) fn at_node(&self, has_keys: bool) -> Vec<Setup> {
         let login = self.login.iter().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true));
         login.chain(self.after_login(self.database.as_deref().filter(|_| has_keys))).collect()
     }
 
-    /// The commands that give it to a Redis, with the login and the database of `--keys-at`.
-    pub(crate) fn at_redis(&self, login: Option<&Credentials>, database: Option<&str>) -> Vec<Setup> {
-        let database = self.database.as_deref().or(database.map(str::as_bytes));
-        self.login_at_redis(login).into_iter().chain(self.after_login(database)).collect()
-    }
-
-    /// The login of `--keys-at`, otherwise the client's own. A Redis without a password rejects that of the default user.
-    pub(crate) fn login_at_redis(&self, configured: Option<&Credentials>) -> Option<Setup> {
-        let (user, password) = match configured {
-            Some(login) => {
-                (login.username.as_deref().unwrap_or("default").as_bytes(), login.password.as_bytes())
-            }
-            None => self.login.as_ref().map(|(user, password)| (&user[..], &password[..]))?,
-        };
-        // Redis 5 has no users.
-        let words: &[&[u8]] =
-            if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
-        Some(Setup::new(words, configured.is_some() || user != b"default"))
-    }
-
-    fn after_login(&self, database: Option<&[u8]>) -> impl Iterator<Item = Setup> {
+    /// The commands that follow the login, with this database.
+    pub fn after_login(&self, database: Option<&[u8]>) -> impl Iterator<Item = Setup> {
         // Every user may send HELLO, but not CLIENT SETNAME.
         let version = if self.is_resp3() { b"3" } else { b"2" };
         let hello = (self.protocol.is_some() || self.name.is_some())

@@ -6,12 +6,14 @@ use std::{task::Poll, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{
-    Greeted, NodeLink, NodeNetwork, Place, Turn,
+use crate::{
+    CloseReason, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Place, Turn,
     gaps::Gaps,
     stay::{End, SILENCE, Stay},
 };
-use crate::{CloseReason, MoveCause};
+
+/// If this many short connections in a row end at the same command, it is the cause. A client with notices then continues without it.
+const REJECTIONS_MAX: u32 = 3;
 
 /// Where a client is.
 enum State<L> {
@@ -33,6 +35,8 @@ pub struct Failover<L> {
     /// Since when no node has served the client.
     unserved_since: Option<Instant>,
     gaps: Gaps,
+    /// The number of the command at which the last short connections have ended, and how many have.
+    rejections: (u64, u32),
     /// A node has failed, and no other one has got the client's commands yet.
     is_interrupted: bool,
 }
@@ -46,6 +50,7 @@ impl<L: NodeLink> Failover<L> {
             failures: 0,
             unserved_since: None,
             gaps: Gaps::None,
+            rejections: (0, 0),
             is_interrupted: false,
         }
     }
@@ -84,12 +89,16 @@ impl<L: NodeLink> Failover<L> {
     }
 
     /// Fails if the client must not wait any longer.
-    fn check_service<Io>(&mut self, is_silent: bool, turn: &mut Turn<'_, Io>) -> Result<(), CloseReason> {
+    fn check_service<Io: NodeNetwork>(
+        &mut self,
+        is_silent: bool,
+        turn: &mut Turn<'_, Io>,
+    ) -> Result<(), CloseReason> {
         let session = &*turn.session;
         let has_commands = session.waits_for(Place::Nodes);
         if !is_silent && self.state.stay().is_some_and(|stay| stay.has_served(has_commands)) {
             self.unserved_since = None;
-            self.gaps.note_served(turn.now);
+            if Io::HAS_NOTICES { self.gaps = Gaps::None } else { self.gaps.note_served(turn.now) }
         } else if session.uses_redis && session.subscriptions.is_empty() && !has_commands {
             self.unserved_since = None;
         } else if is_silent {
@@ -142,10 +151,10 @@ impl<L: NodeLink> Failover<L> {
         };
     }
 
-    fn leave(
+    fn leave<Io: NodeNetwork<Link = L>>(
         &mut self,
         cause: MoveCause,
-        turn: &mut Turn<'_, impl NodeNetwork<Link = L>>,
+        turn: &mut Turn<'_, Io>,
     ) -> Result<(), CloseReason> {
         let (stay, next) = match std::mem::replace(&mut self.state, State::Searching) {
             State::Searching => unreachable!("only a client with a node can leave it"),
@@ -160,9 +169,21 @@ impl<L: NodeLink> Failover<L> {
         };
         self.is_interrupted |= cause != MoveCause::Drained;
         turn.has_progress = true;
+        if let Some(number) =
+            turn.session.suspect().filter(|_| cause == MoveCause::Lost && !stay.has_lasted())
+        {
+            self.rejections = (number, if number == self.rejections.0 { self.rejections.1 + 1 } else { 1 });
+        }
         turn.io.leave(stay.link, cause);
+        if cause != MoveCause::Gap && !turn.session.subscriptions.is_empty() {
+            turn.io.notify(Notice::Interrupted, turn.output);
+        }
         turn.session.leave_node(cause == MoveCause::Drained)?;
-        if self.gaps.is_accepted() {
+        if Io::HAS_NOTICES && self.rejections.1 == REJECTIONS_MAX {
+            (self.rejections, self.failures) = ((0, 0), 0);
+            turn.session.drop_suspect(turn.output);
+        }
+        if self.gaps.is_accepted() && (cause == MoveCause::Gap || !Io::HAS_NOTICES) {
             return Err(CloseReason::Gap);
         }
         if let Some(next) = next {
@@ -171,13 +192,19 @@ impl<L: NodeLink> Failover<L> {
         Ok(())
     }
 
-    pub(crate) fn held_bytes(&mut self) -> usize {
+    /// The memory of its buffers.
+    pub fn held_bytes(&mut self) -> usize {
         let buffers = self.state.stay().map(|stay| stay.link.buffers());
         buffers.map_or(0, |(input, output)| input.held_bytes() + output.held_bytes())
     }
 
-    /// The connection to the present node, when the client has ended.
-    pub(crate) fn take_link(&mut self) -> Option<L> {
+    /// The connection to the present node.
+    pub fn link(&mut self) -> Option<&mut L> {
+        self.state.stay().map(|stay| &mut stay.link)
+    }
+
+    /// The same, when the client has ended.
+    pub fn take_link(&mut self) -> Option<L> {
         match std::mem::replace(&mut self.state, State::Searching) {
             State::Searching => None,
             State::At(stay) | State::HandingOver(stay, _) => Some(stay.link),

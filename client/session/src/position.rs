@@ -2,19 +2,21 @@
 
 use ahash::HashMap;
 use bytes::Bytes;
+use carillon_proto::resp::Fields;
 
-use crate::message::Position;
+/// A node accepts no position with more origins.
+const ORIGINS_MAX: usize = 1024;
 
 /// The last seen message of each origin.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     epoch: i64,
     last: HashMap<Bytes, i64>,
 }
 
 impl Seen {
     /// Records a message. Returns false for a duplicate: servers can have different positions.
-    pub(super) fn note(&mut self, origin: &[u8], number: i64) -> bool {
+    pub(crate) fn note(&mut self, origin: &[u8], number: i64) -> bool {
         match self.last.get_mut(origin) {
             Some(last) if number <= *last => return false,
             Some(last) => *last = number,
@@ -25,27 +27,22 @@ impl Seen {
         true
     }
 
-    /// Applies a position from the server. Origins that it does not list have ended.
-    pub(super) fn take(&mut self, position: Position) {
-        let before = std::mem::take(&mut self.last);
-        self.epoch = position.epoch;
-        self.last = position
-            .seen
-            .into_iter()
-            .map(|stamp| {
-                let last = before.get(&stamp.origin).copied().unwrap_or_default();
-                (stamp.origin, stamp.number.max(last))
-            })
-            .collect();
-    }
-
-    /// Whether there is a position from which to resume.
-    pub(super) fn is_known(&self) -> bool {
-        !self.last.is_empty()
+    /// Applies the fields of a `carillon-position`. Origins that it does not list have ended. `None` if they are invalid.
+    pub(crate) fn take(&mut self, mut fields: Fields<'_>) -> Option<()> {
+        let (epoch, len) = (fields.integer()?, fields.aggregate().filter(|len| *len <= 2 * ORIGINS_MAX)?);
+        let next = |_| {
+            let (origin, number) = (fields.bulk()?, fields.integer()?);
+            Some((
+                Bytes::copy_from_slice(origin),
+                self.last.get(origin).map_or(number, |last| number.max(*last)),
+            ))
+        };
+        *self = Self { epoch, last: (0..len.div_ceil(2)).map(next).collect::<Option<_>>()? };
+        Some(())
     }
 
     /// Appends the position as arguments of CARILLON SUBSCRIBE.
-    pub(super) fn words(&self, words: &mut Vec<Bytes>) {
+    pub(crate) fn words(&self, words: &mut Vec<Bytes>) {
         let number = |number: i64| Bytes::from(number.to_string());
         words.extend([Bytes::from_static(b"POSITION"), number(self.epoch), number(self.last.len() as i64)]);
         for (origin, last) in &self.last {
@@ -57,23 +54,18 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Stamp;
-
-    fn stamp(origin: &'static str, number: i64) -> Stamp {
-        Stamp { origin: origin.into(), number }
-    }
 
     #[test]
     fn duplicates_are_dropped_and_departed_origins_forgotten() {
         let mut seen = Seen::default();
-        assert!(!seen.is_known());
         assert!(seen.note(b"1-a", 5) && !seen.note(b"1-a", 5) && !seen.note(b"1-a", 4));
         assert!(seen.note(b"2-b", 1));
         // Another server has fewer messages of one origin.
-        seen.take(Position { epoch: 7, seen: vec![stamp("1-a", 3), stamp("3-c", 0)] });
+        assert!(seen.take(Fields(b":7\r\n*4\r\n$3\r\n1-a\r\n:3\r\n$3\r\n3-c\r\n:0\r\n")).is_some());
         assert!(!seen.note(b"1-a", 5) && seen.note(b"1-a", 6) && seen.note(b"3-c", 1));
         assert_eq!((seen.epoch, seen.last.len()), (7, 2));
-        seen.take(Position { epoch: 8, seen: vec![stamp("3-c", 1)] });
+        assert!(seen.take(Fields(b":8\r\n*2\r\n$3\r\n3-c\r\n:1\r\n")).is_some());
+        assert!(seen.take(Fields(b":9\r\n*1\r\n$3\r\n3-c\r\n")).is_none());
         let mut words = Vec::new();
         seen.words(&mut words);
         assert_eq!(words, ["POSITION", "8", "1", "3-c", "1"]);

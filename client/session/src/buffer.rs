@@ -2,10 +2,14 @@
 
 use std::ops::Deref;
 
+use bytes::{Buf as _, Bytes};
 use carillon_proto::resp::{Encoder, Protocol};
 
 /// The capacity that an empty buffer keeps. Thousands of connections may be idle.
 const KEPT_BYTES: usize = 2 * 1024;
+
+/// Bytes of a reply that appear in the log.
+const SHOWN_BYTES_MAX: usize = 200;
 
 /// A queue of bytes that frees its memory when it drains.
 #[derive(Debug, Default)]
@@ -31,7 +35,7 @@ impl Buffer {
 
     /// Reserves capacity for `len` more bytes.
     #[inline(never)]
-    pub(crate) fn reserve(&mut self, len: usize) {
+    pub fn reserve(&mut self, len: usize) {
         // Moves no more than was removed since the last move.
         if self.start > self.len() {
             (self.bytes, self.start) = (self.to_vec(), 0);
@@ -47,7 +51,8 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn clear(&mut self) {
+    /// Removes all bytes.
+    pub fn clear(&mut self) {
         self.start = 0;
         self.bytes.clear();
         if self.bytes.capacity() > KEPT_BYTES {
@@ -56,8 +61,16 @@ impl Buffer {
     }
 
     /// The memory that it has touched, in bytes.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub fn held_bytes(&self) -> usize {
         self.bytes.len()
+    }
+}
+
+impl From<Buffer> for Bytes {
+    fn from(buffer: Buffer) -> Self {
+        let mut bytes = Self::from(buffer.bytes);
+        bytes.advance(buffer.start);
+        bytes
     }
 }
 
@@ -67,4 +80,9 @@ impl Deref for Buffer {
     fn deref(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
+}
+
+/// The start of a reply or a name, for the log.
+pub fn shown(bytes: &[u8]) -> String {
+    bytes[..bytes.len().min(SHOWN_BYTES_MAX)].trim_ascii_end().escape_ascii().to_string()
 }

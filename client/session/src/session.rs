@@ -1,63 +1,31 @@
-//! The state of a client that outlives a node. Pure: no sockets and no clock, so the simulation runs it, too.
+//! The state of a client that outlives a node.
 //!
 //! The state changes only when the client gets a reply. So it is always what the client believes, and a new node needs just this state and
 //! the commands without a reply.
 
-mod command;
-mod failover;
-mod gaps;
-mod identity;
-mod intake;
-mod network;
-mod queue;
-mod reading;
-mod requests;
-mod restore;
-mod scripts;
-mod stay;
-mod subscriptions;
-mod transaction;
-mod turn;
-
 use std::collections::VecDeque;
 
-use carillon_client::relay::{Arrivals, Publication};
 use carillon_proto::{
-    resp::{Fields, Value, ValueDecoder},
+    position::{Label, Publication},
+    resp::Fields,
     session::{SessionStart, UNKNOWN_OUTCOME},
 };
 use tokio::time::Instant;
 
-use self::{
-    command::{Command, Kind, Replies},
-    identity::Identity,
-    queue::Queue,
-    reading::Reading,
-    scripts::Scripts,
-    subscriptions::{Numbered, Subscriptions},
-    transaction::Transaction,
+use crate::{
+    Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions, arrivals::Arrivals, encode,
+    queue::Queue, reading::Reading, scripts::Scripts, subscriptions::Numbered, transaction::Transaction,
 };
-use crate::CloseReason;
-
-pub use self::{
-    failover::Failover,
-    network::{GREETING, Greeted, NodeLink, NodeNetwork},
-    requests::Requests,
-    turn::Turn,
-};
-pub(crate) use self::{requests::UNKNOWN_CARILLON, turn::OUTPUT_BYTES_MAX};
-pub use crate::buffer::Buffer;
-
-/// Limit for the memory of a position: a cluster has at most 1,024 origins.
-const POSITION_BYTES_MAX: usize = 256 * 1024;
 
 /// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
 const ARRIVALS_SHARE: usize = 8;
 
 /// Where commands run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub enum Place {
+    /// At the nodes.
     Nodes,
+    /// At a Redis, to which the caller sends them. Their replies change the state, too, but they are never repeated.
     Redis,
     /// At the Redis if it answers soon, otherwise at a node.
     Either,
@@ -66,7 +34,8 @@ pub(crate) enum Place {
 /// How the cluster knows a client. The next client of the sidecar continues with the numbers of one that has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Numbers {
-    pub(crate) next_publication: Publication,
+    /// The number of its next message.
+    pub next_publication: Publication,
     /// Of its last connection to a node, except that `first` is the number of its next command.
     start: SessionStart,
 }
@@ -75,54 +44,60 @@ impl Numbers {
     /// For a new client with two random numbers from 1, which nobody else may know.
     pub fn new(publisher: i64, secret: i64) -> Self {
         let start = SessionStart { secret: secret as u64, generation: 0, first: 1, first_new: 1 };
-        Self { next_publication: Publication { publisher, number: 1 }, start }
+        Self { next_publication: Publication { publisher: publisher as u64, number: 1 }, start }
     }
 
-    pub(crate) fn publisher(self) -> i64 {
-        self.next_publication.publisher
+    /// The first of these numbers.
+    pub fn publisher(self) -> i64 {
+        self.next_publication.publisher as i64
     }
 }
 
 /// What a client has been told, and its commands without a reply.
 #[derive(Debug)]
 pub struct Session {
-    pub(crate) identity: Identity,
+    /// What it has told the servers about itself.
+    pub identity: Identity,
     /// The Redis has not heard of the last change of the identity.
-    pub(crate) has_new_identity: bool,
-    pub(crate) subscriptions: Subscriptions,
-    next_publication: Publication,
+    pub has_new_identity: bool,
+    /// Its confirmed subscriptions.
+    pub subscriptions: Subscriptions,
+    pub(crate) next_publication: Publication,
     /// Of the present connection to a node.
     start: SessionStart,
     /// The arguments of the last CARILLON CONFIRM on it.
     told: (u64, u64),
     /// The origin and the number of its last message, if that has its reply although a node lacks it.
-    lacked: Option<(Vec<u8>, i64)>,
+    pub(crate) lacked: Option<(Vec<u8>, i64)>,
     /// The client has sent a command. A probe of the port needs no node.
-    needs_node: bool,
+    pub needs_node: bool,
     /// Whether the nodes ask for a password; `None` before one has answered.
-    needs_login: Option<bool>,
+    pub needs_login: Option<bool>,
     /// The client has sent a command that only the Redis can run, and shares its failures.
-    pub(crate) uses_redis: bool,
-    has_redis: bool,
-    arrivals: Arrivals,
-    queue: Queue,
+    pub uses_redis: bool,
+    /// Only its pub/sub goes to the nodes.
+    pub has_redis: bool,
+    /// The present node knows no sessions.
+    pub(crate) is_at_old_node: bool,
+    pub(crate) arrivals: Arrivals,
+    pub(crate) queue: Queue,
     /// Of all commands in the queue.
-    place: Place,
+    pub place: Place,
     /// Confirmations for the first command: from the present node, and those that the client has.
     confirmed: (usize, usize),
-    transaction: Option<Transaction>,
+    pub(crate) transaction: Option<Transaction>,
     /// The commands whose replies are the remaining elements of the reply to EXEC.
     executing: VecDeque<Command>,
     reading: Reading,
-    scripts: Scripts,
+    pub(crate) scripts: Scripts,
     /// Limit for its memory.
     bytes_max: usize,
     /// Commands that have got [`UNKNOWN_OUTCOME`], and are not in the metric yet.
     unknown_outcomes: u64,
     replies: Replies,
-    is_watching: bool,
+    pub(crate) is_watching: bool,
     is_monitor: bool,
-    has_moved: bool,
+    pub(crate) has_moved: bool,
 }
 
 impl Session {
@@ -140,6 +115,7 @@ impl Session {
             needs_login: None,
             uses_redis: false,
             has_redis,
+            is_at_old_node: false,
             arrivals: Arrivals::within(bytes_max / ARRIVALS_SHARE),
             queue: Queue::starting_at(start.first),
             place: Place::Nodes,
@@ -166,7 +142,7 @@ impl Session {
     }
 
     /// The arguments of CARILLON SESSION for a new node.
-    fn begin_generation(&mut self) -> SessionStart {
+    pub(crate) fn begin_generation(&mut self) -> SessionStart {
         debug_assert!(!self.has_commands_at_node(), "it has left the previous node");
         let (first, first_new) = (self.first_unconfirmed(), self.queue.first_new());
         (self.start, self.told) =
@@ -184,37 +160,41 @@ impl Session {
         transaction.first
     }
 
-    fn transaction_at_node(&self) -> Option<&Transaction> {
+    pub(crate) fn transaction_at_node(&self) -> Option<&Transaction> {
         self.transaction.as_ref().filter(|_| !self.has_redis)
     }
 
     /// Whether the present node owes replies.
-    fn has_commands_at_node(&self) -> bool {
+    pub(crate) fn has_commands_at_node(&self) -> bool {
         self.place == Place::Nodes && self.awaited().is_some()
     }
 
-    fn has_room(&self, place: Place) -> bool {
+    /// Whether it takes another command for this place.
+    pub fn has_room(&self, place: Place) -> bool {
         self.is_answered() || place == self.place && !self.queue.is_full()
     }
 
-    fn push(&mut self, command: Command, place: Place) {
-        self.next_publication.number += i64::from(matches!(command.kind, Kind::Publish));
+    /// Adds a command.
+    pub fn push(&mut self, command: Command, place: Place) {
+        self.next_publication.number += u64::from(matches!(command.kind, Kind::Publish));
+        self.needs_node |= !command.request.is_empty();
         self.uses_redis |= place == Place::Redis;
         self.place = place;
         self.queue.push(command);
     }
 
     /// Whether all commands have their replies.
-    pub(crate) fn is_answered(&self) -> bool {
+    pub fn is_answered(&self) -> bool {
         self.queue.is_empty() && self.executing.is_empty()
     }
 
-    pub(crate) fn waits_for(&self, place: Place) -> bool {
+    /// Whether commands at this place have no reply.
+    pub fn waits_for(&self, place: Place) -> bool {
         self.place == place && !self.is_answered()
     }
 
     /// Whether the first command is one of Redis's blocking ones.
-    pub(crate) fn may_block(&self) -> bool {
+    pub fn may_block(&self) -> bool {
         let name = self.awaited().and_then(|command| command.args().next()).unwrap_or_default();
         let begins = |start: &str| {
             name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
@@ -223,17 +203,18 @@ impl Session {
     }
 
     /// Whether the client does pub/sub, and a command of the sidecar would run at the Redis at once.
-    pub(crate) fn is_busy_at_nodes(&self) -> bool {
+    pub fn is_busy_at_nodes(&self) -> bool {
         self.transaction.is_none()
             && (self.place == Place::Nodes || self.is_answered() && !self.subscriptions.is_empty())
     }
 
     /// The number of commands that have failed since the last call, because they may have run.
-    pub(crate) fn take_unknown_outcomes(&mut self) -> u64 {
+    pub fn take_unknown_outcomes(&mut self) -> u64 {
         std::mem::take(&mut self.unknown_outcomes)
     }
 
-    pub(crate) fn held_bytes(&self) -> usize {
+    /// Its approximate memory.
+    pub fn held_bytes(&self) -> usize {
         let transaction = self.transaction.as_ref().map_or(0, Transaction::bytes);
         self.queue.bytes()
             + transaction
@@ -244,15 +225,15 @@ impl Session {
     }
 
     /// Appends the commands that the Redis has not got.
-    pub(crate) fn send_to_redis(&mut self, to_redis: &mut Buffer) {
+    pub fn send_to_redis(&mut self, to_redis: &mut Buffer) {
         self.queue.take_unsent().for_each(|command| to_redis.push(&command.request));
     }
 
     /// Appends commands that the node has not got, up to a count. They share one confirmation of the earlier replies.
-    fn send_to_node(&mut self, count_max: usize, to_node: &mut Buffer) {
+    pub(crate) fn send_to_node(&mut self, count_max: usize, to_node: &mut Buffer) {
         let confirmed = self.first_unconfirmed();
         for (Command { request, kind, .. }, sent) in self.queue.take_for_node(count_max) {
-            if kind.needs_confirmation() && self.told != (confirmed, sent.period) {
+            if kind.needs_confirmation() && self.told != (confirmed, sent.period) && !self.is_at_old_node {
                 self.told = (confirmed, sent.period);
                 write_confirmation(confirmed, sent.period, to_node);
             }
@@ -262,7 +243,7 @@ impl Session {
 
     /// Passes a message on, unless the client has it. Thousands of patterns can match it, so the output has a limit.
     #[inline]
-    fn message(
+    pub(crate) fn message(
         &mut self,
         message: &Numbered<'_>,
         now: Instant,
@@ -271,15 +252,20 @@ impl Session {
         if message.written_bytes() > self.bytes_max.saturating_sub(output.len()) {
             return Err(CloseReason::MemoryBudget);
         }
-        let is_new = self.arrivals.note(message.origin, message.number, message.publication, || now);
+        let is_new = self.arrivals.note(message.origin, message.number, message.publication, now);
         if is_new {
             message.write(self.push_byte(), output);
         }
         Ok(is_new)
     }
 
+    /// Records a message that a node in this process has passed as a value. Returns false if the client has it.
+    pub fn is_new(&mut self, origin: &[u8], label: Label, now: Instant) -> bool {
+        self.arrivals.note(origin, label.stamp.number as i64, label.publication, now)
+    }
+
     /// Passes on a confirmation or a message in the client's protocol. Only the first byte differs.
-    pub(crate) fn forward_push(&self, push: &[u8], output: &mut Buffer) {
+    pub fn forward_push(&self, push: &[u8], output: &mut Buffer) {
         output.push(&[self.push_byte()]);
         output.push(&push[1..]);
     }
@@ -289,13 +275,10 @@ impl Session {
     }
 
     /// Processes a push of a node that is no message. `None` if it violates the protocol.
-    fn notice(&mut self, push: &[u8], output: &mut Buffer) -> Option<()> {
+    pub(crate) fn notice(&mut self, push: &[u8], output: &mut Buffer) -> Option<()> {
         let mut fields = Fields(push);
         match fields.aggregate().and(fields.bulk())? {
-            b"carillon-position" => match ValueDecoder::new(POSITION_BYTES_MAX).decode(push) {
-                Ok(Some((Value::Push(elements), _))) => self.arrivals.note_position(elements).then_some(()),
-                _ => None,
-            },
+            b"carillon-position" => self.arrivals.seen.take(fields),
             b"carillon-reading" => {
                 let ids: Vec<_> = std::iter::from_fn(|| fields.bulk()).collect();
                 self.reading.note_waiting(self.queue.awaited()?, &ids)
@@ -338,7 +321,7 @@ impl Session {
     }
 
     /// Passes on a line of MONITOR. Returns false if the value is something else.
-    pub(crate) fn monitored(&self, value: &[u8], output: &mut Buffer) -> bool {
+    pub fn monitored(&self, value: &[u8], output: &mut Buffer) -> bool {
         let is_line = self.is_monitor && matches!(value, [b'+', b'0'..=b'9', ..]);
         if is_line {
             output.push(value);
@@ -347,7 +330,7 @@ impl Session {
     }
 
     /// Processes a reply, or only the header of one whose elements must follow one by one. Returns that length; `None` if no command waits.
-    pub(crate) fn reply(&mut self, reply: &[u8], output: &mut Buffer) -> Option<usize> {
+    pub fn reply(&mut self, reply: &[u8], output: &mut Buffer) -> Option<usize> {
         self.awaited()?;
         let command = self.executing.pop_front().or_else(|| self.queue.pop_if(|_| true))?;
         self.confirmed = (0, 0);
@@ -357,7 +340,7 @@ impl Session {
     }
 
     /// Answers the first commands if they need no server. Returns whether there were any.
-    pub(crate) fn answer_own(&mut self, output: &mut Buffer) -> bool {
+    pub fn answer_own(&mut self, output: &mut Buffer) -> bool {
         let mut has_answered = false;
         while self.executing.is_empty()
             && let Some(command) = self.queue.pop_if(|command| command.request.is_empty())
@@ -444,8 +427,37 @@ impl Session {
         elements.0.len()
     }
 
+    /// The number of the command because of which the node may have closed the connection.
+    pub(crate) fn suspect(&self) -> Option<u64> {
+        Some(self.awaited().filter(|command| !command.is("PING"))?.sent?.number)
+    }
+
+    /// That command gets an error instead of another attempt.
+    pub(crate) fn drop_suspect(&mut self, output: &mut Buffer) {
+        if let Some(command) = self.queue.pop_if(|_| true) {
+            self.confirmed = (0, 0);
+            self.answer(command, &unknown_outcome(), output);
+        }
+    }
+
+    /// A node has answered. If it has no period, it cannot know which commands have run, so only pub/sub is repeated.
+    pub(crate) fn arrive(&mut self, needs_login: bool, period: Option<u64>) {
+        (self.needs_login, self.is_at_old_node) = (Some(needs_login), period.is_none());
+        self.queue.period = period.unwrap_or(0);
+        if self.is_at_old_node {
+            self.queue.rewind(|command| {
+                if command.sent.is_some() && !matches!(command.kind, Kind::Publish | Kind::Subscriptions(..))
+                {
+                    // It keeps its number.
+                    (command.request, command.kind) = (encode(&["PING"]), Kind::Plain);
+                    command.instead = Some(unknown_outcome());
+                }
+            });
+        }
+    }
+
     /// The node is gone. `is_certain` means that it has answered every command that it has run.
-    fn leave_node(&mut self, is_certain: bool) -> Result<(), CloseReason> {
+    pub(crate) fn leave_node(&mut self, is_certain: bool) -> Result<(), CloseReason> {
         if self.is_monitor && !self.has_redis || !self.executing.is_empty() {
             return Err(CloseReason::Gap);
         }
@@ -466,7 +478,7 @@ impl Session {
     }
 
     /// The Redis does not answer the commands of [`Place::Either`].
-    pub(crate) fn divert_to_node(&mut self) {
+    pub fn divert_to_node(&mut self) {
         self.place = Place::Nodes;
         self.queue.rewind(|command| {
             // It is SELECT. The Redis may have more databases than a node, and checks the number when the client uses it.
@@ -477,7 +489,7 @@ impl Session {
     }
 
     /// The client is about to be disconnected. It gets the errors that it can get in order, so that it does not repeat these commands.
-    pub(crate) fn give_up(&mut self, output: &mut Buffer) {
+    pub fn give_up(&mut self, output: &mut Buffer) {
         if self.leave_node(false).is_err() {
             return;
         }
@@ -494,9 +506,13 @@ impl Session {
                     || is_change(&command.kind) && command.sent.is_some_and(|sent| sent.number < first_new)
             };
             let Some(command) = self.queue.pop_if(gets_reply) else { return };
-            self.answer(command, format!("-{UNKNOWN_OUTCOME}\r\n").as_bytes(), output);
+            self.answer(command, &unknown_outcome(), output);
         }
     }
+}
+
+fn unknown_outcome() -> Vec<u8> {
+    format!("-{UNKNOWN_OUTCOME}\r\n").into()
 }
 
 /// It allocates nothing, because a client that waits for each reply sends one with each command.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::command::{Command, Sent};
+use crate::command::{Command, Sent};
 
 /// From this many commands or bytes on, the client waits. Subscribers recognise the copies of several times as many messages.
 const COMMANDS_MAX: usize = 1024;
@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 1024 * 1024;
 const KEPT_COMMANDS: usize = 32;
 
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     commands: VecDeque<Command>,
     /// How many of them the present server has got.
     sent: usize,
@@ -22,24 +22,24 @@ pub(super) struct Queue {
     /// Commands before this number may have run at a node that has failed.
     first_new: u64,
     /// The period that the present node has named last.
-    pub(super) period: u64,
+    pub(crate) period: u64,
 }
 
 impl Queue {
-    pub(super) fn starting_at(next: u64) -> Self {
+    pub(crate) fn starting_at(next: u64) -> Self {
         Self { next, first_new: next, ..Self::default() }
     }
 
-    pub(super) fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         self.next
     }
 
-    pub(super) fn first_new(&self) -> u64 {
+    pub(crate) fn first_new(&self) -> u64 {
         self.first_new
     }
 
     /// The number of the first command without a reply.
-    pub(super) fn first_number(&self) -> u64 {
+    pub(crate) fn first_number(&self) -> u64 {
         self.commands
             .iter()
             .find(|command| !command.request.is_empty())
@@ -47,18 +47,18 @@ impl Queue {
             .map_or(self.next, |sent| sent.number)
     }
 
-    pub(super) fn push(&mut self, command: Command) {
+    pub(crate) fn push(&mut self, command: Command) {
         self.bytes += command.bytes();
         self.commands.push_back(command);
     }
 
     /// The command that gets the server's next reply.
-    pub(super) fn awaited(&self) -> Option<&Command> {
+    pub(crate) fn awaited(&self) -> Option<&Command> {
         self.sent().next()
     }
 
     /// Takes the first command if it has this property.
-    pub(super) fn pop_if(&mut self, is_done: impl FnOnce(&Command) -> bool) -> Option<Command> {
+    pub(crate) fn pop_if(&mut self, is_done: impl FnOnce(&Command) -> bool) -> Option<Command> {
         self.commands.front().filter(|first| is_done(first))?;
         let command = self.commands.pop_front()?;
         self.bytes -= command.bytes();
@@ -69,21 +69,21 @@ impl Queue {
         Some(command)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Command> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Command> {
         self.commands.iter()
     }
 
-    pub(super) fn sent(&self) -> impl Iterator<Item = &Command> {
+    pub(crate) fn sent(&self) -> impl Iterator<Item = &Command> {
         self.commands.iter().take(self.sent)
     }
 
     /// The commands that the server has not got. They count as sent from now on.
-    pub(super) fn take_unsent(&mut self) -> impl Iterator<Item = &Command> {
+    pub(crate) fn take_unsent(&mut self) -> impl Iterator<Item = &Command> {
         self.commands.range(std::mem::replace(&mut self.sent, self.commands.len())..)
     }
 
     /// The same for a node, up to a count. A command keeps the number and the period that it gets the first time.
-    pub(super) fn take_for_node(&mut self, count_max: usize) -> impl Iterator<Item = (&Command, Sent)> {
+    pub(crate) fn take_for_node(&mut self, count_max: usize) -> impl Iterator<Item = (&Command, Sent)> {
         let end = self.commands.len().min(self.sent.saturating_add(count_max));
         let unsent = self.commands.range_mut(std::mem::replace(&mut self.sent, end)..end);
         unsent.filter(|command| !command.request.is_empty()).map(|command| {
@@ -94,26 +94,26 @@ impl Queue {
         })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.commands.len() >= COMMANDS_MAX || self.bytes >= BYTES_MAX
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Another server gets all commands, after `change` has seen each.
-    pub(super) fn rewind(&mut self, change: impl FnMut(&mut Command)) {
+    pub(crate) fn rewind(&mut self, change: impl FnMut(&mut Command)) {
         self.commands.iter_mut().for_each(change);
         (self.sent, self.bytes) = (0, self.commands.iter().map(Command::bytes).sum());
     }
 
     /// The node has failed, and may have run the commands that it has got.
-    pub(super) fn doubt(&mut self) {
+    pub(crate) fn doubt(&mut self) {
         let last = self.sent().filter_map(|command| command.sent).last();
         self.first_new = self.first_new.max(last.map_or(0, |sent| sent.number + 1));
     }

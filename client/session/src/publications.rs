@@ -3,9 +3,8 @@
 use std::{collections::VecDeque, time::Duration};
 
 use ahash::HashMap;
+use carillon_proto::position::Publication;
 use tokio::time::Instant;
-
-use crate::message::Publication;
 
 /// Ranges to remember for each publisher. A subscriber that gets all messages of a publisher needs one.
 const RANGES_MAX: usize = 8_192;
@@ -21,9 +20,9 @@ const PUBLISHER_BYTES: usize = 256;
 
 /// The messages of this period and of the one before. Memory therefore follows the number of active publishers.
 #[derive(Debug)]
-pub(super) struct Publications {
-    current: HashMap<i64, Arrived>,
-    previous: HashMap<i64, Arrived>,
+pub(crate) struct Publications {
+    current: HashMap<u64, Arrived>,
+    previous: HashMap<u64, Arrived>,
     /// The memory of this period, of the previous one, and the limit for each.
     bytes: usize,
     previous_bytes: usize,
@@ -36,16 +35,16 @@ pub(super) struct Publications {
 #[derive(Debug, Default)]
 struct Arrived {
     /// The first and last number of each range, in ascending order.
-    ranges: VecDeque<(i64, i64)>,
+    ranges: VecDeque<(u64, u64)>,
 }
 
 impl Arrived {
-    fn has(&self, number: i64) -> bool {
+    fn has(&self, number: u64) -> bool {
         self.ranges.iter().rfind(|(from, _)| *from <= number).is_some_and(|(_, to)| number <= *to)
     }
 
     /// Returns false if the number has already arrived.
-    fn add(&mut self, number: i64) -> bool {
+    fn add(&mut self, number: u64) -> bool {
         // Nearly always the end.
         let later = self.ranges.iter().rev().take_while(|(from, _)| *from > number).count();
         let at = self.ranges.len() - later;
@@ -65,15 +64,9 @@ impl Arrived {
     }
 }
 
-impl Default for Publications {
-    fn default() -> Self {
-        Self::within(usize::MAX)
-    }
-}
-
 impl Publications {
-    /// With a lower limit for the memory of both periods.
-    pub(super) fn within(bytes_max: usize) -> Self {
+    /// With a limit for the memory of both periods.
+    pub(crate) fn within(bytes_max: usize) -> Self {
         let (current, previous) = Default::default();
         Self {
             current,
@@ -85,12 +78,12 @@ impl Publications {
         }
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.previous_bytes
     }
 
     /// Records a message. Returns false if it is a copy.
-    pub(super) fn note(&mut self, Publication { publisher, number }: Publication, now: Instant) -> bool {
+    pub(crate) fn note(&mut self, Publication { publisher, number }: Publication, now: Instant) -> bool {
         if self.previous.get(&publisher).is_some_and(|arrived| arrived.has(number)) {
             return false;
         }
@@ -100,7 +93,7 @@ impl Publications {
         });
         let before = arrived.ranges.len();
         let is_new = arrived.add(number);
-        self.bytes += (arrived.ranges.len() - before) * size_of::<(i64, i64)>();
+        self.bytes += (arrived.ranges.len() - before) * size_of::<(u64, u64)>();
         if self.bytes >= self.bytes_max || now >= *self.until.get_or_insert_with(|| now + PERIOD) {
             self.previous = std::mem::take(&mut self.current);
             (self.previous_bytes, self.bytes, self.until) = (self.bytes, 0, Some(now + PERIOD));
@@ -115,7 +108,7 @@ mod tests {
 
     #[test]
     fn copies_are_recognised_in_any_order() {
-        let mut publications = Publications::default();
+        let mut publications = Publications::within(usize::MAX);
         let mut note =
             |publisher, number| publications.note(Publication { publisher, number }, Instant::now());
         assert!(note(1, 5) && note(1, 9) && note(2, 5), "numbers that are missing are for other subscribers");
@@ -127,7 +120,7 @@ mod tests {
     /// Only the last 4096 were known, which a fast publisher sends in less than the time after which a copy can arrive.
     #[test]
     fn copies_are_recognised_after_many_messages() {
-        let mut publications = Publications::default();
+        let mut publications = Publications::within(usize::MAX);
         let mut note = |number| publications.note(Publication { publisher: 1, number }, Instant::now());
         assert!((1..100_000).filter(|number| *number != 7).all(&mut note));
         assert!(!note(3) && !note(8) && !note(99_999));
@@ -136,7 +129,7 @@ mod tests {
 
     #[test]
     fn copies_of_thousands_of_publishers_are_recognised() {
-        let (mut publications, start) = (Publications::default(), Instant::now());
+        let (mut publications, start) = (Publications::within(usize::MAX), Instant::now());
         let mut note = |publisher, number, now| publications.note(Publication { publisher, number }, now);
         assert!((0..50_000).all(|publisher| note(publisher, 1, start)));
         assert!(note(0, 2, start + PERIOD));
@@ -147,13 +140,13 @@ mod tests {
 
     #[test]
     fn memory_is_limited() {
-        let (mut publications, now) = (Publications::default(), Instant::now());
-        for number in 0..2 * RANGES_MAX as i64 {
+        let (mut publications, now) = (Publications::within(usize::MAX), Instant::now());
+        for number in 0..2 * RANGES_MAX as u64 {
             assert!(publications.note(Publication { publisher: 0, number: 2 * number }, now));
         }
         assert_eq!(publications.current[&0].ranges.len(), RANGES_MAX);
         let publishers_max = 2 * PERIOD_BYTES_MAX / PUBLISHER_BYTES;
-        for publisher in 1..2 * publishers_max as i64 {
+        for publisher in 1..2 * publishers_max as u64 {
             assert!(publications.note(Publication { publisher, number: 1 }, now));
             assert!(publications.current.len() + publications.previous.len() <= publishers_max);
         }

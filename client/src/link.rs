@@ -1,6 +1,8 @@
 //! A socket with its buffers.
 
 use std::{
+    collections::VecDeque,
+    fmt,
     future::poll_fn,
     io,
     mem::MaybeUninit,
@@ -9,40 +11,37 @@ use std::{
     time::Duration,
 };
 
-use carillon_client::{Socket, relay::encode};
-use carillon_proto::resp::FrameScanner;
-use socket2::{SockRef, TcpKeepalive};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
+use bytes::Bytes;
+use carillon_proto::{pipe::Piece, resp::FrameScanner};
+use carillon_session::{Buffer, NodeLink, encode};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+
+use crate::{
+    Endpoint, LossCause, Socket,
+    line::end_of,
+    socket::{Reader, Writer},
 };
 
-use crate::buffer::Buffer;
-
 /// Bytes of one read.
-pub(crate) const READ_BYTES: usize = 32 * 1024;
+pub const READ_BYTES: usize = 32 * 1024;
 
 /// How long the other end may take to read the last bytes and to close its side.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Bytes of a reply that appear in the log.
-const SHOWN_BYTES_MAX: usize = 200;
-
-/// The silence after which the kernel probes another host, and the interval of its probes.
-const KEEPALIVE: Duration = Duration::from_secs(5);
-
-pub(crate) struct Link {
-    reader: Box<dyn AsyncRead + Send + Unpin>,
-    writer: Box<dyn AsyncWrite + Send + Unpin>,
+/// A socket for a caller that polls.
+#[derive(Debug)]
+pub struct Link {
+    socket: Socket,
     input: Buffer,
+    /// What follows the input, from a node in this process. The caller takes the messages at its front.
+    pub(crate) pieces: VecDeque<Piece>,
     scanner: FrameScanner,
-    pub(crate) output: Buffer,
-    /// TLS keeps written bytes if the socket is full.
-    needs_flush: bool,
+    /// The bytes that wait for the socket.
+    pub output: Buffer,
     writing: Writing,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writing {
     Open,
     /// The end of the stream follows the output.
@@ -52,66 +51,87 @@ enum Writing {
 }
 
 impl Link {
-    pub(crate) fn new(socket: Socket) -> Self {
-        let (reader, writer) = socket.into_halves().expect("a sidecar has no node in its process");
-        let (input, scanner, output) = Default::default();
-        Self { reader, writer, input, scanner, output, needs_flush: false, writing: Writing::Open }
+    /// With empty buffers.
+    pub fn new(socket: Socket) -> Self {
+        let (input, pieces, scanner, output) = Default::default();
+        Self { socket, input, pieces, scanner, output, writing: Writing::Open }
     }
 
     /// Reads once. The end of the stream is an error.
-    pub(crate) fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let stream = match &mut self.socket.reader {
+            Reader::Stream(stream) => stream,
+            Reader::Pipe(end) => {
+                if self.pieces.is_empty() && ready!(end.poll_receive(context, &mut self.pieces)) == 0 {
+                    return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                }
+                while let Some(Piece::Bytes(bytes)) = self.pieces.front() {
+                    self.input.push(bytes);
+                    self.pieces.pop_front();
+                }
+                return Poll::Ready(Ok(()));
+            }
+        };
         #[expect(clippy::large_stack_arrays, reason = "so an idle connection needs no buffer")]
         let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.reader).poll_read(context, &mut read))?;
+        ready!(Pin::new(stream).poll_read(context, &mut read))?;
         // This also frees the memory of a long value that is done.
         self.input.reserve(read.filled().len());
         self.input.push(read.filled());
         Poll::Ready(if read.filled().is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) })
     }
 
-    pub(crate) fn input(&self) -> &[u8] {
+    /// What an error of [`poll_read`](Self::poll_read) means.
+    pub(crate) fn cause_of(&self, error: io::Error) -> LossCause {
+        end_of(&self.socket, Some(error).filter(|error| error.kind() != io::ErrorKind::UnexpectedEof))
+    }
+
+    /// The bytes that have arrived.
+    pub fn input(&self) -> &[u8] {
         &self.input
     }
 
-    /// The input, for a reader with a scanner of its own, and the output.
-    pub(crate) fn buffers(&mut self) -> (&mut Buffer, &mut Buffer) {
-        (&mut self.input, &mut self.output)
-    }
-
     /// The first value of the input, if it is complete.
-    pub(crate) fn frame(&mut self) -> io::Result<Option<&[u8]>> {
+    pub fn frame(&mut self) -> io::Result<Option<&[u8]>> {
         Ok(self.scanner.scan(&self.input).map_err(io::Error::other)?.map(|len| &self.input[..len]))
     }
 
     /// Removes input that is processed.
-    pub(crate) fn consume(&mut self, len: usize) {
+    pub fn consume(&mut self, len: usize) {
         self.scanner = FrameScanner::default();
         self.input.advance(len);
     }
 
     /// Writes as much as the socket takes. Returns whether the output has become shorter.
-    pub(crate) fn write(&mut self, context: &mut Context<'_>) -> bool {
+    pub fn write(&mut self, context: &mut Context<'_>) -> bool {
         let before = self.output.len();
         if self.writing == Writing::Over || matches!(self.poll_write(context), Poll::Ready(Err(_))) {
-            (self.writing, self.needs_flush) = (Writing::Over, false);
+            self.writing = Writing::Over;
             self.output.clear();
         }
         self.output.len() < before
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut writer = Pin::new(&mut self.writer);
+        let (mut writer, needs_flush) = match &mut self.socket.writer {
+            Writer::Stream { stream, needs_flush } => (Pin::new(stream), needs_flush),
+            // A pipe cannot end in one direction.
+            Writer::Pipe(_) if self.output.is_empty() => return Poll::Ready(Ok(())),
+            Writer::Pipe(end) => {
+                return end.poll_send(context, || Bytes::from(std::mem::take(&mut self.output))).map_ok(drop);
+            }
+        };
         while !self.output.is_empty() {
             match ready!(writer.as_mut().poll_write(context, &self.output))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.output.advance(written),
             }
-            self.needs_flush = true;
+            *needs_flush = true;
         }
-        if self.needs_flush {
+        if *needs_flush {
             ready!(writer.as_mut().poll_flush(context))?;
-            self.needs_flush = false;
+            *needs_flush = false;
         }
         if self.writing == Writing::Finishing {
             ready!(writer.poll_shutdown(context))?;
@@ -121,29 +141,30 @@ impl Link {
     }
 
     /// Ends this direction after the output.
-    pub(crate) fn finish(&mut self) {
+    pub fn finish(&mut self) {
         if self.is_open() {
             self.writing = Writing::Finishing;
         }
     }
 
     /// Whether it takes more output.
-    pub(crate) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.writing == Writing::Open
     }
 
-    pub(crate) fn held_bytes(&self) -> usize {
+    /// The memory of its buffers.
+    pub fn held_bytes(&self) -> usize {
         self.input.held_bytes() + self.output.held_bytes()
     }
 
     /// Sends a command, and returns its short reply.
-    pub(crate) async fn ask(&mut self, words: &[&str]) -> io::Result<Vec<u8>> {
+    pub async fn ask(&mut self, words: &[&str]) -> io::Result<Vec<u8>> {
         self.output.push(&encode(words));
         self.next_reply().await
     }
 
     /// Writes the output, and returns the next short reply. It skips signs of life.
-    pub(crate) async fn next_reply(&mut self) -> io::Result<Vec<u8>> {
+    pub async fn next_reply(&mut self) -> io::Result<Vec<u8>> {
         while self.input.len() < READ_BYTES {
             if let Some(reply) = self.frame()?.map(<[u8]>::to_vec) {
                 self.consume(reply.len());
@@ -158,7 +179,7 @@ impl Link {
     }
 
     /// Closes both directions in order. Dropping a socket with unread input would reset the connection.
-    pub(crate) async fn close(&mut self) {
+    pub async fn close(&mut self) {
         self.finish();
         let closed = async {
             while self.exchange().await.is_ok() {
@@ -177,22 +198,31 @@ impl Link {
     }
 }
 
-/// Prepares the connection of a client, which must not block.
-pub fn tcp_socket(stream: std::net::TcpStream) -> io::Result<Socket> {
-    let stream = TcpStream::from_std(stream)?;
-    stream.set_nodelay(true)?;
-    probe_when_silent(&stream)?;
-    let (reader, writer) = stream.into_split();
-    Ok(Socket::of_halves(reader, writer))
+/// A connection to a node.
+#[derive(Debug)]
+pub struct NodeSocket {
+    /// Its socket.
+    pub link: Link,
+    /// The node.
+    pub endpoint: Endpoint,
 }
 
-/// Lets the kernel end a silent connection whose other host is dead.
-pub(crate) fn probe_when_silent(stream: &TcpStream) -> io::Result<()> {
-    let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
-    SockRef::from(stream).set_tcp_keepalive(&probes)
+impl fmt::Display for NodeSocket {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.endpoint.fmt(formatter)
+    }
 }
 
-/// The start of a reply or a name, for the log.
-pub(crate) fn shown(bytes: &[u8]) -> String {
-    bytes[..bytes.len().min(SHOWN_BYTES_MAX)].trim_ascii_end().escape_ascii().to_string()
+impl NodeLink for NodeSocket {
+    fn buffers(&mut self) -> (&mut Buffer, &mut Buffer) {
+        (&mut self.link.input, &mut self.link.output)
+    }
+
+    fn finish(&mut self) {
+        self.link.finish();
+    }
+
+    fn is_open(&self) -> bool {
+        self.link.is_open()
+    }
 }

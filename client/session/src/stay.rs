@@ -5,20 +5,19 @@ use std::{io, time::Duration};
 use carillon_proto::resp::{Fields, FrameScanner};
 use tokio::time::Instant;
 
-use super::{
-    GREETING, Greeted, NodeLink, NodeNetwork, Place, Turn, gaps::Gaps, intake::Intake, restore::Restore,
-    subscriptions::Numbered,
+use crate::{
+    CloseReason, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Place, Turn, gaps::Gaps, intake::Intake,
+    restore::Restore, shown, subscriptions::Numbered,
 };
-use crate::{CloseReason, MoveCause, link::shown};
 
 /// A node speaks once a second, also while it runs a blocking command.
-pub(super) const SILENCE: Duration = Duration::from_secs(2);
+pub const SILENCE: Duration = Duration::from_secs(2);
 
 /// A shorter connection counts as a failure: a server may accept connections and close them again.
 const LASTING_TIME: Duration = Duration::from_secs(1);
 
 /// Why a stay ends.
-pub(super) enum End {
+pub(crate) enum End {
     Move(MoveCause),
     Close(CloseReason),
 }
@@ -42,10 +41,10 @@ enum Stage {
     Finishing,
 }
 
-pub(super) struct Stay<L> {
-    pub(super) link: L,
+pub(crate) struct Stay<L> {
+    pub(crate) link: L,
     /// The node has announced that it drains.
-    pub(super) is_leaving: bool,
+    pub(crate) is_leaving: bool,
     stage: Stage,
     scanner: FrameScanner,
     opened: Instant,
@@ -55,11 +54,11 @@ pub(super) struct Stay<L> {
 }
 
 impl<L: NodeLink> Stay<L> {
-    pub(super) fn new<Io>(
-        Greeted { link, needs_login, period }: Greeted<L>,
+    pub(crate) fn new<Io>(
+        Greeted { link, needs_login, period, sent_bytes }: Greeted<L>,
         turn: &mut Turn<'_, Io>,
     ) -> Self {
-        (turn.session.needs_login, turn.session.queue.period) = (Some(needs_login), period);
+        turn.session.arrive(needs_login, period);
         Self {
             link,
             is_leaving: false,
@@ -67,26 +66,26 @@ impl<L: NodeLink> Stay<L> {
             scanner: FrameScanner::default(),
             opened: turn.now,
             heard: turn.now,
-            sent_bytes: GREETING.len() as u64,
+            sent_bytes,
             intake: Intake::Fine,
         }
     }
 
     /// Whether one of the two directions has stopped.
-    pub(super) fn is_silent<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
+    pub(crate) fn is_silent<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
         turn.is_due(self.heard + SILENCE) || matches!(self.intake, Intake::Stuck(_))
     }
 
-    pub(super) fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         !matches!(self.stage, Stage::Restoring(_))
     }
 
-    pub(super) fn has_lasted(&self) -> bool {
+    pub(crate) fn has_lasted(&self) -> bool {
         self.heard >= self.opened + LASTING_TIME
     }
 
     /// Whether the node has done something for the client. Each node may close the connection at the same command.
-    pub(super) fn has_served(&self, has_commands: bool) -> bool {
+    pub(crate) fn has_served(&self, has_commands: bool) -> bool {
         match self.stage {
             Stage::Restoring(_) => false,
             Stage::Restored | Stage::Finishing => {
@@ -97,7 +96,7 @@ impl<L: NodeLink> Stay<L> {
     }
 
     /// Restores the session, and sends the client's commands unless they are held.
-    pub(super) fn send(&mut self, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>, is_held: bool) {
+    pub(crate) fn send(&mut self, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>, is_held: bool) {
         if self.link.is_open() && !is_held {
             let (_, to_node) = self.link.buffers();
             let before = to_node.len();
@@ -122,7 +121,7 @@ impl<L: NodeLink> Stay<L> {
     }
 
     /// Reads once, and processes all complete values.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         gaps: &mut Gaps,
         turn: &mut Turn<'_, impl NodeNetwork<Link = L>>,
@@ -153,11 +152,16 @@ impl<L: NodeLink> Stay<L> {
     }
 
     /// Processes a value. Returns how much of it is done.
-    fn take<Io>(&mut self, value: &[u8], gaps: &mut Gaps, turn: &mut Turn<'_, Io>) -> Result<usize, End> {
+    fn take<Io: NodeNetwork>(
+        &mut self,
+        value: &[u8],
+        gaps: &mut Gaps,
+        turn: &mut Turn<'_, Io>,
+    ) -> Result<usize, End> {
         let done = match &mut self.stage {
             _ if value.starts_with(b">") => self.take_push(value, gaps, turn)?.map(|()| value.len()),
             Stage::Restoring(restore) if restore.awaits_reply() => {
-                let taken = restore.take(value, gaps, turn.now);
+                let taken = restore.take(value, gaps, turn);
                 if let Err(End::Close(CloseReason::NotRestored)) = taken {
                     tracing::warn!(node = %self.link, reply = shown(value), "the next node rejects a client");
                 }
@@ -180,7 +184,7 @@ impl<L: NodeLink> Stay<L> {
     }
 
     /// `None` if the push violates the protocol.
-    fn take_push<Io>(
+    fn take_push<Io: NodeNetwork>(
         &mut self,
         push: &[u8],
         gaps: &mut Gaps,
@@ -202,7 +206,7 @@ impl<L: NodeLink> Stay<L> {
                     self.intake.after(fields.integer().map(|bytes| bytes as u64), self.sent_bytes, turn.now);
             }
             b"carillon-leaving" => self.is_leaving = true,
-            b"carillon-gap" if gaps.accepts(1, turn.now) => {}
+            b"carillon-gap" if gaps.accepts(1, turn.now) => turn.io.notify(Notice::Gap, turn.output),
             b"carillon-gap" => return Err(End::Move(MoveCause::Gap)),
             b"carillon-closed" => {
                 let reason = fields.bulk().unwrap_or_default();
@@ -212,6 +216,7 @@ impl<L: NodeLink> Stay<L> {
                         End::Close(CloseReason::ClientClosed)
                     }
                     b"client_closed" | b"shutdown" => End::Move(MoveCause::Drained),
+                    _ if Io::HAS_NOTICES => End::Move(MoveCause::Lost),
                     // This connection has waited while a slow client read the last output of the previous one.
                     b"auth_timeout" | b"idle" if !self.is_restored() => End::Move(MoveCause::Lost),
                     // The node does not see the commands for the Redis.

@@ -1,22 +1,30 @@
-//! What a session needs from the network. The sidecar has sockets for it, and the simulation has queues.
+//! What a session needs from the network. Programs have sockets for it, and the simulation has queues.
 
 use std::{fmt::Display, io, task::Poll};
 
-use super::Buffer;
-use crate::MoveCause;
+use crate::{Buffer, MoveCause};
 
-/// The first commands on a connection to a node. Their replies say whether clients must log in, and the period.
-pub const GREETING: &[u8] =
-    b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
-
-/// A connection to a node that has answered the [`GREETING`].
+/// A connection to a node that has answered CARILLON RELAY or CARILLON SESSION.
 pub struct Greeted<L> {
     /// The connection.
     pub link: L,
-    /// The first reply.
+    /// Whether the node asks for a password.
     pub needs_login: bool,
-    /// The second reply.
-    pub period: u64,
+    /// The cluster's period; `None` at a node of 0.2.0, which knows no sessions.
+    pub period: Option<u64>,
+    /// The bytes that the node has got so far.
+    pub sent_bytes: u64,
+}
+
+/// What a subscriber can learn about a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// It has lost its node.
+    Interrupted,
+    /// The next node lacks some of the missed messages.
+    Gap,
+    /// It has got the others.
+    Resumed,
 }
 
 /// The buffers of a connection to a node, which it names when it is displayed. Dropping it resets the connection.
@@ -36,6 +44,9 @@ pub trait NodeNetwork {
     /// A connection.
     type Link: NodeLink;
 
+    /// Whether the client understands a [`Notice`]. Otherwise only the end of its connection tells it of a gap, or that a node has closed it.
+    const HAS_NOTICES: bool = false;
+
     /// Starts or continues an attempt to reach a node, after the backoff for this many failures. `present` is the last choice.
     fn search(&mut self, failures: u32, present: Option<&Self::Link>) -> Poll<Option<Greeted<Self::Link>>>;
 
@@ -50,6 +61,9 @@ pub trait NodeNetwork {
 
     /// Gives up a connection.
     fn leave(&mut self, link: Self::Link, cause: MoveCause);
+
+    /// Tells the client something that follows this output.
+    fn notify(&mut self, _notice: Notice, _output: &mut Buffer) {}
 
     /// The client has got this many messages.
     fn note_messages(&mut self, _count: u64) {}

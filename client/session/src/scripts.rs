@@ -7,7 +7,7 @@ const SCRIPTS_MAX: usize = 250;
 const BYTES_MAX: usize = 512 * 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Scripts {
+pub(crate) struct Scripts {
     /// Each text, with the value of `uses` at its last use.
     texts: HashMap<Vec<u8>, u64>,
     uses: u64,
@@ -16,7 +16,7 @@ pub(super) struct Scripts {
 
 impl Scripts {
     /// Above the limits, a script replaces those whose texts the client has not sent for the longest time.
-    pub(super) fn note(&mut self, text: &[u8]) {
+    pub(crate) fn note(&mut self, text: &[u8]) {
         self.uses += 1;
         if let Some(used) = self.texts.get_mut(text) {
             *used = self.uses;
@@ -34,11 +34,11 @@ impl Scripts {
         }
     }
 
-    pub(super) fn texts(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.texts.keys().map(Vec::as_slice)
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -1,17 +1,13 @@
-//! Turns the input of a client into commands, and decides where each runs.
+//! Turns the input of a client into commands.
 
-use carillon_client::relay::{BRIDGE_CHANNEL, encode};
 use carillon_proto::{
     command::{self, CommandSpec},
     limits::CHANGE_BYTES_MAX,
     resp::{Encoder, Protocol, ProtocolError, Request, RequestDecoder},
 };
+use carillon_session::{CloseReason, Command, Kind, Place, Session, encode, shown};
 
-use super::{
-    Place, Session,
-    command::{Command, Kind, Route},
-};
-use crate::{CloseReason, link::shown};
+use super::router::{Route, objection};
 
 /// Carillon's own clients then work as with a Redis.
 pub(crate) const UNKNOWN_CARILLON: &[u8] =
@@ -19,7 +15,7 @@ pub(crate) const UNKNOWN_CARILLON: &[u8] =
 
 /// The side of a session that faces its client.
 #[derive(Debug)]
-pub struct Requests {
+pub(super) struct Requests {
     decoder: RequestDecoder,
     argument_bytes_max: usize,
     /// A command that waits for the replies of the other server. That keeps the order of effects, not only that of replies.
@@ -27,27 +23,27 @@ pub struct Requests {
     /// The commands so far end after MULTI, whether they have replies or not.
     is_in_transaction: bool,
     /// No command follows, for this reason.
-    pub(crate) end: Option<CloseReason>,
+    pub(super) end: Option<CloseReason>,
 }
 
 impl Requests {
     /// With this limit for an argument.
-    pub fn new(argument_bytes_max: usize) -> Self {
+    pub(super) fn new(argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
         Self { decoder, argument_bytes_max, next: None, is_in_transaction: false, end: None }
     }
 
     /// Whether it has processed all complete requests.
-    pub(crate) fn needs_input(&self) -> bool {
+    pub(super) fn needs_input(&self) -> bool {
         self.next.is_none()
     }
 
-    pub(crate) fn held_bytes(&mut self) -> usize {
+    pub(super) fn held_bytes(&mut self) -> usize {
         self.decoder.bytes() + self.next.as_ref().map_or(0, |(command, _)| command.bytes())
     }
 
     /// Passes commands to the session while it has room. Returns the number of processed bytes.
-    pub fn read(&mut self, input: &[u8], session: &mut Session) -> usize {
+    pub(super) fn read(&mut self, input: &[u8], session: &mut Session) -> usize {
         let mut used = 0;
         while self.pass_on(session) {
             if self.end.is_some() {
@@ -75,7 +71,8 @@ impl Requests {
             self.end = Some(CloseReason::ProtocolError);
             return Ok(len);
         }
-        let (mut command, route) = Command::of(request);
+        let (mut command, spec) = Command::of(request);
+        let route = if has_redis { Route::of(spec, request) } else { Route::Nodes };
         if request.is(0, "QUIT") {
             (command, self.end) = (Command::answered("+OK\r\n"), Some(CloseReason::ClientClosed));
         } else if request.is(0, "CARILLON") {
@@ -124,7 +121,9 @@ impl Requests {
     /// Returns false if the next command must wait.
     fn pass_on(&mut self, session: &mut Session) -> bool {
         let Some((mut command, route)) = self.next.take() else { return true };
-        let Some(place) = self.place(&mut command, route, session).filter(|place| session.has_room(*place))
+        let Some(place) = route
+            .place(&mut command, self.is_in_transaction, session)
+            .filter(|place| session.has_room(*place))
         else {
             self.next = Some((command, route));
             return false;
@@ -138,63 +137,6 @@ impl Requests {
         session.push(command, place);
         true
     }
-
-    /// Where a command runs; `None` while that depends on a reply of a node.
-    fn place(&self, command: &mut Command, route: Route, session: &mut Session) -> Option<Place> {
-        if command.request.is_empty() {
-            return Some(session.place);
-        }
-        session.needs_node = true;
-        let place = match route {
-            _ if !session.has_redis || matches!(command.kind, Kind::Reset) => return Some(Place::Nodes),
-            _ if self.is_in_transaction => return Some(Place::Redis),
-            Route::Nodes => return Some(Place::Nodes),
-            Route::Ping if !session.uses_redis => return Some(Place::Nodes),
-            Route::Handshake if !session.uses_redis => Place::Either,
-            _ => Place::Redis,
-        };
-        if session.waits_for(Place::Nodes) {
-            return None;
-        }
-        if !session.subscriptions.is_empty() && !session.identity.is_resp3() {
-            // Only the node knows that the client may send nothing else now.
-            return Some(Place::Nodes);
-        }
-        if session.identity.login.is_none() && session.needs_login? {
-            // The sidecar may have a password for the Redis.
-            *command = Command::answered("-NOAUTH Authentication required.\r\n");
-            return Some(session.place);
-        }
-        Some(place)
-    }
-}
-
-/// Why a command cannot run with two servers behind one address.
-fn objection(request: Request<'_>, kind: &Kind, is_in_transaction: bool) -> Option<&'static str> {
-    const IN_TRANSACTION: &str =
-        "ERR transactions run at the Redis of --keys-at; send this command before MULTI";
-    match kind {
-        Kind::Subscriptions(..) if is_in_transaction => Some(IN_TRANSACTION),
-        Kind::Identity(part) if is_in_transaction && (part.login.is_some() || part.protocol.is_some()) => {
-            Some(IN_TRANSACTION)
-        }
-        Kind::Subscriptions(..)
-            if request.is(0, "SUBSCRIBE") && request.args(1).any(|name| name == BRIDGE_CHANNEL) =>
-        {
-            Some(
-                "ERR behind a sidecar with --keys-at, a bridge would get its own messages; connect it to the servers",
-            )
-        }
-        _ if request.is(0, "CLIENT")
-            && request.is(1, "TRACKING")
-            && (2..request.len()).any(|at| request.is(at, "REDIRECT")) =>
-        {
-            Some(
-                "ERR REDIRECT does not reach a subscriber behind the sidecar; use CLIENT TRACKING with RESP3",
-            )
-        }
-        _ => None,
-    }
 }
 
 /// Completes a command with a value that every node evicts at once. It gets the usual reply: an error would end a Socket.IO server.
@@ -206,8 +148,11 @@ fn with_evicted_value(begun: Request<'_>) -> Command {
 
 /// A command that gets this error. In a transaction the server must reject something, too, so that EXEC fails.
 fn refused(error: Vec<u8>, is_in_transaction: bool) -> Command {
-    let request = if is_in_transaction { encode(&["ECHO"]) } else { Vec::new() };
-    Command { request, ..Command::answered(error) }
+    let mut command = Command::answered(error);
+    if is_in_transaction {
+        command.request = encode(&["ECHO"]);
+    }
+    command
 }
 
 fn encoded(error: &str) -> Vec<u8> {

@@ -2,13 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{Buffer, Session};
-
-/// From this much unread output on, the sidecar reads no more messages. They wait at the server, whose limits apply.
-pub(crate) const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
-
-/// The same for the replies of a client that uses the Redis. Some write a whole pipeline before they read.
-const REPLIES_BYTES_MAX: usize = 32 * 1024 * 1024;
+use crate::{Buffer, Session};
 
 /// What the server sides of a client work with.
 pub struct Turn<'a, Io> {
@@ -18,6 +12,8 @@ pub struct Turn<'a, Io> {
     pub session: &'a mut Session,
     /// For the client.
     pub output: &'a mut Buffer,
+    /// From this much output on, the servers are not read.
+    pub output_bytes_max: usize,
     /// The client has closed its side.
     pub has_client_left: bool,
     /// The session also has all of its commands.
@@ -32,7 +28,7 @@ pub struct Turn<'a, Io> {
 
 impl<Io> Turn<'_, Io> {
     /// Whether this time has come. Otherwise there is a pass at that time.
-    pub(crate) fn is_due(&mut self, time: Instant) -> bool {
+    pub fn is_due(&mut self, time: Instant) -> bool {
         if self.now < time {
             self.wake_at = Some(self.wake_at.map_or(time, |other| other.min(time)));
         }
@@ -40,8 +36,7 @@ impl<Io> Turn<'_, Io> {
     }
 
     /// Whether the servers must wait until the client has read more.
-    pub(crate) fn is_client_slow(&self) -> bool {
-        let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
-        self.output.len() >= if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX }
+    pub fn is_client_slow(&self) -> bool {
+        self.output.len() >= self.output_bytes_max
     }
 }

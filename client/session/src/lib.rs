@@ -1,0 +1,42 @@
+//! Moves a client between the nodes of a cluster, so that each command runs once and each message arrives once.
+//!
+//! Commands go into a [`Session`], and the replies and messages of a Redis that never fails come out. A [`Failover`] chooses the node. Both
+//! are pure: the sidecar, the Rust client and the simulation each provide a [`NodeNetwork`] and the time. `DESIGN.md` explains a move.
+//!
+//! This crate has no stable interface.
+
+mod arrivals;
+mod buffer;
+#[cfg(test)]
+mod cases;
+mod command;
+mod failover;
+mod gaps;
+mod identity;
+mod intake;
+mod network;
+mod position;
+mod publications;
+mod queue;
+mod reading;
+mod reason;
+mod restore;
+mod scripts;
+mod session;
+mod stay;
+mod subscriptions;
+mod transaction;
+mod turn;
+
+pub use crate::{
+    buffer::{Buffer, shown},
+    command::{Command, Kind, Replies, encode},
+    failover::Failover,
+    identity::{Identity, Setup},
+    network::{Greeted, NodeLink, NodeNetwork, Notice},
+    reason::{CloseReason, MoveCause},
+    session::{Numbers, Place, Session},
+    stay::SILENCE,
+    subscriptions::{NAMES_MAX, Name, SubscriptionKind, Subscriptions},
+    turn::Turn,
+};
