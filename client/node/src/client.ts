@@ -12,6 +12,7 @@ import type { Position } from './position.js';
 import { Requests } from './requests.js';
 import type { Reply, Word } from './resp.js';
 import { type Gap, type Kind, type Settled, type Subscriber, Subscriptions } from './subscriptions.js';
+import { successorOf } from './successor.js';
 import { type Argument, commandOf, toText, toWord } from './words.js';
 
 export type Status = 'connecting' | 'ready' | 'reconnecting' | 'end';
@@ -160,6 +161,11 @@ export abstract class Client extends EventEmitter {
     if (this.#closing.signal.aborted) return;
     this.#closing.abort();
     const reason = new CarillonError('CLOSED', 'the client was closed');
+    if (this.subscriptions.size > 0 && this.#connection?.hasSession) {
+      // Otherwise counts would wait for this subscriber to arrive at another node.
+      this.#connection.tell(['QUIT']);
+      this.#connection.flush();
+    }
     this.subscriptions.close();
     this.requests.close();
     this.#connection?.close(reason);
@@ -169,14 +175,18 @@ export abstract class Client extends EventEmitter {
     const dialer = new Dialer(this.addresses, this.settings);
     const { signal } = this.#closing;
     let failures = 0;
+    let next: Connection | undefined;
     while (!signal.aborted) {
-      const delay = backoffMs(failures, this.settings);
+      const delay = next ? 0 : backoffMs(failures, this.settings);
       if (this.status === 'reconnecting') this.#notify('reconnecting', Math.round(delay));
-      await pause(delay, undefined, { signal }).catch(() => {});
+      if (!next) await pause(delay, undefined, { signal }).catch(() => {});
+      if (signal.aborted) break;
       try {
-        const connection = await dialer.connect(signal);
+        const connection = next ?? (await dialer.connect(signal));
         const since = performance.now();
+        const successor = successorOf(connection, dialer, this.settings);
         const reason = await this.#serve(connection, dialer);
+        next = await successor;
         // A connection that ends soon counts as a failure, so that the next attempt waits.
         const hasLasted = performance.now() - since >= this.settings.backoffMsMax;
         if (hasLasted || reason.code === 'LAG') failures = 0;
@@ -189,6 +199,7 @@ export abstract class Client extends EventEmitter {
       }
       this.status = 'reconnecting';
     }
+    next?.close(new CarillonError('CLOSED', 'the client was closed'));
     this.status = 'end';
     this.#notify('end');
   }
@@ -204,6 +215,7 @@ export abstract class Client extends EventEmitter {
     this.status = 'ready';
     this.#notify('connect');
     try {
+      this.requests.introduce(connection);
       this.subscriptions.attach(connection);
       this.requests.attach(connection);
       this.#notify('ready');

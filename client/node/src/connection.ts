@@ -4,8 +4,9 @@ import { type Address, type Socket, nameOf } from './address.js';
 import { CarillonError, textOf } from './error.js';
 import type { Settings } from './options.js';
 import { Queue } from './queue.js';
-import { type Reply, type Word, Parser, encode } from './resp.js';
+import { type Reply, type Word, Parser, encode, numberOf } from './resp.js';
 import { socketTo } from './socket.js';
+import { Vitals } from './vitals.js';
 
 /** Called with the reply, or with an error. The code of an error reply is REPLY. */
 export type Answered = (reply: Reply) => void;
@@ -28,12 +29,15 @@ const PROGRESS_BYTES = 1024;
 const JOINED_BYTES_MAX = 64 * 1024;
 
 const CONFIRMATIONS = new Set(['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe']);
+const NOTICES = new Set(['carillon-alive', 'carillon-leaving', 'carillon-reading', 'carillon-script', 'carillon-session']);
 
 export class Connection {
   /** The server's address. */
   readonly server: string;
-  /** Called for each push that is not a confirmation. */
+  /** Called for each push about messages. */
   onPush: (type: string, items: Reply[]) => void = () => {};
+  /** Called for each push about commands. */
+  onNotice: (type: string, items: Reply[]) => void = () => {};
   /** Called when the server accepts more commands. */
   onDrain: () => void = () => {};
   /** Called when the client lags behind the server by more than `lagMsMax`. */
@@ -44,6 +48,12 @@ export class Connection {
   completeUntil = Date.now();
   /** Why the database of the address is not selected. */
   selectError: CarillonError | undefined;
+  /** Set if the server is a node that knows sessions. */
+  vitals: Vitals | undefined;
+  /** The cluster's period; 0 if it keeps no sessions. */
+  period = 0;
+  /** The number that such a node gives to the next command. */
+  nextNumber = 0;
 
   readonly #settings: Settings;
   readonly #socket: Socket;
@@ -51,6 +61,9 @@ export class Connection {
   readonly #waiting = new Queue<Waiting>();
   readonly #timer: NodeJS.Timeout;
   #output: Buffer[] = [];
+  #sentBytes = 0;
+  /** The sending side is closed. */
+  #isEnding = false;
   #end: CarillonError | undefined;
   #resolveEnded!: (reason: CarillonError) => void;
   /** A complete value or a large packet has arrived since the last check. */
@@ -101,14 +114,25 @@ export class Connection {
     return this.#end !== undefined;
   }
 
-  /** Whether further commands should wait: too many have no reply, the server does not read, or the connection has ended. */
+  get hasSession(): boolean {
+    return this.vitals !== undefined;
+  }
+
+  /** Whether further commands should wait: too many have no reply, the server does not read, or the connection ends. */
   get isBusy(): boolean {
-    return this.#end !== undefined || this.#waiting.length >= this.#settings.inFlightMax || this.#socket.writableNeedDrain;
+    return this.hasEnded || this.#isEnding || this.#waiting.length >= this.#settings.inFlightMax || this.#socket.writableNeedDrain;
   }
 
   /** Sends a command. `answered` is called exactly once. `confirmations` is the number of names in a SUBSCRIBE or UNSUBSCRIBE. */
   send(words: readonly Word[], answered: Answered, confirmations = 0): void {
+    // A node does not count these.
+    if (words[0] === 'CARILLON') this.nextNumber -= 1;
     this.write(encode(words), answered, confirmations);
+  }
+
+  /** Sends a command whose reply is not needed, because it has none or is the last one. */
+  tell(words: readonly Word[]): void {
+    this.#append(encode(words));
   }
 
   /** Sends an encoded command. */
@@ -118,6 +142,11 @@ export class Connection {
       return;
     }
     this.#waiting.push({ answered, confirmations, replies, blockMs });
+    this.nextNumber += replies;
+    this.#append(bytes);
+  }
+
+  #append(bytes: Buffer): void {
     if (this.#output.push(bytes) === 1) process.nextTick(() => this.flush());
   }
 
@@ -125,6 +154,7 @@ export class Connection {
   async end(): Promise<void> {
     clearInterval(this.#timer);
     this.flush();
+    this.#isEnding = true;
     this.#socket.end?.();
     await this.ended;
   }
@@ -134,6 +164,7 @@ export class Connection {
     if (this.#end) return;
     this.#end = reason;
     clearInterval(this.#timer);
+    this.vitals?.stop();
     this.#parser.stop();
     this.#socket.destroy();
     const unanswered = new CarillonError(
@@ -150,10 +181,13 @@ export class Connection {
     if (this.#settings.name !== undefined) hello.push('SETNAME', this.#settings.name);
     const ask = (words: string[]) => new Promise<Reply>((resolve) => this.send(words, resolve));
     // A Redis that is still loading its data answers PING with an error. Older versions do not support SETINFO.
-    const [greeting, ping] = await Promise.all([ask(hello), ask(['PING']), ask(['CLIENT', 'SETINFO', 'LIB-NAME', 'carillon'])]);
+    const [greeting, ping, period] = await Promise.all(
+      [hello, ['PING'], ['CARILLON', 'SESSION'], ['CLIENT', 'SETINFO', 'LIB-NAME', 'carillon']].map(ask),
+    );
     // A Redis without HELLO repeats its arguments, and so the password.
     if (greeting instanceof Error) throw new Error(greeting.message.replace(/, with args .*/s, ''));
     if (ping instanceof Error && !/^NOPERM/.test(ping.message)) throw ping;
+    if (typeof period === 'number') [this.period, this.vitals] = [period, new Vitals()];
     const selected = address.database ? await ask(['SELECT', String(address.database)]) : 'OK';
     if (!(selected instanceof Error)) return;
     if (!/^(ERR|NOPERM) /.test(selected.message)) throw selected;
@@ -164,8 +198,9 @@ export class Connection {
   flush(): void {
     const output = this.#output;
     this.#output = [];
-    if (this.#end || output.length === 0) return;
+    if (this.#end || this.#isEnding || output.length === 0) return;
     const size = output.reduce((sum, bytes) => sum + bytes.length, 0);
+    this.#sentBytes += size;
     if (output.length === 1 || size <= JOINED_BYTES_MAX) {
       this.#socket.write(output.length === 1 ? output[0]! : Buffer.concat(output, size));
       return;
@@ -176,8 +211,8 @@ export class Connection {
   }
 
   #read(packet: Buffer): void {
-    this.#hasHeard = true;
-    if (packet.length >= PROGRESS_BYTES) this.#hasProgress = true;
+    this.vitals?.heard();
+    if (packet.length >= PROGRESS_BYTES) this.#hasProgress = this.#hasHeard = true;
     try {
       this.#parser.write(packet);
     } catch (error) {
@@ -186,7 +221,10 @@ export class Connection {
   }
 
   #receive(value: Reply, isPush: boolean): void {
-    this.#hasProgress = true;
+    const items = value as Reply[];
+    const type = isPush ? String(items[0]) : '';
+    if (NOTICES.has(type)) return this.#takeNotice(type, items);
+    this.#hasProgress = this.#hasHeard = true;
     if (!isPush) {
       const waiting = this.#waiting.peek();
       if (!waiting) throw new CarillonError('PROTOCOL', 'the server sent a reply without a command');
@@ -196,12 +234,7 @@ export class Connection {
       waiting.answered(value);
       return;
     }
-    const items = value as Reply[];
-    const type = String(items[0]);
-    if (!CONFIRMATIONS.has(type)) {
-      this.onPush(type, items);
-      return;
-    }
+    if (!CONFIRMATIONS.has(type)) return this.onPush(type, items);
     const waiting = this.#waiting.peek();
     if (!waiting || waiting.confirmations === 0)
       throw new CarillonError('PROTOCOL', `the server ended a subscription (${type} ${String(items[1])})`);
@@ -211,9 +244,17 @@ export class Connection {
     waiting.answered('OK');
   }
 
-  /** Whether the last PING has no reply. Also valid after the end. */
-  get hasOpenPing(): boolean {
-    return this.#pingedAt !== undefined;
+  #takeNotice(type: string, items: Reply[]): void {
+    if (type === 'carillon-leaving') return this.vitals?.leaves();
+    if (type !== 'carillon-session') return this.onNotice(type, items);
+    if (!this.vitals) return;
+    this.period = numberOf(items[1]);
+    this.vitals.reported(items.length > 2 ? numberOf(items[2]) : undefined, this.#sentBytes);
+  }
+
+  /** Whether a PING or a node's report is outstanding. Also valid after the end. */
+  get mayBeDead(): boolean {
+    return this.#pingedAt !== undefined || this.vitals?.isSilent === true;
   }
 
   /** Sends a PING to detect a dead server and to measure the lag. */
@@ -223,7 +264,7 @@ export class Connection {
       if (this.#hasHeard || this.#silentMs() >= silenceMsMax / 2) this.#ping();
       return;
     }
-    // If the command blocks without a limit, only TCP's keepalive detects a dead server.
+    // If the command blocks without a limit, only TCP's keepalive detects a dead Redis.
     const blockMs = () => this.#waiting.peek()?.blockMs ?? 0;
     const isSilent = () => this.#silentMs() >= silenceMsMax + blockMs();
     const lagMs = () => (this.#pingedAt === undefined ? 0 : performance.now() - this.#pingedAt - blockMs());

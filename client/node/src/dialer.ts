@@ -94,7 +94,7 @@ export class Dialer {
       if (address.path !== undefined || address.inside) return [address];
       try {
         // A DNS server can have died with a silent host. Otherwise the name may have moved, and its answer is worth the wait.
-        const waitMs = this.#previous?.hasOpenPing && this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
+        const waitMs = this.#previous?.mayBeDead && this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
         const late = pause(waitMs, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
         await Promise.race([this.#lookups.get(address) ?? this.#lookUp(address), late]);
       } catch (error) {

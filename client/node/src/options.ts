@@ -14,9 +14,9 @@ export interface Options {
   /**
    * What to do with a publish or another change if the connection breaks before its reply. The server may have executed it.
    *
-   * - `repeat` (default): sends it again if that is safe, as for PUBLISH and SET; commands such as INCR fail. Subscribers with this client
-   *   receive a message once; those with another library can receive it twice.
-   * - `repeat-all`: sends it again in any case, as ioredis does. It can run twice.
+   * - `repeat` (default): sends it again, and Carillon runs it once. A Redis gets it again if that is safe, as for PUBLISH and SET; commands
+   *   such as INCR fail. Subscribers with this client receive a message once; those with another library can receive it twice.
+   * - `repeat-all`: a Redis also gets every command again, as from ioredis. It can run twice there.
    * - `fail`: does not send it again. It runs once or not at all.
    */
   unanswered?: 'repeat' | 'repeat-all' | 'fail';
@@ -30,7 +30,10 @@ export interface Options {
 
   /** Timeout for connecting to one server, in milliseconds. Default: 5,000. */
   connectMsMax?: number;
-  /** Silence after which the client changes to another server, in milliseconds. It sends a PING after half of it. BLOCK of XREAD extends it. Default: 10,000. */
+  /**
+   * Silence after which the client closes a connection, in milliseconds. It sends a PING after half of it. BLOCK of XREAD extends it.
+   * It leaves a node after two seconds, if another one answers. Default: 10,000.
+   */
   silenceMsMax?: number;
   /**
    * Maximum lag behind the messages of the server, in milliseconds. Above it, the client skips messages and reports a gap. By default it

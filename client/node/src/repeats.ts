@@ -1,4 +1,4 @@
-// Which commands can be sent again when the connection ends before their reply. The server may have executed them.
+// Which commands without a reply can be sent again to a server without sessions, such as a Redis. They may run twice.
 
 import type { Word } from './resp.js';
 import { commandOf } from './words.js';

@@ -1,12 +1,12 @@
 // The queue of publishes and other commands with one reply. It keeps their order and has a limit.
 
-import { randomBytes } from 'node:crypto';
 import type { Connection } from './connection.js';
 import { CarillonError, type ErrorCode, handled } from './error.js';
 import type { Settings } from './options.js';
 import { Queue } from './queue.js';
 import { type Effect, effectOf } from './repeats.js';
 import { type Reply, type Word, encode } from './resp.js';
+import { type Numbered, Session, UNKNOWN_OUTCOME } from './session.js';
 import { type StreamEvent, StreamEvents } from './stream-events.js';
 import { StreamRead } from './stream-read.js';
 import { commandOf } from './words.js';
@@ -35,9 +35,8 @@ const UNSUITABLE = new Set([
 /** Memory of a waiting command besides its bytes. */
 const REQUEST_BYTES = 256;
 
-interface Request {
+interface Request extends Numbered {
   bytes: Buffer;
-  replies: number;
   command: string;
   effect: Effect;
   read: StreamRead | undefined;
@@ -45,13 +44,9 @@ interface Request {
   /** It is a transaction after WATCH, which is valid only on the same connection. */
   isWatched: boolean;
   wasSent: boolean;
-  /** How many publishes it has: a transaction can have several. */
-  publishes: number;
   hasEvent: boolean;
   /** How long the server may wait before it replies. */
   blockMs: number;
-  /** The number of the first publish, from the first time that it is sent. */
-  number: number | undefined;
   /** The command fails if it was not sent before this time. */
   deadline: number;
   resolve: (reply: Reply) => void;
@@ -81,18 +76,18 @@ export class Requests {
   #bytes = 0;
   #connection: Connection | undefined;
   #timer: NodeJS.Timeout | undefined;
-  /** Subscribers detect copies by this number and that of the message. It is random, so that no other client can use it. */
-  readonly #publisher = String(randomBytes(8).readBigUInt64BE() >> 1n || 1n);
-  #nextNumber = 1;
-  /** The number that the server assigns to the next publish; `undefined` before it is set, `null` if the server does not support it. */
-  #serverNumber: number | null | undefined;
+  readonly #session = new Session();
   readonly #events = new StreamEvents();
-  /** Events without a reply from the last server. Nothing is sent until the client has looked for them in their streams. */
-  #doubtful: StreamEvent[] = [];
+  /** Events without a reply from the last server. Without a session, nothing is sent until the client has looked for them in their streams. */
+  #doubtful: Request[] = [];
+  /** Each XREAD at `$` without a reply, the oldest first. */
+  readonly #reads = new Queue<StreamRead>();
   /** The last XREAD, if it waited at `$` and found nothing. */
   #emptyRead: StreamRead | undefined;
   /** The connection that watches keys for the next transaction. */
   #watching: Connection | undefined;
+  /** MULTI was sent as a single command. The next node would run the following ones outside of the transaction. */
+  #isAfterMulti = false;
   #isClosed = false;
   /** The client closes after the commands that it has. */
   #isFinishing = false;
@@ -148,7 +143,9 @@ export class Requests {
         publishes,
         hasEvent,
         blockMs,
-        number: undefined,
+        number: 0,
+        publication: undefined,
+        period: 0,
         deadline: performance.now() + this.#settings.queueMsMax,
         resolve,
         reject,
@@ -163,6 +160,7 @@ export class Requests {
         this.#fail(request, 'QUEUE_FULL', `the queue has reached its limit of ${this.#settings.queueBytesMax} bytes (queueBytesMax)`);
       } else {
         this.#bytes += costOf(request);
+        if (publishes < commands.length) for (const words of commands) this.#session.scripts.noteCommand(words);
         this.#unsent.push(request);
         this.pump();
       }
@@ -176,16 +174,32 @@ export class Requests {
     else this.#unsent.push(change);
   }
 
+  /** Begins the client's session on a connection, before any other command. */
+  introduce(connection: Connection): void {
+    const first = this.#unsent.peek();
+    this.#session.begin(connection, typeof first === 'object' ? first : undefined, this.#settings.unanswered !== 'fail');
+    connection.onNotice = (type, items) => {
+      if (type === 'carillon-reading') this.#reads.peek()?.waitsAt(items.slice(1).map(String), connection);
+      else this.#session.notice(type, items);
+    };
+  }
+
   /** Sends on this connection from now on. */
   attach(connection: Connection): void {
     this.#connection = connection;
-    this.#serverNumber = this.#settings.unanswered === 'fail' ? null : undefined;
+    this.#session.keepOrder(connection);
+    this.#doubtful = this.#doubtful.filter((request) => !runsOnce(request, connection));
     if (this.#doubtful.length === 0) return this.pump();
-    void this.#events.find(this.#doubtful, connection).then(() => {
-      if (connection.hasEnded) return;
-      this.#doubtful = [];
-      this.pump();
-    });
+    void this.#events
+      .find(
+        this.#doubtful.map(({ event }) => event!),
+        connection,
+      )
+      .then(() => {
+        if (connection.hasEnded) return;
+        this.#doubtful = [];
+        this.pump();
+      });
   }
 
   /** The connection is gone, and has failed all that it had not answered. */
@@ -193,6 +207,7 @@ export class Requests {
     this.#connection = undefined;
     const waiting = [...this.#again, ...this.#unsent.drain()];
     this.#again = [];
+    this.#reads.drain();
     for (const entry of waiting) this.#unsent.push(entry);
     this.pump();
   }
@@ -207,7 +222,8 @@ export class Requests {
         continue;
       }
       this.#bytes -= costOf(entry);
-      entry.reject(new CarillonError('CLOSED', 'the client was closed before the command was sent'));
+      if (mayHaveRun(entry)) entry.reject(new CarillonError('UNANSWERED', 'the client was closed; a server may have executed the command'));
+      else entry.reject(new CarillonError('CLOSED', 'the client was closed before the command was sent'));
     }
   }
 
@@ -238,18 +254,35 @@ export class Requests {
   #write(request: Request, connection: Connection): void {
     const { read, event } = request;
     if (event?.id) return this.#resolve(request, event.id);
-    if (connection.selectError && needsDatabase(request)) return this.#answered(request, connection.selectError);
+    if (connection.selectError && needsDatabase(request)) return this.#reject(request, connection.selectError);
     if (!this.#keepsWatch(request, connection)) {
       // The keys may have changed unnoticed. Redis aborts a transaction with this reply.
       connection.send(['UNWATCH'], () => this.pump());
       return this.#resolve(request, null);
     }
+    if (!request.wasSent) {
+      this.#session.number(request, this.#isInOpenTransaction(request) ? 0 : connection.period);
+    } else if (runsOnce(request, connection)) {
+      if (request.isWatched) this.#session.loseWatch(connection);
+    } else if (this.#mayRunTwice(request)) {
+      this.#session.number(request, 0);
+    } else {
+      return this.#drop(request, 'UNANSWERED', `a node may have executed the command, and ${connection.server} cannot tell`);
+    }
     if (request.wasSent && request.effect !== 'read') this.#owner.repeats();
     request.wasSent = true;
-    if (request.publishes > 0) this.#setNumber(request);
     if (this.#emptyRead) read?.continueAfter(this.#emptyRead);
+    if (read) this.#reads.push(read);
     const bytes = read ? encode(read.prepare(connection)) : request.bytes;
+    this.#session.announce(connection, request, !WITHOUT_DATABASE.has(request.command));
     connection.write(bytes, (reply) => this.#answered(request, reply), 0, request.replies, request.blockMs);
+  }
+
+  /** Follows a transaction that the application sends as single commands. */
+  #isInOpenTransaction({ command }: Request): boolean {
+    const isOpen = this.#isAfterMulti || command === 'MULTI';
+    this.#isAfterMulti = isOpen && command !== 'EXEC' && command !== 'DISCARD';
+    return isOpen;
   }
 
   /** Follows WATCH. Returns false for a transaction whose keys were watched by another connection. */
@@ -262,46 +295,33 @@ export class Requests {
     return !request.isWatched || watching === connection;
   }
 
-  /** The server counts the publishes of a connection (docs/RESUME.md of Carillon). This sets the counter when its value is not the next one. */
-  #setNumber(request: Request): void {
-    if (request.number === undefined) {
-      request.number = this.#nextNumber;
-      this.#nextNumber += request.publishes;
-    }
-    if (this.#serverNumber === null) return;
-    if (request.number !== this.#serverNumber) {
-      const connection = this.#connection!;
-      connection.send(['CARILLON', 'PUBLISHER', this.#publisher, String(request.number)], (reply) => {
-        // A plain Redis, or a user without permission for this command.
-        if (reply instanceof CarillonError && reply.code === 'REPLY' && this.#connection === connection) this.#serverNumber = null;
-      });
-    }
-    this.#serverNumber = request.number + request.publishes;
-  }
-
   #answered(request: Request, reply: Reply): void {
+    if (reply instanceof CarillonError && reply.code !== 'REPLY') return this.#interrupted(request, reply);
+    this.#session.answered(request);
+    if (request.read) this.#reads.shift();
     if (!(reply instanceof CarillonError)) {
       if (request.event && Buffer.isBuffer(reply)) this.#events.stored(request.event, reply);
       if (request.command === 'XREAD') this.#emptyRead = reply === null ? request.read : undefined;
       this.#resolve(request, reply);
-    } else if (reply.code === 'REPLY') {
-      this.#bytes -= costOf(request);
-      request.reject(reply);
-      if (request.hasEvent) this.#owner.failed(reply);
-    } else if (this.#mayRepeat(request)) {
-      if (request.event) this.#doubtful.push(request.event);
-      this.#again.push(request);
-      return;
+    } else if (reply.message === UNKNOWN_OUTCOME) {
+      this.#drop(request, 'UNANSWERED', reply.message);
     } else {
-      this.#bytes -= costOf(request);
-      this.#fail(request, 'UNANSWERED', reply.message);
+      this.#reject(request, reply);
     }
     if (this.#unsent.length > 0) this.pump();
   }
 
-  #mayRepeat({ effect, read, event, isWatched }: Request): boolean {
+  /** The connection has ended before the reply. */
+  #interrupted(request: Request, reason: CarillonError): void {
+    const isRecorded = request.period > 0 && this.#settings.unanswered !== 'fail';
+    if (this.#isClosed || !(isRecorded || this.#mayRunTwice(request))) return this.#drop(request, 'UNANSWERED', reason.message);
+    if (request.event) this.#doubtful.push(request);
+    this.#again.push(request);
+  }
+
+  #mayRunTwice({ effect, read, event, isWatched }: Request): boolean {
     const { unanswered } = this.#settings;
-    if (this.#isClosed || isWatched) return false;
+    if (isWatched) return false;
     if (unanswered === 'repeat-all') return true;
     if (effect === 'read') return read?.isRepeatable ?? true;
     return unanswered === 'repeat' && (effect === 'repeatable' || event !== undefined);
@@ -312,6 +332,18 @@ export class Requests {
     request.resolve(reply);
   }
 
+  #reject(request: Request, error: CarillonError): void {
+    this.#bytes -= costOf(request);
+    request.reject(error);
+    if (request.hasEvent) this.#owner.failed(error);
+  }
+
+  /** Fails a command that was in the queue. */
+  #drop(request: Request, code: ErrorCode, message: string): void {
+    this.#bytes -= costOf(request);
+    this.#fail(request, code, message);
+  }
+
   #expire(): void {
     this.#timer = undefined;
     for (
@@ -320,8 +352,9 @@ export class Requests {
       next = this.#unsent.peek()
     ) {
       this.#unsent.shift();
-      this.#bytes -= costOf(next);
-      this.#fail(next, 'EXPIRED', `no server was available within ${this.#settings.queueMsMax} ms (queueMsMax)`);
+      const late = `no server was available within ${this.#settings.queueMsMax} ms (queueMsMax)`;
+      if (mayHaveRun(next)) this.#drop(next, 'UNANSWERED', `a server may have executed the command; after it, ${late}`);
+      else this.#drop(next, 'EXPIRED', late);
     }
     this.pump();
   }
@@ -331,6 +364,16 @@ export class Requests {
     request.reject(error);
     this.#owner.failed(error);
   }
+}
+
+/** Whether this server knows if the command has run. */
+function runsOnce(request: Request, connection: Connection): boolean {
+  return request.period > 0 && connection.period > 0;
+}
+
+/** Whether the application must not simply send it again. */
+function mayHaveRun({ wasSent, effect }: Request): boolean {
+  return wasSent && effect === 'once';
 }
 
 /** The value of BLOCK in XREAD and XREADGROUP. Redis waits without a limit if it is 0. */

@@ -1,6 +1,7 @@
 // The events that Socket.IO's Streams adapter writes with XADD.
 //
-// If an XADD has no reply, sending it again could store the event twice, and failing it could lose the event: the adapter does not retry.
+// If a server without sessions has not answered an XADD, sending it again could store the event twice, and failing it could lose the
+// event: the adapter does not retry.
 // Its entries contain the id of their server, so the client can find out which of them are in the stream.
 
 import type { Connection } from './connection.js';

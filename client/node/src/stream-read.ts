@@ -9,7 +9,7 @@ interface End {
 
 /**
  * An XREAD that waits at `$`, the end of a stream. On another connection `$` would be a later position, and the reader would skip entries.
- * So the client asks for the last id along with the command, and uses that id after a reconnect.
+ * So the client uses the last id after a reconnect. A node names that id, and a Redis is asked for it along with the command.
  */
 export class StreamRead {
   readonly #words: readonly Word[];
@@ -43,15 +43,23 @@ export class StreamRead {
     for (const stream of this.#streams) stream.end ??= ends.get(nameOf(stream.key));
   }
 
+  /** A node has named the id of each stream of the command. */
+  waitsAt(ids: string[], connection: Connection): void {
+    for (const stream of this.#streams) {
+      const id = ids.at(stream.at - this.#words.length);
+      if (id !== undefined) stream.end = { id, connection };
+    }
+  }
+
   /** Asks for the ids that are unknown, and returns the command to send next on this connection. */
   prepare(connection: Connection): Word[] {
     const words = [...this.#words];
     for (const stream of this.#streams) {
-      if (!stream.end) {
+      if (!stream.end && !connection.hasSession) {
         connection.send(['XREVRANGE', stream.key, '+', '-', 'COUNT', '1'], (entries) => {
           if (Array.isArray(entries)) stream.end = { id: Array.isArray(entries[0]) ? String(entries[0][0]) : '0-0', connection };
         });
-      } else if (stream.end.connection !== connection) {
+      } else if (stream.end && stream.end.connection !== connection) {
         words[stream.at] = stream.end.id;
       }
     }

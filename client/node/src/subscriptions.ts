@@ -97,6 +97,8 @@ interface Name {
   /** A connection ended before its SUBSCRIBE was confirmed, perhaps because of this name. */
   isSuspect: boolean;
   rejections: number;
+  /** It has been added to a replay. If the node refuses it, the next replay is without it. */
+  hasJoined: boolean;
   /** The callers whose change is not sent yet. */
   waiting: Settled[];
 }
@@ -219,7 +221,7 @@ export class Subscriptions {
       this.#missed = undefined;
       this.#isSearching = false;
     }
-    if (interrupted.length > 0 && this.#position.isKnown && !this.#isSearching) this.#resume(interrupted);
+    if (interrupted.length > 0 && this.#position.isKnown && !this.#isSearching) this.#join(interrupted, connection);
     this.#next();
   }
 
@@ -293,15 +295,30 @@ export class Subscriptions {
     return batch;
   }
 
+  /** Subscribes to the names that were added during the failure, and then resumes. The replay thus includes their messages. */
+  #join(interrupted: Name[], connection: Connection): void {
+    const added = [...this.#due].filter((name) => !name.isInterrupted && !name.hasJoined);
+    if (added.length === 0 || !connection.hasSession) return this.#resume(interrupted);
+    for (const name of added) name.hasJoined = true;
+    this.#isAlone = true;
+    const commands = inBatches(added, ['MORE']);
+    const take = afterAll(commands.length, (error) => {
+      if (error) return connection.close(new CarillonError('GAP', `the client resumes without its new names: ${error.message}`));
+      // The node has all of them, also those that the application has left meanwhile.
+      const joined = added.map((name) => this.#names.get(name.key) ?? name);
+      const callers = joined.flatMap((name) => name.waiting.splice(0));
+      for (const name of joined) this.#names.set(name.key, Object.assign(name, { isInterrupted: true }));
+      this.#resume([...interrupted.filter((name) => name.isWanted), ...joined]);
+      // ioredis must have the confirmations before the messages.
+      for (const done of callers) done();
+    });
+    for (const words of commands) connection.send(words, (reply) => take(reply instanceof CarillonError ? reply : undefined));
+  }
+
   #resume(names: Name[]): void {
     const isStrict = this.#strictLeft > 0;
     this.#isResuming = this.#isAlone = true;
-    const last = [...(isStrict ? ['COMPLETE'] : []), ...this.#position.words()];
-    const commands: Word[][] = [];
-    for (let index = 0; index < names.length; index += BATCH_MAX) {
-      const isLast = index + BATCH_MAX >= names.length;
-      commands.push(['CARILLON', 'SUBSCRIBE', ...(isLast ? last : ['MORE']), ...numbered(names.slice(index, index + BATCH_MAX))]);
-    }
+    const commands = inBatches(names, [...(isStrict ? ['COMPLETE'] : []), ...this.#position.words()]);
     this.#send(names, true, commands, 0, (error) => {
       this.#resumesLost = 0;
       if (!error) return;
@@ -526,6 +543,7 @@ function newName(kind: Kind, name: Word, key: string): Name {
     batchMax: BATCH_MAX,
     isSuspect: false,
     rejections: 0,
+    hasJoined: false,
     waiting: [],
   };
 }
@@ -549,6 +567,16 @@ function afterAll(count: number, settled: Settled): Settled {
 /** Distributes these names over several commands at the next attempt. */
 function divide(names: Name[]): void {
   for (const name of names) name.batchMax = Math.ceil(Math.min(names.length, BATCH_MAX) / PARTS);
+}
+
+/** The commands that subscribe to these names. The node delivers nothing before one without MORE. */
+function inBatches(names: Name[], last: Word[]): Word[][] {
+  const commands: Word[][] = [];
+  for (let index = 0; index < names.length; index += BATCH_MAX) {
+    const isLast = index + BATCH_MAX >= names.length;
+    commands.push(['CARILLON', 'SUBSCRIBE', ...(isLast ? last : ['MORE']), ...numbered(names.slice(index, index + BATCH_MAX))]);
+  }
+  return commands;
 }
 
 /** The names as arguments of CARILLON SUBSCRIBE. */

@@ -52,7 +52,7 @@ for (const mode of ['static', 'dynamic']) {
       const { proxy, first, second } = await start(t);
       const [away, hanging] = [await second.connect('a'), await first.connect('a')];
       await Promise.all([leave(away), hang(hanging), synchronize(first.io)]);
-      proxy.holdReplies();
+      proxy.stall();
       second.io.to('a').emit('news', 'away');
       assert.deepEqual([await returnTo(second, away), await returnTo(second, hanging)], [true, true]);
       proxy.heal();

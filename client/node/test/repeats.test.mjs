@@ -35,10 +35,11 @@ const CLIENTS = {
   'Connector of ioredis 6': (address, options) => new Redis6({ Connector: connectorTo(address, options) }),
 };
 
-for (const [name, create] of Object.entries(CLIENTS)) {
-  describe(name, () => {
+for (const [server, name, create] of ['carillon', 'redis'].flatMap((server) => Object.entries(CLIENTS).map((client) => [server, ...client]))) {
+  const hasSessions = server === 'carillon';
+  describe(`${name} at ${server}`, () => {
     let broker;
-    before(async () => (broker = await Broker.start()));
+    before(async () => (broker = await Broker.start([], server)));
     after(() => broker?.stop());
 
     async function open(t, options) {
@@ -55,12 +56,13 @@ for (const [name, create] of Object.entries(CLIENTS)) {
       await client.set('token', 'x');
       proxy.holdReplies();
       const plain = client.set('plain', 'x');
-      const unsafe = [client.set('lock', 'x', 'NX'), client.call('GETDEL', 'token'), client.multi().get('a').del('a').exec(), client.xadd('once', '*', 'a', 'b')];
-      const failed = unsafe.map((reply) => assert.rejects(reply, /may have executed/));
+      const unsafe = [client.set('lock', 'x', 'NX'), client.call('GETDEL', 'token'), client.multi().get('a').del('a').exec(), client.xadd('once', '1-*', 'a', 'b')];
+      const ended = Promise.all(hasSessions ? unsafe : unsafe.map((reply) => assert.rejects(reply, /may have executed/)));
       await stored('once', 1);
       proxy.cut();
       proxy.heal();
-      await Promise.all(failed);
+      const replies = await ended;
+      if (hasSessions) assert.deepEqual(replies, ['OK', 'x', [[null, null], [null, 0]], '1-0']);
       assert.equal(await plain, 'OK');
       assert.equal(await client.call('XLEN', 'once'), 1);
     });
@@ -73,7 +75,27 @@ for (const [name, create] of Object.entries(CLIENTS)) {
       proxy.cut();
       proxy.heal();
       await added;
-      await stored('twice', 2);
+      await stored('twice', hasSessions ? 1 : 2);
+    });
+
+    test("unanswered: 'fail' sends only reads again", async (t) => {
+      const { proxy, client } = await open(t, { unanswered: 'fail' });
+      proxy.loseCommands();
+      const [failed, read] = [assert.rejects(client.incr('never'), /may have executed/), client.get('never')];
+      proxy.cut();
+      proxy.heal();
+      await failed;
+      assert.deepEqual([await read, await client.incr('never')], [null, 1]);
+    });
+
+    test('the next server knows the scripts of a client', async (t) => {
+      const { proxy, client } = await open(t);
+      const digest = await client.call('SCRIPT', 'LOAD', 'return 7');
+      proxy.cut();
+      await broker.command('SCRIPT', 'FLUSH');
+      proxy.heal();
+      await client.ping();
+      assert.equal(await client.call('EVALSHA', digest, 0), 7);
     });
 
     test('events of the Streams adapter are stored once', async (t) => {

@@ -32,11 +32,11 @@ export class Broker {
   #folder = mkdtempSync(join(tmpdir(), 'carillon-compat-'));
 
   /** With additional flags of this broker. */
-  static async start(flags = []) {
+  static async start(flags = [], name = brokerName) {
     const broker = new Broker();
     const [clientPort, folder] = [await freePort(), broker.#folder];
     broker.#node =
-      brokerName === 'redis'
+      name === 'redis'
         ? new LoneRedis({ name: 'redis', clientPort, args: ['--dir', folder, ...flags] })
         : new Node({ name: 'carillon', clientPort, args: ['--data-dir', join(folder, 'data'), '--log-level', 'warn', ...flags] });
     await broker.launch();

@@ -14,6 +14,8 @@ const STANDARD_REPLIES = {
 export class FakeServer {
   /** The received commands, except those with a standard reply. */
   commands = [];
+  /** Whether `answer` gets CARILLON SESSION. */
+  hasSessions = false;
   sockets = new Set();
   #server;
 
@@ -51,7 +53,7 @@ export class FakeServer {
         input = input.slice(command.end);
         const { words } = command;
         const standard = STANDARD_REPLIES[words[0].toUpperCase()];
-        const reply = answer(words, socket) ?? standard;
+        const reply = (words[1] === 'SESSION' && !this.hasSessions ? undefined : answer(words, socket)) ?? standard;
         if (!standard) this.commands.push(words);
         if (reply) socket.write(reply);
       }
