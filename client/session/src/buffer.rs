@@ -44,6 +44,7 @@ impl Buffer {
     }
 
     /// Removes bytes at the front.
+    #[inline]
     pub fn advance(&mut self, len: usize) {
         self.start += len;
         if self.start == self.bytes.len() {
@@ -77,6 +78,7 @@ impl From<Buffer> for Bytes {
 impl Deref for Buffer {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         &self.bytes[self.start..]
     }

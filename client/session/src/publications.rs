@@ -82,6 +82,13 @@ impl Publications {
         self.bytes + self.previous_bytes
     }
 
+    /// The end of a publisher's last range, if it is this message and no later one has arrived.
+    pub(crate) fn end_at(&mut self, Publication { publisher, number }: Publication) -> Option<&mut u64> {
+        let earlier = self.previous.get(&publisher).and_then(|arrived| arrived.ranges.back());
+        let (_, end) = self.current.get_mut(&publisher)?.ranges.back_mut()?;
+        (*end == number && earlier.is_none_or(|(_, end)| *end < number)).then_some(end)
+    }
+
     /// Records a message. Returns false if it is a copy.
     pub(crate) fn note(&mut self, Publication { publisher, number }: Publication, now: Instant) -> bool {
         if self.previous.get(&publisher).is_some_and(|arrived| arrived.has(number)) {

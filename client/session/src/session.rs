@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::{
     Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions, arrivals::Arrivals, encode,
-    queue::Queue, reading::Reading, scripts::Scripts, subscriptions::Numbered, transaction::Transaction,
+    queue::Queue, reading::Reading, scripts::Scripts, transaction::Transaction,
 };
 
 /// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
@@ -241,22 +241,26 @@ impl Session {
         }
     }
 
-    /// Passes a message on, unless the client has it. Thousands of patterns can match it, so the output has a limit.
-    #[inline]
-    pub(crate) fn message(
+    /// Passes on the new messages with which the input begins. Returns the length of all, and the number of new ones. Thousands of
+    /// patterns can match a message, so the output has a limit.
+    pub(crate) fn messages(
         &mut self,
-        message: &Numbered<'_>,
+        input: &[u8],
         now: Instant,
         output: &mut Buffer,
-    ) -> Result<bool, CloseReason> {
-        if message.written_bytes() > self.bytes_max.saturating_sub(output.len()) {
-            return Err(CloseReason::MemoryBudget);
-        }
-        let is_new = self.arrivals.note(message.origin, message.number, message.publication, now);
-        if is_new {
-            message.write(self.push_byte(), output);
-        }
-        Ok(is_new)
+    ) -> Result<(usize, u64), CloseReason> {
+        let (push, mut count, mut fits) = (self.push_byte(), 0, true);
+        let len = self.arrivals.take(input, now, |message| {
+            if count == 0 {
+                output.reserve(input.len());
+            }
+            count += 1;
+            fits &= message.written_bytes() <= self.bytes_max.saturating_sub(output.len());
+            if fits {
+                message.write(push, output);
+            }
+        });
+        if fits { Ok((len, count)) } else { Err(CloseReason::MemoryBudget) }
     }
 
     /// Records a message that a node in this process has passed as a value. Returns false if the client has it.

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     CloseReason, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Place, Turn, gaps::Gaps, intake::Intake,
-    restore::Restore, shown, subscriptions::Numbered,
+    restore::Restore, shown,
 };
 
 /// A node speaks once a second, also while it runs a blocking command.
@@ -235,14 +235,7 @@ impl<L: NodeLink> Stay<L> {
 
 /// Passes on the messages with which the input begins. Returns their length.
 fn messages(input: &[u8], turn: &mut Turn<'_, impl NodeNetwork>) -> Result<usize, CloseReason> {
-    let (mut len, mut count) = (0, 0);
-    while let Some(message) = Numbered::read(&input[len..]) {
-        if len == 0 {
-            turn.output.reserve(input.len());
-        }
-        count += u64::from(turn.session.message(&message, turn.now, turn.output)?);
-        len += message.len;
-    }
+    let (len, count) = turn.session.messages(input, turn.now, turn.output)?;
     if count > 0 {
         turn.io.note_messages(count);
     }

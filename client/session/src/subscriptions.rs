@@ -1,10 +1,9 @@
-//! The confirmed subscriptions of a client, and its messages.
+//! The confirmed subscriptions of a client.
 
 use ahash::HashSet;
 use bytes::Bytes;
-use carillon_proto::{position::Publication, resp::Fields};
 
-use crate::{Buffer, encode};
+use crate::encode;
 
 /// Memory of a name besides its text.
 const NAME_BYTES: usize = 64;
@@ -114,74 +113,5 @@ impl Subscriptions {
     /// Their approximate memory.
     pub fn bytes(&self) -> usize {
         self.bytes
-    }
-}
-
-/// A `carillon-message` or `carillon-smessage` in the input.
-pub(crate) struct Numbered<'a> {
-    /// Its length there.
-    pub(crate) len: usize,
-    pub(crate) origin: &'a [u8],
-    pub(crate) number: i64,
-    pub(crate) publication: Option<Publication>,
-    is_shard: bool,
-    /// The number of matching subscriptions, and the first of them.
-    by: (usize, Fields<'a>),
-    /// Channel and payload, as they are encoded.
-    content: &'a [u8],
-}
-
-impl<'a> Numbered<'a> {
-    /// The message at the front, if there is one and it is complete.
-    #[inline]
-    pub(crate) fn read(input: &'a [u8]) -> Option<Self> {
-        let mut fields = Fields(input);
-        let is_numbered_by_publisher = fields.literal(b">8\r\n").is_some();
-        if !is_numbered_by_publisher {
-            fields.literal(b">6\r\n")?;
-        }
-        let is_shard = fields.literal(b"$16\r\ncarillon-message\r\n").is_none();
-        if is_shard {
-            fields.literal(b"$17\r\ncarillon-smessage\r\n")?;
-        }
-        let (origin, number) = (fields.bulk()?, fields.integer()?);
-        let by = (fields.aggregate()?, fields);
-        for _ in 0..by.0 {
-            fields.literal(b"_\r\n").or_else(|| fields.bulk().map(drop))?;
-        }
-        let publication = if is_numbered_by_publisher {
-            Some(Publication { publisher: fields.integer()? as u64, number: fields.integer()? as u64 })
-        } else {
-            None
-        };
-        let start = input.len() - fields.0.len();
-        fields.bulk().and(fields.bulk())?;
-        let len = input.len() - fields.0.len();
-        Some(Self { len, origin, number, publication, is_shard, by, content: &input[start..len] })
-    }
-
-    /// About the bytes that the client gets.
-    pub(crate) fn written_bytes(&self) -> usize {
-        self.by.0.saturating_mul(self.content.len())
-    }
-
-    /// Appends the messages that Redis would send: one for each matching subscription. Each begins with `push`.
-    #[inline]
-    pub(crate) fn write(&self, push: u8, output: &mut Buffer) {
-        let (count, mut by) = self.by;
-        for _ in 0..count {
-            output.push(&[push]);
-            let pattern = by.0;
-            match by.literal(b"_\r\n") {
-                Some(()) if self.is_shard => output.push(b"3\r\n$8\r\nsmessage\r\n"),
-                Some(()) => output.push(b"3\r\n$7\r\nmessage\r\n"),
-                None => {
-                    by.bulk();
-                    output.push(b"4\r\n$8\r\npmessage\r\n");
-                    output.push(&pattern[..pattern.len() - by.0.len()]);
-                }
-            }
-            output.push(self.content);
-        }
     }
 }

@@ -55,7 +55,8 @@ pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     let lower = lower.get_mut(..name.len())?;
     lower.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    let at = COMMANDS.binary_search_by(|spec| spec.name.as_bytes().cmp(lower)).ok()?;
+    // Most names differ in their first bytes. A call of `memcmp` would cost more.
+    let at = COMMANDS.binary_search_by(|spec| spec.name.bytes().cmp(lower.iter().copied())).ok()?;
     Some(&COMMANDS[at])
 }
 

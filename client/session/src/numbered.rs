@@ -1,0 +1,114 @@
+//! Turns the numbered messages of a node into those of a Redis.
+
+use carillon_proto::{position::Publication, resp::Fields};
+
+use crate::Buffer;
+
+/// A `carillon-message` or `carillon-smessage` in the input.
+pub(crate) struct Numbered<'a> {
+    /// Its length there.
+    pub(crate) len: usize,
+    pub(crate) origin: &'a [u8],
+    pub(crate) number: i64,
+    pub(crate) publication: Option<Publication>,
+    is_shard: bool,
+    /// The number of matching subscriptions, and the first of them.
+    by: (usize, Fields<'a>),
+    /// Channel and payload, as they are encoded.
+    content: &'a [u8],
+    /// The bytes before its number, and from there to the publisher's number. They are the same within a batch.
+    shared: [&'a [u8]; 2],
+}
+
+impl<'a> Numbered<'a> {
+    /// The message at the front, if there is one and it is complete.
+    #[inline]
+    pub(crate) fn read(input: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields(input);
+        let is_numbered_by_publisher = fields.literal(b">8\r\n").is_some();
+        if !is_numbered_by_publisher {
+            fields.literal(b">6\r\n")?;
+        }
+        let is_shard = fields.literal(b"$16\r\ncarillon-message\r\n").is_none();
+        if is_shard {
+            fields.literal(b"$17\r\ncarillon-smessage\r\n")?;
+        }
+        let origin = fields.bulk()?;
+        let (head, number, after_number) = (read_since(input, fields), fields.integer()?, fields.0);
+        let by = (fields.aggregate()?, fields);
+        for _ in 0..by.0 {
+            fields.literal(b"_\r\n").or_else(|| fields.bulk().map(drop))?;
+        }
+        let publisher = if is_numbered_by_publisher { Some(fields.integer()? as u64) } else { None };
+        let shared = [head, read_since(after_number, fields)];
+        let publication = match publisher {
+            Some(publisher) => Some(Publication { publisher, number: fields.integer()? as u64 }),
+            None => None,
+        };
+        let content = content(&mut fields)?;
+        Some(Self {
+            len: input.len() - fields.0.len(),
+            origin,
+            number,
+            publication,
+            is_shard,
+            by,
+            content,
+            shared,
+        })
+    }
+
+    /// Becomes the message at the front, if that is its publisher's next one, from the same origin and for the same subscriptions.
+    #[inline]
+    pub(crate) fn advance(&mut self, input: &'a [u8]) -> Option<()> {
+        let mut fields = Fields(input);
+        fields.literal(self.shared[0])?;
+        let number = fields.integer().filter(|number| *number > self.number)?;
+        fields.literal(self.shared[1])?;
+        let publication = self.publication.map(|last| Publication { number: last.number + 1, ..last });
+        if let Some(next) = publication {
+            fields.integer().filter(|number| *number as u64 == next.number)?;
+        }
+        self.content = content(&mut fields)?;
+        (self.len, self.number, self.publication) = (input.len() - fields.0.len(), number, publication);
+        Some(())
+    }
+
+    /// About the bytes that the client gets.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.by.0.saturating_mul(self.content.len())
+    }
+
+    /// Appends the messages that Redis would send: one for each matching subscription. Each begins with `push`.
+    #[inline]
+    pub(crate) fn write(&self, push: u8, output: &mut Buffer) {
+        let (count, mut by) = self.by;
+        for _ in 0..count {
+            output.push(&[push]);
+            let pattern = by.0;
+            match by.literal(b"_\r\n") {
+                Some(()) if self.is_shard => output.push(b"3\r\n$8\r\nsmessage\r\n"),
+                Some(()) => output.push(b"3\r\n$7\r\nmessage\r\n"),
+                None => {
+                    by.bulk();
+                    output.push(b"4\r\n$8\r\npmessage\r\n");
+                    output.push(&pattern[..pattern.len() - by.0.len()]);
+                }
+            }
+            output.push(self.content);
+        }
+    }
+}
+
+/// Reads a channel and a payload.
+#[inline]
+fn content<'a>(fields: &mut Fields<'a>) -> Option<&'a [u8]> {
+    let start = fields.0;
+    fields.bulk()?;
+    fields.bulk().map(|_| read_since(start, *fields))
+}
+
+#[inline]
+fn read_since<'a>(start: &'a [u8], rest: Fields<'_>) -> &'a [u8] {
+    &start[..start.len() - rest.0.len()]
+}
