@@ -18,7 +18,7 @@ const MOVE_TIME: Nanos = 120_000_000;
 const ROSTER_TIME: Nanos = MOVE_TIME_MAX.as_nanos() as Nanos;
 
 /// The answers to one question, from the members that are not gone.
-pub(crate) type Answers = [(NodeIncarnation, Counts)];
+pub type Answers = [(NodeIncarnation, Counts)];
 
 /// What a node has last heard of a member.
 #[derive(Debug, Default)]
@@ -33,11 +33,11 @@ struct Known {
 
 /// What a node knows between two counts.
 #[derive(Debug, Default)]
-pub(crate) struct Census(BTreeMap<NodeIncarnation, Known>);
+pub struct Census(BTreeMap<NodeIncarnation, Known>);
 
 impl Census {
     /// The view has changed.
-    pub(crate) fn follow_view(&mut self, view: &View, now: Nanos) {
+    pub fn follow_view(&mut self, view: &View, now: Nanos) {
         view.members.clone().into_iter().for_each(|member| _ = self.0.entry(member).or_default());
         self.0.retain(|(node, incarnation), known| {
             known.is_in_view = view.has(*node, *incarnation);
@@ -46,14 +46,14 @@ impl Census {
     }
 
     /// A member's process or its lease has ended, although the view may still contain it.
-    pub(crate) fn note_gone(&mut self, member: NodeIncarnation, since: Nanos) {
+    pub fn note_gone(&mut self, member: NodeIncarnation, since: Nanos) {
         if let Some(known) = self.0.get_mut(&member) {
             known.gone_since.get_or_insert(since);
         }
     }
 
     /// A member has answered. If the view has lost it meanwhile, it stays gone.
-    pub(crate) fn note_answer(&mut self, member: NodeIncarnation, answer: &Counts) {
+    pub fn note_answer(&mut self, member: NodeIncarnation, answer: &Counts) {
         let Some(known) = self.0.get_mut(&member).filter(|known| known.is_in_view) else { return };
         (known.clients, known.gone_since) = (answer.clients, None);
         if let Some(SubscribedSessions { present, moving }) = &answer.roster {
@@ -62,12 +62,12 @@ impl Census {
     }
 
     /// Whether a member is known to be gone.
-    pub(crate) fn is_gone(&self, member: NodeIncarnation) -> bool {
+    pub fn is_gone(&self, member: NodeIncarnation) -> bool {
         self.0.get(&member).is_some_and(|known| known.gone_since.is_some())
     }
 
     /// Whether answers need their rosters, to show that the sessions of another node have arrived.
-    pub(crate) fn needs_rosters(&self, now: Nanos) -> bool {
+    pub fn needs_rosters(&self, now: Nanos) -> bool {
         self.homeless(now).next().is_some()
     }
 
@@ -81,7 +81,7 @@ impl Census {
 
     /// The number of subscribers of each name, for a question of this time. `None` if some may be moving, and the nodes must be asked
     /// again.
-    pub(crate) fn sum(&mut self, names: usize, began: Nanos, answers: &Answers) -> Option<Vec<u64>> {
+    pub fn sum(&mut self, names: usize, began: Nanos, answers: &Answers) -> Option<Vec<u64>> {
         answers.iter().for_each(|(member, answer)| self.note_answer(*member, answer));
         let all = Sessions::of(answers.iter().filter_map(|(_, answer)| answer.roster.as_ref()));
         if self.gone_within(MOVE_TIME, began).next().is_some()
@@ -97,7 +97,7 @@ impl Census {
 
     /// The result when the time is over: all clients of a silent member count. Too high is the safe side, because the application's request
     /// then times out, which it can see.
-    pub(crate) fn at_most(&self, names: usize, now: Nanos, answers: &Answers) -> Vec<u64> {
+    pub fn at_most(&self, names: usize, now: Nanos, answers: &Answers) -> Vec<u64> {
         let silent = self.0.iter().filter(|(member, known)| {
             known.gone_since.is_none_or(|since| now < since + ROSTER_TIME)
                 && !answers.iter().any(|(other, _)| other == *member)

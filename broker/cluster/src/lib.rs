@@ -2,7 +2,7 @@
 //!
 //! [`Core`] makes the decisions. [`ClusterNode`] executes them with real links and Raft, and the simulation with simulated ones.
 
-mod census;
+pub mod census;
 mod core;
 mod discovery;
 mod identity;

@@ -75,6 +75,8 @@ pub struct Tally {
     pub from_scripts: u64,
     /// Replies and messages that applications have got from the sidecar.
     pub through_sidecar: u64,
+    /// Counts that have found their subscriber.
+    pub counts: u64,
 }
 
 /// Checks all invariants. Stops with the first violation.

@@ -352,13 +352,14 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn applications_behind_the_sidecar_notice_no_fault() {
-    let mut heard = 0;
+    let (mut heard, mut counts) = (0, 0);
     for seed in 20..40 {
         let (settings, faults) = Mode::Sessions.plan(seed, None);
         let mut world = World::new(settings, seed, &faults, Keep::Nothing);
         world.run();
         assert_eq!(world.judge.violation(), None, "repeat with: simulate --seeds {seed} --mode sessions");
         heard += world.judge.tally.through_sidecar;
+        counts += world.judge.tally.counts;
     }
-    assert!(heard > 10_000, "only {heard} replies and messages");
+    assert!(heard > 10_000 && counts > 1000, "only {heard} replies and messages, and {counts} counts");
 }

@@ -90,6 +90,10 @@ impl Connection {
         world.serves(self.host) == Some(self.open_since)
     }
 
+    pub(super) fn is_in_lobby(&self) -> bool {
+        self.rooms.contains(room_of(0))
+    }
+
     /// Does what its task would do now. Returns false when it ends.
     pub(super) fn step(&mut self, world: &mut World) -> bool {
         if world.hosts[self.host].pause.since().is_some() {

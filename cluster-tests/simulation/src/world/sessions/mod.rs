@@ -1,7 +1,8 @@
-//! Applications behind the sidecar's own state machine, which speaks RESP with the simulated nodes.
+//! Applications behind the state machine of the sidecar and the Rust client, which speaks RESP with the simulated nodes.
 
 mod applications;
 mod connection;
+mod counts;
 mod wire;
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, rc::Rc, time::Duration};
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use self::{
     applications::{Application, Facts, Subscriber},
     connection::Connection,
+    counts::Counter,
     wire::{Link, Wire, Wires},
 };
 use super::{Happening, SETTLING, World};
@@ -62,6 +64,7 @@ pub(super) struct Sessions {
     start: Instant,
     clients: Vec<Client>,
     connections: Vec<Connection>,
+    counter: Counter,
     facts: Facts,
     /// The generation of the connection on which each message was published.
     generations: BTreeMap<(Origin, u64), u64>,
@@ -79,8 +82,8 @@ impl Sessions {
         ];
         let clients =
             (1..).zip(all).map(|(id, application)| Client::new(application, Numbers::new(id, id))).collect();
-        let (connections, facts, generations, delivered) = Default::default();
-        Self { start: Instant::now(), clients, connections, facts, generations, delivered }
+        let (connections, counter, facts, generations, delivered) = Default::default();
+        Self { start: Instant::now(), clients, connections, counter, facts, generations, delivered }
     }
 }
 
@@ -100,6 +103,10 @@ impl World {
                 self.sessions.connections.push(connection);
             }
         }
+        let mut counter = std::mem::take(&mut self.sessions.counter);
+        let result = counter.step(self);
+        self.judge.sessions(self.now, result);
+        self.sessions.counter = counter;
         self.queue.push(self.now + STEP, (None, Happening::Sessions));
     }
 
