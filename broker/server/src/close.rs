@@ -71,7 +71,7 @@ reasons! {
     ReplyLost "reply_lost" []
         "The client's change of keys has run, but its reply is unknown: the node was far behind the log, and got the result in a snapshot."
     Replaced "replaced" []
-        "A sidecar has moved the client to another connection. The commands that were still on this one did not run here."
+        "The client has moved to another connection. The commands that were still on this one did not run here."
     UserRemoved "user_removed" ["acl-file"]
         "The client's user was deleted, by ACL DELUSER or in the ACL file."
     AccessRevoked "access_revoked" ["acl-file"]

@@ -168,7 +168,7 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         Metric::gauge("key_bytes", "Approximate memory of all keys", bytes as f64),
         Metric::gauge(
             "sessions",
-            "Clients of sidecars whose changes of keys the cluster remembers",
+            "Clients with a session whose changes of keys the cluster remembers",
             sessions as f64,
         ),
         Metric::gauge(
