@@ -23,7 +23,7 @@ use super::{Exchange, NodeIncarnation, Origin};
 use crate::{Inbound, Nanos, Voters};
 
 /// Pause before a node that did not answer is asked again.
-const PAUSE: Nanos = 20_000_000;
+pub(super) const PAUSE: Nanos = 20_000_000;
 
 /// Longest such pause. It doubles each time.
 const PAUSE_MAX: Nanos = 320_000_000;
@@ -359,10 +359,10 @@ impl<T> Exchange<T> {
     }
 
     /// A node has sent messages, which were passed to [`keep_missing`](Self::keep_missing), or no longer has
-    /// them.
-    pub(super) fn given(&mut self, ask: &Ask, has_given: bool, now: Nanos) {
+    /// them. Its next question is due at this time.
+    pub(super) fn given(&mut self, ask: &Ask, has_given: bool, due: Nanos) {
         let Some(witness) = self.witness(ask) else { return };
-        witness.due = Some(now);
+        witness.due = Some(due);
         if let (false, Said::Through(through)) = (has_given, witness.said) {
             witness.said = Said::Forgotten(through);
         }

@@ -12,7 +12,7 @@ use carillon_proto::{
 };
 
 use super::{Exchange, Frames, PublishOptions};
-use crate::{Nanos, Ring};
+use crate::{Nanos, Ring, quic::StreamEnd};
 
 /// The delivered messages of the log.
 #[derive(Debug)]
@@ -67,25 +67,37 @@ impl<T> Exchange<T> {
     }
 
     /// The label with which to deliver a message of another node; `None` for a copy.
-    pub(super) fn label(&mut self, stamp: Stamp, publish: &PublishRef<'_>, frame: &Bytes) -> Option<Label> {
+    ///
+    /// A copy can come too early, from a node that has just begun to serve or has had a full backlog. It must then arrive again: if it were
+    /// dropped, the next PUBLISH of its client would overtake it.
+    pub(super) fn label(
+        &mut self,
+        stamp: Stamp,
+        publish: &PublishRef<'_>,
+        frame: &Bytes,
+    ) -> Result<Option<Label>, StreamEnd> {
         match publish.publication.and_then(Publication::in_log) {
-            None => self
+            None => Ok(self
                 .repeats
                 .admit(publish.publication, publish.repeated_by, self.arrivals)
-                .then_some(Label { stamp, publication: publish.publication }),
-            Some(stamp) => self.keep_if_next(stamp, frame.clone()).then(|| stamp.into()),
+                .then_some(Label { stamp, publication: publish.publication })),
+            Some(stamp) if self.is_early(stamp) => Err(StreamEnd::AheadOfLog),
+            Some(stamp) => Ok(self.keep_if_next(stamp, frame.clone()).then(|| stamp.into())),
         }
+    }
+
+    fn is_early(&self, stamp: Stamp) -> bool {
+        self.follows_log && stamp.number > self.next_from_log(stamp.origin)
     }
 
     fn next_from_log(&self, origin: Origin) -> u64 {
         self.from_log.as_ref().filter(|log| log.origin == origin).map_or(1, |log| log.ring.next())
     }
 
-    /// A copy can also come too early, from a node that has just begun to serve or has a full backlog. The own log then has another one.
     #[cold]
     fn keep_if_next(&mut self, stamp: Stamp, frame: Bytes) -> bool {
         let next = self.next_from_log(stamp.origin);
-        if stamp.number < next || stamp.number > next && self.follows_log {
+        if stamp.number < next || self.is_early(stamp) {
             return false;
         }
         let arrival = self.next_arrival(&frame);

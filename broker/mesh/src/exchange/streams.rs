@@ -21,7 +21,9 @@ use carillon_proto::{
 };
 
 use super::{
-    Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport, completion::Departed, origin,
+    Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport,
+    completion::{Departed, PAUSE},
+    origin,
 };
 use crate::{
     Arrival, Inbound, Nanos,
@@ -135,7 +137,7 @@ impl<T> Exchange<T> {
             Some(Arrival::Next) => {}
         }
         let message = PublishRef::of_frame(&frame)?;
-        let label = self.label(Stamp { origin: origin(from), number }, &message, &frame);
+        let label = self.label(Stamp { origin: origin(from), number }, &message, &frame)?;
         let (receivers, shards_left) = deliver(&message, label);
         self.note_report(from, OriginReport { voters: message.voters, stable: message.stable });
         let origin = self.origins.get_mut(&from).ok_or(StreamEnd::NotInView)?;
@@ -230,7 +232,11 @@ impl<T> Exchange<T> {
                             return self.unanswered(ask, now);
                         };
                         let stamp = Stamp { origin: origin(ask.about), number };
-                        deliver(number, message.message, self.label(stamp, &message, &frame));
+                        let Ok(label) = self.label(stamp, &message, &frame) else {
+                            // The fault is this node's, so the pause does not grow as for a missing answer.
+                            return self.given(ask, true, now + PAUSE);
+                        };
+                        deliver(number, message.message, label);
                         self.keep_missing(ask.about, frame);
                     }
                 }

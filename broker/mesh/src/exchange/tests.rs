@@ -1,13 +1,13 @@
 use bytes::Bytes;
 use carillon_proto::{
     message::Message,
-    peer::{Ack, DataStart, PublishRef},
+    peer::{Ack, CompletionFetchReply, DataStart, PublishRef, reply},
     position::{Cursor, Origin, Position, Stamp},
 };
 
 use super::{
     Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation, OriginReport,
-    PlaneEvent, PublishOptions, streams::ACK_DELAY,
+    PlaneEvent, PublishOptions, completion::PAUSE, streams::ACK_DELAY,
 };
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
@@ -584,6 +584,29 @@ fn an_entering_node_follows_copies_that_are_ahead_of_its_log() {
         [false, true, false, false, true]
     );
     assert!(exchange.continue_log_after(Some(in_log(63))), "a snapshot has replaced a message");
+}
+
+#[test]
+fn a_completion_does_not_pass_an_early_copy() {
+    let mut departed = one_of_three([1, 2, 3].into(), 0);
+    assert!(is_first(&mut departed, 2));
+    let frames =
+        vec![departed.outbound().frame(1).expect("it is stored").clone(), send(&mut departed, false)];
+    let reply = reply::Kind::CompletionFetch(CompletionFetchReply { first: 1, frames });
+
+    let mut exchange = one_of_three([1, 2, 3].into(), 0);
+    exchange.continue_log_after(None);
+    exchange.install(view(6, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 0);
+    let ask = asks(&mut exchange, 0)[0];
+    exchange.take_held(&ask, Held { last: Some(2) }, 0);
+    let fetch = |exchange: &mut Exchange<u32>, now| {
+        let (ask, mut numbers) = (asks(exchange, now)[0], Vec::new());
+        exchange.take_reply(&ask, Some(reply.clone()), true, now, |number, _, _| numbers.push(number));
+        numbers
+    };
+    assert_eq!(fetch(&mut exchange, 0), [0; 0]);
+    assert!(is_first(&mut exchange, 1));
+    assert_eq!(fetch(&mut exchange, PAUSE), [1, 2]);
 }
 
 #[test]

@@ -30,6 +30,8 @@ impl<S: FirstShard> Plane<S> {
         self.state.borrow_mut().streams.read_with(key, task.abort_handle());
         if let Ok(Err(error)) = task.await {
             tracing::debug!(peer = key.0, %error, "the stream of messages from a peer has ended");
+            // For the messages that came before the error.
+            self.shard.schedule_flush();
         }
     }
 

@@ -81,6 +81,9 @@ pub enum StreamEnd {
     /// This node may not accept messages.
     #[error("this node's lease has expired")]
     NoLease,
+    /// A message of a script has arrived before an earlier one.
+    #[error("this node lacks earlier messages of scripts, and waits for its log")]
+    AheadOfLog,
     /// This node is stopping.
     #[error("this node is stopping")]
     Stopping,

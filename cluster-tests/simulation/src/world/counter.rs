@@ -111,14 +111,17 @@ impl World {
         };
         let number = process.exchange.outbound().last();
         self.hear(host, is_first.then(|| stamp.into()));
-        if self.hosts[host].running().subscriber.heard < Some(stamp.number) {
-            self.judge.protocol(
-                self.now,
-                format!("host {host} has stored number {} without its message", stamp.number),
-            );
-        }
+        self.check_heard(host, stamp);
         if number > before {
             self.published(host, number);
+        }
+    }
+
+    /// A node has taken a message of the log, from there or from a peer. The next message may be a PUBLISH of the same client.
+    pub(super) fn check_heard(&mut self, host: usize, Stamp { number, .. }: Stamp) {
+        if self.hosts[host].running().subscriber.heard < Some(number) {
+            self.judge
+                .protocol(self.now, format!("host {host} has passed number {number} without delivering it"));
         }
     }
 

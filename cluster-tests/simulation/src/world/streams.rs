@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use carillon_mesh::{NodeIncarnation, quic::PeerError};
-use carillon_proto::peer::{Ack, DataOpen, DataPosition, DataStart};
+use carillon_proto::{
+    peer::{Ack, DataOpen, DataPosition, DataStart},
+    position::Publication,
+};
 
 use super::{NodeEvent, World, calls::Message};
 use crate::{MILLISECOND, Nanos, network::Stream, trace_line};
@@ -133,13 +136,14 @@ impl World {
                     number,
                     frame,
                     local < process.lease_until,
-                    |_, label| {
-                        new = Some(label);
+                    |publish, label| {
+                        new = Some((label, publish.publication.and_then(Publication::in_log)));
                         (1, 0)
                     },
                 )?;
-                if let Some(label) = new {
+                if let Some((label, in_log)) = new {
                     self.hear(host, label);
+                    in_log.into_iter().for_each(|stamp| self.check_heard(host, stamp));
                     self.deliver(host, id.origin, number);
                     if let Some(until) = self.hosts[host].running().exchange.holds_acks_until(local) {
                         self.set_timer(host, NodeEvent::ReleaseAcks, Some(until));

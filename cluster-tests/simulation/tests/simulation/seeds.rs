@@ -8,7 +8,10 @@ use carillon_simulation::{
     trace::Keep,
     world::{
         Cue, Fault,
-        FaultKind::{self, Arrive, CutAndKill, Kill, Leave, Link, Move, OldDisk, OneWay, Partition},
+        FaultKind::{
+            self, Arrive, CutAndKill, Kill, LateApply, Leave, Link, Move, OldDisk, OneWay, Partition,
+            ThinLink,
+        },
         Mode, Moment, World, WorldSettings,
     },
 };
@@ -310,15 +313,31 @@ fn messages_of_scripts_follow_the_log_under_faults() {
     }
 }
 
+/// A node dropped a copy that came before an earlier one, so the next PUBLISH of the script's client could overtake it.
+#[test]
+fn a_publish_does_not_overtake_the_message_of_a_script() {
+    let faults = [
+        fault(1000, 200, Kill(vec![1])),
+        fault(1000, 12_000, LateApply(2, 500 * MILLISECOND)),
+        fault(1000, 12_000, ThinLink(0, 2, 2000)),
+    ];
+    assert_counter_is_right(&faults, 14_000);
+}
+
 /// A transfer elects the next leader within milliseconds.
 #[test]
 fn no_read_is_stale_after_a_transfer_of_leadership() {
     let faults = [fault(1000, 1000, Leave(0)), fault(5000, 1000, Leave(1)), fault(9000, 1000, Leave(2))];
-    let (publish_every, time) = (30 * MILLISECOND, 12_000 * MILLISECOND);
+    assert_counter_is_right(&faults, 12_000);
+}
+
+/// Three nodes whose clients use the counter all the time, for this many milliseconds.
+fn assert_counter_is_right(faults: &[Fault], ms: u64) {
+    let (publish_every, time) = (30 * MILLISECOND, ms * MILLISECOND);
     for seed in 0..2 {
         let settings =
             WorldSettings { has_counter: true, publish_every, faults: time, ..WorldSettings::of(3) };
-        let mut world = World::new(settings, seed, &faults, Keep::Nothing);
+        let mut world = World::new(settings, seed, faults, Keep::Nothing);
         world.run();
         assert_eq!(world.judge.violation(), None, "seed {seed}");
     }
