@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, NodeChoice, Path, PublisherPlan, Wire, numsub,
+    Cluster, ClusterSettings, Node, NodeChoice, Path, PublisherPlan, Wire, numsub,
     scenario::{Scenario, clients_of},
 };
 
@@ -190,4 +190,24 @@ fn a_node_that_one_member_cannot_reach_does_not_flap() {
     assert!(fenced <= FENCES_MAX, "{fenced} fences in {LONG_CUT:?}");
     assert!(has_said_why, "no /status says '{WHY}' and whom");
     assert!(back <= BACK_TIME_MAX, "{back:?} until all served again");
+}
+
+/// A node without a link to one member tries all addresses of `--peers`. Behind a NAT, that replaced its healthy links. They then counted as
+/// poor, and a leader at a cut link could not remove the other end.
+#[test]
+fn a_missing_link_replaces_no_other_one() {
+    let mut cluster =
+        Cluster::prepare(ClusterSettings { link_idle: ms(2000), ..ClusterSettings::with_default_times(3) });
+    let gates = [0, 1, 2].map(|node| cluster.network.gate(node).to_string()).join(",");
+    let with_second_address = format!("{gates},{}", cluster.nodes[1].peer);
+    cluster.nodes[0].set_flag("--peers", &with_second_address);
+    cluster.start();
+    let links_made = |node: &Node| node.log().matches("linked peer").count();
+    let before = links_made(&cluster.nodes[0]);
+
+    cluster.nodes[2].kill();
+    cluster.wait("the link is lost", || cluster.nodes[0].log().contains("name=\"n3\" reason").then_some(()));
+    // The search begins after two seconds.
+    std::thread::sleep(ms(3500));
+    assert_eq!(links_made(&cluster.nodes[0]), before);
 }

@@ -449,20 +449,28 @@ impl ClusterNode {
         if self.links.all().iter().any(|link| link.addr() == resolved) {
             return Ok(None);
         }
-        let link = match self.endpoint.dial(resolved, &self.hello(true)).await {
-            Ok(link) => link,
-            Err(PeerError::Refused(refusal)) => {
-                if refusal.is_removed {
-                    self.input(Input::Removed);
-                }
-                return Err(PeerError::Refused(refusal));
+        if node == 0 {
+            // A linked node can have a second address, as behind a NAT. Another link would replace the working one.
+            let visit = self.connect(resolved, false).await?;
+            visit.close("asked");
+            if self.links.get(visit.peer.node).is_some() {
+                return Ok(None);
             }
-            Err(error) => return Err(error),
-        };
+        }
+        let link = self.connect(resolved, true).await?;
         if link.peer.node == self.node() || link.peer.run == self.run {
             link.close("a node cannot connect to itself");
             return Ok(None);
         }
         Ok(Some(link).filter(|link| !self.close_if_outdated(link)))
+    }
+
+    /// The answer may also be that this node was removed from the cluster.
+    async fn connect(&self, addr: SocketAddr, is_link: bool) -> Result<Link, PeerError> {
+        let connected = self.endpoint.dial(addr, &self.hello(is_link)).await;
+        if matches!(&connected, Err(PeerError::Refused(refusal)) if refusal.is_removed) {
+            self.input(Input::Removed);
+        }
+        connected
     }
 }
