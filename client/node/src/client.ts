@@ -191,7 +191,7 @@ export abstract class Client extends EventEmitter {
         const hasLasted = performance.now() - since >= this.settings.backoffMsMax;
         if (hasLasted || reason.code === 'LAG') failures = 0;
         // After a gap, the client looks for a server that has the missed messages, before they expire there.
-        else if (reason.code !== 'GAP') failures += 1;
+        else failures = reason.code === 'GAP' ? Math.min(failures, 1) : failures + 1;
       } catch (error) {
         if (signal.aborted) break;
         failures += 1;
@@ -231,7 +231,7 @@ export abstract class Client extends EventEmitter {
     this.stats.lost += 1;
     if (reason.code !== 'LAG') dialer.failed(connection.server);
     this.subscriptions.detach(connection, dialer.servers, reason);
-    this.requests.detach();
+    this.requests.detach(reason);
     this.#notify('close', reason);
     return reason;
   }

@@ -34,6 +34,9 @@ const UNSUITABLE = new Set([
 ]);
 /** Memory of a waiting command besides its bytes. */
 const REQUEST_BYTES = 256;
+/** If this many short connections to nodes end at the same command, it is the cause. The client then continues without it. */
+const REJECTIONS_MAX = 3;
+const SHORT_MS = 1_000;
 
 interface Request extends Numbered {
   bytes: Buffer;
@@ -44,6 +47,8 @@ interface Request extends Numbered {
   /** It is a transaction after WATCH, which is valid only on the same connection. */
   isWatched: boolean;
   wasSent: boolean;
+  /** The connections that it may have ended. */
+  rejections: number;
   hasEvent: boolean;
   /** How long the server may wait before it replies. */
   blockMs: number;
@@ -75,6 +80,7 @@ export class Requests {
   /** Size of all commands without a reply. */
   #bytes = 0;
   #connection: Connection | undefined;
+  #attachedAt = 0;
   #timer: NodeJS.Timeout | undefined;
   readonly #session = new Session();
   readonly #events = new StreamEvents();
@@ -140,6 +146,7 @@ export class Requests {
         event: command === 'XADD' ? this.#events.eventOf(commands[0]!) : undefined,
         isWatched: false,
         wasSent: false,
+        rejections: 0,
         publishes,
         hasEvent,
         blockMs,
@@ -187,6 +194,7 @@ export class Requests {
   /** Sends on this connection from now on. */
   attach(connection: Connection): void {
     this.#connection = connection;
+    this.#attachedAt = performance.now();
     this.#session.keepOrder(connection);
     this.#doubtful = this.#doubtful.filter((request) => !runsOnce(request, connection));
     if (this.#doubtful.length === 0) return this.pump();
@@ -203,8 +211,10 @@ export class Requests {
   }
 
   /** The connection is gone, and has failed all that it had not answered. */
-  detach(): void {
+  detach(reason: CarillonError): void {
     this.#connection = undefined;
+    const isShort = performance.now() - this.#attachedAt < SHORT_MS;
+    if (reason.code === 'PROTOCOL' || (reason.code === 'LOST' && isShort)) this.#suspectFirst(reason);
     const waiting = [...this.#again, ...this.#unsent.drain()];
     this.#again = [];
     this.#reads.drain();
@@ -212,11 +222,19 @@ export class Requests {
     this.pump();
   }
 
+  /** The oldest command without a reply may have ended the connection: each node would give it the same reply, or none. */
+  #suspectFirst(reason: CarillonError): void {
+    const [first] = this.#again;
+    if (!first?.period || ++first.rejections < REJECTIONS_MAX) return;
+    this.#again.shift();
+    this.#drop(first, 'UNANSWERED', `${REJECTIONS_MAX} connections ended at this command (${reason.message}); it may have run`);
+  }
+
   /** Fails all that is not sent, and everything from now on. */
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
-    for (const entry of [...this.#again, ...this.#unsent.drain()]) {
+    for (const entry of [...this.#again.splice(0), ...this.#unsent.drain()]) {
       if (typeof entry === 'function') {
         entry();
         continue;

@@ -83,6 +83,16 @@ describe('moves', { concurrency: true }, () => {
     await failed;
   });
 
+  test('a command that ends every connection fails, and the next ones run', async (t) => {
+    const { pub } = open(t, `127.0.0.1:${broker.port}`, { replyBytesMax: 100_000, queueMsMax: 600_000 });
+    await pub.set('long', 'x'.repeat(200_000));
+    for (const [command, message] of [[['GETSET', 'long', 'short'], /100000/], [['POST', '/'], /the server closed/]]) {
+      const failed = assert.rejects(pub.call(...command), { code: 'UNANSWERED', message });
+      assert.equal(await within('the next reply', pub.incr(`after ${command[0]}`), WAIT_MS_MAX), 1);
+      await failed;
+    }
+  });
+
   test('a room that is joined during a hang misses nothing', async (t) => {
     const proxy = await Proxy.start(t, broker.port);
     const client = new Redis({ Connector: connectorTo(proxy.address, OPTIONS) });
@@ -93,6 +103,22 @@ describe('moves', { concurrency: true }, () => {
     const heard = Promise.all([once(client, 'message'), client.subscribe('room')]);
     await broker.command('PUBLISH', 'room', 'early');
     assert.deepEqual(await within('the message', heard, WAIT_MS_MAX), [['room', 'early'], 2]);
+  });
+
+  test('the backoff of an outage does not delay the search for missed messages', async (t) => {
+    let { port } = broker;
+    const [proxy, empty] = await Promise.all([new Proxy().listen(() => port), Broker.start()]);
+    t.after(() => Promise.all([proxy.stop(), empty.stop()]));
+    const { sub } = open(t, proxy.address, { backoffMsMin: 10, backoffMsMax: 600_000 });
+    await sub.subscribe('outage');
+    const delays = [];
+    sub.on('reconnecting', (delay) => delays.push(delay));
+    proxy.cut();
+    await eventually('the backoff has grown', () => delays.at(-1) > 100);
+    port = empty.port;
+    proxy.heal();
+    await within('a gap', once(sub, 'gap'), WAIT_MS_MAX);
+    assert.ok(delays.at(-1) <= 10, `the delays are ${delays}`);
   });
 
   test('a counter and its subscriber notice no hang, stop or kill of their node', async (t) => {
