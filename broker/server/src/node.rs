@@ -31,6 +31,7 @@ use crate::{
         drain::DrainPlan,
         inbox::{Envelope, Inbox},
         pause::Pause,
+        waking::Waking,
     },
     subscriptions::lists::WaitingLists,
     transport::{Caller, Ends, Socket, SocketKind},
@@ -117,6 +118,7 @@ pub struct Node {
     /// Publishers must wait until other nodes have caught up.
     pub plane_is_full: AtomicBool,
     pub(crate) lacked: Lacked,
+    pub(crate) waking: Waking,
     /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
     pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
@@ -158,6 +160,7 @@ impl Node {
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
             lacked: Lacked::default(),
+            waking: Waking::default(),
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),

@@ -106,6 +106,24 @@ fn late_commands_of_a_replaced_connection_change_nothing() {
     publish(&mut subscribers, "third");
 }
 
+/// The node woke up before its client moved, and delivered the waiting messages before it read the SUBSCRIBE.
+#[test]
+fn a_room_that_is_joined_during_a_short_hang_misses_nothing() {
+    let (mut cluster, first, _cable, sidecar) = behind_balancer(false);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    let [mut here, mut elsewhere] =
+        [first, (first + 1) % 3].map(|node| Wire::connect(cluster.nodes[node].client));
+    assert_eq!([subscriber.say("subscribe lobby"), here.say("ping")], ["subscribe lobby 1", "PONG"]);
+
+    cluster.stop(first);
+    subscriber.tell("subscribe a;subscribe b;subscribe c");
+    here.tell("publish c 1");
+    elsewhere.say("publish c 1");
+    thread::sleep(crate::ms(500));
+    cluster.go_on(first);
+    assert_eq!(subscriber.hear(5), "subscribe a 2;subscribe b 3;subscribe c 4;message c 1;message c 1");
+}
+
 #[test]
 fn messages_held_during_an_outage_reach_the_subscribers() {
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));

@@ -67,6 +67,10 @@ impl FirstShard for Clients {
         true
     }
 
+    fn head_start_of_subscribers(&self) -> Option<impl Future<Output = ()>> {
+        None::<std::future::Ready<()>>
+    }
+
     fn set_lacked(&self, _last: Option<carillon_proto::position::Stamp>) {}
 
     fn set_full(&self, _is_full: bool) {}

@@ -232,6 +232,14 @@ impl<'a> Reader<'a> {
         if !ready? {
             return Ok(Some(Stop::NeedsInput));
         }
+        if let Some(wait) = self.shard.node.waking.head_start()
+            && !self.shard.hub.borrow().counts(self.connection.seat).any()
+        {
+            Box::pin(self.hold_back(wait)).await;
+            if self.connection.is_closing() {
+                return Ok(Some(Stop::NeedsInput));
+            }
+        }
         let (stop, has_more) = match self.read_now(is_large) {
             Ok(read) => read,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

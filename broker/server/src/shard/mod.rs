@@ -15,6 +15,7 @@ pub(crate) mod pause;
 pub(crate) mod publish;
 mod rest;
 pub(crate) mod turn;
+pub(crate) mod waking;
 
 use std::{
     cell::{Cell, RefCell},
@@ -157,6 +158,9 @@ impl Shard {
             tasks.spawn_local_endless("output", flush_turns(Rc::clone(&shard)));
             tasks.spawn_local_endless("client limits", client_limits::tick(Rc::clone(&shard)));
             tasks.spawn_local("hosts of clients", hosts::watch(Rc::clone(&shard)));
+            if shard.index == 0 && shard.node.is_member {
+                tasks.spawn_local_endless("hangs", waking::watch(Rc::clone(&shard)));
+            }
             receive(&shard).await;
         });
         // Breaks a reference cycle.

@@ -237,6 +237,10 @@ impl FirstShard for Shard {
         self.node.gate.is_open()
     }
 
+    fn head_start_of_subscribers(&self) -> Option<impl Future<Output = ()>> {
+        self.node.waking.head_start()
+    }
+
     fn set_lacked(&self, last: Option<Stamp>) {
         self.node.lacked.set(last);
     }
