@@ -2,8 +2,11 @@
 //!
 //! A message with a reply is on a majority of the voters. So a member that lacks one finds, in every majority, a voter that has it. Its
 //! lease then ends, also without a leader and without a change of the view. If other voters have taken over and lack it, [its origin leaves](super::PlaneEvent::Stranded).
+//! A voter that has restarted may have had it, and does not vouch for a member that still waits for messages of an origin from before.
 
-use carillon_proto::position::{Position, Stamp};
+use std::collections::BTreeSet;
+
+use carillon_proto::position::{Origin, Position, Stamp};
 
 use super::{Exchange, NodeIncarnation, origin};
 use crate::Nanos;
@@ -17,6 +20,9 @@ pub struct Holdings {
     pub oldest_voters: u64,
     /// What it had three eviction times ago. The leader has had the time to evict a node, and the others to complete its messages.
     earlier: Position,
+    /// Whether it was in the view then. Otherwise `known` has all origins that it has had since.
+    was_in: bool,
+    known: BTreeSet<Origin>,
     given_up: Vec<NodeIncarnation>,
 }
 
@@ -28,6 +34,14 @@ impl Holdings {
         }
         if position.epoch < self.earlier.epoch {
             return Some(format!("it lacks the view with epoch {}", self.earlier.epoch));
+        }
+        if let Some(Stamp { origin, .. }) =
+            position.seen.iter().find(|has| !self.was_in && !self.known.contains(&has.origin))
+        {
+            return Some(format!(
+                "it may lack messages of node {} that this node has never had",
+                origin.node
+            ));
         }
         // It does not name an origin whose messages it has completed, or that had left when it entered.
         // It has all its own messages, also those without a reply.
@@ -45,10 +59,16 @@ impl<T> Exchange<T> {
     pub fn holdings(&self, now: Nanos) -> Holdings {
         let earlier = self.held_before.front().filter(|(at, _)| self.is_long_ago(*at, now));
         let position = |held: Option<&(Nanos, Position)>| held.map(|(_, position)| position.clone());
+        let was_in =
+            self.in_since != 0 && earlier.is_some_and(|(_, position)| position.epoch >= self.in_since);
+        let since_entry =
+            self.held_before.iter().filter(|_| !was_in).flat_map(|(_, position)| &position.seen);
         Holdings {
             present: position(self.held_before.back()).unwrap_or_default(),
             oldest_voters: self.oldest_voters(),
             earlier: position(earlier).unwrap_or_default(),
+            was_in,
+            known: since_entry.map(|stamp| stamp.origin).collect(),
             given_up: self.given_up().collect(),
         }
     }

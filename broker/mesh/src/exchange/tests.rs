@@ -387,6 +387,16 @@ fn a_member_may_lack_what_a_voter_has_for_three_eviction_times() {
     assert!(!lacks(9 * EVICTION, &Position { epoch: 6, seen: Vec::new() }), "it has completed its messages");
 }
 
+#[test]
+fn a_new_voter_does_not_vouch_for_an_earlier_completion() {
+    let mut voter = one_of_three([1, 2, 3].into(), 0);
+    voter.tick(0);
+    let mut position = voter.position();
+    assert_eq!(voter.holdings(0).lacked_by((2, 20), &position), None);
+    position.seen.push(Stamp { origin: Origin { node: 1, incarnation: 9 }, number: 19 });
+    assert!(voter.holdings(0).lacked_by((2, 20), &position).is_some());
+}
+
 /// One slow node of five made all others disconnect their clients when another one left.
 #[test]
 fn a_slow_witness_is_reported_and_fences_no_other_node() {

@@ -284,6 +284,12 @@ fn a_retiring_node_stays_until_the_last_voter_has_its_messages() {
     assert_kept(Mode::Mixed, 960);
 }
 
+/// The origin of a message restarted, and vouched for a member that still lacked it.
+#[test]
+fn a_restarted_voter_extends_no_lease_of_a_member_that_lacks_its_messages() {
+    assert_kept(Mode::Sessions, 1291);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {
