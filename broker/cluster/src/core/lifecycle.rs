@@ -177,6 +177,8 @@ struct Stay {
     is_open: bool,
     /// The end of the lease, after the first one.
     until: Option<Nanos>,
+    /// The end of the last one from the leader.
+    from_leader: Nanos,
     /// Why the leader, or a voter after it, does not extend it.
     refusal: String,
     /// For each voter, the time of the last request for which it has vouched.
@@ -195,9 +197,9 @@ impl Stay {
         }
     }
 
-    /// Whether the leader refuses to extend the lease, or is several requests late.
+    /// Whether the leader refuses to extend the lease, or is several requests late. Only the voters can then say that the node must leave.
     fn needs_voters(&self, lease: Nanos, now: Nanos) -> bool {
-        self.until.is_some_and(|until| !self.refusal.is_empty() || until < now + lease * 3 / 5)
+        self.until.is_some() && (!self.refusal.is_empty() || self.from_leader < now + lease * 3 / 5)
     }
 }
 
@@ -406,6 +408,7 @@ impl Lifecycle {
             was_in: false,
             is_open: false,
             until: None,
+            from_leader: 0,
             refusal: String::new(),
             vouched: BTreeMap::new(),
             next_request: now,
@@ -441,6 +444,7 @@ impl Lifecycle {
             return Ok(Some(Leaving::condemned(&reply.refusal)));
         }
         if let Some(until) = granted {
+            stay.from_leader = stay.from_leader.max(until);
             stay.prolong(until, now, actions);
         } else if !std::mem::replace(&mut stay.asks_again, true) {
             // The leader can grant the first lease only after its time stamp has been repeated.
@@ -832,6 +836,16 @@ mod tests {
         assert_eq!(member.at(1101, vouch(1, 1100)), []);
         assert_eq!(member.at(1102, vouch(3, 1000)), [Action::Prolong(3500)]);
         assert!(fenced(&member.at(3500, vouch(3, 1100))).contains("the lease expired"));
+    }
+
+    /// It asked once a second, and learned late that it must leave. Socket.IO's questions over the cut link then timed out.
+    #[test]
+    fn a_member_without_the_leader_keeps_asking_the_voters() {
+        let mut member = Member::serving();
+        member.at(1100, Event::Wake);
+        member.at(1101, vouch(1, 1100));
+        member.at(1102, vouch(3, 1100));
+        assert!(member.at(1400, Event::Wake).contains(&Action::AskVoters(10)));
     }
 
     #[test]
