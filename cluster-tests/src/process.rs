@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::eventually;
 
@@ -42,9 +42,14 @@ impl Process {
         matches!(self.0.try_wait(), Ok(None))
     }
 
-    /// Sends a signal.
+    /// Sends a signal. After SIGSTOP it waits for the pause: on a busy machine, most threads run on for a while.
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).expect("a child of this process");
+        let pid = Pid::from_child(&self.0);
+        kill_process(pid, signal).expect("a child of this process");
+        if signal == Signal::STOP {
+            let is_still = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            waitid(WaitId::Pid(pid), is_still).expect("a child of this process");
+        }
     }
 
     /// Kills it with SIGKILL, like a crash.
