@@ -52,13 +52,24 @@ ids! {
 pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     // No command has a longer name.
     let mut lower = [0; NAME_LEN_MAX];
-    let lower = lower.get_mut(..name.len())?;
-    lower.copy_from_slice(name);
+    lower.get_mut(..name.len())?.copy_from_slice(name);
     lower.make_ascii_lowercase();
-    // Most names differ in their first bytes. A call of `memcmp` would cost more.
-    let at = COMMANDS.binary_search_by(|spec| spec.name.bytes().cmp(lower.iter().copied())).ok()?;
-    Some(&COMMANDS[at])
+    let at = PADDED_NAMES.binary_search(&u128::from_be_bytes(lower)).ok()?;
+    // The name itself can end with zeros.
+    Some(&COMMANDS[at]).filter(|spec| spec.name.len() == name.len())
 }
+
+/// The names as numbers in the same order, which take one comparison each.
+static PADDED_NAMES: [u128; COMMANDS.len()] = {
+    let (mut numbers, mut at) = ([0; COMMANDS.len()], 0);
+    while at < numbers.len() {
+        let (name, mut padded) = (COMMANDS[at].name.as_bytes(), [0; NAME_LEN_MAX]);
+        padded.split_at_mut(name.len()).0.copy_from_slice(name);
+        numbers[at] = u128::from_be_bytes(padded);
+        at += 1;
+    }
+    numbers
+};
 
 /// The command or subcommand of this full name, such as `client|list`, in any case.
 pub fn find_full(name: &[u8]) -> Option<&'static CommandSpec> {
@@ -598,6 +609,11 @@ pub static COMMANDS: &[CommandSpec] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_with_a_zero_is_no_command() {
+        assert!(find(b"GET").is_some() && find(b"get\0").is_none() && find(b"").is_none());
+    }
 
     #[test]
     fn what_is_written_about_commands_matches_their_table() {

@@ -76,10 +76,19 @@ impl<'a> Fields<'a> {
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self) -> Option<&'a [u8]> {
-        let mut rest = *self;
-        let len = rest.number(b'$')? as usize;
-        self.0 = rest.0.get(len.checked_add(2)?..)?;
-        Some(&rest.0[..len])
+        // Most lengths are short, and a sidecar reads two for each message.
+        let (len, rest) = match *self.0 {
+            [b'$', ones @ b'0'..=b'9', b'\r', b'\n', ref rest @ ..] => (usize::from(ones - b'0'), rest),
+            [b'$', tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', ref rest @ ..] => {
+                (usize::from(10 * (tens - b'0') + (ones - b'0')), rest)
+            }
+            _ => {
+                let mut rest = *self;
+                (rest.number(b'$')? as usize, rest.0)
+            }
+        };
+        self.0 = rest.get(len.checked_add(2)?..)?;
+        Some(&rest[..len])
     }
 
     /// Exactly these bytes.
