@@ -51,6 +51,12 @@ pub struct Publication {
 const OF_LOG: u64 = 1 << 63;
 
 impl Publication {
+    /// The publisher's next message.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self { number: self.number.wrapping_add(1), ..self }
+    }
+
     /// How a node marks its copy of a message of the log.
     pub fn of_log(Stamp { origin, number }: Stamp) -> Self {
         Self { publisher: OF_LOG | origin.incarnation, number }
@@ -73,6 +79,13 @@ pub struct Label {
 }
 
 impl Label {
+    /// That of the next message in a *batch*: it has the same origin and publisher, and the next number of each.
+    #[must_use]
+    pub fn next(self) -> Self {
+        let stamp = Stamp { number: self.stamp.number.wrapping_add(1), ..self.stamp };
+        Self { stamp, publication: self.publication.map(Publication::next) }
+    }
+
     /// For one of the [`Recent`] messages; `None` for a node's copy of a message of the log.
     pub fn of_recent(stamp: Stamp, publication: Option<Publication>) -> Option<Self> {
         match publication.and_then(Publication::in_log) {

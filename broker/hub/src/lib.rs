@@ -25,7 +25,10 @@ mod model;
 use ahash::RandomState;
 use bytes::Bytes;
 pub use carillon_proto::message::{ChannelKind, Message, OwnedMessage};
-use carillon_proto::resp::{Encoder, Protocol};
+use carillon_proto::{
+    position::Label,
+    resp::{Encoder, Protocol},
+};
 use slab::Slab;
 
 pub use self::{
@@ -73,6 +76,8 @@ struct Client {
     /// Its new output contains a reply.
     has_reply: bool,
     numbered: Numbered,
+    /// If it takes batches: the [`Hub::serial`] of its last message, or 0 if the next one cannot continue that.
+    last_serial: Option<u64>,
     /// It is in this process, and gets messages as values.
     takes_values: bool,
     /// Boxed: most connections of most applications only publish, or have few subscriptions.
@@ -100,6 +105,9 @@ pub struct Hub {
     numbered: Tables,
     /// Their number.
     numbered_subscriptions: usize,
+    /// The last message for them, and a number for it that rises by one only within a batch.
+    last_label: Option<Label>,
+    serial: u64,
     /// Connections with new output, in order.
     dirty: Vec<Seat>,
     pool: BufferPool,
@@ -121,6 +129,8 @@ impl Hub {
             tables: Tables::new(&hasher),
             numbered: Tables::new(&hasher),
             numbered_subscriptions: 0,
+            last_label: None,
+            serial: 0,
             dirty: Vec::new(),
             pool: BufferPool::default(),
             frame: MessageFrame::default(),

@@ -55,6 +55,7 @@ impl<'a> NumberedMessage<'a> {
         if client.is_silenced {
             return;
         }
+        client.last_serial = client.last_serial.and(Some(0));
         if client.takes_values {
             let is_shard = *kind == ChannelKind::Shard;
             let delivery = delivery.get_or_insert_with(|| frame.delivery(is_shard, label, by, *message));
@@ -66,6 +67,15 @@ impl<'a> NumberedMessage<'a> {
         }
         frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
     }
+
+    /// The same without the numbers.
+    fn continue_batch(&mut self, pattern: Option<&[u8]>, client: &mut Client, pool: &mut BufferPool) {
+        if !std::mem::replace(&mut self.is_encoded, true) {
+            let (channel, payload) = self.message;
+            self.frame.encode(pattern, Message { kind: self.kind, channel, payload });
+        }
+        self.frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
+    }
 }
 
 impl Hub {
@@ -73,6 +83,12 @@ impl Hub {
     pub fn set_numbered(&mut self, seat: Seat, is_numbered: bool) {
         debug_assert!(!self.counts(seat).any(), "its subscriptions are in one table or in the other");
         self.clients[seat].numbered = if is_numbered { Numbered::Live } else { Numbered::No };
+    }
+
+    /// From now on, `seat` gets the numbers only for the first message of a [batch](Label::next). The others have Redis's form.
+    pub fn send_batches(&mut self, seat: Seat) {
+        let client = &mut self.clients[seat];
+        client.last_serial = (!client.takes_values).then_some(0);
     }
 
     /// Whether `seat` gets messages with numbers.
@@ -113,19 +129,36 @@ impl Hub {
         if self.numbered_subscriptions == 0 {
             return;
         }
-        let Self { clients, numbered, frame, pool, dirty, largest_backlog, .. } = self;
+        let Self { clients, numbered, frame, pool, dirty, largest_backlog, last_label, serial, .. } = self;
         let mut hearing = numbered.hearing(kind, channel).peekable();
         let Some((by, seats)) = hearing.next() else { return };
-        let mut message = NumberedMessage::new(frame, kind, (channel, payload), label);
-        let mut deliver = |seat: Seat, message: &mut NumberedMessage<'_>, by: &[Option<&[u8]>]| {
-            if clients[seat].numbered == Numbered::Live {
-                message.deliver(by, &mut clients[seat], pool);
-                mark_dirty(&mut clients[seat], seat, dirty);
-                *largest_backlog = (*largest_backlog).max(clients[seat].outbox.pending_bytes());
-            }
+        let mut note_output = |client: &mut Client, seat| {
+            mark_dirty(client, seat, dirty);
+            *largest_backlog = (*largest_backlog).max(client.outbox.pending_bytes());
         };
+        let is_live = |client: &Client| client.numbered == Numbered::Live && !client.is_silenced;
+        let mut message = NumberedMessage::new(frame, kind, (channel, payload), label);
         if hearing.peek().is_none() {
-            seats.iter().for_each(|seat| deliver(seat, &mut message, &[by]));
+            let is_next = last_label.replace(*label).is_some_and(|last| last.next() == *label);
+            *serial += if is_next { 1 } else { 2 };
+            // One form after the other, so that each is encoded once.
+            for seat in seats.iter() {
+                let client = &mut clients[seat];
+                if is_live(client) && client.last_serial == Some(*serial - 1) {
+                    message.continue_batch(by, client, pool);
+                    client.last_serial = Some(*serial);
+                    note_output(client, seat);
+                }
+            }
+            message.forget_form();
+            for seat in seats.iter() {
+                let client = &mut clients[seat];
+                if is_live(client) && client.last_serial != Some(*serial) {
+                    message.deliver(&[by], client, pool);
+                    client.last_serial = client.last_serial.and(Some(*serial));
+                    note_output(client, seat);
+                }
+            }
             return;
         }
         let first = seats.iter().map(|seat| (seat, by));
@@ -135,7 +168,11 @@ impl Hub {
         for same in all.chunk_by(|one, other| one.0 == other.0) {
             let by: Vec<Option<&[u8]>> = same.iter().map(|(_, by)| *by).collect();
             message.forget_form();
-            deliver(same[0].0, &mut message, &by);
+            let (seat, _) = same[0];
+            if is_live(&clients[seat]) {
+                message.deliver(&by, &mut clients[seat], pool);
+                note_output(&mut clients[seat], seat);
+            }
         }
     }
 
@@ -272,6 +309,34 @@ mod tests {
         hub.publish_numbered(Message::new(b"news", b"x"), &label);
         let expected = expected.replace(">6", ">8").replace("$4\r\nnews", ":5\r\n:6\r\n$4\r\nnews");
         assert!(text(&hub, numbered).ends_with(&expected));
+    }
+
+    #[test]
+    fn only_the_first_message_of_a_batch_has_numbers() {
+        let mut hub = Hub::new(RandomState::with_seeds(1, 2, 3, 4));
+        let seats @ [all, some, _without_batches] = [(); 3].map(|()| hub.connect());
+        for seat in seats {
+            hub.set_numbered(seat, true);
+            hub.subscribe(seat, SubscriptionKind::Channel, b"a");
+        }
+        hub.subscribe(all, SubscriptionKind::Channel, b"b");
+        hub.subscribe(all, SubscriptionKind::Channel, b"c");
+        hub.subscribe(all, SubscriptionKind::Pattern, b"c*");
+        hub.send_batches(all);
+        hub.send_batches(some);
+        let label = |number, publication| Label {
+            stamp: Stamp { origin: Origin { node: 7, incarnation: 1 }, number },
+            publication: Some(Publication { publisher: 5, number: publication }),
+        };
+        let messages = [("a", 1), ("a", 2), ("b", 3), ("a", 4), ("a", 9), ("c", 10), ("a", 11), ("a", 12)];
+        for (number, (channel, publication)) in (1..).zip(messages) {
+            hub.publish_numbered(Message::new(channel.as_bytes(), b"x"), &label(number, publication));
+        }
+        hub.replay(all, Message::new(b"a", b"x"), &label(1, 1));
+        hub.publish_numbered(Message::new(b"a", b"x"), &label(9, 13));
+        // The number of fields of each push.
+        let fields = |seat| text(&hub, seat).split('>').filter_map(|push| push.get(..1)).collect::<String>();
+        assert_eq!(seats.map(fields), ["8333888388", "8388833", "8888888"]);
     }
 
     /// A connection that was being closed got some of the last messages, or a newer position, and its client resumed after them.

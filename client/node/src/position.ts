@@ -29,8 +29,7 @@ export class Position {
   }
 
   /** Records a message. Returns false for a duplicate. */
-  note(origin: Buffer, number: number): boolean {
-    const name = nameOf(origin);
+  note(name: string, number: number): boolean {
     const last = this.#last.get(name);
     if (last !== undefined && number <= last) return false;
     if (last === undefined && this.#last.size === ORIGINS_MAX) throw tooMany('messages');
@@ -49,7 +48,7 @@ export class Position {
     this.#epoch = epoch;
     this.#last = new Map();
     for (let index = 0; index < seen.length; index += 2) {
-      const origin = nameOf(bytesOf(seen[index]));
+      const origin = originOf(bytesOf(seen[index]));
       this.#last.set(origin, Math.max(numberOf(seen[index + 1]), before.get(origin) ?? 0));
     }
     return isNew || this.#last.size !== before.size || [...this.#last.keys()].some((origin) => !before.has(origin));
@@ -67,7 +66,7 @@ export class Position {
   }
 }
 
-function nameOf(origin: Buffer): string {
+export function originOf(origin: Buffer): string {
   if (origin.length > ORIGIN_BYTES_MAX)
     throw new CarillonError('PROTOCOL', `the server sent an origin of more than ${ORIGIN_BYTES_MAX} bytes`);
   return origin.toString('latin1');

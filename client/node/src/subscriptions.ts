@@ -6,7 +6,7 @@
 
 import type { Connection } from './connection.js';
 import { CarillonError } from './error.js';
-import { Position } from './position.js';
+import { Position, originOf } from './position.js';
 import { Publications } from './publications.js';
 import { type Reply, type Word, bytesOf, listOf, numberOf } from './resp.js';
 import { keyOf } from './words.js';
@@ -77,6 +77,14 @@ interface Missed {
   hasMoreGaps: boolean;
 }
 
+/** The numbers of a message. */
+interface Label {
+  origin: string;
+  number: number;
+  publisher: number | undefined;
+  publication: number;
+}
+
 /** Called once, when the server has confirmed or rejected the command. */
 export type Settled = (error?: CarillonError) => void;
 
@@ -111,6 +119,8 @@ export class Subscriptions {
   #position = new Position();
   #publications = new Publications();
   #connection: Connection | undefined;
+  /** Of the last message on this connection, if that numbers them. */
+  #last: Label | undefined;
   /** Number of commands without a reply. */
   #inFlight = 0;
   /** How many of them are about interrupted subscriptions. */
@@ -211,6 +221,7 @@ export class Subscriptions {
   /** Restores all subscriptions on a new connection, from the client's position. */
   attach(connection: Connection): void {
     this.#connection = connection;
+    this.#last = undefined;
     this.#isNumbered = true;
     this.#hasConfirmed = false;
     this.#followsMessage = true;
@@ -451,29 +462,22 @@ export class Subscriptions {
     switch (type) {
       case 'message':
       case 'smessage':
-        this.#subscriber.message(type === 'message' ? 'channel' : 'shard', null, bytesOf(items[1]), bytesOf(items[2]));
-        break;
-      case 'pmessage':
-        this.#subscriber.message('pattern', bytesOf(items[1]), bytesOf(items[2]), bytesOf(items[3]));
-        break;
+      case 'pmessage': {
+        const [kind, pattern] = [type === 'smessage' ? 'shard' : 'channel', type === 'pmessage' ? bytesOf(items[1]) : null] as const;
+        const [channel, payload] = [bytesOf(items[pattern ? 2 : 1]), bytesOf(items[pattern ? 3 : 2])];
+        if (!this.#last || !this.#connection?.hasSession)
+          return this.#subscriber.message(pattern ? 'pattern' : kind, pattern, channel, payload);
+        // It continues a batch.
+        this.#last.number += 1;
+        this.#last.publication += 1;
+        return this.#takeNumbered(this.#last, kind, [pattern], channel, payload);
+      }
       case 'carillon-message':
       case 'carillon-smessage': {
-        const [by, channel, payload] = [listOf(items[3]), bytesOf(items.at(-2)), bytesOf(items.at(-1))];
-        this.#followsMessage = true;
-        const isNew = this.#position.note(bytesOf(items[1]), numberOf(items[2]));
-        const publisher = (this.#position.publisher = items.length > 6 ? numberOf(items[4]) : undefined);
-        if (publisher !== undefined) this.#position.publication = numberOf(items[5]);
-        const isCopy = publisher !== undefined && !this.#publications.note(publisher, this.#position.publication, performance.now());
-        if (!isNew || isCopy) {
-          this.#subscriber.duplicate();
-          if (isNew) for (const pattern of by) this.#subscriber.copy(pattern === null ? null : bytesOf(pattern), channel, payload);
-          break;
-        }
-        for (const pattern of by) {
-          if (pattern === null) this.#subscriber.message(type === 'carillon-message' ? 'channel' : 'shard', null, channel, payload);
-          else this.#subscriber.message('pattern', bytesOf(pattern), channel, payload);
-        }
-        break;
+        const [publisher, publication] = items.length > 6 ? [numberOf(items[4]), numberOf(items[5])] : [undefined, 0];
+        this.#last = { origin: originOf(bytesOf(items[1])), number: numberOf(items[2]), publisher, publication };
+        const kind = type === 'carillon-message' ? 'channel' : 'shard';
+        return this.#takeNumbered(this.#last, kind, listOf(items[3]), bytesOf(items.at(-2)), bytesOf(items.at(-1)));
       }
       case 'carillon-gap':
         if (!this.#missed || (this.#missed.isReported && !this.#followsMessage)) break;
@@ -492,6 +496,24 @@ export class Subscriptions {
         this.#isResuming = false;
         break;
       default: // Other pushes do not concern subscriptions.
+    }
+  }
+
+  /** `by` has the matching subscriptions: patterns, and null for the channel itself. */
+  #takeNumbered({ origin, number, publisher, publication }: Label, kind: Kind, by: Reply[], channel: Buffer, payload: Buffer): void {
+    this.#followsMessage = true;
+    const isNew = this.#position.note(origin, number);
+    this.#position.publisher = publisher;
+    if (publisher !== undefined) this.#position.publication = publication;
+    const isCopy = publisher !== undefined && !this.#publications.note(publisher, publication, performance.now());
+    if (!isNew || isCopy) {
+      this.#subscriber.duplicate();
+      if (isNew) for (const pattern of by) this.#subscriber.copy(pattern === null ? null : bytesOf(pattern), channel, payload);
+      return;
+    }
+    for (const pattern of by) {
+      if (pattern === null) this.#subscriber.message(kind, null, channel, payload);
+      else this.#subscriber.message('pattern', bytesOf(pattern), channel, payload);
     }
   }
 

@@ -4,19 +4,50 @@ use bytes::Bytes;
 use carillon_proto::position::Publication;
 use tokio::time::Instant;
 
-use crate::{numbered::Numbered, position::Seen, publications::Publications};
+use crate::{
+    Buffer, CloseReason,
+    numbered::{Numbered, without_numbers},
+    position::Seen,
+    publications::Publications,
+};
 
 /// A subscriber's position, and the recent messages of each publisher.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     pub(crate) seen: Seen,
     publications: Publications,
+    /// `None` before the first message.
+    last: Option<Last>,
+}
+
+/// The numbers of the last message, which a batch continues.
+#[derive(Debug, Default)]
+struct Last {
+    origin: Vec<u8>,
+    number: i64,
+    publication: Option<Publication>,
+}
+
+impl Last {
+    fn advance(&mut self) {
+        (self.number, self.publication) =
+            (self.number.saturating_add(1), self.publication.map(Publication::next));
+    }
+}
+
+/// Where messages go.
+pub(crate) struct ToClient<'a> {
+    pub(crate) output: &'a mut Buffer,
+    /// Thousands of patterns can match one message, so the output has a limit.
+    pub(crate) bytes_max: usize,
+    /// The first byte of a message in the client's protocol.
+    pub(crate) push: u8,
 }
 
 impl Arrivals {
     /// With a limit for its memory, at which it forgets messages early.
     pub(crate) fn within(bytes_max: usize) -> Self {
-        Self { seen: Seen::default(), publications: Publications::within(bytes_max) }
+        Self { seen: Seen::default(), publications: Publications::within(bytes_max), last: None }
     }
 
     /// Its approximate memory.
@@ -35,43 +66,71 @@ impl Arrivals {
         self.seen.note(origin, number) && publication.is_none_or(|known| self.publications.note(known, now))
     }
 
-    /// Records the messages at the front of the input, and passes on the new ones. Returns the length of all.
-    ///
-    /// Under load, a publisher's messages follow each other. Such a batch is recorded once.
+    /// Records the messages at the front of the input, and passes on the new ones. Returns the length of all, and the number of new ones.
     pub(crate) fn take(
         &mut self,
         input: &[u8],
         now: Instant,
-        mut pass_on: impl FnMut(&Numbered<'_>),
-    ) -> usize {
-        let mut len = 0;
-        while let Some(mut message) = Numbered::read(&input[len..]) {
-            len += message.len;
-            let first = message.publication;
-            if !self.note(message.origin, message.number, first, now) {
-                continue;
+        to: &mut ToClient<'_>,
+    ) -> Result<(usize, u64), CloseReason> {
+        let (mut len, mut count) = (0, 0);
+        loop {
+            let rest = &input[len..];
+            let (taken, new) = match Numbered::read(rest) {
+                Some(message) => (message.len, self.take_numbered(&message, now, to)?.into()),
+                None => self.take_batch(rest, now, to),
+            };
+            if taken == 0 {
+                return Ok((len, count));
             }
-            pass_on(&message);
-            if message.advance(&input[len..]).is_none() {
-                continue;
-            }
-            let end = first.and_then(|first| self.publications.end_at(first));
-            if first.is_some() && end.is_none() {
-                continue;
-            }
-            loop {
-                len += message.len;
-                pass_on(&message);
-                if message.advance(&input[len..]).is_none() {
-                    break;
-                }
-            }
-            self.seen.note(message.origin, message.number);
-            if let Some((end, last)) = end.zip(message.publication) {
-                *end = last.number;
-            }
+            (len, count) = (len + taken, count + new);
         }
-        len
+    }
+
+    fn take_numbered(
+        &mut self,
+        message: &Numbered<'_>,
+        now: Instant,
+        to: &mut ToClient<'_>,
+    ) -> Result<bool, CloseReason> {
+        let last = self.last.get_or_insert_default();
+        message.origin.clone_into(&mut last.origin);
+        (last.number, last.publication) = (message.number, message.publication);
+        if !self.note(message.origin, message.number, message.publication, now) {
+            return Ok(false);
+        }
+        if message.written_bytes() > to.bytes_max.saturating_sub(to.output.len()) {
+            return Err(CloseReason::MemoryBudget);
+        }
+        message.write(to.push, to.output);
+        Ok(true)
+    }
+
+    /// Takes messages without numbers: one, or all if none can be a copy. Those are recorded together.
+    fn take_batch(&mut self, input: &[u8], now: Instant, to: &mut ToClient<'_>) -> (usize, u64) {
+        let Self { seen, publications, last } = self;
+        let Some((first, last)) = without_numbers(input).zip(last.as_mut()) else { return (0, 0) };
+        last.advance();
+        if !(seen.note(&last.origin, last.number)
+            && last.publication.is_none_or(|known| publications.note(known, now)))
+        {
+            return (first.len(), 0);
+        }
+        to.output.push_as(to.push, first);
+        let (mut len, mut count) = (first.len(), 1);
+        let end = last.publication.and_then(|known| publications.end_at(known));
+        if end.is_some() || last.publication.is_none() {
+            while let Some(next) = without_numbers(&input[len..]) {
+                to.output.push_as(to.push, next);
+                last.advance();
+                (len, count) = (len + next.len(), count + 1);
+            }
+            seen.note(&last.origin, last.number);
+        }
+        if let Some((end, known)) = end.zip(last.publication) {
+            *end = known.number;
+        }
+        (len, count)
     }
 
     /// The arguments of CARILLON SUBSCRIBE that resume here. If strict, only if no message is missing.
@@ -86,17 +145,23 @@ impl Arrivals {
 mod tests {
     use super::*;
 
-    /// Each digit is a message of one publisher, with the same number at this origin.
+    /// Each digit is a message of one publisher, with the same number at this origin. Returns the payloads of the new ones.
     fn new_ones(arrivals: &mut Arrivals, origin: char, digits: &str) -> String {
-        let message = |number| {
-            format!(">8 $16 carillon-message $1 {origin} :{number} *1 _ :7 :{number} $1 c $1 p ")
-                .replace(' ', "\r\n")
+        let mut before = 0;
+        let message = |digit: u8| {
+            let number = digit - b'0';
+            let head = if std::mem::replace(&mut before, digit) + 1 == digit {
+                ">3 $7 message".to_owned()
+            } else {
+                format!(">8 $16 carillon-message $1 {origin} :{number} *1 _ :7 :{number}")
+            };
+            format!("{head} $1 c $1 {number} ").replace(' ', "\r\n")
         };
-        let (input, mut new) = (digits.chars().map(message).collect::<String>(), String::new());
-        assert_eq!(
-            arrivals.take(input.as_bytes(), Instant::now(), |one| new += &one.number.to_string()),
-            input.len()
-        );
+        let (input, mut output) = (digits.bytes().map(message).collect::<String>(), Buffer::default());
+        let to = &mut ToClient { output: &mut output, bytes_max: usize::MAX, push: b'*' };
+        let taken = arrivals.take(input.as_bytes(), Instant::now(), to);
+        let new = String::from_utf8_lossy(&output).replace("\r\n", "").replace("*3$7message$1c$1", "");
+        assert_eq!(taken, Ok((input.len(), new.len() as u64)));
         new
     }
 
@@ -106,5 +171,6 @@ mod tests {
         assert_eq!(new_ones(arrivals, 'a', "344578"), "34578");
         assert_eq!(arrivals.position(false), ["POSITION", "0", "1", "a", "8"]);
         assert_eq!(new_ones(arrivals, 'b', "123456789"), "1269");
+        assert_eq!(new_ones(arrivals, 'b', "789"), "");
     }
 }

@@ -28,6 +28,14 @@ impl Buffer {
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Appends a value with another first byte, which is all that differs between a push and an array.
+    #[inline]
+    pub(crate) fn push_as(&mut self, first: u8, value: &[u8]) {
+        self.push(value);
+        let start = self.bytes.len() - value.len();
+        self.bytes[start] = first;
+    }
+
     /// Appends short values.
     pub(crate) fn encoder(&mut self) -> Encoder<'_> {
         Encoder::new(&mut self.bytes, Protocol::Resp2)

@@ -16,8 +16,6 @@ pub(crate) struct Numbered<'a> {
     by: (usize, Fields<'a>),
     /// Channel and payload, as they are encoded.
     content: &'a [u8],
-    /// The bytes before its number, and from there to the publisher's number. They are the same within a batch.
-    shared: [&'a [u8]; 2],
 }
 
 impl<'a> Numbered<'a> {
@@ -33,45 +31,20 @@ impl<'a> Numbered<'a> {
         if is_shard {
             fields.literal(b"$17\r\ncarillon-smessage\r\n")?;
         }
-        let origin = fields.bulk()?;
-        let (head, number, after_number) = (read_since(input, fields), fields.integer()?, fields.0);
+        let (origin, number) = (fields.bulk()?, fields.integer()?);
         let by = (fields.aggregate()?, fields);
         for _ in 0..by.0 {
             fields.literal(b"_\r\n").or_else(|| fields.bulk().map(drop))?;
         }
-        let publisher = if is_numbered_by_publisher { Some(fields.integer()? as u64) } else { None };
-        let shared = [head, read_since(after_number, fields)];
-        let publication = match publisher {
-            Some(publisher) => Some(Publication { publisher, number: fields.integer()? as u64 }),
-            None => None,
+        let publication = if is_numbered_by_publisher {
+            Some(Publication { publisher: fields.integer()? as u64, number: fields.integer()? as u64 })
+        } else {
+            None
         };
-        let content = content(&mut fields)?;
-        Some(Self {
-            len: input.len() - fields.0.len(),
-            origin,
-            number,
-            publication,
-            is_shard,
-            by,
-            content,
-            shared,
-        })
-    }
-
-    /// Becomes the message at the front, if that is its publisher's next one, from the same origin and for the same subscriptions.
-    #[inline]
-    pub(crate) fn advance(&mut self, input: &'a [u8]) -> Option<()> {
-        let mut fields = Fields(input);
-        fields.literal(self.shared[0])?;
-        let number = fields.integer().filter(|number| *number > self.number)?;
-        fields.literal(self.shared[1])?;
-        let publication = self.publication.map(|last| Publication { number: last.number + 1, ..last });
-        if let Some(next) = publication {
-            fields.integer().filter(|number| *number as u64 == next.number)?;
-        }
-        self.content = content(&mut fields)?;
-        (self.len, self.number, self.publication) = (input.len() - fields.0.len(), number, publication);
-        Some(())
+        let start = fields.0;
+        fields.bulk().and(fields.bulk())?;
+        let content = read_since(start, fields);
+        Some(Self { len: input.len() - fields.0.len(), origin, number, publication, is_shard, by, content })
     }
 
     /// About the bytes that the client gets.
@@ -100,12 +73,17 @@ impl<'a> Numbered<'a> {
     }
 }
 
-/// Reads a channel and a payload.
+/// The message at the front, if it is complete and has Redis's form. It continues a batch.
 #[inline]
-fn content<'a>(fields: &mut Fields<'a>) -> Option<&'a [u8]> {
-    let start = fields.0;
+pub(crate) fn without_numbers(input: &[u8]) -> Option<&[u8]> {
+    let mut fields = Fields(input);
+    if fields.literal(b">4\r\n$8\r\npmessage\r\n").is_some() {
+        fields.bulk()?;
+    } else if fields.literal(b">3\r\n$7\r\nmessage\r\n").is_none() {
+        fields.literal(b">3\r\n$8\r\nsmessage\r\n")?;
+    }
     fields.bulk()?;
-    fields.bulk().map(|_| read_since(start, *fields))
+    fields.bulk().map(|_| read_since(input, fields))
 }
 
 #[inline]

@@ -13,8 +13,13 @@ use carillon_proto::{
 use tokio::time::Instant;
 
 use crate::{
-    Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions, arrivals::Arrivals, encode,
-    queue::Queue, reading::Reading, scripts::Scripts, transaction::Transaction,
+    Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions,
+    arrivals::{Arrivals, ToClient},
+    encode,
+    queue::Queue,
+    reading::Reading,
+    scripts::Scripts,
+    transaction::Transaction,
 };
 
 /// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
@@ -241,26 +246,19 @@ impl Session {
         }
     }
 
-    /// Passes on the new messages with which the input begins. Returns the length of all, and the number of new ones. Thousands of
-    /// patterns can match a message, so the output has a limit.
+    /// Passes on the new messages with which the input begins. Returns the length of all, and the number of new ones.
     pub(crate) fn messages(
         &mut self,
         input: &[u8],
         now: Instant,
         output: &mut Buffer,
     ) -> Result<(usize, u64), CloseReason> {
-        let (push, mut count, mut fits) = (self.push_byte(), 0, true);
-        let len = self.arrivals.take(input, now, |message| {
-            if count == 0 {
-                output.reserve(input.len());
-            }
-            count += 1;
-            fits &= message.written_bytes() <= self.bytes_max.saturating_sub(output.len());
-            if fits {
-                message.write(push, output);
-            }
-        });
-        if fits { Ok((len, count)) } else { Err(CloseReason::MemoryBudget) }
+        if !input.starts_with(b">") {
+            return Ok((0, 0));
+        }
+        output.reserve(input.len());
+        let to = &mut ToClient { output, bytes_max: self.bytes_max, push: self.push_byte() };
+        self.arrivals.take(input, now, to)
     }
 
     /// Records a message that a node in this process has passed as a value. Returns false if the client has it.
@@ -270,8 +268,7 @@ impl Session {
 
     /// Passes on a confirmation or a message in the client's protocol. Only the first byte differs.
     pub fn forward_push(&self, push: &[u8], output: &mut Buffer) {
-        output.push(&[self.push_byte()]);
-        output.push(&push[1..]);
+        output.push_as(self.push_byte(), push);
     }
 
     fn push_byte(&self) -> u8 {
@@ -288,7 +285,7 @@ impl Session {
                 self.reading.note_waiting(self.queue.awaited()?, &ids)
             }
             b"carillon-script" => fields.bulk().map(|text| self.scripts.note(text)),
-            b"carillon-message" | b"carillon-smessage" => None,
+            verb if verb.ends_with(b"message") => None,
             verb if verb.ends_with(b"subscribe") => {
                 self.confirm(push, fields.bulk(), !verb.ends_with(b"unsubscribe"), output)
             }

@@ -162,7 +162,7 @@ impl Session {
             movable.numbering.count();
         }
         let publication = self.next_publication.filter(|_| command.is_some_and(CommandSpec::publishes))?;
-        self.next_publication = Some(Publication { number: publication.number + 1, ..publication });
+        self.next_publication = Some(publication.next());
         Some(publication)
     }
 

@@ -56,6 +56,7 @@ impl Movable {
     ) {
         shard.close_replaced_here(publisher, start.generation);
         shard.connections.register_publisher(publisher | OF_SCRIPTS, start.generation, connection);
+        shard.hub.borrow_mut().send_batches(connection.seat);
         connection.session.borrow_mut().movable = Some(Box::new(Self {
             numbering: Numbering::new(start),
             has_moved,

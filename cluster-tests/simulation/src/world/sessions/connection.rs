@@ -1,7 +1,7 @@
 //! A node's end of a sidecar's connection. It stands for the client plane, and leaves each decision to the real keys and the real exchange.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::{BTreeSet, VecDeque},
     rc::Rc,
 };
@@ -46,6 +46,7 @@ pub(super) struct Connection {
     newest: Option<oneshot::Receiver<u64>>,
     rooms: BTreeSet<String>,
     is_replaying: bool,
+    last_message: Cell<Option<Label>>,
 }
 
 impl Drop for Connection {
@@ -83,6 +84,7 @@ impl Connection {
             newest: None,
             rooms: BTreeSet::new(),
             is_replaying: false,
+            last_message: Cell::default(),
         }
     }
 
@@ -305,17 +307,22 @@ impl Connection {
 
     pub(super) fn deliver(&self, label: &Label) {
         let Some(Publication { publisher, number }) = label.publication else { return };
-        if !self.is_replaying && self.rooms.contains(room_of(number)) {
-            self.push("carillon-message", 7, |push| {
+        if self.is_replaying || !self.rooms.contains(room_of(number)) {
+            return;
+        }
+        let is_next = self.last_message.replace(Some(*label)).is_some_and(|last| last.next() == *label);
+        let (name, fields) = if is_next { ("message", 2) } else { ("carillon-message", 7) };
+        self.push(name, fields, |push| {
+            if !is_next {
                 write_stamp(push, &label.stamp);
                 push.array(1);
                 push.null();
                 push.integer(publisher);
                 push.integer(number);
-                push.bulk(room_of(number));
-                push.bulk(number.to_string());
-            });
-        }
+            }
+            push.bulk(room_of(number));
+            push.bulk(number.to_string());
+        });
     }
 
     fn report(&mut self, is_listening: bool, world: &mut World) {
