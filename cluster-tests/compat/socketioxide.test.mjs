@@ -18,15 +18,12 @@ import { freePort, takePorts } from './lib/ports.mjs';
 import { Row } from './lib/results.mjs';
 import { throughSidecar } from './lib/sidecar.mjs';
 import { unique } from './lib/two-servers.mjs';
-import { eventually } from './lib/wait.mjs';
+import { START_TIMEOUT_MS, eventually } from './lib/wait.mjs';
 
 const APP = fileURLToPath(new URL('../../target/debug/carillon-socketioxide-app', import.meta.url));
 const EXAMPLE = fileURLToPath(new URL('../../target/debug/examples/instance', import.meta.url));
 const lock = readFileSync(new URL('../../Cargo.lock', import.meta.url), 'utf8');
 const locked = (crate) => new RegExp(`name = "${crate}"\nversion = "([^"]+)"`).exec(lock)[1];
-
-/** Two debug builds on a busy machine have to form a cluster. */
-const START_TIMEOUT_MS = 30_000;
 
 class SocketioxideServer {
   #process;

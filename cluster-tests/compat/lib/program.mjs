@@ -3,10 +3,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { eventually } from './wait.mjs';
-
-/** Dozens of processes can start at the same time on two cores. */
-const START_TIMEOUT_MS = 30_000;
+import { START_TIMEOUT_MS, eventually } from './wait.mjs';
 
 const running = new Set();
 process.on('exit', () => {

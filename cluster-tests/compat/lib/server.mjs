@@ -3,12 +3,11 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { within } from './wait.mjs';
+import { START_TIMEOUT_MS, within } from './wait.mjs';
 
 const APP = fileURLToPath(new URL('./app.mjs', import.meta.url));
 /** In an outage of seconds, ioredis's cluster client adds a listener to its old socket with each attempt to connect. */
 const NODE_FLAGS = ['--disable-warning=MaxListenersExceededWarning'];
-const START_TIMEOUT_MS = 15_000;
 /** Longer than the 5 s after which the adapters give up, so that their own error is reported. */
 const REPLY_TIMEOUT_MS = 7_000;
 

@@ -7,6 +7,9 @@ const POLL_INTERVAL_MS = 15;
 /** Longer than any step normally takes on a busy machine with two cores, shorter than the adapters' own 5 s request timeout. */
 export const STEP_TIMEOUT_MS = 4_000;
 
+/** Dozens of processes can start at the same time on two cores. */
+export const START_TIMEOUT_MS = 30_000;
+
 /** Polls `probe` until it returns something truthy, and returns that. `describe` adds the last state to the error. */
 export async function eventually(what, probe, { timeoutMs = STEP_TIMEOUT_MS, describe = () => '' } = {}) {
   const deadline = Date.now() + timeoutMs;

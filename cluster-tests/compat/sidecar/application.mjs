@@ -3,9 +3,8 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readlinkSync } from 'node:fs';
 import { Tally } from '../lib/tally.mjs';
-import { eventually } from '../lib/wait.mjs';
+import { START_TIMEOUT_MS, eventually } from '../lib/wait.mjs';
 
-const START_TIMEOUT_MS = 15_000;
 /** A client that waits for each reply catches up slowly on a busy machine. A longer backlog would look like a stall. */
 const BACKLOG_MAX = 10;
 /** Each question, with the check of its answers. `browsers` has the sorted names of the browsers, one for each instance. */
