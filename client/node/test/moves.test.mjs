@@ -31,7 +31,7 @@ describe('moves', { concurrency: true }, () => {
   async function throughProxy(t, options) {
     const proxy = await Proxy.start(t, broker.port);
     const { pub, sub } = open(t, proxy.address, options);
-    await Promise.all([pub.ping(), sub.ping()]);
+    await eventually('both are connected', () => pub.status === 'ready' && sub.status === 'ready', { timeoutMs: WAIT_MS_MAX });
     return { proxy, pub, sub };
   }
   const isStored = (key, value) => eventually(`${key} is ${value}`, async () => String(await broker.command('GET', key)) === value);
@@ -114,7 +114,7 @@ describe('moves', { concurrency: true }, () => {
     const delays = [];
     sub.on('reconnecting', (delay) => delays.push(delay));
     proxy.cut();
-    await eventually('the backoff has grown', () => delays.at(-1) > 100);
+    await eventually('the backoff has grown', () => delays.at(-1) > 100, { timeoutMs: WAIT_MS_MAX });
     port = empty.port;
     proxy.heal();
     await within('a gap', once(sub, 'gap'), WAIT_MS_MAX);
