@@ -136,7 +136,7 @@ impl Restore {
 
     fn complete(&mut self, session: &Session, to_node: &mut Buffer) {
         if let Some((origin, number)) = &session.lacked {
-            self.extension("AFTER", &[origin, number.to_string().as_bytes()], false, to_node);
+            self.extension("AFTER", &[&origin[..], number.to_string().as_bytes()], false, to_node);
         }
         if let Some(transaction) = session.transaction_at_node() {
             self.send(&encode(&["MULTI"]), true, to_node);
