@@ -461,17 +461,11 @@ export class Subscriptions {
     if (this.#isSearching) return;
     switch (type) {
       case 'message':
+        return this.#takePlain('channel', null, bytesOf(items[1]), bytesOf(items[2]));
       case 'smessage':
-      case 'pmessage': {
-        const [kind, pattern] = [type === 'smessage' ? 'shard' : 'channel', type === 'pmessage' ? bytesOf(items[1]) : null] as const;
-        const [channel, payload] = [bytesOf(items[pattern ? 2 : 1]), bytesOf(items[pattern ? 3 : 2])];
-        if (!this.#last || !this.#connection?.hasSession)
-          return this.#subscriber.message(pattern ? 'pattern' : kind, pattern, channel, payload);
-        // It continues a batch.
-        this.#last.number += 1;
-        this.#last.publication += 1;
-        return this.#takeNumbered(this.#last, kind, [pattern], channel, payload);
-      }
+        return this.#takePlain('shard', null, bytesOf(items[1]), bytesOf(items[2]));
+      case 'pmessage':
+        return this.#takePlain('channel', bytesOf(items[1]), bytesOf(items[2]), bytesOf(items[3]));
       case 'carillon-message':
       case 'carillon-smessage': {
         const [publisher, publication] = items.length > 6 ? [numberOf(items[4]), numberOf(items[5])] : [undefined, 0];
@@ -497,6 +491,15 @@ export class Subscriptions {
         break;
       default: // Other pushes do not concern subscriptions.
     }
+  }
+
+  /** A message in Redis's form. In a session, it continues the batch of the message before it. */
+  #takePlain(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void {
+    if (!this.#last || !this.#connection?.hasSession)
+      return this.#subscriber.message(pattern ? 'pattern' : kind, pattern, channel, payload);
+    this.#last.number += 1;
+    this.#last.publication += 1;
+    this.#takeNumbered(this.#last, kind, [pattern], channel, payload);
   }
 
   /** `by` has the matching subscriptions: patterns, and null for the channel itself. */
