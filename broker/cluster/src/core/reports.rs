@@ -32,10 +32,12 @@ pub(super) struct Reports {
     entered: BTreeMap<u64, (u64, u64)>,
     /// Each with the time of its last repetition.
     accusations: BTreeMap<Accusation, Nanos>,
-    /// How far the log was committed at earlier times, since it last stood still.
+    /// How far the log was committed at earlier times.
     committed: VecDeque<(Nanos, u64)>,
     /// The last time at which an entry was committed, or none waited.
     flowed: Nanos,
+    /// The last time at which the log stood still.
+    stalled: Nanos,
     inherited: u64,
 }
 
@@ -49,6 +51,7 @@ impl Reports {
             accusations: BTreeMap::new(),
             committed: VecDeque::new(),
             flowed: 0,
+            stalled: 0,
             inherited,
         }
     }
@@ -80,8 +83,7 @@ impl Reports {
         {
             self.flowed = now;
         } else if now >= self.flowed + eviction / 4 {
-            // Most disks are slow. A lag shows only which one stalled first.
-            self.committed.clear();
+            self.stalled = now;
         }
         self.committed.push_back((now, committed));
         while self.committed.get(1).is_some_and(|(then, _)| now.saturating_sub(*then) >= eviction) {
@@ -104,8 +106,10 @@ impl Reports {
     }
 
     /// Whether a node that has applied the log up to this index lacks an entry that was committed an eviction time ago.
+    /// Not if the log has stood still since then: most disks were slow, and a lag shows only which one stalled first.
     pub(super) fn lags(&self, applied: u64, now: Nanos) -> bool {
-        applied < self.committed_ago(self.times.eviction, now)
+        let eviction = self.times.eviction;
+        now >= self.stalled + eviction && applied < self.committed_ago(eviction, now)
     }
 
     /// Why a node that has applied the log up to this index may not enter the view yet. It must be well within the lag that would remove it
@@ -239,7 +243,16 @@ mod tests {
         let mut reports = Reports::new(1, TIMES, 0);
         (0..9000).step_by(100).for_each(|now| reports.advance(&log(5, 6), &View::default(), now));
         reports.advance(&log(6, 6), &View::default(), 9000);
-        assert_eq!([9000, 12_500].map(|now| reports.committed_ago(TIMES.eviction, now)), [0, 6]);
+        assert_eq!([9000, 12_399, 12_400].map(|now| reports.lags(0, now)), [false, false, true]);
+        assert_eq!([5, 6].map(|applied| reports.lags(applied, 12_500)), [true, false]);
+    }
+
+    /// The node entered as soon as the log moved again, took clients, and had to leave once more.
+    #[test]
+    fn a_log_that_stands_still_lets_no_lagging_node_enter() {
+        let mut reports = Reports::new(1, TIMES, 0);
+        (0..9000).step_by(100).for_each(|now| reports.advance(&log(5, 6), &View::default(), now));
+        assert_eq!([4, 5].map(|applied| reports.lag_at_entry(applied, 9000).is_some()), [true, false]);
     }
 
     /// A sender that was the cause of its own complaint entered again at once, and was condemned for the same complaint.

@@ -290,6 +290,12 @@ fn a_restarted_voter_extends_no_lease_of_a_member_that_lacks_its_messages() {
     assert_kept(Mode::Sessions, 1291);
 }
 
+/// A node with a hung disk was out of the view. When another one stopped, the leader forgot how far it lagged, and let it enter.
+#[test]
+fn a_node_with_a_hung_disk_does_not_enter_while_the_log_stands_still() {
+    assert_kept(Mode::Sessions, 6380);
+}
+
 /// A survivor reported its lost link to the old leader before the next leader had evicted that, and had to leave the view itself.
 #[test]
 fn the_loss_of_the_leader_fences_no_survivor() {
