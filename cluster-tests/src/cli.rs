@@ -61,10 +61,10 @@ impl Running {
         Self::spawn(command(args).envs(variables.iter().copied()))
     }
 
-    /// The same as the first process of a container with its own host name and network, after the shell command `setup` has run
+    /// The same as the first process of a container with its own host name, mounts and network, after the shell command `setup` has run
     /// there. Records a skip without root.
     pub fn in_container(setup: &str, args: &[&str], variables: &[(&str, &str)]) -> Option<Self> {
-        let namespaces = ["--net", "--uts", "--pid", "--kill-child"];
+        let namespaces = ["--net", "--mount", "--uts", "--pid", "--kill-child"];
         if !Command::new("unshare")
             .args(namespaces)
             .args(["ip", "-V"])

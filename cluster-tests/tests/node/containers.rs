@@ -79,6 +79,38 @@ fn secrets_from_variables_are_used_and_never_shown() {
     }
 }
 
+#[test]
+fn the_password_in_bitnamis_overrides_is_required() {
+    let (folder, addr) = (tempfile::tempdir().expect("a folder"), free_addr());
+    let file = folder.path().join("overrides.conf");
+    let lines = format!("requirepass hush\nport {}\ndir {}", addr.port(), folder.path().display());
+    std::fs::write(&file, lines).expect("writes");
+    let variables = [
+        ("ALLOW_EMPTY_PASSWORD", "yes"),
+        ("REDIS_ALLOW_REMOTE_CONNECTIONS", "no"),
+        ("REDIS_OVERRIDES_FILE", file.to_str().expect("UTF-8")),
+        ("CARILLON_ADMIN_ADDR", "127.0.0.1:0"),
+    ];
+    let mut node = Running::start_with(&["redis-server"], &variables);
+    node.errors_until(&["ready for clients"]);
+    assert_eq!(Wire::connect(addr).say("ping;auth hush"), "NOAUTH Authentication required.;OK");
+}
+
+#[test]
+fn files_at_the_places_of_bitnami_are_read() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for file in ["redis/mounted-etc/overrides.conf", "redis/mounted-etc/redis.conf", "valkey/etc/valkey.conf"]
+    {
+        // The mount could hide the binary.
+        let setup = format!(
+            "exec 3< \"$0\" && mount -t tmpfs none /opt && echo 'rename-command a b' | install -D /dev/stdin /opt/bitnami/{file} \
+             && exec /dev/fd/3 \"$@\""
+        );
+        let Some(mut node) = in_container(&setup, "redis-server", folder.path()) else { return };
+        node.errors_until(&[&format!("{file}:1: rename-command")]);
+    }
+}
+
 fn in_container(setup: &str, line: &str, folder: &Path) -> Option<Running> {
     let variables =
         [("CARILLON_DATA_DIR", folder.to_str().expect("UTF-8")), ("CARILLON_CLUSTER_SECRET", SECRET)];

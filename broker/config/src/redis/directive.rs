@@ -76,7 +76,7 @@ pub(super) fn of_arguments(source: &str, args: &[String]) -> Result<Vec<Directiv
     Ok(in_file)
 }
 
-fn of_file(path: &Path) -> Result<Vec<Directive>, ConfigError> {
+pub(super) fn of_file(path: &Path) -> Result<Vec<Directive>, ConfigError> {
     let text = file::read_text(path)?;
     let lines = text.lines().map(str::trim_ascii).zip(1..);
     lines

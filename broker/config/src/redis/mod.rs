@@ -8,6 +8,7 @@ mod tests;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::PathBuf,
 };
 
 use carillon_system::Contents;
@@ -22,7 +23,7 @@ const ALL_ADDRESSES: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V
 /// Settings that were written for Redis.
 #[derive(Clone, Default)]
 pub(super) struct RedisSettings {
-    /// From Redis's defaults and the variables of its images. The node's own settings take precedence.
+    /// From Redis's defaults and the variables and mounted files of its images. The node's own settings take precedence.
     pub(super) defaults: Vec<Entry>,
     /// From the command line and its file.
     pub(super) arguments: Vec<Entry>,
@@ -49,6 +50,9 @@ impl RedisSettings {
                 }
             }
         }
+        for path in mounted_files(&variable) {
+            translation.apply_all(&directive::of_file(&path)?)?;
+        }
         for name in table::ARGUMENT_VARIABLES {
             translation
                 .apply_arguments(name, &directive::words(name, &variable(name).unwrap_or_default())?)?;
@@ -67,6 +71,21 @@ impl RedisSettings {
             (!ignored.is_empty()).then(|| format!("these settings of Redis have no effect: {ignored}"));
         Ok(Self { defaults, arguments: translation.entries, warning })
     }
+}
+
+/// The files that Bitnami's images read although no argument names them. One that is unreadable counts: it may have a password.
+fn mounted_files(variable: impl Fn(&str) -> Option<String>) -> impl Iterator<Item = PathBuf> {
+    let of_image = |name: &str| {
+        let overrides =
+            variable(&format!("{}_OVERRIDES_FILE", name.to_uppercase())).filter(|path| !path.is_empty());
+        [
+            format!("/opt/bitnami/{name}/etc/{name}.conf"),
+            format!("/opt/bitnami/{name}/mounted-etc/{name}.conf"),
+            overrides.unwrap_or_else(|| format!("/opt/bitnami/{name}/mounted-etc/overrides.conf")),
+        ]
+    };
+    let paths = ["redis", "valkey"].map(of_image).into_iter().flatten().map(PathBuf::from);
+    paths.filter(|path| path.try_exists().unwrap_or(true))
 }
 
 fn entry(setting: &str, given: Given, place: &str) -> Entry {
@@ -90,7 +109,10 @@ struct Translation {
 
 impl Translation {
     fn apply_arguments(&mut self, source: &str, args: &[String]) -> Result<(), ConfigError> {
-        let directives = directive::of_arguments(source, args)?;
+        self.apply_all(&directive::of_arguments(source, args)?)
+    }
+
+    fn apply_all(&mut self, directives: &[Directive]) -> Result<(), ConfigError> {
         directives.iter().try_for_each(|directive| self.apply(directive, table::effect(&directive.name)))
     }
 
@@ -135,6 +157,10 @@ impl Translation {
                 let text = values.join(" ");
                 self.bind =
                     addresses(&text).ok_or_else(|| invalid(&text, "IP addresses, such as 0.0.0.0"))?;
+                self.listen(place);
+            }
+            Effect::Loopback => {
+                self.bind = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
                 self.listen(place);
             }
             Effect::Port => {

@@ -1,6 +1,8 @@
 //! What each setting of Redis means for a node.
 
-use Effect::{Bind, Folder, Ignored, Outbox, Password, Port, Refused, Setting, TlsPort, Unless, Words};
+use Effect::{
+    Bind, Folder, Ignored, Loopback, Outbox, Password, Port, Refused, Setting, TlsPort, Unless, Words,
+};
 
 use crate::{OUTBOX_LIMIT, TABLE};
 
@@ -19,6 +21,8 @@ pub(super) enum Effect {
     Ignored,
     Password,
     Bind,
+    /// As `bind` with the loopback addresses.
+    Loopback,
     Port,
     TlsPort,
     Folder,
@@ -99,6 +103,7 @@ pub(super) const VARIABLES: &[(&str, Effect)] = &[
         "ALLOW_EMPTY_PASSWORD",
         Unless(OFF, &Words("allow-anonymous", &[("yes", "true"), ("true", "true"), ("1", "true")])),
     ),
+    ("REDIS_ALLOW_REMOTE_CONNECTIONS", Unless(&["yes", "true", "1"], &Loopback)),
     ("REDIS_REPLICATION_MODE", Unless(&["master", "primary"], &NO_REPLICAS)),
     ("REDIS_DISABLE_COMMANDS", NO_RENAMING),
     (

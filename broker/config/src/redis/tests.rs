@@ -46,6 +46,8 @@ fn directives_become_settings() {
             "client-addr",
             "127.0.0.1:6379,[::1]:6379",
         ),
+        ("REDIS_ALLOW_REMOTE_CONNECTIONS=no REDIS_PORT_NUMBER=1", "client-addr", "127.0.0.1:1,[::1]:1"),
+        ("REDIS_ALLOW_REMOTE_CONNECTIONS=yes", "client-addr", "0.0.0.0:6379,[::]:6379"),
         ("ALLOW_EMPTY_PASSWORD=yes", "allow-anonymous", "true"),
         ("--protected-mode no", "allow-anonymous", "true"),
         ("--protected-mode no --protected-mode yes", "allow-anonymous", "false"),
