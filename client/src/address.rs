@@ -2,6 +2,8 @@
 
 use std::{fmt, path::PathBuf, str::FromStr};
 
+use carillon_proto::secret;
+
 use crate::AddressError;
 
 /// Redis's port, used if the address has none.
@@ -314,7 +316,7 @@ fn without_credentials(text: &str) -> String {
     match text.split_once("://").filter(|(scheme, _)| scheme.chars().all(char::is_alphabetic)) {
         Some((scheme, rest)) if rest.contains([':', '@', '?', '=']) => format!("{scheme}://…"),
         None if text.contains(['@', '?', '=']) => "…".to_owned(),
-        _ => text.to_owned(),
+        _ => secret::or_hidden(text).to_owned(),
     }
 }
 

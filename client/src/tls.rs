@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use carillon_proto::{certificate::check_version, text};
+use carillon_proto::{certificate::check_version, secret, text};
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
@@ -38,7 +38,7 @@ pub struct Tls {
 
 /// A file that cannot be used for TLS.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {problem}", path.display())]
+#[error("{}: {problem}", secret::or_hidden(&path.to_string_lossy()))]
 #[non_exhaustive]
 pub struct TlsFileError {
     /// The file.
@@ -85,7 +85,8 @@ impl Tls {
     pub fn with_certificate(ca_file: &Path, cert_file: &Path, key_file: &Path) -> Result<Self, TlsFileError> {
         let chain = certificates(cert_file)?;
         check_version(&chain[0]).map_err(|problem| wrong(cert_file, &problem))?;
-        let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?).map_err(|error| wrong(key_file, &error))?;
+        let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?)
+            .map_err(|_| wrong(key_file, &text::NO_PRIVATE_KEY))?;
         Self::new(authorities(ca_file)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
     }
 
@@ -120,7 +121,7 @@ fn authorities(path: &Path) -> Result<Arc<dyn ServerCertVerifier>, TlsFileError>
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(path)?).collect();
-    let certificates = read.map_err(|error| wrong(path, &error))?;
+    let certificates = read.map_err(|_| wrong(path, &text::BROKEN_PEM))?;
     if certificates.is_empty() {
         return Err(wrong(path, &"there is no certificate in it"));
     }

@@ -14,5 +14,6 @@ pub mod peer;
 pub mod pipe;
 pub mod position;
 pub mod resp;
+pub mod secret;
 pub mod session;
 pub mod text;

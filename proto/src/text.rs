@@ -27,8 +27,33 @@ fn without_mark(text: &[u8]) -> &[u8] {
 pub fn pem(file: &[u8]) -> Vec<u8> {
     let text = decode(file);
     let lines = text.split_inclusive(|byte| matches!(byte, b'\n' | b'\r'));
-    lines.flat_map(|line| [without_mark(line).trim_ascii(), b"\n"]).flatten().copied().collect()
+    let mut clean = Vec::new();
+    for line in lines.map(|line| String::from_utf8_lossy(without_mark(line))) {
+        let line = line.trim().trim_matches(['"', '\'']);
+        let is_whole = line.starts_with("-----BEGIN ") && line.contains("-----END ");
+        clean.extend(if is_whole { unfolded(line) } else { format!("{line}\n") }.bytes());
+    }
+    clean
 }
+
+/// PEM from one line, with `\n`, spaces or nothing in place of its line ends, as `.env` files have it.
+fn unfolded(line: &str) -> String {
+    let own_line = |part: &str| {
+        if part.starts_with("BEGIN ") || part.starts_with("END ") {
+            format!("-----{part}-----\n")
+        } else {
+            part.replace("\\n", "").replace("\\r", "").replace([' ', '\\'], "") + "\n"
+        }
+    };
+    line.split("-----").map(own_line).collect()
+}
+
+/// In place of the error of the PEM parser, which quotes its input.
+pub const BROKEN_PEM: &str = "it is not valid PEM; copy it whole, with its first and its last line";
+
+/// The same for a private key.
+pub const NO_PRIVATE_KEY: &str =
+    "there is no unencrypted private key in it; copy one in PEM, with its first and its last line";
 
 /// Names the first character of an invalid line that looks like a space or like nothing, with the cure. Text from web pages has them.
 pub fn invisible(line: &str) -> Option<String> {

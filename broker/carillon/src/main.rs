@@ -14,6 +14,7 @@ use carillon_cli::{
     dev,
     log::{self, LogError},
 };
+use carillon_proto::secret;
 use clap::Parser as _;
 
 /// Returns the memory of disconnected clients to the system.
@@ -23,7 +24,16 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let command_line = CommandLine::try_parse().unwrap_or_else(|error| {
-        let _ = error.print();
+        // The error repeats the argument, and a key in PEM begins like a flag.
+        if error.use_stderr() && secret::or_hidden(&error.to_string()) == secret::HIDDEN {
+            eprintln!(
+                "carillon: {} {}; give a secret in a file or a variable, see --help",
+                error.kind(),
+                secret::HIDDEN
+            );
+        } else {
+            let _ = error.print();
+        }
         std::process::exit(if error.use_stderr() { EXIT_USAGE.into() } else { 0 });
     });
     match command_line.command {

@@ -2,13 +2,16 @@
 
 use std::{io, path::PathBuf};
 
+use carillon_proto::secret;
+use carillon_system::Contents;
+
 use super::SettingsError;
 
 /// Why a configuration is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file is unreadable.
-    #[error("the configuration file {} cannot be read: {source}", path.display())]
+    #[error("the configuration file {} cannot be read: {source}", Contents::from(path))]
     Unreadable {
         /// Its path.
         path: PathBuf,
@@ -73,8 +76,9 @@ fn listed(origins: &[String]) -> String {
 /// Limit for the length of a repeated key or value.
 const TOLD_CHARS_MAX: usize = 200;
 
-/// Formats an unknown text as part of a line.
+/// Formats an unknown text as part of a line, unless it looks like a secret.
 pub(super) fn told_again(text: &str) -> String {
+    let text = secret::or_hidden(text);
     let shortened: String = text.chars().take(TOLD_CHARS_MAX).collect();
     let more = if shortened.len() < text.len() { "..." } else { "" };
     format!("{}{more}", shortened.escape_debug())

@@ -36,10 +36,8 @@ impl Configuration {
         let mut lines = Vec::new();
         for group in Group::ALL {
             lines.push((format!("# {}", group.heading()), None));
-            for (row, value, origin) in
-                self.rows().filter(|(row, _, _)| row.group == group && row.is_of_node())
-            {
-                let origin = origin.of(row).to_string();
+            for (row, _, origin) in self.rows().filter(|(row, _, _)| row.group == group && row.is_of_node()) {
+                let (value, origin) = (row.get_for_output(&self.settings), origin.of(row).to_string());
                 lines.push(match row.kind.toml(&value) {
                     Some(text) => (format!("{} = {text}", row.name), Some(origin)),
                     None if value == Value::Unset => (format!("# {} is not set", row.name), None),

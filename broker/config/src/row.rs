@@ -1,5 +1,6 @@
 //! A row of the table of settings, and the macro that creates the table and the struct.
 
+use carillon_proto::secret;
 use carillon_system::Contents;
 
 use super::{Kind, Settings, Value};
@@ -106,6 +107,28 @@ impl Row {
         self.set(&mut Settings::default(), Value::Hidden(Contents::new(""))).then_some(variable)
     }
 
+    /// If the text is a secret that this setting would print as a path or a name: what to use instead.
+    pub(super) fn objection_to_secret(&self, text: &str) -> Option<String> {
+        let takes_login = matches!(self.name, "to" | "keys-at");
+        let is_misplaced = if secret::has_login(text) { !takes_login } else { secret::is_contents(text) };
+        is_misplaced.then(|| match self.contents_variable() {
+            Some(variable) => format!("the path of a file, or put its contents into {variable}"),
+            None => self.allowed(),
+        })
+    }
+
+    /// Its value in these settings. The name of a file is hidden if it may be the contents.
+    pub(super) fn get_for_output(&self, settings: &Settings) -> Value {
+        match self.get(settings) {
+            Value::Text(path)
+                if self.name.ends_with("-file") && Contents::from(&path).to_string() != path =>
+            {
+                Value::Hidden(path.into())
+            }
+            value => value,
+        }
+    }
+
     /// Its description.
     pub fn help(&self) -> &'static str {
         self.doc.trim()
@@ -123,7 +146,7 @@ impl Row {
 
     /// Its value in these settings, as text. Contents that a program has provided are hidden, and so are passwords in addresses.
     pub fn show(&self, settings: &Settings) -> String {
-        let text = self.kind.show(&self.get(settings));
+        let text = self.kind.show(&self.get_for_output(settings));
         match text.rsplit_once('@') {
             _ if !self.is_of_node() && text.contains("password=") => "…".to_owned(),
             Some((_, host)) if !self.is_of_node() => format!("…@{host}"),

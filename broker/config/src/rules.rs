@@ -100,7 +100,7 @@ impl Settings {
     pub fn check(&self) -> Result<(), SettingsError> {
         for row in TABLE {
             let value = row.get(self);
-            if !row.kind.allows(&value) {
+            if !row.kind.allows(&value) || row.objection_to_secret(&row.kind.show(&value)).is_some() {
                 let (name, shown) = (row.name, told_again(&row.kind.show(&value)));
                 let text = format!("--{name} '{shown}' is invalid; use {}", row.allowed());
                 return wrong(std::slice::from_ref(&row.name), text);

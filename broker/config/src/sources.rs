@@ -3,6 +3,7 @@
 
 use std::{fmt, path::PathBuf};
 
+use carillon_proto::secret::HIDDEN;
 use carillon_system::Contents;
 
 use super::{
@@ -177,6 +178,13 @@ impl Configuration {
         if is_retired(entry.row) {
             self.retired.push((entry.row, entry.origin.clone()));
             return Ok(());
+        }
+        if let Some(allowed) = entry.row.objection_to_secret(&entry.given.text()) {
+            return Err(ConfigError::Value {
+                place: place(entry.row, &entry.origin),
+                value: HIDDEN.to_owned(),
+                allowed,
+            });
         }
         let value = entry.row.kind.parse(&entry.given);
         if !value.is_some_and(|value| entry.row.set(&mut self.settings, value)) {

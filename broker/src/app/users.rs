@@ -40,7 +40,7 @@ pub enum AccessError {
         source: io::Error,
     },
     /// The ACL file is invalid.
-    #[error("--acl-file {}: {error}", path.display())]
+    #[error("--acl-file {}: {error}", Contents::from(path))]
     AclFile {
         /// The file.
         path: PathBuf,

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use carillon_proto::{certificate, text};
+use carillon_proto::{certificate, secret, text};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -72,7 +72,7 @@ impl Contents {
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
         let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-        let found = read.map_err(|error| error.to_string())?;
+        let found = read.map_err(|_| text::BROKEN_PEM)?;
         if found.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(found) }
     }
 
@@ -95,7 +95,7 @@ impl Contents {
     /// The private key in the PEM data, or the error.
     pub fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
-        PrivateKeyDer::from_pem_slice(&pem).map_err(|error| error.to_string())
+        PrivateKeyDer::from_pem_slice(&pem).map_err(|_| text::NO_PRIVATE_KEY.to_owned())
     }
 }
 
@@ -105,11 +105,20 @@ impl<P: Into<PathBuf>> From<P> for Contents {
     }
 }
 
+/// Whether this is certainly a path, and not a password in the place of its file.
+fn is_path(path: &Path) -> bool {
+    const ENDINGS: [&str; 7] = ["acl", "conf", "crt", "key", "pem", "toml", "txt"];
+    // The root and the empty path are ancestors of everything.
+    path.ancestors().any(|part| part.parent().is_some() && part.exists())
+        || path.extension().is_some_and(|own| ENDINGS.iter().any(|ending| own == *ending))
+}
+
 /// Their place, for an error.
 impl fmt::Display for Contents {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Source::File(path) => path.display().fmt(formatter),
+            Source::File(path) if is_path(path) => path.display().fmt(formatter),
+            Source::File(_) => formatter.write_str(secret::HIDDEN),
             Source::Memory { given_by, .. } => write!(formatter, "(given by {given_by})"),
         }
     }

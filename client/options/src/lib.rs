@@ -3,6 +3,7 @@
 use std::{fmt, path::PathBuf};
 
 use carillon_client::{Address, AddressError, Credentials, Network, Tls, TlsFileError};
+use carillon_system::Contents;
 use clap::Args;
 
 /// Why the options are invalid.
@@ -15,7 +16,7 @@ pub enum ClientOptionsError {
     #[error("--username '{0}' has no password; set CARILLON_PASSWORD or --password")]
     UserWithoutPassword(String),
     /// `--ca-file` is invalid.
-    #[error("--ca-file {0}")]
+    #[error("--ca-file {}: {}", Contents::from(&.0.path), .0.problem)]
     Tls(#[from] TlsFileError),
 }
 

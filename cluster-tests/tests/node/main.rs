@@ -27,6 +27,7 @@ mod reference;
 mod rotation;
 mod saved_files;
 mod scripts;
+mod secrets;
 mod settings;
 mod sidecar;
 mod tls;

@@ -106,8 +106,8 @@ pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> R
         .into();
     let url = format!("http://{addr}{path}");
     let token = settings.admin_token_file.as_deref().map(|file| {
-        let token = carillon_broker::Contents::from(file).text();
-        token.map_err(|error| format!("--admin-token-file {}: {error}", file.display()))
+        let file = carillon_broker::Contents::from(file);
+        file.text().map_err(|error| format!("--admin-token-file {file}: {error}"))
     });
     let bearer = token
         .transpose()?

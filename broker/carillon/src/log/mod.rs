@@ -9,6 +9,7 @@ use carillon_broker::{
     Log,
     config::{LogFilter, LogFilterError, LogFormat, Settings},
 };
+use carillon_proto::secret;
 use tracing_subscriber::{
     Layer as _, filter::Targets, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
 };
@@ -19,7 +20,7 @@ use self::{lines::Lines, throttle::Throttle};
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The setting is invalid.
-    #[error("--log-level '{0}': {1}")]
+    #[error("--log-level {}", secret::or_hidden(&format!("'{}': {}", .0, .1)))]
     Filter(String, LogFilterError),
     /// The thread cannot start.
     #[error("cannot start the log's thread: {0}")]
