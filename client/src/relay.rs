@@ -5,6 +5,7 @@
 pub use crate::{
     dialer::{Backoff, Dialer, Failed},
     link::{Link, NodeSocket, READ_BYTES},
+    tls::{Trust, speaks_tls},
 };
 
 /// The channel to which every bridge subscribes, and on which it announces itself.

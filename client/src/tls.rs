@@ -3,15 +3,19 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, PoisonError, RwLock},
 };
 
 use carillon_proto::{certificate::check_version, secret, text};
-use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore,
-    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    crypto::ring,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+use tokio::net::TcpStream;
+use tokio_rustls::{
+    TlsConnector,
+    rustls::{
+        ClientConfig, Error, RootCertStore,
+        client::{WebPkiServerVerifier, danger::ServerCertVerifier},
+        crypto::ring,
+        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    },
 };
 
 use crate::trusted_file::TrustedFile;
@@ -33,7 +37,7 @@ use crate::trusted_file::TrustedFile;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Tls {
-    pub(crate) config: Arc<ClientConfig>,
+    config: Arc<RwLock<Arc<ClientConfig>>>,
 }
 
 /// A file that cannot be used for TLS.
@@ -47,6 +51,19 @@ pub struct TlsFileError {
     pub problem: String,
 }
 
+/// The servers that a client accepts.
+#[derive(Clone, Copy, Debug)]
+pub enum Trust<'a> {
+    /// Those that the system's authorities have signed.
+    System,
+    /// Those that a certificate in this file has signed.
+    Authorities(&'a Path),
+    /// The same, and one whose own certificate is in the file, whatever its names, dates and issuer are.
+    Pinned(&'a Path),
+    /// Those of `Pinned` and those of `System`.
+    PinnedOrSystem(&'a Path),
+}
+
 impl Tls {
     /// Trusts the system's authorities, and has no certificate. It reads files, so create it once and not for
     /// every connection.
@@ -54,18 +71,8 @@ impl Tls {
     /// # Errors
     ///
     /// The system has no trusted authorities, or they cannot be read.
-    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     pub fn system() -> io::Result<Self> {
-        let found = rustls_native_certs::load_native_certs();
-        let mut roots = RootCertStore::empty();
-        let (usable, _) = roots.add_parsable_certificates(found.certs);
-        if usable == 0 {
-            let reason = found.errors.first().map_or_else(String::new, |error| format!(": {error}"));
-            return Err(io::Error::other(format!("the system has no trusted authorities{reason}; set one")));
-        }
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
-        Self::new(verifier.build().map_err(io::Error::other)?, None).map_err(io::Error::other)
+        Self::with_trust(Trust::System, None).map_err(|error| io::Error::other(error.problem))
     }
 
     /// Trusts only the authorities and self-signed certificates in a PEM file, and has no certificate.
@@ -74,7 +81,7 @@ impl Tls {
     ///
     /// The file cannot be read, or contains no certificates.
     pub fn with_authorities(ca_file: &Path) -> Result<Self, TlsFileError> {
-        Self::new(authorities(ca_file)?, None).map_err(|problem| wrong(ca_file, &problem))
+        Self::with_trust(Trust::Authorities(ca_file), None)
     }
 
     /// Like [`with_authorities`](Self::with_authorities), with a certificate and its key from two PEM files.
@@ -83,25 +90,40 @@ impl Tls {
     ///
     /// A file cannot be read or has other content, or the key does not belong to the certificate.
     pub fn with_certificate(ca_file: &Path, cert_file: &Path, key_file: &Path) -> Result<Self, TlsFileError> {
+        Self::with_trust(Trust::Authorities(ca_file), Some((cert_file, key_file)))
+    }
+
+    /// With any trust, and perhaps the files of a certificate and its key. An error of the system has an empty path.
+    #[doc(hidden)]
+    pub fn with_trust(trust: Trust<'_>, own: Option<(&Path, &Path)>) -> Result<Self, TlsFileError> {
+        let Some((cert_file, key_file)) = own else {
+            return Self::new(verifier(trust)?, None).map_err(|problem| wrong(Path::new(""), &problem));
+        };
         let chain = certificates(cert_file)?;
         check_version(&chain[0]).map_err(|problem| wrong(cert_file, &problem))?;
         let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?)
             .map_err(|_| wrong(key_file, &text::NO_PRIVATE_KEY))?;
-        Self::new(authorities(ca_file)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
+        Self::new(verifier(trust)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
     }
 
     /// The configuration for rustls. Hidden, because the major version of rustls may change without that of
     /// this crate.
     #[doc(hidden)]
     pub fn rustls_config(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.config)
+        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// New connections of this value and of its clones use the authorities and the certificate of `renewed`.
+    pub fn renew(&self, renewed: &Self) {
+        let config = renewed.rustls_config();
+        *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
     }
 
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     fn new(
         verifier: Arc<dyn ServerCertVerifier>,
         own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
-    ) -> Result<Self, tokio_rustls::rustls::Error> {
+    ) -> Result<Self, Error> {
         // Explicit, not the process's default: a library must not depend on what the program has installed.
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
@@ -111,12 +133,53 @@ impl Tls {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
         };
-        Ok(Self { config: Arc::new(config) })
+        Ok(Self { config: Arc::new(RwLock::new(Arc::new(config))) })
     }
 }
 
-fn authorities(path: &Path) -> Result<Arc<dyn ServerCertVerifier>, TlsFileError> {
-    Ok(Arc::new(TrustedFile::new(path, certificates(path)?).map_err(|error| wrong(path, &error))?))
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+fn verifier(trust: Trust<'_>) -> Result<Arc<dyn ServerCertVerifier>, TlsFileError> {
+    let (path, roots) = match trust {
+        Trust::System => {
+            let roots = system_roots().map_err(|problem| wrong(Path::new(""), &problem))?;
+            let builder =
+                WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
+            return Ok(builder.build().map_err(|error| wrong(Path::new(""), &error))?);
+        }
+        Trust::Authorities(path) | Trust::Pinned(path) => (path, RootCertStore::empty()),
+        Trust::PinnedOrSystem(path) => (path, system_roots().unwrap_or_else(|_| RootCertStore::empty())),
+    };
+    let has_pins = !matches!(trust, Trust::Authorities(_));
+    Ok(Arc::new(
+        TrustedFile::new(path, certificates(path)?, roots, has_pins).map_err(|error| wrong(path, &error))?,
+    ))
+}
+
+fn system_roots() -> Result<RootCertStore, String> {
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(found.certs);
+    if roots.is_empty() {
+        let reason = found.errors.first().map_or_else(String::new, |error| format!(": {error}"));
+        return Err(format!("the system has no trusted authorities{reason}; set one"));
+    }
+    Ok(roots)
+}
+
+/// Whether the server answers a handshake of TLS. No server is trusted, so it gets no data.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+pub async fn speaks_tls(host: &str, port: u16) -> bool {
+    let rejection = async {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = builder
+            .with_safe_default_protocol_versions()
+            .ok()?
+            .with_root_certificates(RootCertStore::empty());
+        let connector = TlsConnector::from(Arc::new(config.with_no_client_auth()));
+        let stream = TcpStream::connect((host, port)).await.ok()?;
+        connector.connect(host.to_owned().try_into().ok()?, stream).await.err()?.downcast().ok()
+    };
+    matches!(rejection.await, Some(Error::InvalidCertificate(_) | Error::AlertReceived(_)))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {

@@ -1,6 +1,6 @@
 //! Creates streams to servers: TCP, TLS, Unix sockets, or custom ones.
 
-use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, time::Duration};
 
 use tokio::{
     net::{TcpStream, UnixStream, lookup_host},
@@ -90,7 +90,7 @@ impl Transport for Network {
                     };
                     let name = name.clone().try_into().map_err(io::Error::other)?;
                     let stream = self.tcp(host, *port).await?;
-                    Ok(Socket::new(TlsConnector::from(Arc::clone(&tls.config)).connect(name, stream).await?))
+                    Ok(Socket::new(TlsConnector::from(tls.rustls_config()).connect(name, stream).await?))
                 }
                 Endpoint::Unix(path) => {
                     let (reader, writer) = UnixStream::connect(path).await?.into_split();

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::ring,
+    crypto::{ring, verify_tls13_signature_with_raw_key},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
@@ -26,19 +26,25 @@ pub(crate) struct TrustedFile {
     path: PathBuf,
     certificates: Vec<CertificateDer<'static>>,
     authorities: Arc<WebPkiServerVerifier>,
+    /// A certificate in the file is accepted as it is. Those that providers sign themselves seldom have the server's name.
+    has_pins: bool,
 }
 
 impl TrustedFile {
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
-    pub(crate) fn new(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
+    pub(crate) fn new(
+        path: &Path,
+        certificates: Vec<CertificateDer<'static>>,
+        mut roots: RootCertStore,
+        has_pins: bool,
+    ) -> Result<Self, Error> {
         for certificate in &certificates {
             roots.add(certificate.clone())?;
         }
         let builder =
             WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
         let authorities = builder.build().map_err(|error| rejection(&error.to_string()))?;
-        Ok(Self { path: path.to_owned(), certificates, authorities })
+        Ok(Self { path: path.to_owned(), certificates, authorities, has_pins })
     }
 
     fn verify_authority(&self, own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
@@ -58,6 +64,19 @@ impl TrustedFile {
     }
 }
 
+/// Checks that the server has the key of a pinned certificate of X.509 version 1, which webpki parses only as an authority.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+fn verify_with_version_1(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let anchor = webpki::anchor_from_trusted_cert(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let algorithms = ring::default_provider().signature_verification_algorithms;
+    // Its schemes are a subset of those of TLS 1.2, and come first in the client's offer.
+    verify_tls13_signature_with_raw_key(message, &webpki::spki_for_anchor(&anchor), signature, &algorithms)
+}
+
 fn rejection(text: &str) -> Error {
     Error::Other(OtherError(Arc::new(std::io::Error::other(text))))
 }
@@ -71,6 +90,9 @@ impl ServerCertVerifier for TrustedFile {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.has_pins && self.certificates.iter().any(|pinned| pinned == own) {
+            return Ok(ServerCertVerified::assertion());
+        }
         check_version(own).map_err(rejection)?;
         match self.authorities.verify_server_cert(own, intermediates, name, ocsp, now) {
             // webpki checks the dates first. A test with an expired certificate holds that.
@@ -89,6 +111,9 @@ impl ServerCertVerifier for TrustedFile {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if check_version(certificate).is_err() {
+            return verify_with_version_1(message, certificate, signature);
+        }
         self.authorities.verify_tls12_signature(message, certificate, signature)
     }
 
@@ -98,6 +123,9 @@ impl ServerCertVerifier for TrustedFile {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if check_version(certificate).is_err() {
+            return verify_with_version_1(message, certificate, signature);
+        }
         self.authorities.verify_tls13_signature(message, certificate, signature)
     }
 

@@ -10,7 +10,9 @@ pub mod lock;
 pub mod open_files;
 pub mod os;
 mod tasks;
+mod watched_files;
 
 pub use block_on::block_on;
 pub use contents::Contents;
 pub use tasks::Tasks;
+pub use watched_files::{FileChange, WatchedFiles};

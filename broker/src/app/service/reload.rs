@@ -1,30 +1,14 @@
 //! Reloads the configuration at SIGHUP and when its files change, and applies what can change at run time.
 
-use std::{
-    fs, io,
-    ops::Range,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, ops::Range, sync::Arc};
 
 use carillon_acl::User;
 use carillon_config::{Row, Settings, Sources, TABLE};
 use carillon_server::Node;
-use carillon_system::Contents;
-use ring::digest::{SHA256, digest};
+use carillon_system::{Contents, FileChange, WatchedFiles};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::{member::MemberNode, ports, users, users::NodeUsers};
-
-/// Interval of the checks. Kubernetes itself needs a minute to update a secret in a pod.
-///
-/// The node reads the files instead of watching them: volumes in pods change by replacing links, and some
-/// file systems send no notifications.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Limit for the compared part of a file, far more than a certificate with its chain.
-const LOOKED_AT_BYTES_MAX: usize = 1024 * 1024;
 
 /// Settings with files whose new content a node applies at run time.
 const FILES: [FileOf; 11] = [
@@ -41,19 +25,17 @@ const FILES: [FileOf; 11] = [
     |settings| &settings.admin_token_file,
 ];
 
-/// The two cluster secrets in [`FileContents`]. Their keys are too expensive to derive when another file changes.
+/// The two cluster secrets among the watched files. Their keys are too expensive to derive when another file changes.
 const SECRETS: Range<usize> = 2..4;
 
 type FileOf = fn(&Settings) -> &Option<Contents>;
-
-/// The content of the configuration file, of the ACL file, and of each of [`FILES`].
-type FileContents = Vec<Option<Vec<u8>>>;
 
 /// The files before the node used them, so that a change during its start is noticed.
 pub(super) struct Watched {
     sources: Sources,
     settings: Settings,
-    taken: FileContents,
+    /// The configuration file, the ACL file, and each of [`FILES`].
+    files: WatchedFiles,
     /// The default user from the password files at that time.
     default: Option<User>,
 }
@@ -61,13 +43,18 @@ pub(super) struct Watched {
 impl Watched {
     /// `settings` are those with which the node starts.
     pub(super) fn begin(sources: Sources, settings: &Settings) -> Self {
-        let (taken, default) = (look_at(&paths(&sources, settings)), users::default_user(settings).ok());
-        // The sources were read earlier. If they have changed since, this value differs from any later one.
+        let named = FILES.iter().map(|file| file(settings).as_ref().and_then(Contents::path));
+        let mut files =
+            WatchedFiles::new([sources.file(), settings.acl_file.as_deref()].into_iter().chain(named));
+        let default = users::default_user(settings).ok();
+        // The sources were read earlier, and may have changed since.
         let is_same = sources
             .load()
             .is_ok_and(|now| TABLE.iter().all(|row| row.get(&now.settings) == row.get(settings)));
-        let taken = if is_same { taken } else { FileContents::new() };
-        Self { sources, settings: settings.clone(), taken, default }
+        if !is_same {
+            files.forget();
+        }
+        Self { sources, settings: settings.clone(), files, default }
     }
 
     /// Reloads the sources at each SIGHUP and when a file has changed. `keeper` has the node's users,
@@ -79,31 +66,11 @@ impl Watched {
         member: Option<Arc<MemberNode>>,
     ) -> io::Result<impl Future<Output = ()>> {
         let mut hangup = signal(SignalKind::hangup())?;
-        let Self { sources, settings, mut taken, mut default } = self;
-        let mut last = taken.clone();
+        let Self { sources, settings, mut files, mut default } = self;
         Ok(async move {
             loop {
-                let is_asked = tokio::select! {
-                    hung_up = hangup.recv() => {
-                        if hung_up.is_none() {
-                            return;
-                        }
-                        true
-                    }
-                    () = tokio::time::sleep(POLL_INTERVAL) => false,
-                };
-                // Also after SIGHUP, so that the same change is not applied twice.
-                let seen = look(&sources, &settings).await;
-                // Waits until two checks see the same content, because a file may be incomplete. SIGHUP skips
-                // this.
-                let is_settled = seen == last;
-                last.clone_from(&seen);
-                if !is_asked && (!is_settled || seen == taken) {
-                    continue;
-                }
-                let is_new_secret = taken.get(SECRETS) != seen.get(SECRETS);
-                let is_new_configuration = taken.first() != seen.first();
-                taken = seen;
+                let FileChange { is_asked, is_new } = files.changed(&mut hangup).await;
+                let (is_new_configuration, is_new_secret) = (is_new[0], is_new[SECRETS].contains(&true));
                 // New paths need a restart, but new content does not.
                 ports::reload_certificates(&node);
                 if let Some(member) = &member {
@@ -127,33 +94,6 @@ impl Watched {
             }
         })
     }
-}
-
-async fn look(sources: &Sources, settings: &Settings) -> FileContents {
-    let paths = paths(sources, settings);
-    // The file may be on a disk that does not answer, and the node must continue.
-    tokio::task::spawn_blocking(move || look_at(&paths)).await.unwrap_or_default()
-}
-
-fn paths(sources: &Sources, settings: &Settings) -> Vec<Option<PathBuf>> {
-    let named = FILES.iter().map(|file| file(settings).as_ref().and_then(Contents::path));
-    [sources.file(), settings.acl_file.as_deref()]
-        .into_iter()
-        .chain(named)
-        .map(|path| path.map(Path::to_owned))
-        .collect()
-}
-
-fn look_at(paths: &[Option<PathBuf>]) -> FileContents {
-    paths.iter().map(|path| path.as_deref().and_then(fingerprint)).collect()
-}
-
-/// Returns `None` if there is nothing to read.
-fn fingerprint(path: &Path) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let file = fs::File::open(path).ok()?;
-    io::Read::read_to_end(&mut io::Read::take(file, LOOKED_AT_BYTES_MAX as u64), &mut bytes).ok()?;
-    Some(digest(&SHA256, &bytes).as_ref().to_vec())
 }
 
 /// Applies all settings that can change at run time. Overrides earlier changes by CONFIG SET. An invalid
