@@ -105,11 +105,13 @@ impl<P: Into<PathBuf>> From<P> for Contents {
     }
 }
 
-/// Whether this is certainly a path, and not a password in the place of its file.
+/// Whether this looks like a path, and not like a password in the place of its file.
 fn is_path(path: &Path) -> bool {
     const ENDINGS: [&str; 7] = ["acl", "conf", "crt", "key", "pem", "toml", "txt"];
+    let is_short_word = |text: &str| text.len() < 8 && text.bytes().all(|byte| byte.is_ascii_lowercase());
     // The root and the empty path are ancestors of everything.
     path.ancestors().any(|part| part.parent().is_some() && part.exists())
+        || path.to_str().is_some_and(is_short_word)
         || path.extension().is_some_and(|own| ENDINGS.iter().any(|ending| own == *ending))
 }
 

@@ -93,9 +93,22 @@ impl Secrets {
 
 #[test]
 fn no_setting_prints_a_misplaced_secret() {
+    try_each_setting(2);
+}
+
+#[test]
+#[ignore = "starts thousands of processes"]
+fn no_setting_prints_a_misplaced_secret_of_any_form() {
+    try_each_setting(usize::MAX);
+}
+
+/// With this many random forms; the key of the client port gets all.
+fn try_each_setting(count: usize) {
     let secrets = Secrets::new();
     for row in TABLE {
-        for form in secrets.forms_for(row.name) {
+        let mut forms = secrets.forms_for(row.name);
+        fastrand::shuffle(&mut forms);
+        for form in forms.into_iter().take(if row.name == "tls-key-file" { usize::MAX } else { count }) {
             let (is_file, command) = (row.name.ends_with("-file"), || secrets.command_for(row));
             let in_file = |text: &str| {
                 fs::write(secrets.authority.path("given"), text).expect("writes");
