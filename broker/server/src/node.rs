@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     rc::Rc,
     sync::{
-        Arc, OnceLock, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     thread::JoinHandle,
@@ -85,6 +85,8 @@ pub struct Node {
     pub started: Instant,
     /// 40 hexadecimal digits that identify this run of the node.
     pub run_id: String,
+    /// The id of its cluster. A node that runs alone has that of its run.
+    pub cluster_id: Mutex<String>,
     pub(crate) hasher: RandomState,
     pub(crate) inboxes: Box<[Inbox]>,
     pub(crate) pause: Pause,
@@ -141,6 +143,7 @@ impl Node {
             directory: Directory::new(shards, &hasher),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             started: Instant::now(),
+            cluster_id: Mutex::new(run_id.clone()),
             run_id,
             hasher,
             inboxes: (0..shards).map(|_| Inbox::default()).collect(),

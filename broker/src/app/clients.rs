@@ -11,7 +11,7 @@ use carillon_proto::{
     pipe::{ClientEnd, Form},
 };
 use carillon_server::{FutureAnswer, Node};
-use carillon_system::Tasks;
+use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -41,6 +41,10 @@ impl ClientPort for NodeClients {
 
     fn prolong(&self, until_ns: u64) {
         self.node.gate.prolong(until_ns);
+    }
+
+    fn set_cluster_id(&self, id: &str) {
+        id.clone_into(&mut lock(&self.node.cluster_id));
     }
 
     fn open(&self) {

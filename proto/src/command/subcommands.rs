@@ -66,6 +66,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Waits until every node has a message, so that the next ones cannot overtake it.",
     ),
+    row(CommandId::CarillonCluster, "carillon|cluster", 2, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
+        "pubsub",
+        "7.2.0",
+        "Returns an id that all nodes of one cluster share.",
+    ),
     row(CommandId::CarillonConfirm, "carillon|confirm", -4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",

@@ -18,6 +18,8 @@ pub trait ClientPort {
     fn has_lease(&self) -> bool;
     /// Extends the lease.
     fn prolong(&self, until_ns: u64);
+    /// Sets the id of the cluster, for which clients can ask.
+    fn set_cluster_id(&self, id: &str);
     /// Starts to accept clients.
     fn open(&self);
     /// Ends the lease, disconnects every client, and accepts no more.

@@ -123,6 +123,7 @@ impl ClusterNode {
             // The first node may have been killed before it wrote its first entry.
             let forms = identity.node == 1;
             tracing::info!(cluster = identity.cluster_id, node = identity.node, "member of a cluster");
+            self.clients.set_cluster_id(&identity.cluster_id);
             let network = Network::new(Arc::new(RaftOverLinks(Arc::clone(&self.links))));
             let keys = self.clients.keys();
             let raft = RaftNode::start(identity.node, disk, network, times, keys, tasks).await?;

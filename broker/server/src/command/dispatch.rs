@@ -262,7 +262,7 @@ pub(crate) fn unknown_command(request: Request<'_>) -> Vec<u8> {
 fn missing_command(request: Request<'_>) -> Vec<u8> {
     let mut text = unknown_command(request);
     if command::is_absent(repeated(request.arg(0), REPEATED_MAX)) {
-        text.extend_from_slice(b"(Carillon is a broker with strings and streams; docs/REDIS.md says why)");
+        text.extend_from_slice(b"(Carillon is a broker with strings and streams; a sidecar with --keys-at sends other commands to your Redis, see docs/REDIS.md)");
     }
     text
 }
@@ -355,7 +355,7 @@ fn execute(call: &Call<'_>) -> Flow {
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
         // They contain secrets, and each idle sidecar probes the nodes with them.
-        && !matches!(spec.id, CommandId::CarillonRelay | CommandId::CarillonSession)
+        && !matches!(spec.id, CommandId::CarillonCluster | CommandId::CarillonRelay | CommandId::CarillonSession)
     {
         monitor::show(call);
     }

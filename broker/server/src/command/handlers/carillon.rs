@@ -13,6 +13,7 @@ use carillon_proto::{
     resp::parse_integer,
     session::SessionStart,
 };
+use carillon_system::lock::lock;
 use tokio::sync::oneshot;
 
 use crate::{
@@ -149,6 +150,11 @@ pub(crate) fn confirm_replies(call: &Received<'_>) -> bool {
         return true;
     }
     false
+}
+
+/// Lets a sidecar check that its nodes belong together.
+pub(super) fn cluster(call: &Call<'_>) -> Flow {
+    call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
 }
 
 /// Loads a script that the client has used at another node.
