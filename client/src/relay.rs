@@ -10,3 +10,9 @@ pub use crate::{
 
 /// The channel to which every bridge subscribes, and on which it announces itself.
 pub const BRIDGE_CHANNEL: &[u8] = b"carillon:bridge";
+
+/// A bridge subscribes to this channel before it stops. Sidecars then subscribe at the Redis themselves.
+pub const BRIDGE_LEAVING_CHANNEL: &[u8] = b"carillon:bridge:leaving";
+
+/// On [`BRIDGE_CHANNEL`]: the bridge carries the messages before this one, and sidecars those after it.
+pub const BRIDGE_HANDED_OVER: &[u8] = b"handed over";

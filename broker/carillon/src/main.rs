@@ -174,7 +174,7 @@ fn bridge(args: BridgeArgs) -> ExitCode {
         Ok((_, last_lines)) => last_lines,
         Err(error) => return refuse_log(&error),
     };
-    let code = cli::run("bridge", cli::bridge(args));
+    let code = cli::run_until_signal("bridge", |stop| cli::bridge(args, stop));
     last_lines.write();
     code
 }

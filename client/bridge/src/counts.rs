@@ -16,6 +16,7 @@ use bytes::Bytes;
 use carillon_client::{Connection, SubscriptionKind, Value};
 
 use crate::{
+    handover::Stage,
     primary::connect,
     shared::Shared,
     side::{Each, Side},
@@ -71,6 +72,9 @@ pub(crate) async fn balance(shared: &Arc<Shared>) {
             clients(shared, to, &stand_ins[Side::To])
         );
         let (Some(from), Some(to)) = (from, to) else { continue };
+        if shared.state().stage != Stage::Running {
+            continue;
+        }
         follow(shared, Side::From, &mut stand_ins[Side::From], to).await;
         follow(shared, Side::To, &mut stand_ins[Side::To], from).await;
     }

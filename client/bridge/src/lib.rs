@@ -20,6 +20,7 @@
 
 mod answers;
 mod counts;
+mod handover;
 mod listener;
 mod metrics;
 mod mirror;
@@ -51,6 +52,14 @@ pub struct BridgeSettings {
     pub waiting_time_max: Duration,
     /// The authorities and certificates for brokers with TLS.
     pub network: Network,
+    /// Those for the broker that applications leave, if it needs others.
+    pub from_network: Option<Network>,
+}
+
+impl BridgeSettings {
+    fn network_of(&self, side: Side) -> &Network {
+        self.from_network.as_ref().filter(|_| side == Side::From).unwrap_or(&self.network)
+    }
 }
 
 impl Default for BridgeSettings {
@@ -60,6 +69,7 @@ impl Default for BridgeSettings {
             waiting_bytes_max: 64 * 1024 * 1024,
             waiting_time_max: Duration::from_secs(10),
             network: Network::default(),
+            from_network: None,
         }
     }
 }
@@ -86,14 +96,14 @@ impl Bridge {
     pub fn new(from: Vec<Address>, to: Vec<Address>, settings: BridgeSettings) -> Self {
         let mut given = [from, to];
         let addresses = Each::new(|side| std::mem::take(&mut given[side as usize]));
-        let network = Arc::new(settings.network.clone());
         let clients = Each::new(|side| {
+            let network = Arc::new(settings.network_of(side).clone());
             let mut settings = ClientSettings::default();
             // Carillon resumes a subscription. Giving up a Redis that only stalls would lose messages.
             if side == Side::To {
                 settings.connection.silence_time_max = writer::SILENCE_TIME_MAX;
             }
-            Client::with(addresses[side].clone(), Arc::clone(&network) as _, settings)
+            Client::with(addresses[side].clone(), network, settings)
         });
         Self { shared: Arc::new(Shared::new(addresses, clients, settings)) }
     }
@@ -101,6 +111,12 @@ impl Bridge {
     /// Its metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.shared.metrics
+    }
+
+    /// Prepares the end of a bridge that [runs](Self::run): sidecars with `--keys-at` take over the messages of their Redis, unless another
+    /// bridge stays. It takes some seconds. Stop the bridge when it returns.
+    pub async fn hand_over(&self) {
+        handover::hand_over(&self.shared).await;
     }
 
     /// Runs the bridge. It reconnects for as long as it takes, and returns only if a broker rejects it for good.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use carillon_client::{ClientError, Event, Via};
 
-use crate::{BridgeError, presence::Beat, shared::Shared, side::Side};
+use crate::{BridgeError, handover::Stage, presence::Beat, shared::Shared, side::Side};
 
 /// The channel on which bridges tell each other that they exist. Its messages do not cross.
 pub(crate) const BEATS: &[u8] = carillon_client::relay::BRIDGE_CHANNEL;
@@ -30,6 +30,12 @@ async fn listen_once(shared: &Shared, side: Side) -> Result<std::convert::Infall
     loop {
         // After an error the stream ends.
         match subscription.next().await.unwrap_or(Err(ClientError::Stopped))? {
+            Event::Message(message) if shared.is_mark(side, &message) => {
+                shared.state().stage = Stage::HandedOver;
+                // Sidecars that connect from now on must not wait for this bridge.
+                drop(subscription);
+                return std::future::pending().await;
+            }
             Event::Message(message) if message.channel == BEATS => {
                 if message.via == Via::Channel
                     && let Some(beat) = Beat::parse(&message.payload)

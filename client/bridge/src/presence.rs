@@ -14,7 +14,7 @@ use crate::side::{Each, Side};
 pub(crate) const BEAT: Duration = Duration::from_millis(250);
 
 /// A bridge is gone when it was silent for this long. A new one waits as long before it publishes.
-const SILENCE: Duration = Duration::from_millis(1500);
+pub(crate) const SILENCE: Duration = Duration::from_millis(1500);
 
 /// A broker counts as disconnected when the bridge's own beats have not come back for this long. It must be less than the time after which
 /// another bridge publishes, which is twice the silence.
@@ -128,7 +128,7 @@ impl Presence {
         }
     }
 
-    fn has_rival(&self, now: Instant, is_rival: impl Fn(u64, Role) -> bool) -> bool {
+    pub(crate) fn has_rival(&self, now: Instant, is_rival: impl Fn(u64, Role) -> bool) -> bool {
         self.others.iter().any(|(id, heard)| {
             Side::BOTH.into_iter().all(|side| {
                 heard[side].is_some_and(|(role, at)| {

@@ -34,7 +34,7 @@ pub(crate) async fn connect(shared: &Shared, side: Side) -> Result<Connection, P
         let mut settings = ConnectionSettings::default();
         settings.silence_time_max = SILENCE_TIME_MAX;
         let address = &addresses[at % addresses.len()];
-        last = match Connection::open_over(&shared.settings.network, address, settings).await {
+        last = match Connection::open_over(shared.settings.network_of(side), address, settings).await {
             Ok(connection) => match connection.is_replica().await {
                 Ok(Some(true)) => PrimaryError::Replica(address.endpoint.clone(), side),
                 Ok(_) => return Ok(connection),

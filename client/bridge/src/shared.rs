@@ -7,12 +7,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_client::{Address, Client, Message, SubscriptionKind, Via};
+use carillon_client::{
+    Address, Client, Message, SubscriptionKind, Via,
+    relay::{BRIDGE_CHANNEL, BRIDGE_HANDED_OVER},
+};
 use tokio::sync::Notify;
 
 use crate::{
     BridgeSettings, Metrics,
     answers::Answers,
+    handover::Stage,
     mirror::{Heard, Mirror, Parcel},
     presence::{Beat, Presence, Role},
     side::{Each, Side},
@@ -43,6 +47,7 @@ pub(crate) struct State {
     pub(crate) mirror: Mirror,
     pub(crate) presence: Presence,
     pub(crate) links: Each<Link>,
+    pub(crate) stage: Stage,
 }
 
 /// The connection on which the bridge publishes at a broker.
@@ -72,6 +77,7 @@ impl Shared {
             mirror: Mirror::new(settings.waiting_bytes_max),
             presence: Presence::new(id, Instant::now()),
             links: Each::default(),
+            stage: Stage::Running,
         };
         let work = Each::new(|_| Notify::new());
         let next_server = Each::new(|_| AtomicUsize::new(0));
@@ -99,13 +105,21 @@ impl Shared {
         self.state().presence.role(Instant::now()) == Role::Active
     }
 
+    /// Whether this is the bridge's own mark, after which the sidecars carry the messages of that broker.
+    pub(crate) fn is_mark(&self, at: Side, message: &Message) -> bool {
+        at == Side::From
+            && message.channel == BRIDGE_CHANNEL
+            && message.payload == BRIDGE_HANDED_OVER
+            && self.state().stage >= Stage::Marking
+    }
+
     /// Passes on a message that a broker has delivered.
     pub(crate) fn receive(&self, at: Side, message: Message) {
         let is_shard = message.via == Via::Shard;
         let parcel = Parcel { is_shard, channel: message.channel, payload: message.payload };
         let now = Instant::now();
         let heard = {
-            let State { mirror, presence, links } = &mut *self.state();
+            let State { mirror, presence, links, .. } = &mut *self.state();
             let is_active = presence.role(now) == Role::Active;
             let is_heard_back = !is_shard || links[at.other()].shard_channels.contains(&parcel.channel);
             mirror.receive(at, parcel, is_active, is_heard_back, now)
@@ -135,7 +149,7 @@ impl Shared {
     /// Reads a beat that a broker has delivered.
     pub(crate) fn hear_beat(&self, at: Side, beat: Beat) {
         let now = Instant::now();
-        let State { mirror, presence, links } = &mut *self.state();
+        let State { mirror, presence, links, .. } = &mut *self.state();
         if beat.bridge != self.id {
             return presence.receive(at, beat, now);
         }

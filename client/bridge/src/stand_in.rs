@@ -95,6 +95,10 @@ async fn serve(
         tokio::select! {
                     message = subscriber.next() => {
                         let message = message?;
+                        if shared.is_mark(side, &message) {
+                            drop(subscriber);
+                            return std::future::pending().await;
+                        }
                         if passes_on && message.via == Via::Shard {
                             shared.receive(side, message);
                         }

@@ -5,10 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_client::{Connection, Reply, RequestError};
+use carillon_client::{Connection, Reply, RequestError, relay::BRIDGE_HANDED_OVER};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
+    handover::Stage,
     listener::BEATS,
     presence::{BEAT, Beat, Role},
     primary::{self, PrimaryError, connect, pass_over},
@@ -86,6 +87,10 @@ async fn write_on(
             () = shared.work[side].notified() => {}
         }
         loop {
+            if side == Side::From && shared.state().stage >= Stage::Marking {
+                connection.send([b"publish", BEATS, BRIDGE_HANDED_OVER]).await?;
+                return std::future::pending().await;
+            }
             // Others would take this bridge for gone while it has much to publish. The mark of a beat is for all messages that were taken, so
             // it must not come between taking and sending one.
             if last_beat.elapsed() >= BEAT {
@@ -122,7 +127,7 @@ fn beat(shared: &Shared, side: Side, connection: u64) -> Beat {
 }
 
 fn next(shared: &Shared, side: Side) -> Option<crate::mirror::Parcel> {
-    let State { mirror, presence, links } = &mut *shared.state();
+    let State { mirror, presence, links, .. } = &mut *shared.state();
     let (link, now) = (&mut links[side], Instant::now());
     if !link.is_confirmed || presence.role(now) != Role::Active {
         return None;

@@ -1,14 +1,19 @@
 //! `carillon bridge`.
 
-use std::{fmt, io, net::SocketAddr};
+use std::{convert::Infallible, fmt, io, net::SocketAddr, path::Path};
 
 use axum::{Router, routing::get};
 use carillon_bridge::{Bridge, BridgeSettings, Metrics};
 use carillon_broker::config::{LogFormat, Settings};
-use carillon_client::Address;
-use carillon_client_options::TrustSettings;
+use carillon_client::{Address, Network, Tls, relay::Trust};
+use carillon_client_options::{ClientOptionsError, TrustSettings};
+use carillon_system::WatchedFiles;
 use clap::Args;
-use tokio::net::TcpListener;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::oneshot,
+};
 
 use super::CliError;
 
@@ -57,18 +62,60 @@ impl BridgeArgs {
     }
 }
 
-/// Runs until a broker rejects the bridge for good.
-pub async fn bridge(args: BridgeArgs) -> Result<(), CliError> {
+/// Runs until a broker rejects the bridge for good, or until it has handed over after `stop`.
+pub async fn bridge(args: BridgeArgs, stop: oneshot::Receiver<()>) -> Result<(), CliError> {
     let (from, to) = (servers("--from", &args.from)?, servers("--to", &args.to)?);
     let mut settings = BridgeSettings::default();
     settings.pattern.clone_from(&args.pattern);
-    settings.network = args.trust.network()?;
+    let ca_file = args.trust.ca_file.as_deref().filter(|path| !path.as_os_str().is_empty());
+    let reloading = ca_file.map(|file| trust(file, &mut settings)).transpose()?;
     let bridge = Bridge::new(from, to, settings);
     let serving = serve_metrics(args.metrics_addr, bridge.metrics().clone()).await?;
+    let stopping = async {
+        stop.await.ok()?;
+        bridge.hand_over().await;
+        Some(())
+    };
     tokio::select! {
+        Some(()) = stopping => Ok(()),
+        Some(never) = async { Some(reloading?.await) } => match never {},
         error = bridge.run() => Err(CliError::Bridge(error.into())),
         ended = serving => Err(CliError::Output(ended.err().unwrap_or_else(|| io::ErrorKind::Other.into()))),
     }
+}
+
+/// Sets the authorities. The result reloads them when the file changes.
+fn trust<'a>(
+    ca_file: &'a Path,
+    settings: &mut BridgeSettings,
+) -> Result<impl Future<Output = Infallible> + use<'a>, CliError> {
+    // As at a sidecar: the file is usually meant for the nodes, and a provider has signed the certificate of the Redis.
+    let read = || {
+        Ok::<_, ClientOptionsError>((
+            Tls::with_trust(Trust::PinnedOrSystem(ca_file), None)?,
+            Tls::with_authorities(ca_file)?,
+        ))
+    };
+    let (mut files, mut hangup) =
+        (WatchedFiles::new([Some(ca_file)]), signal(SignalKind::hangup()).map_err(CliError::Signal)?);
+    let (from, to) = read()?;
+    (settings.from_network, settings.network) =
+        (Some(Network::with_tls(from.clone())), Network::with_tls(to.clone()));
+    Ok(async move {
+        loop {
+            files.changed(&mut hangup).await;
+            match read() {
+                Ok((new_from, new_to)) => {
+                    from.renew(&new_from);
+                    to.renew(&new_to);
+                    tracing::info!("reloaded the certificates; new connections use them");
+                }
+                Err(error) => {
+                    tracing::error!(%error, "cannot use the changed file; keeping the old certificates");
+                }
+            }
+        }
+    })
 }
 
 fn servers(flag: &str, text: &str) -> Result<Vec<Address>, CliError> {

@@ -30,6 +30,7 @@ use carillon_client::{
 };
 use carillon_client_options::{ClientOptionsError, LoginSettings, TrustSettings};
 use clap::Args;
+use tokio::sync::oneshot;
 
 pub use bridge::{BridgeArgs, bridge};
 pub use clients::{ClientsSettings, LogLevelSettings, SubscribersSettings, clients, log_level, subscribers};
@@ -102,6 +103,9 @@ pub enum CliError {
     /// A broker rejects the bridge.
     #[error(transparent)]
     Bridge(Box<BridgeError>),
+    /// A signal cannot be handled.
+    #[error("cannot handle signals: {0}")]
+    Signal(io::Error),
     /// Standard input is unreadable.
     #[error("cannot read standard input: {0}")]
     Input(io::Error),
@@ -147,6 +151,16 @@ pub fn print_line(line: &str) {
 ///
 /// After SIGINT and SIGTERM, the exit code is the same as a shell's.
 pub fn run<E: Into<CliError>>(name: &str, command: impl Future<Output = Result<(), E>>) -> ExitCode {
+    run_until_signal(name, |_| command)
+}
+
+/// The same for a command that has work to do after the first signal, if it keeps the receiver. A second signal ends it at once.
+pub fn run_until_signal<E: Into<CliError>, F: Future<Output = Result<(), E>>>(
+    name: &str,
+    command: impl FnOnce(oneshot::Receiver<()>) -> F,
+) -> ExitCode {
+    let (stop, stopped) = oneshot::channel();
+    let command = command(stopped);
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -157,14 +171,14 @@ pub fn run<E: Into<CliError>>(name: &str, command: impl Future<Output = Result<(
     // Signals have their own thread, because the command may be blocked by a full pipe. The kernel's default
     // action does not end the first process of a container.
     let (watching, watched) = std::sync::mpsc::channel();
-    std::thread::spawn(move || end_on_signal(watching));
-    // The other end of the channel is dropped when the thread is ready or has failed.
+    std::thread::spawn(move || end_on_signal(&watching, stop));
+    // The thread sends 0 when it is ready, and then the exit code for a signal.
     let _ = watched.recv();
     let result = carillon_system::block_on(&runtime, command);
     // A DNS lookup in progress must not delay the end.
     runtime.shutdown_background();
     match result.map_err(Into::into) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => ExitCode::from(watched.try_recv().unwrap_or(0)),
         // The reader has closed the pipe, like `| head`.
         Err(CliError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
@@ -181,19 +195,23 @@ pub fn run<E: Into<CliError>>(name: &str, command: impl Future<Output = Result<(
     }
 }
 
-fn end_on_signal(watching: std::sync::mpsc::Sender<()>) {
+fn end_on_signal(codes: &std::sync::mpsc::Sender<u8>, stop: oneshot::Sender<()>) {
     use tokio::signal::unix::{SignalKind, signal};
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     carillon_system::block_on(&runtime, async {
         let signals = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
         // Without handlers, the kernel's default action applies.
         let (Ok(mut interrupt), Ok(mut terminate)) = signals else { return };
-        drop(watching);
-        let code = tokio::select! {
-            _ = interrupt.recv() => 128 + SignalKind::interrupt().as_raw_value(),
-            _ = terminate.recv() => 128 + SignalKind::terminate().as_raw_value(),
+        let _ = codes.send(0);
+        let mut next_code = async || {
+            tokio::select! {
+                _ = interrupt.recv() => 128 + SignalKind::interrupt().as_raw_value(),
+                _ = terminate.recv() => 128 + SignalKind::terminate().as_raw_value(),
+            }
         };
-        std::process::exit(code);
+        let code = next_code().await;
+        let _ = codes.send(code as u8);
+        std::process::exit(if stop.send(()).is_ok() { next_code().await } else { code });
     });
 }
 
