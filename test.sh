@@ -85,7 +85,7 @@ announce_installations() {
 }
 
 need_for_cluster() {
-  need redis-server faketime ip=iproute2 openssl prometheus
+  need redis-server faketime ip=iproute2 openssl prometheus /usr/sbin/nutcracker=nutcracker
   # Here, so that no test waits for a download.
   has_tool redis || true
   has_tool valkey || true
@@ -221,7 +221,7 @@ real_clients() {
   step "real clients: $1"
   COMPAT_CLIENTS=$1 cluster-tests/compat/run.sh
   COMPAT_CLIENTS=$1 node cluster-tests/compat/report.mjs --check docs/REDIS.md
-  [[ $1 == all ]] || left_to_release client-variants 'older clients for Node.js, their other protocol, Sentinel and Cluster, the bridge'
+  [[ $1 == all ]] || left_to_release client-variants 'older clients for Node.js, their other protocol, Sentinel and Cluster, the bridge, failovers of a Redis'
 }
 
 static_binary() {
@@ -393,6 +393,7 @@ release() {
   upgrade
   # A release needs the whole history.
   if grep '^history:' "$CARILLON_NOT_CHECKED"; then exit 1; fi
+  need puma /usr/share/doc/ruby-actioncable=ruby-actioncable /usr/share/doc/ruby-redis=ruby-redis
   real_clients all
   step 'Kubernetes, all scenarios'
   cluster-tests/kubernetes/run.sh all

@@ -1,6 +1,6 @@
 /*
  * Resolves every name that ends with ".test" to 127.0.0.1, as a DNS server would, while the file that NAMES_FILE names exists. Without
- * the file, the server is away.
+ * the file, the server is away. The name "missing.test" does not exist.
  *
  *   cc -shared -fPIC -O2 -o names.so names.c -ldl
  *   NAMES_FILE=server_is_up LD_PRELOAD=./names.so carillon serve ...
@@ -19,5 +19,6 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
   if (len < 5 || strcmp(name + len - 5, ".test") != 0) return next(name, service, hints, found);
   const char *file = getenv("NAMES_FILE");
   if (!file || access(file, F_OK) != 0) return EAI_AGAIN;
+  if (strcmp(name, "missing.test") == 0) return EAI_NONAME;
   return next("127.0.0.1", service, hints, found);
 }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SignatureAlgorithm};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SignatureAlgorithm};
 use tempfile::TempDir;
 
 /// Far longer than any test takes.
@@ -30,6 +30,8 @@ impl Authority {
     pub(crate) fn with_algorithm(algorithm: &'static SignatureAlgorithm) -> Self {
         let key = KeyPair::generate_for(algorithm).expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("parameters");
+        // OpenSSL takes a certificate with the name of its issuer for self-signed.
+        params.distinguished_name.push(DnType::CommonName, "authority of the tests of Carillon");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let folder = tempfile::tempdir().expect("a temporary folder");
         let own = params.self_signed(&key).expect("a certificate");

@@ -22,7 +22,9 @@ pub struct Cable {
 
 #[derive(Debug)]
 struct State {
-    to: SocketAddr,
+    /// New connections go to these servers in turn.
+    to: Vec<SocketAddr>,
+    accepted: usize,
     open: Vec<Weak<Ends>>,
     /// These stay open towards the server.
     holding: Vec<Arc<Ends>>,
@@ -48,7 +50,8 @@ impl Cable {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let addr = listener.local_addr().expect("an address");
         let state = Arc::new(Mutex::new(State {
-            to,
+            to: vec![to],
+            accepted: 0,
             open: Vec::new(),
             holding: Vec::new(),
             cut_after: None,
@@ -61,7 +64,17 @@ impl Cable {
 
     /// New connections go to this server.
     pub fn lead_to(&self, to: SocketAddr) {
-        lock(&self.state).to = to;
+        self.balance(&[to]);
+    }
+
+    /// New connections go to these servers in turn.
+    pub fn balance(&self, to: &[SocketAddr]) {
+        lock(&self.state).to = to.to_vec();
+    }
+
+    /// The number of connections so far.
+    pub fn accepted(&self) -> usize {
+        lock(&self.state).accepted
     }
 
     /// Closes the open connections.
@@ -122,6 +135,11 @@ impl Cable {
 }
 
 impl State {
+    fn next_server(&mut self) -> SocketAddr {
+        self.accepted += 1;
+        self.to[self.accepted % self.to.len()]
+    }
+
     /// How many of these bytes from the server come before the cut.
     fn allow(&mut self, len: usize) -> usize {
         let Some(left) = self.cut_after else { return len };
@@ -147,7 +165,7 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
-    let Ok(server) = TcpStream::connect(lock(state).to) else { return };
+    let Ok(server) = TcpStream::connect(lock(state).next_server()) else { return };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let ends = Arc::new(Ends {
         client,

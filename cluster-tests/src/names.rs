@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::preload;
 
-/// A DNS server that knows every name below `.test`: each stands for 127.0.0.1.
+/// A DNS server that knows every name below `.test` but `missing.test`: each stands for 127.0.0.1.
 #[derive(Debug)]
 pub struct NameServer {
     library: PathBuf,

@@ -103,6 +103,35 @@ impl Server {
         })
     }
 
+    /// Starts redis-server with these lines as its file, which it can rewrite, and a port with or without TLS. Lines about a Sentinel make it one.
+    pub fn redis_of_file(lines: &str, has_tls: bool) -> Self {
+        Self::start(|addr, _| {
+            let port = format!("{} {}", if has_tls { "port 0\ntls-port" } else { "port" }, addr.port());
+            let mut command = Command::new("sh");
+            let script = r#"[ -e "$0" ] || printf '%s\n' "$1" > "$0"; exec redis-server "./$0" $2"#;
+            command.args([
+                "-c",
+                script,
+                &format!("{}.conf", addr.port()),
+                &format!("bind 127.0.0.1\n{port}\n{lines}"),
+            ]);
+            command.args(lines.contains("sentinel ").then_some("--sentinel")).stdout(Stdio::null());
+            command
+        })
+    }
+
+    /// Starts twemproxy for this Redis. It closes a connection at each command that it lacks, such as HELLO, INFO and SUBSCRIBE.
+    pub fn twemproxy(redis: SocketAddr) -> Self {
+        Self::start(|addr, admin| {
+            let pool = format!("pool:\n  listen: {addr}\n  redis: true\n  servers:\n    - {redis}:1");
+            let script =
+                r#"echo "$0" > pool.yml; exec /usr/sbin/nutcracker -c pool.yml -o log -a 127.0.0.1 -s "$1""#;
+            let mut command = Command::new("sh");
+            command.args(["-c", script, &pool, &admin.port().to_string()]);
+            command
+        })
+    }
+
     /// Starts nats-server.
     pub fn nats(binary: &Path) -> Self {
         Self::start(|addr, _| {

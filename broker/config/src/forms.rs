@@ -34,6 +34,11 @@ pub(super) const SERVER: Form = Form {
     value_name: "ADDR",
     is_right: |_| true,
 };
+pub(super) const PATTERN: Form = Form {
+    allowed: "a name or a pattern, as socket.io or socket.io-*",
+    value_name: "PATTERN",
+    is_right: |text| !text.trim().is_empty(),
+};
 pub(super) const LOG_FILTER: Form = Form {
     allowed: "error, warn, info, debug, trace, off, or levels of modules such as info,carillon_cluster=debug",
     value_name: "FILTER",

@@ -138,7 +138,7 @@ pub fn reference() -> String {
     let shared = shared.iter().map(|row| format!("`--{}`", row.name)).collect::<Vec<_>>().join(", ");
     let _ = writeln!(
         text,
-        "\n[A sidecar](CONNECTING.md#the-sidecar) also takes {shared}. It reads its settings only at its start."
+        "\n[A sidecar](CONNECTING.md#the-sidecar) also takes {shared}. It reads its settings only at its start, but reloads certificates and passwords."
     );
     text
 }

@@ -12,7 +12,7 @@ use carillon_system::Contents;
 use super::{
     Group, Kind, LogFormat, StringsWhenFull, TlsClientAuth,
     bytes::{MIB, TIB},
-    forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PEERS, SERVER, UNIX_MODE},
+    forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PATTERN, PEERS, SERVER, UNIX_MODE},
     row::{self, Row, UsedBy, settings},
     typed::{IntoSetting, Typed, loopback, loopbacks},
 };
@@ -486,19 +486,58 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::List(SERVER),
     }
-    /// The Redis to which a sidecar sends all commands but those of pub/sub. The URL may contain its password.
+    /// The Redis to which a sidecar sends all commands but those of pub/sub. The URL may contain its password. With
+    /// `redis+sentinel://:PASSWORD@HOST:PORT,HOST:PORT/NAME`, the sidecar follows the primary of these Sentinels.
     keys_at: Option<String> = None, {
         used_by: UsedBy::Sidecar,
         kind: Kind::Text(SERVER),
     }
-    /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
+    /// File with the password for that Redis, instead of one in the URL. The URL can name the user, as in `redis://USER:@HOST`.
+    keys_password_file: Option<Contents> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// File with the password for its Sentinels, if they have their own.
+    keys_sentinel_password_file: Option<Contents> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// PEM file with the authorities of that Redis, or with its own certificate, which is then accepted under any name. The default is
+    /// `--ca-file` together with the system's authorities.
+    keys_ca_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// PEM file with the certificate that a sidecar shows to that Redis. The default is `--cert-file`.
+    keys_cert_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// PEM file with the private key of `--keys-cert-file`.
+    keys_key_file: Option<PathBuf> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Path,
+    }
+    /// Milliseconds of an outage of that Redis after which its commands get an error; 0 lets a cache fail at once. By default they wait for
+    /// `--patience-s`, and then their client is disconnected.
+    keys_wait_ms: Option<u64> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Number { min: 0, max: MS_MAX },
+    }
+    /// Patterns for the streams that stay at the nodes in spite of `--keys-at`, such as `socket.io` for the Streams adapter. So do that adapter's
+    /// sessions, and other keys that match. All pods of an application need the same value.
+    node_streams: Vec<String> = Vec::new(), {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::List(PATTERN),
+    }
+    /// Seconds without a node, or without its Redis, after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
     patience_s: u64 = 30, {
         used_by: UsedBy::Sidecar,
         // Subscribers recognise the copy of a message for a minute.
         kind: Kind::Number { min: 1, max: 50 },
         why: Some("longer than the restart of a cluster"),
     }
-    /// PEM file with the authorities that a sidecar trusts for `rediss://`, instead of the system's.
+    /// PEM file with the authorities that a sidecar trusts for `rediss://` in `--to`, instead of the system's.
     ca_file: Option<PathBuf> = None, {
         used_by: UsedBy::Sidecar,
         kind: Kind::Path,

@@ -8,7 +8,11 @@ mod console;
 mod metrics;
 mod route;
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+};
 
 use axum::{
     Json, Router,
@@ -24,7 +28,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use carillon_system::open_files;
+use carillon_system::{bind::is_without_ipv6, open_files};
 use connections::{Connections, one_request};
 use route::Route;
 
@@ -82,10 +86,15 @@ pub struct AdminError {
 }
 
 impl Admin {
-    /// Binds the port.
+    /// Binds the port. `[::]` stands for all addresses, also on a machine without IPv6.
     pub(crate) async fn bind(addr: SocketAddr) -> Result<Self, AdminError> {
         let bound = async {
-            let listener = TcpListener::bind(addr).await?;
+            let listener = match TcpListener::bind(addr).await {
+                Err(error) if addr.ip() == Ipv6Addr::UNSPECIFIED && is_without_ipv6(&error) => {
+                    TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await?
+                }
+                bound => bound?,
+            };
             let addr = listener.local_addr()?;
             Ok(Self { listener, addr })
         };
@@ -101,15 +110,19 @@ impl Admin {
         self.serve_routes(closed, console::page(), source, token).await
     }
 
-    /// The same with only probes, status and metrics.
+    /// The same with only probes, status and metrics. `/startupz` passes when there is no `start_problem`.
     #[cfg(feature = "service")]
     pub(crate) async fn serve_read_only<S: Observed>(
         self,
         source: Arc<S>,
         token: Option<Token>,
+        start_problem: fn(&S) -> Option<String>,
     ) -> io::Result<()> {
+        let started =
+            async move |State(source): State<Arc<S>>| verdict(start_problem(&source).map_or(Ok(()), Err));
+        let started = Route::get("/startupz", started, "200 if the application beside it may start");
         let nodes = Route::get("/nodes", status::<S>, "the status, because `carillon status` asks there");
-        self.serve_routes(Route::router([nodes]), Router::new(), source, token).await
+        self.serve_routes(Route::router([nodes]), Route::router([started]), source, token).await
     }
 
     async fn serve_routes<S: Observed>(
@@ -170,7 +183,11 @@ pub(crate) fn routes_table<S: Source>() -> String {
 }
 
 async fn readyz<S: Observed>(State(source): State<Arc<S>>) -> impl IntoResponse {
-    match source.readiness() {
+    verdict(source.readiness())
+}
+
+fn verdict(readiness: Result<(), String>) -> (StatusCode, String) {
+    match readiness {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }

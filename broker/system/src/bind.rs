@@ -12,6 +12,12 @@ pub fn advice(error: &Error) -> &'static str {
     }
 }
 
+/// Whether this error for an IPv6 address shows that the machine has no IPv6.
+pub fn is_without_ipv6(error: &Error) -> bool {
+    error.kind() == ErrorKind::AddrNotAvailable
+        || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;

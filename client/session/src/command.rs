@@ -48,6 +48,8 @@ pub enum Kind {
     /// It subscribes or unsubscribes, with a confirmation for each name. 0 names stand for all of the kind.
     Subscriptions(SubscriptionKind, usize),
     Identity(Box<Identity>),
+    /// A SELECT of the session itself, for the keys that stay at the nodes beside a Redis. The client gets no reply.
+    NodeDatabase,
     /// CLIENT REPLY. Servers always reply, because only a reply shows that a command need not be repeated.
     Replies(Replies),
     Multi,
@@ -120,7 +122,8 @@ impl Command {
         }
     }
 
-    pub(crate) fn is(&self, name: &str) -> bool {
+    /// Whether it has this name.
+    pub fn is(&self, name: &str) -> bool {
         self.args().next().is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()))
     }
 

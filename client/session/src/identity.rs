@@ -78,11 +78,6 @@ impl Identity {
         self.protocol == Some(Protocol::Resp3)
     }
 
-    /// The name of the client's library.
-    pub fn library(&self) -> &[u8] {
-        self.lib_name.as_deref().unwrap_or_default()
-    }
-
     /// The name of the connection.
     pub fn name(&self) -> &[u8] {
         self.name.as_deref().unwrap_or_default()
@@ -93,18 +88,23 @@ impl Identity {
         texts.chain(self.login.iter().map(|(_, password)| password)).map(Vec::len).sum()
     }
 
-    /// The commands that give it to a node. If the keys are at a Redis, the database is, too.
-    pub(crate) fn at_node(&self, has_keys: bool) -> Vec<Setup> {
+    /// The commands that give it to a node, with this database.
+    pub(crate) fn at_node(&self, database: Option<&[u8]>) -> Vec<Setup> {
         let login = self.login.iter().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true));
-        login.chain(self.after_login(self.database.as_deref().filter(|_| has_keys))).collect()
+        login.chain(self.after_login(database, true)).collect()
     }
 
-    /// The commands that follow the login, with this database.
-    pub fn after_login(&self, database: Option<&[u8]>) -> impl Iterator<Item = Setup> {
+    /// The commands that follow the login, with this database, for a server with or without HELLO.
+    pub fn after_login(&self, database: Option<&[u8]>, has_hello: bool) -> impl Iterator<Item = Setup> {
         // Every user may send HELLO, but not CLIENT SETNAME.
         let version = if self.is_resp3() { b"3" } else { b"2" };
-        let hello = (self.protocol.is_some() || self.name.is_some())
-            .then(|| Setup::new(&[b"HELLO", version, b"SETNAME", self.name()], self.is_resp3()));
+        let hello = (self.protocol.is_some() || self.name.is_some()).then(|| {
+            if has_hello || self.is_resp3() {
+                Setup::new(&[b"HELLO", version, b"SETNAME", self.name()], self.is_resp3())
+            } else {
+                Setup::new(&[b"CLIENT", b"SETNAME", self.name()], false)
+            }
+        });
         let select = database.map(|number| Setup::new(&[b"SELECT", number], true));
         let info = |key, value: Option<&[u8]>| Some(Setup::new(&[b"CLIENT", b"SETINFO", key, value?], false));
         let library =

@@ -15,6 +15,7 @@ mod gaps;
 mod identity;
 mod intake;
 mod network;
+mod node_database;
 mod numbered;
 mod position;
 mod publications;

@@ -116,7 +116,7 @@ impl Restore {
         let mut relay = vec![publisher.to_string(), first.to_string()];
         relay.extend((session.is_watching && !session.has_redis).then(|| "WATCHED".to_owned()));
         self.extension("RELAY", &relay, true, to_node);
-        for setup in session.identity.at_node(!session.has_redis) {
+        for setup in session.identity.at_node(session.database_at_node()) {
             self.send(&setup.request, setup.is_required, to_node);
         }
         if session.is_at_old_node {

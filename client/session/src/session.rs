@@ -16,6 +16,7 @@ use crate::{
     Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions,
     arrivals::{Arrivals, ToClient},
     encode,
+    node_database::NodeDatabase,
     queue::Queue,
     reading::Reading,
     scripts::Scripts,
@@ -24,6 +25,8 @@ use crate::{
 
 /// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
 const ARRIVALS_SHARE: usize = 8;
+
+const OK: &[u8] = b"+OK\r\n";
 
 /// Where commands run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +85,7 @@ pub struct Session {
     pub uses_redis: bool,
     /// Only its pub/sub goes to the nodes.
     pub has_redis: bool,
+    node_database: NodeDatabase,
     /// The present node knows no sessions.
     pub(crate) is_at_old_node: bool,
     pub(crate) arrivals: Arrivals,
@@ -120,6 +124,7 @@ impl Session {
             needs_login: None,
             uses_redis: false,
             has_redis,
+            node_database: NodeDatabase::default(),
             is_at_old_node: false,
             arrivals: Arrivals::within(bytes_max / ARRIVALS_SHARE),
             queue: Queue::starting_at(start.first),
@@ -166,7 +171,25 @@ impl Session {
     }
 
     pub(crate) fn transaction_at_node(&self) -> Option<&Transaction> {
-        self.transaction.as_ref().filter(|_| !self.has_redis)
+        self.transaction.as_ref().filter(|transaction| transaction.is_at_node)
+    }
+
+    pub(crate) fn database_at_node(&self) -> Option<&[u8]> {
+        if self.has_redis { &self.node_database.selected } else { &self.identity.database }.as_deref()
+    }
+
+    /// Gives the node the database that the client has at the Redis. Returns `None` until that is done, or the node's error.
+    pub fn select_at_node(&mut self, default: &[u8]) -> Option<Result<(), Vec<u8>>> {
+        if (self.node_database.is_changing || self.place != Place::Nodes) && !self.is_answered() {
+            return None;
+        }
+        self.node_database.is_changing = false;
+        let wanted = self.identity.database.as_deref().unwrap_or(default);
+        if self.node_database.is(wanted) || self.node_database.rejection.is_some() {
+            return Some(self.node_database.rejection.take().map_or(Ok(()), Err));
+        }
+        self.push(Command::new(encode(&[b"SELECT", wanted]), Kind::NodeDatabase), Place::Nodes);
+        None
     }
 
     /// Whether the present node owes replies.
@@ -184,6 +207,7 @@ impl Session {
         self.next_publication.number += u64::from(matches!(command.kind, Kind::Publish));
         self.needs_node |= !command.request.is_empty();
         self.uses_redis |= place == Place::Redis;
+        self.node_database.is_changing |= matches!(command.kind, Kind::NodeDatabase | Kind::Reset);
         self.place = place;
         self.queue.push(command);
     }
@@ -198,9 +222,14 @@ impl Session {
         self.place == place && !self.is_answered()
     }
 
+    /// The commands without a reply.
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.queue.all()
+    }
+
     /// Whether the first command is one of Redis's blocking ones.
     pub fn may_block(&self) -> bool {
-        let name = self.awaited().and_then(|command| command.args().next()).unwrap_or_default();
+        let name = self.commands().next().and_then(|command| command.args().next()).unwrap_or_default();
         let begins = |start: &str| {
             name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
         };
@@ -271,7 +300,8 @@ impl Session {
         output.push_as(self.push_byte(), push);
     }
 
-    fn push_byte(&self) -> u8 {
+    /// The first byte of messages and confirmations.
+    pub fn push_byte(&self) -> u8 {
         if self.identity.is_resp3() { b'>' } else { b'*' }
     }
 
@@ -353,6 +383,10 @@ impl Session {
     }
 
     fn answer(&mut self, mut command: Command, of_server: &[u8], output: &mut Buffer) -> usize {
+        if matches!(command.kind, Kind::NodeDatabase) {
+            self.node_database.note_reply(&command, of_server);
+            return of_server.len();
+        }
         let instead = command.instead.take();
         let reply = instead.as_deref().unwrap_or(of_server);
         let elements_len = self.apply(command, reply);
@@ -402,7 +436,7 @@ impl Session {
             Kind::Monitor => self.is_monitor = true,
             Kind::Reset => {
                 self.subscriptions.clear();
-                (self.identity, self.reading, self.replies) = Default::default();
+                (self.identity, self.reading, self.replies, self.node_database.selected) = Default::default();
                 (self.is_watching, self.is_monitor, self.uses_redis) = (false, false, false);
             }
             Kind::Plain
@@ -412,6 +446,7 @@ impl Session {
             | Kind::ScriptLoad
             | Kind::Publish
             | Kind::Subscriptions(..)
+            | Kind::NodeDatabase
             | Kind::Exec
             | Kind::Shutdown => {}
         }
@@ -478,15 +513,36 @@ impl Session {
         Ok(())
     }
 
-    /// The Redis does not answer the commands of [`Place::Either`].
-    pub fn divert_to_node(&mut self) {
+    /// The Redis does not answer the commands of [`Place::Either`]. `info` is the reply to INFO, if the Redis has ever given one.
+    pub fn divert_to_node(&mut self, info: Option<&[u8]>) {
         self.place = Place::Nodes;
         self.queue.rewind(|command| {
-            // It is SELECT. The Redis may have more databases than a node, and checks the number when the client uses it.
-            if matches!(command.kind, Kind::Identity(_)) {
-                (command.request, command.instead) = (Vec::new(), Some(b"+OK\r\n".to_vec()));
+            let reply = match command.kind {
+                // It is SELECT. The Redis may have more databases than a node, and checks the number when the client uses it.
+                Kind::Identity(_) => Some(OK),
+                _ => info.filter(|_| command.is("INFO")),
+            };
+            if let Some(reply) = reply {
+                (command.request, command.instead) = (Vec::new(), Some(reply.to_vec()));
             }
         });
+    }
+
+    /// The commands of [`Place::Redis`], of which the Redis has got none, get this error. Returns whether a transaction stays open: its
+    /// other commands must fail, too.
+    pub fn fail_at_redis(&mut self, error: &[u8], output: &mut Buffer) -> bool {
+        while let Some(command) = self.queue.pop_if(|_| true) {
+            // If these failed, later commands would run one by one, or in another database.
+            let reply = match (&command.kind, &self.transaction) {
+                (Kind::Multi | Kind::Identity(_), None) | (Kind::Discard, Some(_)) => OK,
+                _ => error,
+            };
+            self.answer(command, reply, output);
+        }
+        if self.transaction.is_none() {
+            (self.uses_redis, self.place) = (false, Place::Nodes);
+        }
+        self.transaction.is_some()
     }
 
     /// The client is about to be disconnected. It gets the errors that it can get in order, so that it does not repeat these commands.

@@ -1,8 +1,11 @@
 //! The clients of a sidecar: their memory, and the numbers by which the cluster knows them.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    task::Waker,
 };
 
 use ahash::HashMap;
@@ -37,6 +40,8 @@ pub(crate) struct Seat {
     pub(crate) first: Numbers,
     /// The client must go, because the others need its memory.
     pub(crate) evicted: Notify,
+    /// Of its task.
+    pub(crate) waker: OnceLock<Waker>,
     bytes: AtomicUsize,
 }
 
@@ -49,7 +54,12 @@ impl Clients {
         let mut seats = lock(&self.seats);
         let new = || Numbers::new(rand::random_range(1..i64::MAX), rand::random_range(1..i64::MAX));
         let first = seats.free.pop().unwrap_or_else(new);
-        let seat = Arc::new(Seat { first, evicted: Notify::new(), bytes: AtomicUsize::new(0) });
+        let seat = Arc::new(Seat {
+            first,
+            evicted: Notify::new(),
+            waker: OnceLock::new(),
+            bytes: AtomicUsize::new(0),
+        });
         seats.taken.insert(first.publisher(), Arc::clone(&seat));
         seat
     }
@@ -79,6 +89,11 @@ impl Clients {
             seats.remove(largest.first.publisher());
         }
         seats.taken.contains_key(&seat.first.publisher())
+    }
+
+    /// Gives each client a turn, because something that they share has changed.
+    pub(crate) fn wake(&self) {
+        lock(&self.seats).taken.values().filter_map(|seat| seat.waker.get()).for_each(Waker::wake_by_ref);
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -3,25 +3,37 @@
 //! Each client has its own connection to a node, which runs its commands unchanged and checks its rights. The sidecar only remembers what
 //! another node would have to know. `DESIGN.md` explains how, and `docs/CONNECTING.md` is the manual.
 
+mod attempt;
 mod clients;
 mod connection;
-mod resolver;
-mod servers;
+mod health;
+mod hints;
+mod node_keys;
+mod nodes;
+mod redis;
 mod stats;
 mod tcp;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use carillon_client::{Address, Endpoint, Network, Socket};
+use carillon_client::{Endpoint, Network, Socket};
 
 use crate::{
     clients::Clients,
-    servers::{Nodes, Redis},
+    hints::Hints,
+    node_keys::NodeKeys,
+    nodes::{Nodes, Survey},
+    redis::Redis,
 };
 
 pub use carillon_session::{CloseReason, MoveCause};
 
 pub use crate::{
+    health::Health,
+    redis::{KeysAt, Logins},
     stats::{Count, Stats},
     tcp::tcp_socket,
 };
@@ -32,11 +44,15 @@ pub struct SidecarSettings {
     /// The nodes.
     pub to: Vec<Endpoint>,
     /// The Redis for everything but pub/sub.
-    pub keys_at: Option<Address>,
-    /// Its database for clients that select none.
-    pub keys_database: Option<String>,
-    /// The authorities and the certificate for TLS.
+    pub keys_at: Option<KeysAt>,
+    /// How long an outage of the Redis lasts before commands get an error; `None` to disconnect their clients after the patience.
+    pub keys_wait: Option<Duration>,
+    /// Patterns for the keys that stay at the nodes.
+    pub node_streams: Vec<String>,
+    /// The authorities and the certificate for TLS with the nodes.
     pub network: Network,
+    /// The same for the Redis and its Sentinels.
+    pub keys_network: Network,
     /// How long a client waits for a node.
     pub patience: Duration,
     /// How long a client with a full buffer may read nothing; `None` for ever.
@@ -49,10 +65,8 @@ pub struct SidecarSettings {
 
 /// The server of `--keys-at` is a node or a sidecar.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "--keys-at {0} is Carillon, so messages would arrive twice or circulate; name your Redis, or omit --keys-at"
-)]
-pub struct KeysAtCarillon(Endpoint);
+#[error("--keys-at {0}")]
+pub struct KeysAtCarillon(String);
 
 /// What the connections of a sidecar share.
 #[derive(Debug)]
@@ -60,6 +74,10 @@ pub struct Sidecar {
     settings: SidecarSettings,
     nodes: Arc<Nodes>,
     redis: Option<Arc<Redis>>,
+    survey: Survey,
+    node_keys: Option<NodeKeys>,
+    hints: Hints,
+    started: Instant,
     clients: Clients,
     stats: Stats,
 }
@@ -69,7 +87,14 @@ impl Sidecar {
     pub fn new(settings: SidecarSettings) -> Arc<Self> {
         Arc::new(Self {
             nodes: Arc::new(Nodes::new(&settings.to, &settings.network)),
-            redis: settings.keys_at.clone().map(|address| Arc::new(Redis::new(address, &settings.network))),
+            redis: settings
+                .keys_at
+                .clone()
+                .map(|address| Arc::new(Redis::new(address, &settings.keys_network))),
+            survey: Survey::default(),
+            node_keys: NodeKeys::new(&settings.node_streams),
+            hints: Hints::new(),
+            started: Instant::now(),
             clients: Clients::new(settings.clients_bytes_max),
             stats: Stats::default(),
             settings,
@@ -81,24 +106,31 @@ impl Sidecar {
         connection::start(self, socket, addr);
     }
 
-    /// Keeps [`problem`](Self::problem) up to date while there are no clients, and checks the server of `--keys-at`.
+    /// Checks the servers, and keeps [`health`](Self::health) up to date. Clients reach the Redis only while this runs.
     pub async fn watch(&self) -> KeysAtCarillon {
-        let check = async {
-            match &self.redis {
-                Some(redis) if redis.is_carillon().await => KeysAtCarillon(redis.address.endpoint.clone()),
-                _ => std::future::pending().await,
-            }
-        };
+        let of_redis = async { Some(redis::watch(self.redis.as_ref()?, &self.clients).await) };
         tokio::select! {
-            error = check => error,
-            never = self.nodes.survey(&self.stats.unreachable) => match never {},
+            Some(error) = of_redis => error,
+            never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => match never {},
             never = self.nodes.watch() => match never {},
         }
     }
 
-    /// Why no node answers, if that is so.
-    pub fn problem(&self) -> Option<String> {
-        self.nodes.problem()
+    /// The state of its servers.
+    pub fn health(&self) -> Health {
+        let health =
+            Health::of_nodes(self.survey.finding(&self.nodes), self.nodes.problem(), self.started.elapsed());
+        match &self.redis {
+            Some(redis) => health.with_redis(redis),
+            None => health,
+        }
+    }
+
+    /// New connections to the Redis and its Sentinels use these logins.
+    pub fn renew(&self, logins: Logins) {
+        if let Some(redis) = &self.redis {
+            redis.renew(logins);
+        }
     }
 
     /// Its settings.

@@ -1,6 +1,12 @@
 //! `carillon status`, `carillon nodes` and `carillon drain`. They use the admin port of a running node.
 
-use std::{fmt::Write as _, net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    fmt::Write as _,
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
 
 use clap::Args;
 use serde_json::Value;
@@ -81,12 +87,13 @@ pub(super) fn show(settings: &AdminSettings, path: &str, form: impl Fn(&Value) -
             serde_json::from_str(&body).map_err(|error| format!("the answer is not JSON: {error}"))?;
         Ok((body, status))
     });
-    match answer {
-        Ok((body, _)) if settings.json => super::print_line(&escape_json(&body)),
-        Ok((_, status)) => super::print_line(form(&status).trim_end()),
+    let (body, status): (_, Value) = match answer {
+        Ok(answer) => answer,
         Err(text) => return fail(&text),
-    }
-    ExitCode::SUCCESS
+    };
+    super::print_line(if settings.json { escape_json(&body) } else { form(&status) }.trim_end());
+    // Only a sidecar has this field.
+    if status["mistake"].is_string() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
 pub(super) fn fail(text: &str) -> ExitCode {
@@ -96,7 +103,11 @@ pub(super) fn fail(text: &str) -> ExitCode {
 
 /// Requests `path`, or posts `body` to it.
 pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> Result<String, String> {
-    let addr = settings.admin_addr;
+    let mut addr = settings.admin_addr;
+    if addr.ip().is_unspecified() {
+        // In a container, the variable has the address on which the program listens. `[::]` includes IPv4, and may have no IPv6.
+        addr.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
     let agent: ureq::Agent = ureq::Agent::config_builder()
         .timeout_global(Some(ANSWER_TIME_MAX))
         .http_status_as_error(false)
@@ -160,6 +171,7 @@ fn sidecar_summary(status: &Value) -> String {
         ("condition", line::printable(status["problem"].as_str().unwrap_or("a node answers"))),
         ("to", text(&status["to"])),
         ("keys at", text(&status["keys_at"])),
+        ("redis", text(&status["redis"])),
         ("clients", text(&status["clients"])),
         ("moves", counts("moves")),
         ("closed", counts("closed")),

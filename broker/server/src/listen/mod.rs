@@ -17,7 +17,6 @@ use std::{
 
 use carillon_system::os;
 use futures_util::future;
-use rustix::io::Errno;
 use socket2::SockRef;
 
 use crate::{
@@ -336,7 +335,9 @@ fn bind_all<S: AsFd>(
                 sockets.push(socket);
                 bound.push(addr);
             }
-            Err(ListenError::Tcp { source, .. }) if addr.is_ipv6() && is_without_ipv6(&source) => {
+            Err(ListenError::Tcp { source, .. })
+                if addr.is_ipv6() && carillon_system::bind::is_without_ipv6(&source) =>
+            {
                 skipped = Some(ListenError::Tcp { addr, source });
             }
             Err(error) => return Err(error),
@@ -350,11 +351,6 @@ fn bind_all<S: AsFd>(
     }
     *addrs = bound;
     Ok(sockets)
-}
-
-fn is_without_ipv6(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::AddrNotAvailable
-        || error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error())
 }
 
 fn listen(addr: SocketAddr, is_v6_only: bool) -> io::Result<TcpListener> {

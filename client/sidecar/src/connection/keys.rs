@@ -1,69 +1,150 @@
 //! The commands of one client at the Redis of `--keys-at`. Nothing is repeated there: a client that uses it shares its failures.
 
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, task::Poll, time::Duration};
 
-use carillon_client::relay::Link;
-use carillon_session::{Identity, Place, encode, shown};
+use carillon_proto::resp::Protocol;
+use carillon_session::{Place, Setup, encode, shown};
 use tokio::time::Instant;
 
-use super::sockets::{self, Turn};
+use super::{
+    outage::{self, Outcome},
+    redis_link::RedisLink,
+    requests::encoded,
+    sockets::{self, Turn},
+};
 use crate::{
     CloseReason,
-    servers::{Dial, Redis},
+    attempt::{Failure, rejects_connection},
+    redis::{Condition, IS_CLUSTER, Redis, rejected_login},
 };
 
-/// How long a client that may only want pub/sub waits for the Redis.
-const HANDSHAKE_TIME: Duration = Duration::from_millis(500);
+/// How long a client that may only want pub/sub waits for a slow Redis. Libraries give a handshake 3 s or more.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a library without an offline queue waits for a Redis that is down. Some reconnect at once, and send their command again.
+/// The shortest wait before a close, and before the error of a blocking command. Some libraries try again at once.
 const RETRY_TIME: Duration = Duration::from_millis(100);
 
-/// Errors of a Redis that accepts connections, but cannot serve a new one.
-const NOT_READY: [&[u8]; 3] = [b"-LOADING", b"-DENIED", b"-ERR max number"];
+/// Errors with the address of another server.
+const REDIRECTS: [&[u8]; 3] = [b"-MOVED ", b"-ASK ", b"-REDIRECT "];
 
 #[derive(Default)]
 pub(super) struct Keys {
-    link: Option<Link>,
-    dial: Option<Dial<Link>>,
-    /// For each reply to a command of the sidecar, whether it must succeed.
-    setup: VecDeque<bool>,
-    /// Since when a client that does not use the Redis waits for it.
+    link: RedisLink,
+    stage: Stage,
+    /// The sidecar's own commands without a reply.
+    setup: VecDeque<Step>,
+    /// Since when commands wait, before the stage `Used`.
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
-    /// Commands of the client may have run at the Redis, so no other link can replace this one.
-    has_sent: bool,
-    /// When the first attempt to reach the Redis failed, and how many have.
-    failures: Option<(Instant, u32)>,
+}
+
+#[derive(Default)]
+enum Stage {
+    /// The Redis has got at most a handshake, so another link can replace this one.
+    #[default]
+    Unused,
+    /// The same, but the client has asked for the id of the link, which therefore stays open.
+    Named,
+    /// Commands wait for the end of an outage.
+    Waiting,
+    /// This many attempts have failed, the first one after this many passed checks.
+    Retrying { failures: u32, checks: u64 },
+    /// The start of a transaction has got this error, and its rest must not run.
+    Aborting(Vec<u8>),
+    /// Commands of the client may have run on the link.
+    Used,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    /// The login of the sidecar, or that of the client. It must succeed.
+    Login,
+    Required,
+    Optional,
 }
 
 impl Keys {
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
-        if turn.session.uses_redis {
-            if turn.has_client_left && self.is_retrying() {
-                return Err(CloseReason::Abandoned);
-            }
-            return self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn));
-        }
-        let is_waiting = turn.session.waits_for(Place::Either);
-        if !is_waiting && self.link.is_none() {
+        if !turn.session.uses_redis {
+            self.poll_handshake(redis, turn);
             return Ok(());
         }
-        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(turn.now));
-        // Only RESET ends the use, and a new connection is the same.
-        if self.has_sent
-            || self.exchange(redis, turn).is_err()
-            || turn.session.waits_for(Place::Either)
-                && self.waiting_since.is_some_and(|since| turn.is_due(since + HANDSHAKE_TIME))
-        {
-            (*self, turn.has_progress) = (Self::default(), true);
-            if turn.session.waits_for(Place::Either) {
-                turn.session.divert_to_node();
+        if turn.has_client_left && self.is_retrying() {
+            return Err(CloseReason::Abandoned);
+        }
+        if let Stage::Aborting(error) = &self.stage {
+            if turn.session.waits_for(Place::Redis) {
+                self.reject(error.clone(), turn);
             }
+            return Ok(());
+        }
+        if !matches!(self.stage, Stage::Used)
+            && let Condition::Fails { failure, since } = redis.condition()
+        {
+            return self.wait(&failure, since, redis, turn);
+        }
+        self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn))
+    }
+
+    /// For a client that may only want pub/sub. Nothing that happens at the Redis harms it.
+    fn poll_handshake(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) {
+        if matches!(self.stage, Stage::Used | Stage::Aborting(_)) {
+            // Only RESET ends the use, and a new connection is the same.
+            *self = Self::default();
+        }
+        let is_waiting = turn.session.waits_for(Place::Either);
+        if !is_waiting && !self.link.exists() {
+            return;
+        }
+        if is_waiting && turn.session.commands().any(|command| command.is("CLIENT")) {
+            self.stage = Stage::Named;
+        }
+        let is_down = is_waiting && matches!(redis.condition(), Condition::Fails { .. });
+        let is_lost = is_down || self.exchange(redis, turn).is_err();
+        let is_waiting = turn.session.waits_for(Place::Either);
+        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(turn.now));
+        if is_lost || self.waiting_since.is_some_and(|since| turn.is_due(since + HANDSHAKE_TIME)) {
+            (*self, turn.has_progress) = (Self::default(), true);
+            if !is_down {
+                redis.check_soon();
+            }
+            if is_waiting {
+                let protocol = turn.session.identity.protocol.unwrap_or(Protocol::Resp2);
+                turn.session.divert_to_node(redis.lasting_info(protocol).as_deref());
+            }
+        } else if self.link.is_superfluous(is_waiting || matches!(self.stage, Stage::Named), turn) {
+            *self = Self::default();
+        }
+    }
+
+    /// Holds the commands during an outage that has lasted `since` then.
+    fn wait(
+        &mut self,
+        failure: &Failure,
+        since: Instant,
+        redis: &Redis,
+        turn: &mut Turn<'_, '_>,
+    ) -> Result<(), CloseReason> {
+        let arrived = self.waiting_since.unwrap_or(turn.now);
+        turn.has_progress |= !self.is_retrying();
+        *self = Self { stage: Stage::Waiting, waiting_since: Some(arrived), ..Self::default() };
+        let (wait, outcome) = outage::rule(failure, redis.has_answered(), &turn.io.sidecar.settings);
+        let may_loop = matches!(outcome, Outcome::Close) || turn.session.may_block();
+        if turn.is_due(since + wait) && (!may_loop || turn.is_due(arrived + RETRY_TIME)) {
+            let Outcome::Error(error) = outcome else { return Err(CloseReason::RedisLost) };
+            self.reject(error, turn);
         }
         Ok(())
+    }
+
+    fn reject(&mut self, error: Vec<u8>, turn: &mut Turn<'_, '_>) {
+        let is_open = turn.session.fail_at_redis(&error, turn.output);
+        *self =
+            Self { stage: if is_open { Stage::Aborting(error) } else { Stage::Unused }, ..Self::default() };
+        turn.has_progress = true;
     }
 
     /// Ends the connection of a client that uses the Redis, or lets its first commands wait for another attempt.
@@ -71,36 +152,37 @@ impl Keys {
         if turn.is_last {
             return Err(CloseReason::ClientClosed);
         }
+        redis.check_soon();
+        let (failures, checks) = match self.stage {
+            Stage::Retrying { failures, checks } => (failures.saturating_add(1), checks),
+            _ => (1, redis.passed_checks()),
+        };
         let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
-        let (since, count) = self.failures.unwrap_or((turn.now, 0));
-        if count == 0 || is_rejected {
+        // The second check has begun after the first failure, so the cause is this client.
+        if is_rejected || matches!(self.stage, Stage::Used) || redis.passed_checks() >= checks + 2 {
             tracing::warn!(redis = %redis.address, %error, "lost the Redis");
+            return Err(if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost });
         }
-        if is_rejected {
-            return Err(CloseReason::NotRestored);
-        }
-        if self.has_sent || !has_offline_queue(&turn.session.identity) && turn.now >= since + RETRY_TIME {
-            return Err(CloseReason::RedisLost);
-        }
-        redis.note_failure();
-        *self = Self { failures: Some((since, count.saturating_add(1))), ..Self::default() };
+        *self = Self { stage: Stage::Retrying { failures, checks }, ..Self::default() };
         turn.has_progress = true;
         Ok(())
     }
 
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
-        let Some(link) = &mut self.link else {
-            let start = || redis.dial(self.failures.map_or(0, |(_, count)| count));
-            self.link = sockets::dial(turn, &mut self.dial, start).transpose().map_err(io::Error::other)?;
-            turn.session.has_new_identity = true;
-            return Ok(());
-        };
+        let failures = if let Stage::Retrying { failures, .. } = self.stage { failures } else { 0 };
+        let is_new = self.link.connect(redis, failures, turn)?;
+        turn.session.has_new_identity |= is_new;
+        let Some(link) = &mut self.link.open else { return Ok(()) };
+        let is_used = matches!(self.stage, Stage::Used);
         if !turn.is_client_slow() && sockets::read(turn, link)? {
             while let Some(value) = link.frame()? {
-                if !self.has_sent && NOT_READY.iter().any(|error| value.starts_with(error)) {
+                // A replica answers ROLE with five values.
+                if !is_used
+                    && (rejects_connection(value) || !self.setup.is_empty() && value.starts_with(b"*5\r\n"))
+                {
                     return Err(io::Error::other(shown(value)));
                 }
-                let len = take(value, &mut self.setup, turn)?;
+                let len = take(value, &mut self.setup, redis, turn)?;
                 link.consume(len);
             }
         }
@@ -108,27 +190,32 @@ impl Keys {
         self.ping_at = needs_pings.then(|| self.ping_at.unwrap_or(turn.now + PING_INTERVAL));
         if self.ping_at.take_if(|time| turn.is_due(*time)).is_some() {
             link.output.push(&encode(&["PING"]));
-            self.setup.push_back(false);
+            self.setup.push_back(Step::Optional);
         }
-        let (session, database) = (&mut *turn.session, turn.io.sidecar.settings.keys_database.as_deref());
+        let session = &mut *turn.session;
         if session.waits_for(Place::Redis) || session.waits_for(Place::Either) {
             if std::mem::take(&mut session.has_new_identity) {
-                let identity = &session.identity;
-                let database = identity.database.as_deref().or(database.map(str::as_bytes));
-                for setup in redis.login(identity).into_iter().chain(identity.after_login(database)) {
+                let mut send = |setup: Setup, if_required| {
                     link.output.push(&setup.request);
-                    self.setup.push_back(setup.is_required);
-                }
-                if !self.has_sent {
-                    // A Redis accepts connections while it loads its data, and a proxy does without its server.
-                    link.output.push(&encode(&["PING"]));
-                    self.setup.push_back(false);
+                    self.setup.push_back(if setup.is_required { if_required } else { Step::Optional });
+                };
+                let identity = &session.identity;
+                let database =
+                    identity.database.as_deref().or(redis.address.database.as_deref().map(str::as_bytes));
+                redis.login(identity).into_iter().for_each(|login| send(login, Step::Login));
+                let has_hello = redis.hello_error() == Poll::Ready(None);
+                identity.after_login(database, has_hello).for_each(|setup| send(setup, Step::Required));
+                if !is_used {
+                    // A Redis accepts connections while it loads its data, a proxy without its server, and a former primary as a replica.
+                    send(Setup::new(&[b"PING"], false), Step::Optional);
+                    if redis.has_sentinels() {
+                        send(Setup::new(&[b"ROLE"], false), Step::Optional);
+                    }
                 }
             }
             if self.setup.is_empty() {
-                if !self.has_sent {
-                    (self.has_sent, self.failures) = (session.uses_redis, None);
-                    redis.note_ready();
+                if session.uses_redis {
+                    self.stage = Stage::Used;
                 }
                 session.send_to_redis(&mut link.output);
                 if turn.is_last {
@@ -142,16 +229,21 @@ impl Keys {
     }
 
     pub(super) fn is_retrying(&self) -> bool {
-        self.failures.is_some()
+        matches!(self.stage, Stage::Waiting | Stage::Retrying { .. })
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.link.as_ref().map_or(0, Link::held_bytes)
+        self.link.held_bytes()
     }
 }
 
 /// Processes a value. Returns how much of it is done.
-fn take(value: &[u8], setup: &mut VecDeque<bool>, turn: &mut Turn<'_, '_>) -> io::Result<usize> {
+fn take(
+    value: &[u8],
+    setup: &mut VecDeque<Step>,
+    redis: &Redis,
+    turn: &mut Turn<'_, '_>,
+) -> io::Result<usize> {
     let Turn { session, output, .. } = turn;
     if value.starts_with(b">") {
         output.push(value);
@@ -160,20 +252,35 @@ fn take(value: &[u8], setup: &mut VecDeque<bool>, turn: &mut Turn<'_, '_>) -> io
     if session.monitored(value, output) {
         return Ok(value.len());
     }
-    match setup.pop_front() {
-        Some(true) if value.starts_with(b"-") => {
-            Err(io::Error::new(io::ErrorKind::PermissionDenied, shown(value)))
+    let is_error = value.starts_with(b"-");
+    let is_wanted = session.waits_for(Place::Redis) || session.waits_for(Place::Either) && !is_outage(value);
+    let done = match setup.pop_front() {
+        // The next check finds this refusal, and gives all clients its error.
+        Some(Step::Login) if is_error && redis.has_own_login() => {
+            return Err(io::Error::other(rejected_login(value)));
         }
-        Some(_) => Ok(value.len()),
+        Some(Step::Login) if is_error => {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(value)));
+        }
+        Some(Step::Required) if is_error => {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, shown(value)));
+        }
+        Some(_) => Some(value.len()),
+        None if !is_wanted => None,
+        None if is_error && REDIRECTS.iter().any(|code| value.starts_with(code)) => {
+            redis.check_soon();
+            session
+                .reply(&encoded(&format!("ERR the server of --keys-at {IS_CLUSTER}")), output)
+                .map(|_| value.len())
+        }
         None => {
-            let is_wanted =
-                session.waits_for(Place::Redis) || session.waits_for(Place::Either) && !is_outage(value);
-            is_wanted
-                .then(|| session.reply(value, output))
-                .flatten()
-                .ok_or_else(|| io::Error::other(shown(value)))
+            if is_error && value.starts_with(b"-READONLY") && redis.has_sentinels() {
+                redis.check_soon();
+            }
+            session.reply(value, output)
         }
-    }
+    };
+    done.ok_or_else(|| io::Error::other(shown(value)))
 }
 
 /// Whether the reply would keep a library from connecting, although its command is right.
@@ -184,9 +291,4 @@ fn is_outage(reply: &[u8]) -> bool {
         [b'-', error @ ..] => !error.starts_with(b"ERR "),
         _ => reply.windows(LOADING.len()).any(|text| text == LOADING),
     }
-}
-
-/// Whether the client's library queues commands while it is disconnected. The sidecar holds such a client's commands while the Redis is down.
-fn has_offline_queue(client: &Identity) -> bool {
-    client.library().starts_with(b"node-redis") || client.library().starts_with(b"ioredis")
 }

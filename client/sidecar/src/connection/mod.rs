@@ -1,6 +1,9 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
+mod confirmations;
 mod keys;
+mod outage;
+mod redis_link;
 mod requests;
 mod router;
 mod sockets;
@@ -22,12 +25,13 @@ use carillon_session::{Failover, Greeted, Place, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
+    confirmations::Confirmations,
     keys::Keys,
     requests::Requests,
     sockets::{Sockets, Turn},
     tap::Tap,
 };
-use crate::{CloseReason, Sidecar, clients::Seat, servers::Dial};
+use crate::{CloseReason, Sidecar, attempt::Dial, clients::Seat};
 
 pub(crate) use self::requests::UNKNOWN_CARILLON;
 
@@ -51,11 +55,19 @@ struct Connection {
     session: Session,
     failover: Failover<NodeSocket>,
     search: Option<Dial<Greeted<NodeSocket>>>,
-    redis: Option<Box<(Keys, Tap)>>,
+    redis: Option<Box<AtRedis>>,
     /// When the client closed its side.
     closed: Option<Instant>,
     /// Since when the client has much output, and reads none.
     stalled_since: Option<Instant>,
+}
+
+/// The side of a client that faces the Redis of `--keys-at`.
+#[derive(Default)]
+struct AtRedis {
+    keys: Keys,
+    tap: Tap,
+    confirmations: Confirmations,
 }
 
 pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
@@ -73,6 +85,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
         seat: Arc::clone(&seat),
     };
     tokio::spawn(async move {
+        let _ = seat.waker.set(poll_fn(|context| Poll::Ready(context.waker().clone())).await);
         let mut timer = pin!(sleep_until(Instant::now()));
         let reason = tokio::select! {
             biased;
@@ -105,6 +118,7 @@ impl Connection {
 
     /// Does what is possible without waiting. Returns the time of the next turn, if no socket causes one earlier.
     fn turn(&mut self, context: &mut Context<'_>, now: Instant) -> Result<Option<Instant>, CloseReason> {
+        let old_len = self.client.output.len();
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
         let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
@@ -119,12 +133,17 @@ impl Connection {
             wake_at: None,
             has_progress,
         };
-        self.failover.poll(&mut turn)?;
+        let at_nodes = self.failover.poll(&mut turn);
         let mut is_held = false;
-        if let (Some(redis), Some((keys, tap))) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
-            keys.poll(redis, &mut turn)?;
-            is_held = tap.poll(redis, &mut turn)?;
+        if let (Some(redis), Some(at)) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
+            let is_behind = at_nodes
+                .and_then(|()| at.keys.poll(redis, &mut turn))
+                .and_then(|()| at.tap.poll(redis, &mut turn));
+            // A client that is disconnected gets all its output.
+            at.confirmations.sort(is_behind == Ok(true), old_len, &mut turn);
+            is_held = is_behind? && at.confirmations.held_bytes() > 0;
         }
+        at_nodes?;
         let settings = &self.sidecar.settings;
         if let Some(closed) = self.closed {
             let is_blocked = !has_all && turn.session.waits_for(Place::Redis) && turn.session.may_block();
@@ -143,12 +162,14 @@ impl Connection {
         }
         let Turn { wake_at, has_progress, .. } = turn;
 
-        let has_written = !is_held && self.client.write(context);
+        let has_written = self.client.write(context);
         self.stalled_since = stalled_since.filter(|_| !has_written);
         self.report_unknown_outcomes();
         let end = self.requests.end.or(self.closed.map(|_| CloseReason::ClientClosed));
         match end {
-            Some(reason) if has_all && self.session.is_answered() && self.client.output.is_empty() => {
+            Some(reason)
+                if has_all && !is_held && self.session.is_answered() && self.client.output.is_empty() =>
+            {
                 Err(reason)
             }
             _ if is_too_slow && !has_written => Err(CloseReason::SlowClient),
@@ -165,7 +186,7 @@ impl Connection {
         let is_wanted = self.requests.needs_input()
             || self.client.input().len() < READ_BYTES
             || self.stalled_since.is_some_and(|since| now >= since + UNREAD_TIME)
-            || self.redis.as_deref().is_some_and(|(keys, _)| keys.is_retrying());
+            || self.redis.as_deref().is_some_and(|at| at.keys.is_retrying());
         let read =
             if is_wanted && self.closed.is_none() { self.client.poll_read(context) } else { Poll::Pending };
         if let Poll::Ready(Err(_)) = read {
@@ -173,7 +194,7 @@ impl Connection {
         }
         let mut used = 0;
         if !self.client.input().is_empty() || !self.requests.needs_input() {
-            used = self.requests.read(self.client.input(), &mut self.session);
+            used = self.requests.read(self.client.input(), &self.sidecar, &mut self.session);
             self.client.consume(used);
         }
         let has_answered = self.session.answer_own(&mut self.client.output);
@@ -182,7 +203,10 @@ impl Connection {
 
     /// Returns false if the client must go.
     fn hold_memory(&mut self) -> bool {
-        let at_redis = self.redis.as_deref().map_or(0, |(keys, tap)| keys.held_bytes() + tap.held_bytes());
+        let at_redis = self
+            .redis
+            .as_deref()
+            .map_or(0, |at| at.keys.held_bytes() + at.tap.held_bytes() + at.confirmations.held_bytes());
         let buffers = self.client.held_bytes() + self.failover.held_bytes() + at_redis;
         self.sidecar
             .clients

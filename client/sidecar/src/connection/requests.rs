@@ -1,17 +1,21 @@
 //! Turns the input of a client into commands.
 
 use carillon_proto::{
-    command::{self, CommandSpec},
+    command::{self, CommandId, CommandSpec},
     limits::CHANGE_BYTES_MAX,
     resp::{Encoder, Protocol, ProtocolError, Request, RequestDecoder},
 };
 use carillon_session::{CloseReason, Command, Kind, Place, Session, encode, shown};
 
 use super::router::{Route, objection};
+use crate::{Sidecar, node_keys::NodeKeys};
 
 /// Carillon's own clients then work as with a Redis.
 pub(crate) const UNKNOWN_CARILLON: &[u8] =
     b"-ERR unknown command 'carillon': the sidecar resumes for its clients\r\n";
+
+/// How far the sidecar looks for the first command of a transaction. Each new piece of input repeats that search.
+const LOOKAHEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// The side of a session that faces its client.
 #[derive(Debug)]
@@ -20,8 +24,10 @@ pub(super) struct Requests {
     argument_bytes_max: usize,
     /// A command that waits for the replies of the other server. That keeps the order of effects, not only that of replies.
     next: Option<(Command, Route)>,
-    /// The commands so far end after MULTI, whether they have replies or not.
-    is_in_transaction: bool,
+    /// The server of the transaction in which the commands so far end, whether they have replies or not.
+    transaction: Option<Place>,
+    /// They end after WATCH, so the next transaction belongs to the Redis.
+    is_watching: bool,
     /// No command follows, for this reason.
     pub(super) end: Option<CloseReason>,
 }
@@ -30,7 +36,7 @@ impl Requests {
     /// With this limit for an argument.
     pub(super) fn new(argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
-        Self { decoder, argument_bytes_max, next: None, is_in_transaction: false, end: None }
+        Self { decoder, argument_bytes_max, next: None, transaction: None, is_watching: false, end: None }
     }
 
     /// Whether it has processed all complete requests.
@@ -43,13 +49,13 @@ impl Requests {
     }
 
     /// Passes commands to the session while it has room. Returns the number of processed bytes.
-    pub(super) fn read(&mut self, input: &[u8], session: &mut Session) -> usize {
+    pub(super) fn read(&mut self, input: &[u8], sidecar: &Sidecar, session: &mut Session) -> usize {
         let mut used = 0;
-        while self.pass_on(session) {
+        while self.pass_on(sidecar, session) {
             if self.end.is_some() {
                 return input.len();
             }
-            match self.decode(&input[used..], session.has_redis) {
+            match self.decode(&input[used..], sidecar) {
                 Ok(0) if self.next.is_none() => break,
                 Ok(len) => used += len,
                 Err(error) => {
@@ -61,8 +67,8 @@ impl Requests {
         used
     }
 
-    fn decode(&mut self, input: &[u8], has_redis: bool) -> Result<usize, ProtocolError> {
-        let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, has_redis) };
+    fn decode(&mut self, input: &[u8], sidecar: &Sidecar) -> Result<usize, ProtocolError> {
+        let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, sidecar) };
         if request.is_empty() {
             return Ok(len);
         }
@@ -72,13 +78,36 @@ impl Requests {
             return Ok(len);
         }
         let (mut command, spec) = Command::of(request);
-        let route = if has_redis { Route::of(spec, request) } else { Route::Nodes };
+        let (has_redis, is_in_transaction) = (sidecar.redis.is_some(), self.transaction.is_some());
+        let claim = match &sidecar.node_keys {
+            Some(keys) if has_redis && matches!(command.kind, Kind::Multi) && !self.is_watching => {
+                let Some(is_claimed) = claims_next(keys, &input[len..]) else { return Ok(0) };
+                Ok(is_claimed)
+            }
+            Some(keys) if has_redis => keys.claim(spec, request),
+            _ => Ok(false),
+        };
+        let route = match claim {
+            Ok(true) => Route::NodeKeys,
+            _ if has_redis => Route::of(spec, request),
+            _ => Route::Nodes,
+        };
+        match spec {
+            None if !has_redis => sidecar.hints.note_unknown(request.arg(0)),
+            Some(spec) if route == Route::Redis && spec.id == CommandId::Xadd => {
+                sidecar.hints.note_entry(request);
+            }
+            _ => {}
+        }
         if request.is(0, "QUIT") {
             (command, self.end) = (Command::answered("+OK\r\n"), Some(CloseReason::ClientClosed));
         } else if request.is(0, "CARILLON") {
-            command = refused(UNKNOWN_CARILLON.into(), self.is_in_transaction);
-        } else if has_redis && let Some(text) = objection(request, &command.kind, self.is_in_transaction) {
-            command = refused(encoded(text), self.is_in_transaction);
+            command = refused(UNKNOWN_CARILLON.into(), is_in_transaction);
+        } else if has_redis
+            && let Some(text) =
+                claim.err().or_else(|| objection(request, &command.kind, route, self.transaction))
+        {
+            command = refused(encoded(text), is_in_transaction);
         } else if has_redis && request.is(0, "AUTH") && request.len() == 2 {
             // Nodes without a password accept only this form. The password may be that of the Redis.
             command.request = encode(&[&b"AUTH"[..], b"default", request.arg(1)]);
@@ -88,7 +117,7 @@ impl Requests {
     }
 
     /// Answers a request with an argument above the limit as a node does, and skips it.
-    fn skip(&mut self, input: &[u8], has_redis: bool) -> Result<usize, ProtocolError> {
+    fn skip(&mut self, input: &[u8], sidecar: &Sidecar) -> Result<usize, ProtocolError> {
         if let Some((begun, bytes)) = self.decoder.oversized(input) {
             let bytes_max = self.argument_bytes_max;
             let spec = begun.get(0).and_then(command::find);
@@ -102,40 +131,59 @@ impl Requests {
                 bytes_max,
                 "dropped an argument that is too long; raise --payload-bytes-max"
             );
-            let spec = spec.filter(|_| !self.is_in_transaction);
+            let spec = spec.filter(|_| self.transaction.is_none());
+            let is_at_nodes = sidecar.redis.is_none()
+                || sidecar.node_keys.as_ref().zip(name).is_some_and(|(keys, key)| keys.contains(key));
             let command = if spec.is_some_and(CommandSpec::publishes) {
                 Command::answered(":0\r\n")
-            } else if !has_redis && spec.is_some_and(|spec| spec.writes_value) {
+            } else if is_at_nodes && spec.is_some_and(|spec| spec.writes_value) {
                 with_evicted_value(begun)
             } else {
                 let text = format!(
                     "ERR argument of {bytes} bytes, above the limit of {bytes_max} (payload-bytes-max)"
                 );
-                refused(encoded(&text), self.is_in_transaction)
+                refused(encoded(&text), self.transaction.is_some())
             };
-            self.next = Some((command, Route::Nodes));
+            self.next = Some((command, Route::NodeKeys));
         }
         if self.decoder.is_skipping() { self.decoder.skip(input) } else { Ok(0) }
     }
 
     /// Returns false if the next command must wait.
-    fn pass_on(&mut self, session: &mut Session) -> bool {
+    fn pass_on(&mut self, sidecar: &Sidecar, session: &mut Session) -> bool {
         let Some((mut command, route)) = self.next.take() else { return true };
         let Some(place) = route
-            .place(&mut command, self.is_in_transaction, session)
+            .place(&mut command, self.transaction, sidecar.redis.as_deref(), session)
             .filter(|place| session.has_room(*place))
         else {
             self.next = Some((command, route));
             return false;
         };
         match command.kind {
-            Kind::Multi => self.is_in_transaction = !session.has_redis || place == Place::Redis,
-            Kind::Exec | Kind::Discard | Kind::Reset => self.is_in_transaction = false,
+            Kind::Multi => {
+                // Otherwise the client is subscribed, and the node rejects MULTI.
+                self.transaction =
+                    self.transaction.or((route != Route::Redis || place == Place::Redis).then_some(place));
+            }
+            Kind::Watch => self.is_watching = true,
+            Kind::Unwatch => self.is_watching = false,
+            Kind::Exec | Kind::Discard | Kind::Reset => (self.transaction, self.is_watching) = (None, false),
             Kind::Publish if place == Place::Redis => command.kind = Kind::Plain,
             _ => {}
         }
         session.push(command, place);
         true
+    }
+}
+
+/// Whether the input after MULTI begins with a command about these keys; `None` while a part of it is missing.
+fn claims_next(keys: &NodeKeys, input: &[u8]) -> Option<bool> {
+    match RequestDecoder::new(usize::MAX).decode(input) {
+        Ok(Some((request, _))) => {
+            Some(keys.claim(request.get(0).and_then(command::find), request) == Ok(true))
+        }
+        Ok(None) if (1..LOOKAHEAD_BYTES_MAX).contains(&input.len()) => None,
+        Ok(None) | Err(_) => Some(false),
     }
 }
 
@@ -155,7 +203,7 @@ fn refused(error: Vec<u8>, is_in_transaction: bool) -> Command {
     command
 }
 
-fn encoded(error: &str) -> Vec<u8> {
+pub(super) fn encoded(error: &str) -> Vec<u8> {
     let mut reply = Vec::new();
     Encoder::new(&mut reply, Protocol::Resp2).error(error);
     reply

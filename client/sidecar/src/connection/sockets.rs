@@ -11,7 +11,7 @@ use carillon_client::{
 };
 use carillon_session::{Greeted, NodeNetwork};
 
-use crate::{MoveCause, Sidecar, servers::Dial};
+use crate::{MoveCause, Sidecar, attempt::Dial};
 
 pub(super) type Turn<'a, 'b> = carillon_session::Turn<'a, Sockets<'a, 'b>>;
 
@@ -65,18 +65,8 @@ pub(super) fn read(turn: &mut Turn<'_, '_>, link: &mut Link) -> io::Result<bool>
     Ok(read?.is_ready())
 }
 
-/// Starts or continues an attempt to connect, and returns its result if it has ended.
-pub(super) fn dial<T>(
-    turn: &mut Turn<'_, '_>,
-    dial: &mut Option<Dial<T>>,
-    start: impl FnOnce() -> Dial<T>,
-) -> Option<Result<T, ConnectError>> {
-    let Poll::Ready(result) = poll_dial(dial, start, turn.io.context) else { return None };
-    turn.has_progress = true;
-    Some(result)
-}
-
-fn poll_dial<T>(
+/// Starts or continues an attempt to connect.
+pub(super) fn poll_dial<T>(
     dial: &mut Option<Dial<T>>,
     start: impl FnOnce() -> Dial<T>,
     context: &mut Context<'_>,

@@ -6,7 +6,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use carillon_client::{
     SubscriptionKind,
-    relay::{BRIDGE_CHANNEL, Link},
+    relay::{BRIDGE_CHANNEL, BRIDGE_HANDED_OVER, BRIDGE_LEAVING_CHANNEL, Link},
 };
 use carillon_proto::resp::Fields;
 use carillon_session::{encode, shown};
@@ -14,11 +14,13 @@ use tokio::time::Instant;
 
 use super::{
     OUTPUT_BYTES_MAX,
+    redis_link::RedisLink,
     sockets::{self, Turn},
 };
 use crate::{
     CloseReason,
-    servers::{Dial, Redis},
+    attempt::rejects_connection,
+    redis::{Condition, Redis, is_lacking, rejected_login},
 };
 
 /// How long the confirmation of a subscription waits for the Redis. It waits once, until the Redis has caught up.
@@ -27,13 +29,18 @@ const CONFIRMATION_TIME: Duration = Duration::from_millis(250);
 /// The interval of the questions whether a bridge is still there.
 const BRIDGE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A leaving bridge that has not handed over after this time has died.
+const HANDOVER_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The pause after the Redis has rejected the client's own login. An operator may still create that user.
+const REJECTION_TIME: Duration = Duration::from_secs(30);
+
 /// Limit for the changes that a hung Redis has not read, beyond the size of all names.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Default)]
 pub(super) struct Tap {
-    link: Option<Link>,
-    dial: Option<Dial<Link>>,
+    link: RedisLink,
     failures: u32,
     stage: Stage,
     /// Commands without a reply. Each has one name.
@@ -53,13 +60,23 @@ enum Stage {
     Asking,
     /// It asks again at this time.
     StandingBy(Instant),
+    /// It is subscribed, and drops messages until the bridge has handed over, or until this time.
+    TakingOver(Instant),
     Subscribed,
+    /// It connects again at this time.
+    Rejected(Instant),
 }
 
 impl Tap {
-    /// Returns whether the client's output must wait: after a confirmation, it may run a script whose message it expects.
+    /// Returns whether confirmations should wait, because the Redis lacks a subscription.
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<bool, CloseReason> {
-        if turn.session.subscriptions.is_empty() && self.link.is_none() && self.dial.is_none() {
+        let is_used = !turn.session.subscriptions.is_empty();
+        if !self.link.exists() && (!is_used || !self.may_connect(redis, turn)) {
+            self.behind_since = None;
+            return Ok(false);
+        }
+        if self.link.is_superfluous(is_used, turn) {
+            (*self, turn.session.subscriptions.changes) = (Self::default(), None);
             return Ok(false);
         }
         if let Err(error) = self.exchange(redis, turn) {
@@ -72,6 +89,10 @@ impl Tap {
                 turn.io.sidecar.stats.redis_interruptions.add(1);
             }
             *self = Self { failures: self.failures.saturating_add(1), ..Self::default() };
+            if error.kind() == io::ErrorKind::PermissionDenied && !redis.has_own_login() {
+                self.stage = Stage::Rejected(turn.now + REJECTION_TIME);
+            }
+            redis.check_soon();
             (turn.session.subscriptions.changes, turn.has_progress) = (None, true);
         }
         if self.stage == Stage::Subscribed && self.unanswered == 0 || self.is_beside_bridge {
@@ -82,14 +103,28 @@ impl Tap {
         Ok(self.failures == 0 && !turn.is_due(since + CONFIRMATION_TIME))
     }
 
+    fn may_connect(&mut self, redis: &Redis, turn: &mut Turn<'_, '_>) -> bool {
+        if matches!(redis.condition(), Condition::Fails { .. }) {
+            // When the Redis returns, scripts may publish at once.
+            self.failures = self.failures.min(1);
+            return false;
+        }
+        redis.has_pubsub() && !matches!(self.stage, Stage::Rejected(until) if !turn.is_due(until))
+    }
+
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let Some(mut link) = self.take_link(redis, turn)? else { return Ok(()) };
         if turn.output.len() < OUTPUT_BYTES_MAX {
             self.receive(&mut link, turn)?;
         }
         if matches!(self.stage, Stage::StandingBy(until) if turn.is_due(until)) {
-            self.send(&mut link, &encode(&[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL]));
+            self.send(
+                &mut link,
+                &encode(&[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL, BRIDGE_LEAVING_CHANNEL]),
+            );
             self.stage = Stage::Asking;
+        } else if matches!(self.stage, Stage::TakingOver(until) if turn.is_due(until)) {
+            self.stage = Stage::Subscribed;
         }
         let subscriptions = &mut turn.session.subscriptions;
         for (is_added, (kind, name)) in subscriptions.changes.iter_mut().flat_map(std::mem::take) {
@@ -100,25 +135,22 @@ impl Tap {
         if link.output.len() > UNSENT_BYTES_MAX + subscriptions.bytes() {
             return Err(io::Error::other("it does not read"));
         }
-        self.link = Some(link);
+        self.link.open = Some(link);
         Ok(())
     }
 
     /// The open connection, or a new one; `None` while it connects.
     fn take_link(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<Option<Link>> {
-        if self.link.is_some() {
-            return Ok(self.link.take());
+        let is_new = self.link.connect(redis, self.failures, turn)?;
+        let mut link = self.link.open.take();
+        if is_new && let Some(link) = &mut link {
+            if let Some(login) = redis.login(&turn.session.identity) {
+                self.send(link, &login.request);
+                self.needs_login = login.is_required;
+            }
+            self.stage = Stage::StandingBy(turn.now);
         }
-        let Some(dialled) = sockets::dial(turn, &mut self.dial, || redis.dial(self.failures)) else {
-            return Ok(None);
-        };
-        let mut link = dialled.map_err(io::Error::other)?;
-        if let Some(login) = redis.login(&turn.session.identity) {
-            self.send(&mut link, &login.request);
-            self.needs_login = login.is_required;
-        }
-        self.stage = Stage::StandingBy(turn.now);
-        Ok(Some(link))
+        Ok(link)
     }
 
     fn send(&mut self, link: &mut Link, request: &[u8]) {
@@ -146,54 +178,76 @@ impl Tap {
             b"message" => SubscriptionKind::Channel,
             b"pmessage" => SubscriptionKind::Pattern,
             b"smessage" => SubscriptionKind::Shard,
-            _ => return self.take_reply(value, fields.integer(), turn),
+            _ => return self.take_reply(value, fields, turn),
         };
         let name = fields.bulk().unwrap_or_default();
-        if name == BRIDGE_CHANNEL {
-            self.has_backlog = false;
-            return Err(io::Error::other("a bridge has started"));
-        }
-        if turn.session.subscriptions.of_kind(kind).contains(name) {
+        let channel =
+            if kind == SubscriptionKind::Pattern { fields.bulk().unwrap_or_default() } else { name };
+        if channel == BRIDGE_CHANNEL {
+            if fields.bulk() == Some(BRIDGE_HANDED_OVER) {
+                self.stage = Stage::Subscribed;
+            } else if self.stage == Stage::Subscribed {
+                self.has_backlog = false;
+                return Err(io::Error::other("a bridge has started"));
+            }
+        } else if self.stage == Stage::Subscribed && turn.session.subscriptions.of_kind(kind).contains(name) {
+            turn.io.sidecar.hints.note_message(channel);
             turn.session.forward_push(value, turn.output);
             self.has_backlog |= turn.output.len() >= OUTPUT_BYTES_MAX;
         }
         Ok(())
     }
 
-    /// `bridges` is the number in a reply to NUMSUB.
-    fn take_reply(&mut self, reply: &[u8], bridges: Option<i64>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+    /// `counts` is what follows the first name in a reply to NUMSUB.
+    fn take_reply(
+        &mut self,
+        reply: &[u8],
+        mut counts: Fields<'_>,
+        turn: &mut Turn<'_, '_>,
+    ) -> io::Result<()> {
         self.unanswered = self.unanswered.checked_sub(1).ok_or_else(|| io::Error::other(shown(reply)))?;
-        if self.stage != Stage::Subscribed && self.unanswered > 0 {
-            let is_rejected = self.needs_login && reply.starts_with(b"-");
-            return if is_rejected { Err(io::Error::other(shown(reply))) } else { Ok(()) };
-        }
-        if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR unknown") {
+        let is_login = self.stage == Stage::Asking && self.unanswered > 0;
+        if rejects_connection(reply) {
+            return Err(io::Error::other(shown(reply)));
+        } else if reply.starts_with(b"-NOAUTH") || is_login && self.needs_login && reply.starts_with(b"-") {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(reply)));
+        } else if is_login {
+            return Ok(());
+        } else if reply.starts_with(b"-NOPERM") || is_lacking(reply) {
             tracing::warn!(reply = shown(reply), "the Redis rejects a command for a subscriber");
         } else if reply.starts_with(b"-") {
             return Err(io::Error::other(shown(reply)));
         }
-        if self.stage != Stage::Asking {
-            return Ok(());
-        }
-        let has_bridge = bridges > Some(0);
-        if std::mem::replace(&mut self.is_beside_bridge, has_bridge) != has_bridge {
-            let source = if has_bridge { "a bridge" } else { "the sidecar" };
-            tracing::info!("a subscriber gets the messages of the Redis through {source}");
-        }
-        if has_bridge {
-            self.stage = Stage::StandingBy(turn.now + BRIDGE_INTERVAL);
-        } else {
-            // As a pattern, so that NUMSUB counts only bridges.
-            let subscriptions = &mut turn.session.subscriptions;
-            let names =
-                [(SubscriptionKind::Pattern, BRIDGE_CHANNEL.into())].into_iter().chain(subscriptions.names());
-            subscriptions.changes = Some(names.map(|name| (true, name)).collect());
-            self.stage = Stage::Subscribed;
+        if self.stage == Stage::Asking {
+            self.follow_bridge(
+                counts.integer() > Some(0),
+                counts.bulk().and(counts.integer()) > Some(0),
+                turn,
+            );
         }
         Ok(())
     }
 
+    fn follow_bridge(&mut self, has_bridge: bool, is_leaving: bool, turn: &mut Turn<'_, '_>) {
+        let stands_by = has_bridge && !is_leaving;
+        if std::mem::replace(&mut self.is_beside_bridge, stands_by) != stands_by {
+            let source = if stands_by { "a bridge" } else { "the sidecar" };
+            tracing::info!("a subscriber gets the messages of the Redis through {source}");
+        }
+        if stands_by {
+            self.stage = Stage::StandingBy(turn.now + BRIDGE_INTERVAL);
+            return;
+        }
+        // As a pattern, so that NUMSUB counts only bridges.
+        let subscriptions = &mut turn.session.subscriptions;
+        let names =
+            [(SubscriptionKind::Pattern, BRIDGE_CHANNEL.into())].into_iter().chain(subscriptions.names());
+        subscriptions.changes = Some(names.map(|name| (true, name)).collect());
+        self.stage =
+            if has_bridge { Stage::TakingOver(turn.now + HANDOVER_TIME_MAX) } else { Stage::Subscribed };
+    }
+
     pub(super) fn held_bytes(&self) -> usize {
-        self.link.as_ref().map_or(0, Link::held_bytes)
+        self.link.held_bytes()
     }
 }

@@ -1,14 +1,14 @@
 //! `--keys-at`: pub/sub at a node, and everything else at a Redis.
 
-use carillon_cluster_tests::{Cable, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run};
+use carillon_cluster_tests::{PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run};
 
-use super::{expect_close, wait_for, wait_for_close};
+use super::{beside, expect_close, wait_for};
 
 /// A node, a Redis, and a sidecar for both.
-fn start() -> [Server; 3] {
+pub(super) fn start() -> [Server; 3] {
     let node = Server::carillon(&[]);
     let redis = Server::redis_with(&["--notify-keyspace-events", "Kh", "--databases", "32"]);
-    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
+    let sidecar = beside(&node, &redis.addr, &[]);
     [node, redis, sidecar]
 }
 
@@ -83,74 +83,6 @@ fn only_users_of_the_redis_see_it_fail() {
     wait_for(&mut direct, "pubsub numsub a", "a 3");
     assert_eq!(publisher.say("incr n"), "1");
     assert_eq!(direct.say("select 20;get n"), "OK;1");
-}
-
-/// A connection of this library, which has sent these requests.
-fn client_of(library: &str, sidecar: &Server, requests: &str) -> Wire {
-    let mut wire = Wire::connect(sidecar.addr);
-    assert_eq!(wire.say(&format!("client setinfo lib-name {library}")), "OK");
-    wire.tell(requests);
-    wire
-}
-
-/// Checks that libraries without an offline queue are disconnected without a reply. Two checks outlast the retry time of earlier clients.
-fn expect_outage(sidecar: &Server) {
-    for library in ["redis-py", "phpredis"] {
-        assert_eq!(client_of(library, sidecar, "incr n").bytes_until_end(), b"");
-    }
-}
-
-#[test]
-fn commands_of_a_library_with_an_offline_queue_wait_for_the_redis() {
-    let [node, mut redis, direct] = start();
-    let proxy = Cable::to(redis.addr);
-    for sidecar in [direct, Server::sidecar(&[node.addr], &["--keys-at", &proxy.addr.to_string()])] {
-        redis.kill();
-        let mut first = client_of("node-redis", &sidecar, "multi;incr a;exec;publish c x");
-        let mut second = client_of("ioredis(bullmq)", &sidecar, "select 3;incr a");
-        expect_outage(&sidecar);
-
-        redis.start_again();
-        assert_eq!([first.hear(4), second.hear(2)], ["OK;QUEUED;1;0", "OK;1"]);
-        assert_eq!(first.say("get n"), "null");
-        redis.signal(Signal::KILL);
-        expect_close(&sidecar, &mut first, "redis_lost");
-    }
-}
-
-#[test]
-fn a_long_pipeline_does_not_hide_that_its_client_has_left_during_an_outage() {
-    let [_node, mut redis, sidecar] = start();
-    redis.kill();
-    let client = client_of("ioredis", &sidecar, &vec!["incr n"; 5000].join(";"));
-    expect_outage(&sidecar);
-    drop(client);
-    wait_for_close(&sidecar, "abandoned");
-    redis.start_again();
-    assert_eq!(Wire::connect(sidecar.addr).say("get n"), "null");
-}
-
-/// ioredis waits while INFO reports `loading:1`. Behind a sidecar it gets `loading:0` from a node, so the sidecar must hold its commands.
-#[test]
-fn commands_wait_while_the_redis_loads_its_data() {
-    let (node, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
-    let flags = [
-        ["--dir", folder.path().to_str().expect("UTF-8")],
-        ["--enable-debug-command", "yes"],
-        ["--key-load-delay", "10000"],
-        ["--loading-process-events-interval-bytes", "1024"],
-        ["--rdbcompression", "no"],
-    ];
-    let redis = Server::redis_with(flags.as_flattened());
-    let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
-    let [mut loading, mut admin] = [(); 2].map(|()| Wire::connect(redis.addr));
-    loading.tell("debug populate 10000 key 500;debug reload");
-    eventually(PATIENCE, || admin.say("ping").find("LOADING")).expect("it loads");
-
-    let mut client = client_of("ioredis", &sidecar, "select 0;dbsize");
-    expect_outage(&sidecar);
-    assert_eq!(admin.say("config set key-load-delay 0"), "OK");
-    assert_eq!(client.hear(2), "OK;10000");
 }
 
 #[test]
@@ -244,6 +176,55 @@ fn beside_a_bridge_each_message_arrives_once() {
     wait_for(&mut redis, "pubsub numsub a", "a 1");
     redis.say("publish a alone");
     assert_eq!(subscriber.hear(1), "message a alone");
+}
+
+#[test]
+fn no_message_of_the_redis_is_lost_or_doubled_when_the_last_bridge_stops() {
+    let servers = start();
+    let ([mut node, mut redis, mut client], [.., mut subscriber]) = (connect(&servers), connect(&servers));
+    let [to, from, _] = servers.each_ref().map(|server| server.addr.to_string());
+    let mut bridges = [(); 2].map(|()| Running::start(&["bridge", "--from", &from, "--to", &to]));
+    wait_for(&mut redis, "pubsub numsub carillon:bridge", "carillon:bridge 2");
+    subscriber.say("subscribe a;ssubscribe s");
+    wait_for(&mut redis, "pubsub shardnumsub s", "s 1");
+
+    let mut expected = Vec::new();
+    let mut publish = || {
+        let number = expected.len();
+        client.say(&format!("multi;publish a {number};spublish s {number};exec;publish a plain-{number}"));
+        expected.extend([
+            format!("message a {number}"),
+            format!("smessage s {number}"),
+            format!("message a plain-{number}"),
+        ]);
+        std::thread::sleep(std::time::Duration::from_millis(1));
+    };
+    bridges.iter().for_each(|bridge| bridge.signal(Signal::TERM));
+    while node.say("pubsub numpat") != "0" {
+        publish();
+    }
+    (0..200).for_each(|_| publish());
+    assert_eq!(bridges.each_mut().map(Running::code), [Some(143); 2]);
+    let mut heard: Vec<_> = expected.iter().map(|_| subscriber.hear(1)).collect();
+    [&mut heard, &mut expected].into_iter().for_each(|messages| messages.sort());
+    assert_eq!(heard, expected);
+    assert_eq!(subscriber.say("ping"), "pong ");
+}
+
+#[test]
+fn a_client_holds_no_idle_connection_at_the_redis() {
+    let servers = start();
+    let ([_, mut redis, mut publisher], [.., mut subscriber]) = (connect(&servers), connect(&servers));
+    let mut wait_for_others = |count: usize| {
+        let line = format!("connected_clients:{}\\r", count + 1);
+        eventually(PATIENCE, || redis.say("info clients").find(&line)).expect(&line);
+    };
+    publisher.say("select 2;info;publish a x");
+    subscriber.say("info;subscribe a");
+    wait_for_others(1);
+    subscriber.say("unsubscribe a");
+    wait_for_others(0);
+    assert!(publisher.say("client info").contains(" db=2 "));
 }
 
 /// Sidecars stop listening at that beat. The two commands use different connections, so one start proves little.

@@ -1,11 +1,60 @@
 //! `carillon sidecar` in front of one node. A cable between them fails in place of the node; `tests/cluster/sidecar.rs` has several nodes.
 
+mod certificates;
 mod keys_at;
+mod kinds_of_redis;
 mod limits;
+mod mistakes;
 mod moves;
+mod node_streams;
 mod operation;
+mod outages;
+mod sentinels;
 
-use carillon_cluster_tests::{PATIENCE, Server, Wire, eventually};
+use std::net::SocketAddr;
+
+use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_addr, http};
+
+/// A sidecar that has reached this node and this Redis.
+#[track_caller]
+fn beside(node: &Server, keys_at: &impl ToString, flags: &[&str]) -> Server {
+    let sidecar = Server::sidecar(&[node.addr], &[&["--keys-at", &keys_at.to_string()], flags].concat());
+    wait_for_readiness(&sidecar, 200, "ready");
+    sidecar
+}
+
+/// A sidecar whose log the test reads, with the addresses for its clients and of its admin port.
+fn logging(flags: &[&str], variables: &[(&str, &str)]) -> (Running, SocketAddr, SocketAddr) {
+    let (addr, admin) = (free_addr(), free_addr());
+    let own = ["sidecar", "--client-addr", &addr.to_string(), "--admin-addr", &admin.to_string()];
+    let mut sidecar = Running::start_with(&[&own, flags].concat(), variables);
+    sidecar.errors_until(&["ready", "client_addr"]);
+    (sidecar, addr, admin)
+}
+
+#[track_caller]
+fn wait_for_page(admin: SocketAddr, path: &str, code: u16, words: &str) {
+    let found = eventually(PATIENCE, || {
+        http::get(admin, path).filter(|answer| answer.0 == code && answer.1.contains(words))
+    });
+    assert!(found.is_some(), "{path}: {:?} instead of {code} with '{words}'", http::get(admin, path));
+}
+
+#[track_caller]
+fn wait_for_readiness(sidecar: &Server, code: u16, words: &str) {
+    wait_for_page(sidecar.admin, "/readyz", code, words);
+}
+
+/// Waits until the sidecar knows whether its Redis answers.
+#[track_caller]
+fn wait_for_redis(sidecar: &Server, is_up: bool) {
+    wait_for_page(
+        sidecar.admin,
+        "/metrics",
+        200,
+        &format!("\ncarillon_sidecar_redis_up {}", u8::from(is_up)),
+    );
+}
 
 /// Asks until the reply is this one.
 #[track_caller]

@@ -1,15 +1,10 @@
 //! Starting, stopping, configuring and observing a sidecar.
 
 use carillon_cluster_tests::{
-    Authority, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, http, run,
+    Authority, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run,
 };
 
-use super::expect_close;
-
-fn wait_for_readiness(sidecar: &Server, code: u16, words: &str) {
-    let is_wanted = |answer: &(u16, String)| answer.0 == code && answer.1.contains(words);
-    eventually(PATIENCE, || http::get(sidecar.admin, "/readyz").filter(is_wanted)).expect(words);
-}
+use super::{expect_close, wait_for_readiness};
 
 #[test]
 fn it_starts_before_the_nodes_and_says_what_it_lacks() {
@@ -109,6 +104,21 @@ fn a_file_configures_a_unix_socket_and_tls_with_a_certificate() {
     let payload = "x".repeat(8_000_000);
     assert_eq!(run(&["pub", "--server", &server, "--lines", "a"], &[], payload.as_bytes()).output, "1\n");
     assert!(subscriber.line().contains(&payload));
+}
+
+#[test]
+fn the_admin_port_of_the_templates_has_both_families() {
+    let line = "sidecar --to 127.0.0.1:1 --admin-addr [::]:9379 --admin-allow-anonymous";
+    let ask = r#"until "$0" status --admin-addr 127.0.0.1:9379 && "$0" status --admin-addr "$ADDR"; do sleep 0.1; done; echo reached >&2"#;
+    for (is_off, addr) in [(0, "[::1]:9379"), (1, "[::]:9379")] {
+        // The setting belongs to the container's own network.
+        let setup = format!(
+            "echo {is_off} > /proc/sys/net/ipv6/conf/all/disable_ipv6 && {{ ({ask}) > /dev/null & }}"
+        );
+        let args: Vec<_> = line.split(' ').collect();
+        let Some(mut sidecar) = Running::in_container(&setup, &args, &[("ADDR", addr)]) else { return };
+        sidecar.errors_until(&["reached"]);
+    }
 }
 
 #[test]

@@ -14,6 +14,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The longest one: the time for which the DNS of Kubernetes keeps an answer by default.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// `EAI_NONAME` and `EAI_NODATA` in the words of glibc, macOS and musl. The standard library does not pass the code on.
+const NO_SUCH_NAME: [&str; 3] = ["not known", "No address associated", "does not resolve"];
+
 /// The last addresses of a name, or the error if it never had any. `None` before the first lookup has ended.
 type Answer = Option<Result<Vec<Endpoint>, String>>;
 
@@ -33,12 +36,21 @@ impl<T: Transport + Clone + 'static> Resolver<T> {
         };
         Self { names: names.iter().map(start).collect(), network }
     }
+
+    /// Whether DNS works, and has never known any of the names.
+    pub(crate) fn has_only_unknown_names(&self) -> bool {
+        self.names.iter().all(|(_, answer, _)| is_unknown(&answer.borrow()))
+    }
+}
+
+fn is_unknown(answer: &Answer) -> bool {
+    matches!(answer, Some(Err(error)) if NO_SUCH_NAME.iter().any(|text| error.contains(text)))
 }
 
 async fn look_up(network: impl Transport, name: Endpoint, answer: watch::Sender<Answer>, asked: Arc<Notify>) {
     while !answer.is_closed() {
         let found = network.resolve(&name).await.map_err(|error| error.to_string());
-        if found.is_ok() || !matches!(*answer.borrow(), Some(Ok(_))) {
+        if found.is_ok() || !matches!(*answer.borrow(), Some(Ok(_))) && !is_unknown(&answer.borrow()) {
             answer.send_replace(Some(found));
         }
         let _ = tokio::join!(sleep(PAUSE_MIN), timeout(PAUSE_MAX, asked.notified()));

@@ -1,0 +1,92 @@
+//! What a sidecar answers at its admin port.
+
+use carillon_sidecar::{CloseReason, Count, MoveCause, Sidecar};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    admin::{Kind, Metric, Observed},
+    app::metrics,
+};
+
+impl Observed for Sidecar {
+    fn readiness(&self) -> Result<(), String> {
+        self.health().problem().cloned().map_or(Ok(()), Err)
+    }
+
+    fn metrics(&self) -> Vec<Metric> {
+        let (stats, health) = (self.stats(), self.health());
+        let by = |key, labels: &[&str], counts: &[Count]| -> Vec<_> {
+            let sample =
+                |(label, count): (&&str, &Count)| (vec![(key, (*label).to_owned())], count.get() as f64);
+            labels.iter().zip(counts).map(sample).collect()
+        };
+        let closed = by("reason", &CloseReason::ALL.map(CloseReason::label), &stats.closed);
+        let moves = by("cause", &MoveCause::ALL.map(MoveCause::label), &stats.moves);
+        let mistakes = [("to", &health.mistake_in_to), ("keys-at", &health.mistake_in_keys_at)]
+            .map(|(setting, mistake)| (vec![("setting", setting.to_owned())], mistake.is_some().into()));
+        let mut all = vec![
+            Metric::gauge(
+                "sidecar_ready",
+                "Whether a node answers, and there is no mistake",
+                health.problem().is_none().into(),
+            ),
+            Metric::family(
+                "sidecar_mistake",
+                "Whether `--to` or `--keys-at` is wrong; `/readyz` has the reason",
+                Kind::Gauge,
+                mistakes.to_vec(),
+            ),
+            Metric::gauge(
+                "sidecar_redis_up",
+                "Whether there is a Redis of `--keys-at` that answers",
+                health.has_redis.into(),
+            ),
+            Metric::gauge(
+                "sidecar_unreachable_addresses",
+                "Addresses of `--to` that do not answer, if it has several",
+                stats.unreachable.get() as f64,
+            ),
+            Metric::gauge("sidecar_clients", "Connected clients", self.clients() as f64),
+            Metric::gauge("sidecar_clients_bytes", "Memory of all clients", self.clients_bytes() as f64),
+            Metric::counter("sidecar_messages", "Messages from nodes to clients", stats.messages.get()),
+            Metric::family("sidecar_moves", "Times that a client has left its node", Kind::Counter, moves),
+            Metric::family("sidecar_closed", "Connections of clients that have ended", Kind::Counter, closed),
+            Metric::counter(
+                "sidecar_unknown_outcomes",
+                "Commands that got an error because they may have run at a failed node",
+                stats.unknown_outcomes.get(),
+            ),
+            Metric::counter(
+                "sidecar_redis_interruptions",
+                "Times that a subscriber stopped getting the messages of the Redis",
+                stats.redis_interruptions.get(),
+            ),
+        ];
+        all.extend(metrics::of_process());
+        all
+    }
+
+    async fn status(&self) -> Value {
+        let (settings, stats, health) = (self.settings(), self.stats(), self.health());
+        let by = |labels: &[&str], counts: &[Count]| -> Map<_, _> {
+            labels
+                .iter()
+                .zip(counts)
+                .map(|(label, count)| ((*label).to_owned(), count.get().into()))
+                .collect()
+        };
+        json!({
+            "role": "sidecar",
+            "version": env!("CARGO_PKG_VERSION"),
+            "problem": health.problem(),
+            "mistake": health.mistake(),
+            "redis": health.redis,
+            "to": settings.to.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+            "keys_at": settings.keys_at.as_ref().map(ToString::to_string),
+            "unreachable_addresses": stats.unreachable.get(),
+            "clients": self.clients(),
+            "moves": by(&MoveCause::ALL.map(MoveCause::label), &stats.moves),
+            "closed": by(&CloseReason::ALL.map(CloseReason::label), &stats.closed),
+        })
+    }
+}

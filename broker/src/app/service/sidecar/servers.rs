@@ -1,0 +1,187 @@
+//! The addresses of a sidecar's servers, and the certificates and passwords for them, which it reloads.
+
+use std::{
+    convert::Infallible,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use carillon_client::{Address, Credentials, Endpoint, Network, Tls, relay::Trust};
+use carillon_config::Settings;
+use carillon_sidecar::{KeysAt, Logins, Sidecar, SidecarSettings};
+use carillon_system::{Contents, WatchedFiles};
+use tokio::signal::unix::Signal;
+
+/// What the settings and their files say at one moment.
+pub(super) struct Servers {
+    to: Vec<Endpoint>,
+    tls: Option<Tls>,
+    keys_at: Option<KeysAt>,
+    keys_tls: Option<Tls>,
+}
+
+impl Servers {
+    pub(super) fn files(settings: &Settings) -> WatchedFiles {
+        let passwords = [&settings.keys_password_file, &settings.keys_sentinel_password_file];
+        let passwords = passwords.map(|file| file.as_ref().and_then(Contents::path));
+        WatchedFiles::new(pem_files(settings).map(|(_, path)| path).into_iter().chain(passwords))
+    }
+
+    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+        let (to, keys_at) = (nodes(settings)?, keys_at(settings)?);
+        let own = certificate("--", settings.cert_file.as_ref(), settings.key_file.as_ref())?;
+        let keys_own =
+            certificate("--keys-", settings.keys_cert_file.as_ref(), settings.keys_key_file.as_ref())?;
+        let keys_trust = match (&settings.keys_ca_file, &settings.ca_file) {
+            (Some(file), _) => Trust::Pinned(file),
+            (None, Some(file)) => Trust::PinnedOrSystem(file),
+            (None, None) => Trust::System,
+        };
+        let has_keys_tls = keys_at.as_ref().is_some_and(KeysAt::has_tls);
+        if !has_keys_tls && (settings.keys_ca_file.is_some() || keys_own.is_some()) {
+            return Err(
+                "--keys-ca-file and --keys-cert-file need a --keys-at that begins with rediss".to_owned()
+            );
+        }
+        let load = |trust, own, ca_flag| {
+            Tls::with_trust(trust, own).map_err(|error| {
+                match pem_files(settings).into_iter().find(|(_, path)| *path == Some(&error.path)) {
+                    Some((flag, _)) => {
+                        format!("cannot use {flag} {}: {}", Contents::from(&error.path), error.problem)
+                    }
+                    None => format!("{ca_flag} is missing, and {}", error.problem),
+                }
+            })
+        };
+        // Also without a file: each connection would read the system's authorities, and all clients would wait meanwhile.
+        let has_tls =
+            settings.ca_file.is_some() || to.iter().any(|node| matches!(node, Endpoint::Tls { .. }));
+        let trust = settings.ca_file.as_deref().map_or(Trust::System, Trust::Authorities);
+        let tls = has_tls.then(|| load(trust, own, "--ca-file")).transpose()?;
+        let keys_tls =
+            has_keys_tls.then(|| load(keys_trust, keys_own.or(own), "--keys-ca-file")).transpose()?;
+        Ok(Self { to, tls, keys_at, keys_tls })
+    }
+
+    pub(super) fn sidecar_settings(&self, settings: &Settings) -> SidecarSettings {
+        let network = |tls: &Option<Tls>| tls.clone().map_or_else(Network::default, Network::with_tls);
+        SidecarSettings {
+            to: self.to.clone(),
+            keys_at: self.keys_at.clone(),
+            keys_wait: settings.keys_wait_ms.map(Duration::from_millis),
+            node_streams: settings.node_streams.clone(),
+            network: network(&self.tls),
+            keys_network: network(&self.keys_tls),
+            patience: Duration::from_secs(settings.patience_s),
+            unread_time_max: (settings.outbox_soft_s > 0)
+                .then(|| Duration::from_secs(settings.outbox_soft_s)),
+            argument_bytes_max: settings.payload_bytes_max as usize,
+            clients_bytes_max: carillon_server::clients_bytes_max(settings.clients_bytes_max) as usize,
+        }
+    }
+
+    /// Gives new connections the new contents of the files.
+    pub(super) async fn follow(
+        self,
+        mut files: WatchedFiles,
+        mut hangup: Signal,
+        settings: &Settings,
+        sidecar: &Sidecar,
+    ) -> Infallible {
+        loop {
+            files.changed(&mut hangup).await;
+            let settings = settings.clone();
+            let read = tokio::task::spawn_blocking(move || Self::read(&settings)).await;
+            match read.unwrap_or_else(|error| Err(error.to_string())) {
+                Ok(new) => {
+                    for (own, new) in
+                        self.tls.iter().zip(&new.tls).chain(self.keys_tls.iter().zip(&new.keys_tls))
+                    {
+                        own.renew(new);
+                    }
+                    sidecar.renew(new.keys_at.map(|keys_at| keys_at.logins).unwrap_or_default());
+                    tracing::info!("reloaded the certificates and passwords; new connections use them");
+                }
+                Err(error) => tracing::error!(
+                    error,
+                    "cannot use the changed files; keeping the old certificates and passwords"
+                ),
+            }
+        }
+    }
+}
+
+fn pem_files(settings: &Settings) -> [(&'static str, Option<&Path>); 6] {
+    [
+        ("--ca-file", settings.ca_file.as_deref()),
+        ("--cert-file", settings.cert_file.as_deref()),
+        ("--key-file", settings.key_file.as_deref()),
+        ("--keys-ca-file", settings.keys_ca_file.as_deref()),
+        ("--keys-cert-file", settings.keys_cert_file.as_deref()),
+        ("--keys-key-file", settings.keys_key_file.as_deref()),
+    ]
+}
+
+fn certificate<'a>(
+    prefix: &str,
+    cert: Option<&'a PathBuf>,
+    key: Option<&'a PathBuf>,
+) -> Result<Option<(&'a Path, &'a Path)>, String> {
+    match (cert, key) {
+        (Some(cert), Some(key)) => Ok(Some((cert, key))),
+        (None, None) => Ok(None),
+        _ => Err(format!("{prefix}cert-file and {prefix}key-file need each other")),
+    }
+}
+
+fn nodes(settings: &Settings) -> Result<Vec<Endpoint>, String> {
+    let node = |text: &str| match text.parse().map_err(|error| format!("--to: {error}"))? {
+        Address { endpoint, credentials: None, database, .. } => {
+            if let Some(database @ 1..) = database {
+                tracing::warn!(
+                    database,
+                    "the database in --to has no effect; put it into the application's URL"
+                );
+            }
+            Ok(endpoint)
+        }
+        node => Err(format!("--to {node} has a password; remove it: the nodes check the application's own")),
+    };
+    if settings.to.is_empty() {
+        return Err("--to is missing; name the nodes, as in --to carillon:6379".to_owned());
+    }
+    // The settings split a list at every comma, also in a password.
+    Address::split(&settings.to.join(",")).into_iter().map(node).collect()
+}
+
+fn keys_at(settings: &Settings) -> Result<Option<KeysAt>, String> {
+    let Some(text) = &settings.keys_at else {
+        return match settings.keys_password_file {
+            Some(_) => Err("--keys-password-file needs --keys-at; check that its variable is set".to_owned()),
+            None => Ok(None),
+        };
+    };
+    let mut keys_at: KeysAt = text.trim().parse().map_err(|error| format!("--keys-at: {error}"))?;
+    let Logins { redis, sentinels } = &mut keys_at.logins;
+    for (flag, file, login) in [
+        ("--keys-password-file", &settings.keys_password_file, redis),
+        ("--keys-sentinel-password-file", &settings.keys_sentinel_password_file, sentinels),
+    ] {
+        if let Some(file) = file {
+            login.get_or_insert_with(|| Credentials::new("")).password =
+                password(file).map_err(|error| format!("cannot use {flag} {file}: {error}"))?;
+        }
+    }
+    Ok(Some(keys_at))
+}
+
+fn password(file: &Contents) -> Result<String, String> {
+    let text =
+        String::from_utf8(file.text().map_err(|error| error.to_string())?).map_err(|_| "save it as UTF-8")?;
+    Ok(text
+        .lines()
+        .next()
+        .ok_or("it is empty; write the password into its first line")?
+        .trim_ascii()
+        .to_owned())
+}

@@ -1,0 +1,150 @@
+//! Opens connections to the nodes, and knows whether one answers.
+
+mod resolver;
+mod survey;
+
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use carillon_client::{
+    Address, ConnectError, ConnectionSettings, Endpoint, Network, Transport,
+    relay::{Dialer, NodeSocket},
+};
+use carillon_proto::resp::Fields;
+use carillon_session::{Greeted, shown};
+use carillon_system::lock::lock;
+use socket2::SockRef;
+use tokio::{sync::Semaphore, time::sleep};
+
+use self::resolver::Resolver;
+use crate::attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, open, within};
+
+pub(crate) use self::survey::{Finding, Survey};
+
+/// The problem of a sidecar that has just started.
+pub(crate) const NO_ANSWER_YET: &str = "no node has answered yet";
+
+/// The first commands on a connection to a node. Their replies say whether clients must log in, and the period.
+const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
+
+/// How long the first attempts wait for a node. A load balancer can lead them to a paused one, whose kernel still accepts connections.
+const GREETING_TIME: Duration = Duration::from_millis(500);
+
+/// The number of these attempts. Later ones wait for [`CONNECT_TIME_MAX`], because all nodes may be slow or far away.
+const QUICK_ATTEMPTS: u32 = 6;
+
+/// Limit for clients that look for a node at the same time. Thousands would wait in its backlog until their attempts time out.
+const DIALS_MAX: usize = 128;
+
+/// After this time without a word from any node, the sidecar asks one itself.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(crate) struct Nodes {
+    dialer: Dialer,
+    resolver: Arc<Resolver>,
+    dials: Semaphore,
+    was_heard: AtomicBool,
+    problem: Mutex<Option<String>>,
+}
+
+impl Nodes {
+    pub(crate) fn new(endpoints: &[Endpoint], network: &Network) -> Self {
+        // Otherwise the kernel would deliver the commands of an abandoned connection minutes later, when nobody recognises the copies.
+        let network = network.clone().with_options(|tcp| SockRef::from(tcp).set_linger(Some(Duration::ZERO)));
+        let resolver = Arc::new(Resolver::new(endpoints, network));
+        let addresses = endpoints.iter().cloned().map(Address::new).collect();
+        Self {
+            dialer: Dialer::new(
+                addresses,
+                Arc::clone(&resolver) as _,
+                ConnectionSettings::default(),
+                BACKOFF,
+            ),
+            resolver,
+            dials: Semaphore::new(DIALS_MAX),
+            was_heard: AtomicBool::new(false),
+            problem: Mutex::new(Some(NO_ANSWER_YET.to_owned())),
+        }
+    }
+
+    /// Tries each node once, after the backoff for this many failures.
+    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Greeted<NodeSocket>> {
+        let nodes = Arc::clone(self);
+        Box::pin(async move {
+            back_off(failures).await;
+            let _turn = nodes.dials.acquire().await;
+            let time_max = if failures < QUICK_ATTEMPTS { GREETING_TIME } else { CONNECT_TIME_MAX };
+            let open = |Address { endpoint, .. }| {
+                let resolver = Arc::clone(&nodes.resolver);
+                async move { within(time_max, &endpoint, greet(&*resolver, endpoint.clone())).await }
+            };
+            nodes.dialer.connect_with(open).await.map_err(|failed| failed.error)
+        })
+    }
+
+    /// Lets all other nodes come first.
+    pub(crate) fn avoid(&self, endpoint: &Endpoint) {
+        self.dialer.failed(&endpoint.to_string());
+    }
+
+    pub(crate) fn note_heard(&self) {
+        self.was_heard.store(true, Relaxed);
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        lock(&self.problem).clone()
+    }
+
+    pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
+        let mut failures = 0;
+        loop {
+            let probe =
+                if self.was_heard.swap(false, Relaxed) { None } else { Some(self.dial(failures).await) };
+            match probe.transpose() {
+                Ok(greeted) => {
+                    failures = 0;
+                    if lock(&self.problem).take().is_some() {
+                        tracing::info!("a node answers");
+                    }
+                    if let Some(mut greeted) = greeted {
+                        greeted.link.link.close().await;
+                    }
+                    sleep(WATCH_INTERVAL).await;
+                }
+                Err(error) => {
+                    failures = failures.saturating_add(1);
+                    if failures == QUICK_ATTEMPTS {
+                        tracing::warn!(%error, to = self.dialer.servers(), "no node answers; retrying");
+                    }
+                    if failures >= QUICK_ATTEMPTS {
+                        *lock(&self.problem) = Some(error.to_string());
+                    }
+                }
+            }
+        }
+    }
+}
+
+async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted<NodeSocket>, ConnectError> {
+    let mut node = NodeSocket { link: open(network, &endpoint).await?, endpoint };
+    node.link.output.push(GREETING);
+    let (needs_login, period) = (next_number(&mut node).await? != 0, next_number(&mut node).await?);
+    Ok(Greeted { link: node, needs_login, period: Some(period), sent_bytes: GREETING.len() as u64 })
+}
+
+async fn next_number(node: &mut NodeSocket) -> Result<u64, ConnectError> {
+    const TOO_OLD: &str =
+        "it does not know CARILLON SESSION; --to needs nodes of the sidecar's version or newer";
+    let reply = ask(&mut node.link, &node.endpoint, b"").await?;
+    Fields(&reply).integer().map(|number| number as u64).ok_or_else(|| {
+        let reply = if reply.starts_with(b"-ERR unknown") { TOO_OLD.to_owned() } else { shown(&reply) };
+        ConnectError::Refused { endpoint: node.endpoint.clone(), reply }
+    })
+}

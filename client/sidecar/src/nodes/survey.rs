@@ -1,0 +1,172 @@
+//! Finds mistakes in `--to`: addresses that do not answer, are no nodes, or lead to separate clusters.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use carillon_client::{ConnectError, Endpoint, relay::NodeSocket};
+use carillon_proto::resp::Fields;
+use carillon_session::{encode, shown};
+use carillon_system::lock::lock;
+use tokio::{task::JoinSet, time::sleep};
+
+use super::{Nodes, greet};
+use crate::{
+    Count,
+    attempt::{CONNECT_TIME_MAX, Failure, ask, back_off, within},
+};
+
+/// The interval of the surveys after a node has answered.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The same after a refusal.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Connections for a comparison. An address can be a load balancer: if it chooses between two nodes, it hides one in 1 of 32,768 cases.
+const SAMPLES: usize = 16;
+
+/// What the surveys have found. Silence changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Finding {
+    #[default]
+    Nothing,
+    /// The nodes belong to the cluster with this id.
+    Cluster(String),
+    Refusal(String),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey(Mutex<Finding>);
+
+/// An open connection to a node, and the id of its cluster.
+struct Sighting {
+    node: NodeSocket,
+    cluster: String,
+}
+
+impl Survey {
+    pub(crate) fn finding(&self, nodes: &Nodes) -> Finding {
+        if nodes.resolver.has_only_unknown_names() {
+            let to = nodes.dialer.servers();
+            return Finding::Refusal(format!(
+                "--to {to}: the name does not exist; from another namespace, use SERVICE.NAMESPACE.svc"
+            ));
+        }
+        lock(&self.0).clone()
+    }
+
+    /// Greets every address now and then.
+    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count) -> Infallible {
+        let (mut known, mut rounds, mut was_alone) = (Finding::Nothing, 0_u32, false);
+        loop {
+            let (addresses, unresolved) = nodes.dialer.candidates().await;
+            let is_new = !matches!(known, Finding::Cluster(_));
+            let (living, mut failures) =
+                visit(nodes, addresses.into_iter().map(|one| one.endpoint), is_new).await;
+            failures.extend(unresolved.map(Failure::from));
+            unreachable.set(if living.len() + failures.len() > 1 { failures.len() as u64 } else { 0 });
+            match (&living[..], failures.first()) {
+                // Nodes that start with the sidecar do not answer at the same moment.
+                ([only], Some(error)) if !was_alone && !is_new => {
+                    tracing::warn!(node = %only.node, %error, "only one address of --to answers, so clients cannot move; check the others");
+                    was_alone = true;
+                }
+                ([_, _, ..], _) if was_alone => {
+                    tracing::info!("several addresses of --to answer again");
+                    was_alone = false;
+                }
+                _ => {}
+            }
+            let found =
+                if living.is_empty() { refusal(&failures) } else { compare(nodes, living, &known).await };
+            let has_answer = found != Finding::Nothing;
+            if has_answer {
+                *lock(&self.0) = found;
+            }
+            let before = std::mem::replace(&mut known, self.finding(nodes));
+            log_change(&before, &known);
+            rounds = rounds.saturating_add(1);
+            match known {
+                Finding::Cluster(_) => sleep(INTERVAL).await,
+                Finding::Refusal(_) if has_answer => sleep(REFUSAL_INTERVAL).await,
+                Finding::Refusal(_) | Finding::Nothing => back_off(rounds).await,
+            }
+        }
+    }
+}
+
+fn log_change(before: &Finding, now: &Finding) {
+    match (before, now) {
+        (Finding::Refusal(_), Finding::Cluster(_)) => tracing::info!("--to leads to one cluster"),
+        (Finding::Cluster(old), Finding::Cluster(new)) if old != new => {
+            tracing::info!("a new cluster answers, or a restarted single node");
+        }
+        (Finding::Nothing | Finding::Cluster(_), Finding::Refusal(error)) => tracing::error!("{error}"),
+        _ => {}
+    }
+}
+
+async fn visit(
+    nodes: &Nodes,
+    endpoints: impl Iterator<Item = Endpoint>,
+    doubts_protocol: bool,
+) -> (Vec<Sighting>, Vec<Failure>) {
+    let mut visits = JoinSet::new();
+    for endpoint in endpoints {
+        let resolver = Arc::clone(&nodes.resolver);
+        visits.spawn(async move {
+            let sighting = async { sight(greet(&*resolver, endpoint.clone()).await?.link).await };
+            match within(CONNECT_TIME_MAX, &endpoint, sighting).await.map_err(Failure::from) {
+                Err(failure) if doubts_protocol => Err(failure.or_wrong_protocol(&endpoint).await),
+                result => result,
+            }
+        });
+    }
+    let (mut living, mut failures) = (Vec::new(), Vec::new());
+    for result in visits.join_all().await {
+        result.map_or_else(|failure| failures.push(failure), |sighting| living.push(sighting));
+    }
+    (living, failures)
+}
+
+async fn sight(mut node: NodeSocket) -> Result<Sighting, ConnectError> {
+    let reply = ask(&mut node.link, &node.endpoint, &encode(&["CARILLON", "CLUSTER"])).await?;
+    match Fields(&reply).bulk() {
+        Some(id) => Ok(Sighting { node, cluster: shown(id) }),
+        None => Err(ConnectError::Refused { endpoint: node.endpoint, reply: shown(&reply) }),
+    }
+}
+
+fn refusal(failures: &[Failure]) -> Finding {
+    let refusal = failures.iter().find(|failure| failure.is_refusal());
+    refusal.map_or(Finding::Nothing, |refusal| Finding::Refusal(format!("--to: {refusal}")))
+}
+
+/// Two ids are a mistake only if both clusters serve at the same time. A single node has a new id after each start.
+async fn compare(nodes: &Nodes, mut living: Vec<Sighting>, known: &Finding) -> Finding {
+    if living.iter().any(|one| !matches!(known, Finding::Cluster(id) if *id == one.cluster)) {
+        let endpoints: Vec<_> = living.iter().map(|one| one.node.endpoint.clone()).collect();
+        living.extend(visit(nodes, endpoints.into_iter().cycle().take(SAMPLES), false).await.0);
+    }
+    if living.iter().any(|one| one.cluster != living[0].cluster) {
+        // All were open together. The nodes that answer again have served at that moment.
+        let again: JoinSet<_> = living.into_iter().map(|one| sight(one.node)).collect();
+        living = again.join_all().await.into_iter().flatten().collect();
+    }
+    living.sort_by(|one, other| one.cluster.cmp(&other.cluster));
+    let found = match &living[..] {
+        [] => Finding::Nothing,
+        [one, .., other] if one.cluster != other.cluster => Finding::Refusal(format!(
+            "--to leads to separate clusters, whose clients do not hear each other: {:.8} at {}, and {:.8} at {}; \
+             join the nodes with --peers, or name only one cluster",
+            one.cluster, one.node, other.cluster, other.node
+        )),
+        [one, ..] => Finding::Cluster(one.cluster.clone()),
+    };
+    for Sighting { mut node, .. } in living {
+        tokio::spawn(async move { node.link.close().await });
+    }
+    found
+}

@@ -1,0 +1,176 @@
+//! Logs in at a server as a client would, and learns what kind of Redis it is.
+
+use carillon_client::{
+    ConnectError, Endpoint, Network,
+    relay::{BRIDGE_CHANNEL, Link},
+};
+use carillon_proto::resp::Fields;
+use carillon_session::{Setup, encode, shown};
+
+use crate::{
+    attempt::{CONNECT_TIME_MAX, Failure, ask, open, rejects_connection, within},
+    connection::UNKNOWN_CARILLON,
+};
+
+/// The refusal of a node or a sidecar, after its address.
+pub(super) const IS_CARILLON: &str =
+    "is Carillon, so messages would arrive twice or circulate; name your Redis, or omit --keys-at";
+
+const IS_SENTINEL: &str = "is a Sentinel; use redis+sentinel://:PASSWORD@HOST:PORT,HOST:PORT/NAME, \
+    and let the application connect to the sidecar as to a single Redis";
+
+pub(crate) const IS_CLUSTER: &str = "is a Redis Cluster, whose clients connect to its nodes and would bypass Carillon; \
+    omit --keys-at, keep the Cluster's address for keys, and give the adapter the sidecar as a second address";
+
+/// The fields of INFO by which libraries choose their commands. They stay true while the Redis is silent.
+const LASTING_FIELDS: [&str; 11] = [
+    "redis_version",
+    "valkey_version",
+    "server_name",
+    "redis_mode",
+    "server_mode",
+    "os",
+    "arch_bits",
+    "maxmemory",
+    "maxmemory_policy",
+    "role",
+    "cluster_enabled",
+];
+
+/// What kind of Redis a server is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Traits {
+    /// It asks for a password, and the check had none that works.
+    pub(super) needs_login: bool,
+    /// The lasting lines of INFO.
+    pub(super) info: Option<String>,
+    rejects_info: bool,
+    /// Its error for HELLO 3.
+    pub(super) hello_error: Option<Vec<u8>>,
+    pub(super) has_pubsub: bool,
+}
+
+impl Traits {
+    pub(super) fn says(&self, line_end: &str) -> bool {
+        self.info.iter().flat_map(|info| info.lines()).any(|line| line.ends_with(line_end))
+    }
+}
+
+pub(super) struct Check<'a> {
+    pub(super) network: &'a Network,
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) login: Option<Setup>,
+    pub(super) database: Option<&'a str>,
+}
+
+impl Check<'_> {
+    /// With the traits of the last check, it sends no command that the server is known to lack.
+    pub(super) async fn run(&self, known: Option<&Traits>) -> Result<Traits, Failure> {
+        let (mut link, pong) = self.connect().await?;
+        let needs_login = pong.starts_with(b"-NOAUTH");
+        let known = known.filter(|known| known.needs_login == needs_login);
+        let mut traits = known.cloned().unwrap_or(Traits { needs_login, ..Traits::default() });
+        if known.is_none() {
+            // Servers reject unknown commands and wrong arguments before they ask for a password.
+            for (command, kind) in [("CARILLON", IS_CARILLON), ("SENTINEL", IS_SENTINEL)] {
+                let reply = self.try_command(&mut link, &[command]).await?.unwrap_or_default();
+                if reply.starts_with(b"-ERR wrong number") || reply == UNKNOWN_CARILLON {
+                    return Err(self.refusal(kind));
+                }
+            }
+        }
+        if !traits.rejects_info {
+            let reply = self.try_command(&mut link, &["INFO"]).await?.unwrap_or_default();
+            traits.info = Fields(&reply).bulk().map(lasting_lines);
+            traits.rejects_info = traits.info.is_none() && !reply.starts_with(b"-BUSY");
+        }
+        if traits.says("_mode:cluster") {
+            return Err(self.refusal(IS_CLUSTER));
+        }
+        if let Some(database) = self.database {
+            let reply = self.try_command(&mut link, &["SELECT", database]).await?;
+            if reply.as_ref().is_none_or(|reply| is_lacking(reply) || reply.starts_with(b"-NOPERM")) {
+                return Err(self.refusal(&format!(
+                    "rejects the database {database}: {}",
+                    shown(&reply.unwrap_or_default())
+                )));
+            }
+        }
+        if known.is_none() {
+            traits.hello_error = self.hello_error(&mut link).await?;
+            traits.has_pubsub = self.has_pubsub().await?;
+        }
+        Ok(traits)
+    }
+
+    async fn hello_error(&self, link: &mut Link) -> Result<Option<Vec<u8>>, Failure> {
+        match self.try_command(link, &["HELLO", "3"]).await? {
+            None => Ok(Some(b"-ERR unknown command 'HELLO'\r\n".to_vec())),
+            // The user may lack the right to INFO.
+            Some(reply) if String::from_utf8_lossy(&reply).contains("\nmode\r\n$7\r\ncluster\r") => {
+                Err(self.refusal(IS_CLUSTER))
+            }
+            reply => Ok(reply.filter(|reply| is_lacking(reply))),
+        }
+    }
+
+    /// Tries the first commands of a tap, which needs RESP2.
+    async fn has_pubsub(&self) -> Result<bool, Failure> {
+        let (mut link, _) = self.connect().await?;
+        let counts = self.try_command(&mut link, &[b"PUBSUB", b"NUMSUB", BRIDGE_CHANNEL]).await?;
+        let subscribed = self.try_command(&mut link, &[b"PSUBSCRIBE", BRIDGE_CHANNEL]).await?;
+        Ok(counts.and(subscribed).is_some_and(|reply| !is_lacking(&reply)))
+    }
+
+    /// A connection after the login, and its reply to PING.
+    async fn connect(&self) -> Result<(Link, Vec<u8>), Failure> {
+        let mut link = within(CONNECT_TIME_MAX, self.endpoint, open(self.network, self.endpoint)).await?;
+        if let Some(login) = &self.login {
+            let reply = ask(&mut link, self.endpoint, &login.request).await?;
+            if login.is_required && reply.starts_with(b"-") {
+                return Err(self.refusal(&rejected_login(&reply)));
+            }
+        }
+        let pong = ask(&mut link, self.endpoint, &encode(&["PING"])).await?;
+        Ok((link, pong))
+    }
+
+    /// The reply; `None` if the command ends a working connection twice, as unknown ones do at some proxies.
+    async fn try_command(
+        &self,
+        link: &mut Link,
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        for _ in 0..2 {
+            match ask(link, self.endpoint, &encode(words)).await {
+                Err(ConnectError::Ended { .. }) => *link = self.connect().await?.0,
+                reply => return Ok(Some(reply?)),
+            }
+        }
+        Ok(None)
+    }
+
+    fn refusal(&self, what: &str) -> Failure {
+        Failure::Refusal(format!("{} {what}", self.endpoint))
+    }
+}
+
+/// The text for an error of AUTH. A server that does not know that command repeats its arguments.
+pub(crate) fn rejected_login(reply: &[u8]) -> String {
+    let own_words = reply.split(|byte| b"'`\"".contains(byte)).next().unwrap_or_default();
+    format!("rejects the login ({}); correct the user or the password", shown(own_words))
+}
+
+/// Whether the error is about the command itself, and not about this user or this moment.
+pub(crate) fn is_lacking(reply: &[u8]) -> bool {
+    const PASSING: [&[u8]; 4] = [b"-NOAUTH", b"-NOPERM", b"-BUSY", b"-MASTERDOWN"];
+    reply.starts_with(b"-")
+        && !rejects_connection(reply)
+        && !PASSING.iter().any(|code| reply.starts_with(code))
+}
+
+fn lasting_lines(info: &[u8]) -> String {
+    let is_lasting =
+        |line: &&str| line.split_once(':').is_some_and(|(name, _)| LASTING_FIELDS.contains(&name));
+    String::from_utf8_lossy(info).split_inclusive('\n').filter(is_lasting).collect()
+}

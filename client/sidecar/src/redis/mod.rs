@@ -1,0 +1,275 @@
+//! What the sidecar knows about the Redis of `--keys-at`. One task finds it out, and the connections of all clients follow it.
+
+mod address;
+mod check;
+mod sentinels;
+mod watch;
+
+use std::{
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    task::Poll,
+    time::Duration,
+};
+
+use carillon_client::{Credentials, Endpoint, Network, relay::Link};
+use carillon_proto::resp::{Encoder, Protocol};
+use carillon_session::{Identity, Setup};
+use carillon_system::lock::lock;
+use tokio::{sync::Notify, time::Instant};
+
+use self::{address::Location, check::Traits};
+use crate::{
+    attempt::{CONNECT_TIME_MAX, Dial, Failure, back_off, open, within},
+    clients::Clients,
+    tcp::probe_when_silent,
+};
+
+pub use self::address::{KeysAt, Logins};
+pub(crate) use self::{
+    check::{IS_CLUSTER, is_lacking, rejected_login},
+    watch::watch,
+};
+
+/// The interval of the checks after a refusal. An operator can also correct it at the server.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The result of the last check.
+#[derive(Clone, Debug)]
+pub(crate) enum Condition {
+    /// There is none yet, after the start or a failover.
+    Checking,
+    /// Clients may connect there.
+    Answers(Endpoint),
+    /// Clients open no connection. Those that have one keep it.
+    Fails { failure: Failure, since: Instant },
+}
+
+impl Condition {
+    pub(crate) fn endpoint(self) -> Option<Endpoint> {
+        if let Self::Answers(endpoint) = self { Some(endpoint) } else { None }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Redis {
+    pub(crate) address: KeysAt,
+    network: Network,
+    state: Mutex<State>,
+    /// Connections from before the last one lead to a former primary.
+    failovers: AtomicU64,
+    /// The next check should come soon.
+    doubted: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    condition: Condition,
+    /// From the last check that has passed.
+    traits: Option<Traits>,
+    passed_checks: u64,
+    logins: Logins,
+    /// The login of a client, for the checks of a sidecar that has none.
+    borrowed: Option<Identity>,
+    /// Why no Sentinel names a primary.
+    of_sentinels: Option<Failure>,
+}
+
+impl Redis {
+    pub(crate) fn new(address: KeysAt, network: &Network) -> Self {
+        let logins = address.logins.clone();
+        let state = State {
+            condition: Condition::Checking,
+            traits: None,
+            passed_checks: 0,
+            logins,
+            borrowed: None,
+            of_sentinels: None,
+        };
+        // The probes of a client's own socket reach only the sidecar.
+        let network = network.clone().with_options(probe_when_silent);
+        Self {
+            address,
+            network,
+            state: Mutex::new(state),
+            failovers: AtomicU64::new(0),
+            doubted: Notify::new(),
+        }
+    }
+
+    pub(crate) fn condition(&self) -> Condition {
+        lock(&self.state).condition.clone()
+    }
+
+    pub(crate) fn passed_checks(&self) -> u64 {
+        lock(&self.state).passed_checks
+    }
+
+    pub(crate) fn has_answered(&self) -> bool {
+        self.passed_checks() > 0
+    }
+
+    pub(crate) fn failovers(&self) -> u64 {
+        self.failovers.load(Relaxed)
+    }
+
+    pub(crate) fn has_sentinels(&self) -> bool {
+        matches!(self.address.location, Location::Sentinels(..))
+    }
+
+    pub(crate) fn failure_of_sentinels(&self) -> Option<Failure> {
+        lock(&self.state).of_sentinels.clone()
+    }
+
+    pub(crate) fn has_pubsub(&self) -> bool {
+        lock(&self.state).traits.as_ref().is_none_or(|traits| traits.has_pubsub)
+    }
+
+    /// Its error for HELLO 3, once the first check has ended.
+    pub(crate) fn hello_error(&self) -> Poll<Option<Vec<u8>>> {
+        match &*lock(&self.state) {
+            State { condition: Condition::Checking, traits: None, .. } => Poll::Pending,
+            State { traits, .. } => {
+                Poll::Ready(traits.as_ref().and_then(|traits| traits.hello_error.clone()))
+            }
+        }
+    }
+
+    /// The reply to INFO while it is silent: its own version and policy, and no figure that may be outdated.
+    pub(crate) fn lasting_info(&self, protocol: Protocol) -> Option<Vec<u8>> {
+        let lines = lock(&self.state).traits.as_ref()?.info.clone()?;
+        let mut reply = Vec::new();
+        Encoder::new(&mut reply, protocol)
+            .verbatim(format!("# Server\r\n{lines}loading:0\r\ncarillon_redis_answers:0\r\n"));
+        Some(reply)
+    }
+
+    /// Tries once, after the backoff for this many failures.
+    pub(crate) fn dial(self: &Arc<Self>, endpoint: Endpoint, failures: u32) -> Dial<Link> {
+        let redis = Arc::clone(self);
+        Box::pin(async move {
+            back_off(failures).await;
+            within(CONNECT_TIME_MAX, &endpoint, open(&redis.network, &endpoint)).await
+        })
+    }
+
+    /// The sidecar's login, otherwise the client's own. A Redis without a password rejects that of the default user.
+    pub(crate) fn login(&self, client: &Identity) -> Option<Setup> {
+        let mut state = lock(&self.state);
+        if let Some(own) = &state.logins.redis {
+            return Some(own_login(own));
+        }
+        let (user, password) = client.login.as_ref()?;
+        if state.traits.as_ref().is_some_and(|traits| traits.needs_login) {
+            state.borrowed = Some(client.clone());
+            self.check_soon();
+        }
+        Some(auth(user, password, user != b"default"))
+    }
+
+    pub(crate) fn has_own_login(&self) -> bool {
+        lock(&self.state).logins.redis.is_some()
+    }
+
+    pub(crate) fn renew(&self, logins: Logins) {
+        lock(&self.state).logins = logins;
+        self.check_soon();
+    }
+
+    pub(crate) fn check_soon(&self) {
+        self.doubted.notify_one();
+    }
+
+    fn sentinel_login(&self, asks_for_one: bool) -> Option<Setup> {
+        let Logins { redis, sentinels } = &lock(&self.state).logins;
+        sentinels.as_ref().or(redis.as_ref().filter(|_| asks_for_one)).map(own_login)
+    }
+
+    /// The login for a check, and the traits if the server is still the same.
+    fn begin_check(&self) -> (Option<Setup>, Option<Traits>) {
+        let state = lock(&self.state);
+        let borrowed = state.borrowed.as_ref().and_then(|client| client.login.as_ref());
+        let login = state
+            .logins
+            .redis
+            .as_ref()
+            .map(own_login)
+            .or(borrowed.map(|(user, password)| auth(user, password, false)));
+        (login, state.traits.clone().filter(|_| matches!(state.condition, Condition::Answers(_))))
+    }
+
+    /// Takes the result of a check.
+    fn note(&self, result: Result<(Endpoint, Traits), Failure>, clients: &Clients) {
+        let mut state = lock(&self.state);
+        let is_new = match result {
+            Ok((endpoint, traits)) => state.pass(endpoint, traits),
+            Err(failure) => state.fail(failure),
+        };
+        if is_new {
+            clients.wake();
+        }
+    }
+
+    fn note_sentinels(&self, failure: Option<Failure>) {
+        lock(&self.state).of_sentinels = failure;
+    }
+
+    /// Ends all connections: a former primary may still accept changes, and then loses them.
+    fn leave_primary(&self, clients: &Clients) {
+        let mut state = lock(&self.state);
+        if matches!(state.condition, Condition::Answers(_)) {
+            state.condition = Condition::Checking;
+        }
+        self.failovers.fetch_add(1, Relaxed);
+        clients.wake();
+    }
+}
+
+/// Both return whether clients must act differently now.
+impl State {
+    fn pass(&mut self, redis: Endpoint, mut traits: Traits) -> bool {
+        // A busy Redis gives none.
+        traits.info = traits.info.or(self.traits.take().and_then(|before| before.info));
+        let is_new = !matches!(self.condition, Condition::Answers(_));
+        if is_new {
+            tracing::info!(%redis, "the Redis of --keys-at answers");
+            if traits.needs_login {
+                tracing::info!(%redis, "the Redis asks for a password, and --keys-at has none: each client must send it");
+            }
+            if !traits.has_pubsub {
+                tracing::warn!(%redis, "the Redis has no pub/sub: messages of its scripts and keyspace events reach no subscriber");
+            }
+        }
+        (self.condition, self.traits) = (Condition::Answers(redis), Some(traits));
+        self.passed_checks += 1;
+        is_new
+    }
+
+    fn fail(&mut self, error: Failure) -> bool {
+        let (since, is_new) = match &self.condition {
+            // Silence does not show that a mistake is corrected.
+            Condition::Fails { failure: Failure::Refusal(_), .. } if !error.is_refusal() => return false,
+            Condition::Fails { failure, since } => (*since, failure.is_refusal() != error.is_refusal()),
+            Condition::Checking | Condition::Answers(_) => (Instant::now(), true),
+        };
+        if is_new && error.is_refusal() {
+            tracing::error!(%error, "cannot use the Redis of --keys-at");
+        } else if is_new {
+            tracing::warn!(%error, "the Redis of --keys-at does not answer");
+        }
+        self.condition = Condition::Fails { failure: error, since };
+        is_new
+    }
+}
+
+fn own_login(login: &Credentials) -> Setup {
+    auth(login.username.as_deref().unwrap_or("default").as_bytes(), login.password.as_bytes(), true)
+}
+
+fn auth(user: &[u8], password: &[u8], is_required: bool) -> Setup {
+    // Redis 5 has no users.
+    let words: &[&[u8]] = if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
+    Setup::new(words, is_required)
+}

@@ -1,0 +1,143 @@
+//! The Redis of `--keys-at` is down, loads its data, or is busy.
+
+use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
+
+use super::{
+    beside, expect_close, keys_at::start, wait_for, wait_for_close, wait_for_readiness, wait_for_redis,
+};
+
+/// A connection of this library, which has sent these requests.
+fn client_of(library: &str, sidecar: &Server, requests: &str) -> Wire {
+    let mut wire = Wire::connect(sidecar.addr);
+    assert_eq!(wire.say(&format!("client setinfo lib-name {library}")), "OK");
+    wire.tell(requests);
+    wire
+}
+
+#[test]
+fn commands_of_every_library_wait_for_the_redis() {
+    let [node, mut redis, direct] = start();
+    let proxy = Cable::to(redis.addr);
+    for sidecar in [direct, beside(&node, &proxy.addr, &[])] {
+        redis.kill();
+        let mut first = client_of("node-redis", &sidecar, "multi;incr a;exec;publish c x");
+        let mut second = client_of("redis-py", &sidecar, "select 3;incr a");
+        wait_for_redis(&sidecar, false);
+
+        redis.start_again();
+        assert_eq!([first.hear(4), second.hear(2)], ["OK;QUEUED;1;0", "OK;1"]);
+        assert_eq!(first.say("get a"), "1");
+        redis.signal(Signal::KILL);
+        expect_close(&sidecar, &mut first, "redis_lost");
+    }
+}
+
+#[test]
+fn a_long_pipeline_does_not_hide_that_its_client_has_left_during_an_outage() {
+    let [_node, mut redis, sidecar] = start();
+    redis.kill();
+    let client = client_of("ioredis", &sidecar, &vec!["incr n"; 5000].join(";"));
+    wait_for_redis(&sidecar, false);
+    drop(client);
+    wait_for_close(&sidecar, "abandoned");
+    redis.start_again();
+    assert_eq!(Wire::connect(sidecar.addr).say("get n"), "null");
+}
+
+/// ioredis waits while INFO reports `loading:1`. Behind a sidecar it gets `loading:0`, so the sidecar must hold its commands.
+#[test]
+fn commands_wait_while_the_redis_loads_its_data() {
+    let (node, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
+    let flags = [
+        ["--dir", folder.path().to_str().expect("UTF-8")],
+        ["--enable-debug-command", "yes"],
+        ["--key-load-delay", "10000"],
+        ["--loading-process-events-interval-bytes", "1024"],
+        ["--rdbcompression", "no"],
+    ];
+    let redis = Server::redis_with(flags.as_flattened());
+    let sidecar = beside(&node, &redis.addr, &[]);
+    let [mut loading, mut admin] = [(); 2].map(|()| Wire::connect(redis.addr));
+    loading.tell("debug populate 10000 key 500;debug reload");
+    eventually(PATIENCE, || admin.say("ping").find("LOADING")).expect("it loads");
+
+    let mut client = client_of("ioredis", &sidecar, "select 0;dbsize");
+    wait_for_redis(&sidecar, false);
+    assert_eq!(admin.say("config set key-load-delay 0"), "OK");
+    assert_eq!(client.hear(2), "OK;10000");
+}
+
+#[test]
+fn after_its_patience_the_sidecar_disconnects_users_of_the_redis() {
+    let [node, mut redis, _] = start();
+    let sidecar = beside(&node, &redis.addr, &["--patience-s", "1"]);
+    redis.kill();
+    for library in ["redis-py", "ioredis"] {
+        expect_close(&sidecar, &mut client_of(library, &sidecar, "incr n"), "redis_lost");
+    }
+    wait_for_readiness(&sidecar, 200, "ready");
+}
+
+#[test]
+fn a_cache_fails_at_once_and_no_part_of_a_transaction_runs() {
+    let [node, mut redis, _] = start();
+    let sidecar = beside(&node, &redis.addr, &["--keys-wait-ms", "0"]);
+    redis.kill();
+    let mut client = Wire::connect(sidecar.addr);
+    let mut first_words = |requests: &str| {
+        client.tell(requests);
+        requests
+            .split(';')
+            .map(|_| client.hear(1).split(' ').take(1).collect())
+            .collect::<Vec<String>>()
+            .join(";")
+    };
+    assert_eq!(first_words("get k;select 3;publish a x;ping;multi;incr n"), "LOADING;OK;0;PONG;OK;LOADING");
+    redis.start_again();
+    wait_for_redis(&sidecar, true);
+    assert_eq!(first_words("incr n;exec"), "LOADING;LOADING");
+    assert_eq!(first_words("incr n;select 0;get n"), "1;OK;null");
+}
+
+#[test]
+fn a_busy_redis_delays_only_confirmations() {
+    let [_node, redis, sidecar] = start();
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    subscriber.say("subscribe a");
+    // On a busy machine, the message can take longer than the confirmation waits.
+    let passes = |room| {
+        wait_for(&mut Wire::connect(redis.addr), "publish a ready", "1");
+        assert_eq!(subscriber.hear(1), "message a ready");
+        redis.signal(Signal::STOP);
+        subscriber.tell(&format!("subscribe {room}"));
+        wait_for(&mut publisher, &format!("pubsub numsub {room}"), &format!("{room} 1"));
+        publisher.say(&format!("publish a 1;publish {room} 2;publish a 3"));
+        let first = subscriber.hear(2);
+        assert_eq!(subscriber.hear(2), format!("message {room} 2;message a 3"), "after {first}");
+        redis.signal(Signal::CONT);
+        first.starts_with("message a 1;subscribe")
+    };
+    assert!((0..5).any(passes), "messages wait behind the confirmation");
+}
+
+#[test]
+fn info_has_the_version_and_the_policy_of_a_slow_or_dead_redis() {
+    let (node, mut redis) =
+        (Server::carillon(&[]), Server::redis_with(&["--maxmemory-policy", "volatile-ttl"]));
+    let sidecar = beside(&node, &redis.addr, &[]);
+    let fields = |server: &Server| -> Vec<String> {
+        let info = Wire::connect(server.addr).say("info");
+        let is_wanted =
+            |line: &&str| ["redis_version:", "maxmemory_policy:"].iter().any(|name| line.starts_with(name));
+        info.split("\\r\\n").filter(is_wanted).map(str::to_owned).collect()
+    };
+    let own = fields(&redis);
+    assert_eq!(own.len(), 2);
+    redis.signal(Signal::STOP);
+    let mut patient = client_of("any", &sidecar, "config get maxmemory-policy");
+    assert_eq!(fields(&sidecar), own);
+    redis.signal(Signal::CONT);
+    assert_eq!(patient.hear(1), "maxmemory-policy volatile-ttl");
+    redis.kill();
+    assert_eq!(fields(&sidecar), own);
+}

@@ -1,0 +1,134 @@
+//! `--keys-at redis+sentinel://`, with real Sentinels.
+
+use std::time::Duration;
+
+use carillon_cluster_tests::{Server, Signal, Wire, eventually};
+use carillon_proto::resp::Value;
+
+use super::{beside, expect_close, mistakes::expect_refusal, wait_for_page};
+
+/// Sentinels repeat an election that has failed, and pause for 30 s when their machine stalls.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(90);
+
+const SERVER: &str = "requirepass keys\nmasterauth keys\nsave ''\nrepl-diskless-sync-delay 0";
+
+fn ask(server: &Server, password: &str, request: &str) -> String {
+    let mut wire = Wire::connect(server.addr);
+    wire.say(&format!("auth {password}"));
+    wire.say(request)
+}
+
+fn sentinel_of(primary: &Server, password: &str) -> Server {
+    let options = ["auth-pass shop keys", "down-after-milliseconds shop 1000", "failover-timeout shop 2000"]
+        .join("\nsentinel ");
+    let lines = format!(
+        "requirepass {password}\nsentinel monitor shop 127.0.0.1 {} 2\nsentinel {options}",
+        primary.addr.port()
+    );
+    let sentinel = Server::redis_of_file(&lines, false);
+    assert_eq!(
+        ask(
+            &sentinel,
+            password,
+            "sentinel debug info-period 200 publish-period 200 ping-period 200 ask-period 200"
+        ),
+        "OK"
+    );
+    sentinel
+}
+
+/// Runs a command as a plain client does: it connects again when its connection ends. Any error is a failure.
+fn plainly(sidecar: &Server, request: &[&str]) -> Value {
+    let reply =
+        eventually(FAILOVER_TIME_MAX, || Wire::connect(sidecar.addr).try_ask(request).ok()).expect("a reply");
+    assert!(!matches!(reply, Value::Error(_)), "{request:?}: {reply:?}");
+    reply
+}
+
+/// The primary is killed, hangs, or is replaced while it works, in turn.
+fn fail_over(count: i64) {
+    let (node, first) = (Server::carillon(&[]), Server::redis_of_file(SERVER, false));
+    let second =
+        Server::redis_of_file(&format!("{SERVER}\nreplicaof 127.0.0.1 {}", first.addr.port()), false);
+    let sentinels = [(); 3].map(|()| sentinel_of(&first, "watch"));
+    let hosts = sentinels.each_ref().map(|sentinel| sentinel.addr.to_string()).join(",");
+    let sidecar =
+        beside(&node, &format!("redis+sentinel://:keys@{hosts}/shop/2?sentinel_password=watch"), &[]);
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    subscriber.say("subscribe a");
+
+    let (mut primary, mut replica) = (first, second);
+    for round in 1..=count {
+        let link = format!("master-link-status ok master-host 127.0.0.1 master-port {}", primary.addr.port());
+        let is_settled = |sentinel| {
+            let (own, replicas) = (
+                ask(sentinel, "watch", "sentinel master shop"),
+                ask(sentinel, "watch", "sentinel replicas shop"),
+            );
+            own.contains("flags master ")
+                && own.contains("num-other-sentinels 2")
+                && replicas.contains("flags slave ")
+                && replicas.contains(&link)
+        };
+        eventually(FAILOVER_TIME_MAX, || sentinels.iter().all(is_settled).then_some(()))
+            .expect("the Sentinels agree");
+        let mut user = Wire::connect(sidecar.addr);
+        assert_eq!(user.say("incr n;wait 1 0"), format!("{};1", 2 * round - 1));
+
+        match round % 3 {
+            0 => primary.kill(),
+            1 => primary.signal(Signal::STOP),
+            _ => assert_eq!(ask(&sentinels[0], "watch", "sentinel failover shop"), "OK"),
+        }
+        assert_eq!(publisher.say("publish a during"), "1");
+        assert_eq!(subscriber.hear(1), "message a during");
+        user.socket.set_read_timeout(Some(FAILOVER_TIME_MAX)).expect("a timeout");
+        expect_close(&sidecar, &mut user, "redis_lost");
+        assert_eq!(plainly(&sidecar, &["incr", "n"]), Value::Integer(2 * round));
+        assert_eq!(
+            ask(&replica, "keys", "select 2;get n"),
+            format!("OK;{}", 2 * round),
+            "the new primary has it"
+        );
+        eventually(FAILOVER_TIME_MAX, || (ask(&replica, "keys", "publish a after") == "1").then_some(()))
+            .expect("the tap follows");
+        assert_eq!(subscriber.hear(1), "message a after");
+
+        // For some time, it calls itself the primary.
+        if round % 3 == 0 {
+            primary.start_again();
+        } else {
+            primary.signal(Signal::CONT);
+        }
+        assert_eq!(plainly(&sidecar, &["incrby", "n", "0"]), Value::Integer(2 * round));
+        (primary, replica) = (replica, primary);
+    }
+}
+
+#[test]
+fn plain_clients_follow_three_failovers() {
+    fail_over(3);
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn plain_clients_follow_twenty_failovers() {
+    fail_over(20);
+}
+
+#[test]
+fn the_primary_serves_while_sentinels_hang_or_are_gone() {
+    let (node, primary) = (Server::carillon(&[]), Server::redis_of_file(SERVER, false));
+    let sentinels = [(); 2].map(|()| sentinel_of(&primary, "keys"));
+    sentinels[0].signal(Signal::STOP);
+    // They have the password of the Redis.
+    let sidecar = beside(
+        &node,
+        &format!("redis+sentinel://:keys@{},{}/shop", sentinels[0].addr, sentinels[1].addr),
+        &[],
+    );
+    expect_refusal(&node, &format!("redis+sentinel://{}/shop", sentinels[1].addr), &[], "sentinel_password");
+    drop(sentinels);
+    wait_for_page(sidecar.admin, "/status", 200, "answers, but no Sentinel does");
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+}
