@@ -31,9 +31,22 @@ fn application() -> Value {
     deployment
 }
 
-fn pod(objects: &[Value]) -> &Value {
+/// The pod of the only object, after Kubernetes has put the sidecar's variable `BROKERS` into the later ones.
+fn pod(objects: &[Value]) -> Value {
     let [workload] = objects else { panic!("the sidecar adds no object: {objects:?}") };
-    &workload["spec"]["template"]["spec"]
+    let mut pod = workload["spec"]["template"]["spec"].clone();
+    let variables = pod["initContainers"][0]["env"].as_array_mut().expect("a list");
+    if let Some(at) = variables.iter().position(|variable| variable["name"] == "BROKERS") {
+        let brokers = variables.remove(at);
+        for value in variables[at..].iter_mut().filter_map(|variable| variable.get_mut("value")) {
+            *value = value
+                .as_str()
+                .expect("a text")
+                .replace("$(BROKERS)", brokers["value"].as_str().expect("a text"))
+                .into();
+        }
+    }
+    pod
 }
 
 fn example(start: &str) -> Value {
@@ -46,20 +59,60 @@ fn the_sidecar_starts_first_and_has_no_readiness_probe() {
         return;
     }
     let kustomize = Kustomize::default();
-    for kind in ["Deployment", "StatefulSet", "DaemonSet", "Job"] {
-        let mut workload = application();
-        workload["kind"] = kind.into();
-        workload["apiVersion"] = if kind == "Job" { "batch/v1" } else { "apps/v1" }.into();
-        let mut objects = kustomize.application(&workload, json!({"components": [SIDECAR]}));
-        let containers = objects[0]["spec"]["template"]["spec"]["initContainers"].as_array_mut();
-        let sidecar = containers.expect("a list").remove(0);
+    for (version, kind) in [
+        ("apps/v1", "Deployment"),
+        ("apps/v1", "StatefulSet"),
+        ("apps/v1", "DaemonSet"),
+        ("batch/v1", "Job"),
+        ("batch/v1", "CronJob"),
+        ("argoproj.io/v1alpha1", "Rollout"),
+    ] {
+        let (mut workload, mut path) = (application(), "/spec/template/spec");
+        (workload["apiVersion"], workload["kind"]) = (version.into(), kind.into());
+        if kind == "CronJob" {
+            workload["spec"] = json!({"jobTemplate": {"spec": workload["spec"]}});
+            path = "/spec/jobTemplate/spec/template/spec";
+        }
+        let mut objects =
+            kustomize.application(&workload, json!({"components": [SIDECAR, format!("{SIDECAR}-tls")]}));
+        let pod = objects[0].pointer_mut(path).expect("a pod");
+        let [sidecar, volume] =
+            ["initContainers", "volumes"].map(|list| pod[list].as_array_mut().expect("a list").remove(0));
         assert_eq!(objects, [workload], "all else is unchanged");
+        assert_eq!(volume["name"], sidecar["volumeMounts"][0]["name"]);
         assert_eq!(sidecar["restartPolicy"], "Always");
         assert_eq!(sidecar["readinessProbe"], Value::Null);
-        for probe in ["startupProbe", "livenessProbe"] {
-            assert_eq!(sidecar[probe]["httpGet"]["path"], "/livez");
-        }
+        assert_eq!(sidecar["startupProbe"]["httpGet"]["path"], "/startupz");
+        assert_eq!(sidecar["livenessProbe"]["httpGet"]["path"], "/livez");
+        assert_eq!(sidecar["securityContext"]["runAsUser"], Value::Null, "OpenShift rejects it");
     }
+}
+
+#[test]
+fn the_container_to_paste_is_that_of_the_library_chart() {
+    if !has_tools() {
+        return;
+    }
+    let mut pasted = example("extraInitContainers:")["extraInitContainers"][0].take();
+    pasted["imagePullPolicy"] = "IfNotPresent".into();
+    pasted["env"]
+        .as_array_mut()
+        .expect("a list")
+        .push(json!({"name": "CARILLON_LOG_FORMAT", "value": "json"}));
+    let charts = helm_application(TEMPLATE, &example("# values.yaml")).expect("valid values");
+    assert_eq!(pasted, pod(&charts)["initContainers"][0]);
+}
+
+#[test]
+fn the_patch_for_another_namespace_keeps_tls() {
+    if !has_tools() {
+        return;
+    }
+    let mut overlay = example("patches:");
+    overlay["components"] = json!([SIDECAR, format!("{SIDECAR}-tls")]);
+    let pod = pod(&Kustomize::default().application(&application(), overlay));
+    let to = json!({"name": "CARILLON_TO", "value": "rediss://carillon.app.svc:6379"});
+    assert!(pod["initContainers"][0]["env"].as_array().expect("a list").contains(&to), "{pod}");
 }
 
 /// In the pod of a Redis, it would take that server's port.

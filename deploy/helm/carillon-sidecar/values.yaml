@@ -11,9 +11,9 @@ tls:
   # A Secret whose key ca.crt has the authorities for rediss://. The pod must then include "carillon-sidecar.volumes".
   secret: ""
 
-# The read-only port for probes and metrics. In a cluster with only IPv6, listen on "[::]".
+# The read-only port for probes and metrics. "[::]" stands for IPv4 and IPv6.
 admin:
-  listen: 0.0.0.0
+  listen: "[::]"
   port: 9379
 
 logFormat: json
@@ -31,10 +31,10 @@ resources:
   limits:
     memory: 256Mi
 
-# Enough for Pod Security "restricted", and independent of the pod's user.
+# Enough for Pod Security "restricted". The user is that of the pod or the image, because OpenShift assigns one.
+# Add runAsUser if the pod has runAsUser: 0.
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities:

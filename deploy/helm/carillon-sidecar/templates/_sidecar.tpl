@@ -34,7 +34,7 @@
       containerPort: {{ .Values.admin.port }}
   startupProbe:
     httpGet:
-      path: /livez
+      path: /startupz
       port: carillon-admin
     periodSeconds: 1
     timeoutSeconds: 2

@@ -2,8 +2,7 @@
 # The application then connects to localhost:6379.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
-patches:
-  - path: container.yaml
-    target:
-      kind: Deployment|StatefulSet|DaemonSet|Job
-      labelSelector: carillon-sidecar=enabled
+components:
+  - uniform
+  - patch
+  - restore

@@ -16,11 +16,14 @@ spec:
             - sidecar
           # Variables instead of flags, because a patch can change one of them.
           env:
-            - name: CARILLON_TO
+            # Without a scheme, which the component sidecar-tls adds.
+            - name: BROKERS
               value: carillon:6379
-            # For probes and metrics. The port is read-only.
+            - name: CARILLON_TO
+              value: $(BROKERS)
+            # For probes and metrics. The port is read-only. The address stands for IPv4 and IPv6.
             - name: CARILLON_ADMIN_ADDR
-              value: 0.0.0.0:9379
+              value: "[::]:9379"
             - name: CARILLON_ADMIN_ALLOW_ANONYMOUS
               value: "true"
             - name: CARILLON_LOG_FORMAT
@@ -28,11 +31,11 @@ spec:
           ports:
             - name: carillon-admin
               containerPort: 9379
-          # /livez needs no broker. There is no readiness probe: an outage of the brokers must not take the application
-          # out of its Service.
+          # /startupz passes at the first contact with a broker, or after 30 s of silence, but never with a wrong setting.
+          # There is no readiness probe: an outage of the brokers must not take the application out of its Service.
           startupProbe:
             httpGet:
-              path: /livez
+              path: /startupz
               port: carillon-admin
             periodSeconds: 1
             timeoutSeconds: 2
@@ -51,10 +54,9 @@ spec:
               memory: 32Mi
             limits:
               memory: 256Mi
-          # Enough for Pod Security "restricted", and independent of the pod's user.
+          # Enough for Pod Security "restricted". The user is that of the pod or the image, because OpenShift assigns one.
           securityContext:
             runAsNonRoot: true
-            runAsUser: 65532
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities:
