@@ -15,6 +15,7 @@ import { sameNames } from './features/check.mjs';
 import { RespConnection } from './lib/resp.mjs';
 import { SocketIoServer } from './lib/server.mjs';
 import { Service } from './lib/service.mjs';
+import { Sidecar } from './lib/sidecar.mjs';
 import { Stage, unique } from './lib/stage.mjs';
 import { eventually } from './lib/wait.mjs';
 
@@ -26,6 +27,8 @@ const combinations = [
   { client: 'ioredis6', mode: 'classic' },
   { client: 'redis6', mode: 'classic' },
   { client: 'ioredis6', mode: 'sharded static' },
+  { client: 'ioredis6', mode: 'classic', hasSidecar: true },
+  { client: 'redis6', mode: 'sharded static', hasSidecar: true },
 ];
 
 describe('moving to another broker while both are in use', { skip: brokerName === 'redis' && 'there are two brokers' }, () => {
@@ -33,6 +36,7 @@ describe('moving to another broker while both are in use', { skip: brokerName ==
   let redisPort;
   let cluster;
   let service;
+  let sidecar;
 
   before(async () => {
     redisPort = await freePort();
@@ -40,6 +44,7 @@ describe('moving to another broker while both are in use', { skip: brokerName ==
     await eventually('redis-server answers', () => RespConnection.open(redisPort).then((connection) => connection.close() ?? true, () => false));
     cluster = await Cluster.start();
     service = await Service.start(cluster.nodes);
+    sidecar = await Sidecar.start([service.port], ['--keys-at', `127.0.0.1:${redisPort}`]);
     const metricsPort = await freePort();
     const nodes = cluster.nodes.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join();
     run(carillonBinary(), 'bridge', '--from', `127.0.0.1:${redisPort}`, '--to', nodes, '--metrics-addr', `127.0.0.1:${metricsPort}`);
@@ -51,6 +56,7 @@ describe('moving to another broker while both are in use', { skip: brokerName ==
       process.kill('SIGKILL');
       await once(process, 'exit');
     }
+    await sidecar?.stop();
     service?.stop();
     await cluster?.stop();
   });
@@ -59,12 +65,12 @@ describe('moving to another broker while both are in use', { skip: brokerName ==
     processes.push(spawn(program, args.map(String), { stdio: 'ignore' }));
   }
 
-  for (const { client, mode } of combinations) {
-    test(`${client}, ${mode}: there and back`, async () => {
+  for (const { client, mode, hasSidecar } of combinations) {
+    test(`${client}, ${mode}${hasSidecar ? ', behind --keys-at' : ''}: there and back`, async () => {
       const application = new Application(clientById(client), mode);
       try {
         for (let index = 0; index < SERVERS; index += 1) await application.start(index, redisPort);
-        for (const port of [service.port, redisPort]) {
+        for (const port of [(hasSidecar ? sidecar : service).port, redisPort]) {
           for (let index = 0; index < SERVERS; index += 1) {
             await application.stop(index);
             await application.start(index, port);

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import Bull from 'bull';
 import { Queue, QueueEvents, Worker } from 'bullmq';
+import { Redis } from 'ioredis6';
 import { Broker, brokerName } from './lib/broker.mjs';
 import { clientById } from './lib/clients.mjs';
 import { LoneRedis } from './lib/node.mjs';
@@ -43,6 +44,7 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
     sidecars = [await startSidecar(), await startSidecar()];
     await startApplication('ioredis5', 'classic', sidecars);
     await startApplication('redis6', 'sharded dynamic', sidecars);
+    await startApplication('ioredis5', 'streams', sidecars);
   });
   after(async () => {
     const failures = [];
@@ -61,7 +63,7 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   }
 
   async function startSidecar() {
-    return stopLater(await Sidecar.start([broker.port], ['--keys-at', `redis://127.0.0.1:${redis.clientPort}`]));
+    return stopLater(await Sidecar.start([broker.port], ['--keys-at', `redis://127.0.0.1:${redis.clientPort}`, '--node-streams', '*-stream']));
   }
 
   async function startApplication(client, mode, itsSidecars) {
@@ -139,6 +141,12 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
       hashClients.push(connection);
     }
     await hashesWork();
+  });
+
+  test('ioredis 6 falls back to RESP2 at a Redis without HELLO', async () => {
+    const old = stopLater(await Broker.start(['--rename-command', 'HELLO', ''], 'redis'));
+    const client = new Redis(stopLater(await Sidecar.start([broker.port], ['--keys-at', old.url])).url);
+    assert.equal(await within('HSET', client.hset('presence', 'ada', 1)).finally(() => client.disconnect()), 1);
   });
 
   test('the adapters work beside them, and nothing has failed', async () => {
