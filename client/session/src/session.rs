@@ -68,6 +68,8 @@ pub struct Session {
     pub identity: Identity,
     /// The Redis has not heard of the last change of the identity.
     pub has_new_identity: bool,
+    /// The same for RESET.
+    pub was_reset: bool,
     /// Its confirmed subscriptions.
     pub subscriptions: Subscriptions,
     pub(crate) next_publication: Publication,
@@ -115,6 +117,7 @@ impl Session {
         Self {
             identity: Identity::default(),
             has_new_identity: false,
+            was_reset: false,
             subscriptions: Subscriptions::default(),
             next_publication,
             start,
@@ -435,6 +438,7 @@ impl Session {
             Kind::Discard | Kind::Unwatch => self.is_watching = false,
             Kind::Monitor => self.is_monitor = true,
             Kind::Reset => {
+                self.was_reset = true;
                 self.subscriptions.clear();
                 (self.identity, self.reading, self.replies, self.node_database.selected) = Default::default();
                 (self.is_watching, self.is_monitor, self.uses_redis) = (false, false, false);

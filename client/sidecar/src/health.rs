@@ -53,6 +53,11 @@ impl Health {
                 (format!("silent for {} s: {failure}", since.elapsed().as_secs()), false, false)
             }
             (Condition::Checking, _) => ("the Redis has not answered yet".to_owned(), false, is_new),
+            (Condition::Answers(endpoint), _) if redis.lacks_login() => (
+                format!("{endpoint} asks for a password that no client has; set --keys-password-file"),
+                true,
+                false,
+            ),
             (Condition::Answers(endpoint), Some(failure)) => {
                 (format!("{endpoint} answers, but no Sentinel does: {failure}"), false, false)
             }

@@ -42,7 +42,7 @@ impl Hints {
                 tracing::warn!(
                     stream = shown(request.arg(1)),
                     "the events of Socket.IO's Streams adapter go through the Redis, and stop when it fails; \
-                     name the stream in --node-streams, see docs/CONNECTING.md"
+                     name the stream in --node-streams, see docs/KEYS_AT.md"
                 );
             });
         }
@@ -55,7 +55,7 @@ impl Hints {
                 tracing::warn!(
                     channel = shown(channel),
                     "a Socket.IO server or emitter publishes directly at the Redis; \
-                     servers there get no events and no answers from this one until you start carillon bridge, see docs/CONNECTING.md"
+                     servers there get no events and no answers from this one until you start carillon bridge, see docs/KEYS_AT.md"
                 );
             });
         }

@@ -15,11 +15,8 @@ use super::{
 use crate::{
     CloseReason,
     attempt::{Failure, rejects_connection},
-    redis::{Condition, IS_CLUSTER, Redis, rejected_login},
+    redis::{Condition, HANDSHAKE_TIME, IS_CLUSTER, Redis, rejected_login},
 };
-
-/// How long a client that may only want pub/sub waits for a slow Redis. Libraries give a handshake 3 s or more.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,6 +65,10 @@ enum Step {
 
 impl Keys {
     pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+        if std::mem::take(&mut turn.session.was_reset) {
+            // A node has run it, and a new link is the same.
+            *self = Self::default();
+        }
         if !turn.session.uses_redis {
             self.poll_handshake(redis, turn);
             return Ok(());
@@ -81,20 +82,20 @@ impl Keys {
             }
             return Ok(());
         }
-        if !matches!(self.stage, Stage::Used)
-            && let Condition::Fails { failure, since } = redis.condition()
-        {
-            return self.wait(&failure, since, redis, turn);
+        if !matches!(self.stage, Stage::Used) {
+            if let Condition::Fails { failure, since } = redis.condition() {
+                return self.wait(&failure, since, redis, turn);
+            }
+            if turn.is_due(*self.waiting_since.get_or_insert(turn.now) + HANDSHAKE_TIME) {
+                // It may hang.
+                redis.check_soon();
+            }
         }
         self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn))
     }
 
     /// For a client that may only want pub/sub. Nothing that happens at the Redis harms it.
     fn poll_handshake(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) {
-        if matches!(self.stage, Stage::Used | Stage::Aborting(_)) {
-            // Only RESET ends the use, and a new connection is the same.
-            *self = Self::default();
-        }
         let is_waiting = turn.session.waits_for(Place::Either);
         if !is_waiting && !self.link.exists() {
             return;
@@ -255,6 +256,11 @@ fn take(
     let is_error = value.starts_with(b"-");
     let is_wanted = session.waits_for(Place::Redis) || session.waits_for(Place::Either) && !is_outage(value);
     let done = match setup.pop_front() {
+        // The client's commands get the same error, and its next login repeats the setup.
+        Some(_) if value.starts_with(b"-NOAUTH") => {
+            redis.note_client_without_login();
+            Some(value.len())
+        }
         // The next check finds this refusal, and gives all clients its error.
         Some(Step::Login) if is_error && redis.has_own_login() => {
             return Err(io::Error::other(rejected_login(value)));

@@ -3,7 +3,7 @@
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
     limits::CHANGE_BYTES_MAX,
-    resp::{Encoder, Protocol, ProtocolError, Request, RequestDecoder},
+    resp::{Encoder, Fields, Protocol, ProtocolError, Request, RequestDecoder},
 };
 use carillon_session::{CloseReason, Command, Kind, Place, Session, encode, shown};
 
@@ -183,7 +183,11 @@ fn claims_next(keys: &NodeKeys, input: &[u8]) -> Option<bool> {
             Some(keys.claim(request.get(0).and_then(command::find), request) == Ok(true))
         }
         Ok(None) if (1..LOOKAHEAD_BYTES_MAX).contains(&input.len()) => None,
-        Ok(None) | Err(_) => Some(false),
+        Ok(None) | Err(_) => {
+            // A long value follows its key.
+            let mut words = Fields(input);
+            Some(words.aggregate().and(words.bulk()).and(words.bulk()).is_some_and(|key| keys.contains(key)))
+        }
     }
 }
 

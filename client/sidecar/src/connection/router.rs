@@ -81,7 +81,11 @@ impl Route {
             Self::Nodes => return Some(Place::Nodes),
             Self::NodeKeys => {
                 let default = redis.address.database.as_deref().unwrap_or("0");
-                return Some(at_nodes_unless(session.select_at_node(default.as_bytes())?.err(), command));
+                match session.select_at_node(default.as_bytes())? {
+                    // After an error, its commands would run one by one. At the Redis, these keys abort it.
+                    Err(_) if matches!(command.kind, Kind::Multi) => Place::Redis,
+                    selected => return Some(at_nodes_unless(selected.err(), command)),
+                }
             }
             Self::Hello => {
                 let Poll::Ready(error) = redis.hello_error() else { return None };

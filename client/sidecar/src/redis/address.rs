@@ -58,10 +58,11 @@ impl KeysAt {
         let (login, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
         let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (name, database) = path.split_once('/').unwrap_or((path, ""));
-        if rest.contains('?') || query.split('&').skip(1).any(|parameter| !parameter.starts_with("sentinel_"))
+        if rest.contains(['?', '=', '&'])
+            || query.split('&').skip(1).any(|parameter| !parameter.starts_with("sentinel_"))
         {
             return Err(
-                "the only parameters are sentinel_username and sentinel_password; write a & in them as %26",
+                "the only parameters are sentinel_username and sentinel_password, after a ?; write a & in them as %26",
             );
         }
         if name.is_empty() {
@@ -139,6 +140,8 @@ mod tests {
             ":secret@/a",
             ":secret@one/0/a",
             "one/a?password=secret",
+            "one/a&sentinel_password=secret",
+            "one/a,password=secret",
             "one/a?sentinel_x=secret",
         ] {
             let error = format!("redis+sentinel://{rest}").parse::<KeysAt>().unwrap_err();

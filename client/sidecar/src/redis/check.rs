@@ -89,7 +89,12 @@ impl Check<'_> {
         }
         if let Some(database) = self.database {
             let reply = self.try_command(&mut link, &["SELECT", database]).await?;
-            if reply.as_ref().is_none_or(|reply| is_lacking(reply) || reply.starts_with(b"-NOPERM")) {
+            // The rights of one client say nothing about those of the others.
+            let is_own_login = self.login.as_ref().is_some_and(|login| login.is_required);
+            if reply
+                .as_ref()
+                .is_none_or(|reply| is_lacking(reply) || is_own_login && reply.starts_with(b"-NOPERM"))
+            {
                 return Err(self.refusal(&format!(
                     "rejects the database {database}: {}",
                     shown(&reply.unwrap_or_default())
@@ -98,8 +103,12 @@ impl Check<'_> {
         }
         if known.is_none() {
             traits.hello_error = self.hello_error(&mut link).await?;
-            traits.has_pubsub = self.has_pubsub().await?;
+            // The Redis may have room for only one more connection.
+            link.close().await;
+            link = self.connect().await?.0;
+            traits.has_pubsub = self.has_pubsub(&mut link).await?;
         }
+        link.close().await;
         Ok(traits)
     }
 
@@ -115,10 +124,9 @@ impl Check<'_> {
     }
 
     /// Tries the first commands of a tap, which needs RESP2.
-    async fn has_pubsub(&self) -> Result<bool, Failure> {
-        let (mut link, _) = self.connect().await?;
-        let counts = self.try_command(&mut link, &[b"PUBSUB", b"NUMSUB", BRIDGE_CHANNEL]).await?;
-        let subscribed = self.try_command(&mut link, &[b"PSUBSCRIBE", BRIDGE_CHANNEL]).await?;
+    async fn has_pubsub(&self, link: &mut Link) -> Result<bool, Failure> {
+        let counts = self.try_command(link, &[b"PUBSUB", b"NUMSUB", BRIDGE_CHANNEL]).await?;
+        let subscribed = self.try_command(link, &[b"PSUBSCRIBE", BRIDGE_CHANNEL]).await?;
         Ok(counts.and(subscribed).is_some_and(|reply| !is_lacking(&reply)))
     }
 

@@ -36,6 +36,12 @@ pub(crate) use self::{
 /// The interval of the checks after a refusal. An operator can also correct it at the server.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long a client that may only want pub/sub waits for a slow Redis. Libraries give a handshake 3 s or more.
+pub(crate) const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
+
+/// One of this many checks tries missing features again. A proxy may have rejected them because its server was down.
+const CHECKS_PER_RETRY: u64 = 6;
+
 /// The result of the last check.
 #[derive(Clone, Debug)]
 pub(crate) enum Condition {
@@ -57,6 +63,7 @@ impl Condition {
 pub(crate) struct Redis {
     pub(crate) address: KeysAt,
     network: Network,
+    started: Instant,
     state: Mutex<State>,
     /// Connections from before the last one lead to a former primary.
     failovers: AtomicU64,
@@ -73,6 +80,8 @@ struct State {
     logins: Logins,
     /// The login of a client, for the checks of a sidecar that has none.
     borrowed: Option<Identity>,
+    /// The Redis has asked a client for a password, and no login has worked since.
+    has_client_without_login: bool,
     /// Why no Sentinel names a primary.
     of_sentinels: Option<Failure>,
 }
@@ -86,6 +95,7 @@ impl Redis {
             passed_checks: 0,
             logins,
             borrowed: None,
+            has_client_without_login: false,
             of_sentinels: None,
         };
         // The probes of a client's own socket reach only the sidecar.
@@ -93,6 +103,7 @@ impl Redis {
         Self {
             address,
             network,
+            started: Instant::now(),
             state: Mutex::new(state),
             failovers: AtomicU64::new(0),
             doubted: Notify::new(),
@@ -127,10 +138,14 @@ impl Redis {
         lock(&self.state).traits.as_ref().is_none_or(|traits| traits.has_pubsub)
     }
 
-    /// Its error for HELLO 3, once the first check has ended.
+    /// Its error for HELLO 3, once the first check has ended or is late.
     pub(crate) fn hello_error(&self) -> Poll<Option<Vec<u8>>> {
         match &*lock(&self.state) {
-            State { condition: Condition::Checking, traits: None, .. } => Poll::Pending,
+            State { condition: Condition::Checking, traits: None, .. }
+                if self.started.elapsed() < HANDSHAKE_TIME =>
+            {
+                Poll::Pending
+            }
             State { traits, .. } => {
                 Poll::Ready(traits.as_ref().and_then(|traits| traits.hello_error.clone()))
             }
@@ -169,6 +184,16 @@ impl Redis {
         Some(auth(user, password, user != b"default"))
     }
 
+    pub(crate) fn note_client_without_login(&self) {
+        lock(&self.state).has_client_without_login = true;
+    }
+
+    /// Whether neither the sidecar nor any of its clients has the password.
+    pub(crate) fn lacks_login(&self) -> bool {
+        let state = lock(&self.state);
+        state.has_client_without_login && state.traits.as_ref().is_some_and(|traits| traits.needs_login)
+    }
+
     pub(crate) fn has_own_login(&self) -> bool {
         lock(&self.state).logins.redis.is_some()
     }
@@ -197,7 +222,17 @@ impl Redis {
             .as_ref()
             .map(own_login)
             .or(borrowed.map(|(user, password)| auth(user, password, false)));
-        (login, state.traits.clone().filter(|_| matches!(state.condition, Condition::Answers(_))))
+        let is_doubted = |traits: &Traits| {
+            (!traits.has_pubsub || traits.hello_error.is_some())
+                && state.passed_checks.is_multiple_of(CHECKS_PER_RETRY)
+        };
+        (
+            login,
+            state
+                .traits
+                .clone()
+                .filter(|traits| matches!(state.condition, Condition::Answers(_)) && !is_doubted(traits)),
+        )
     }
 
     /// Takes the result of a check.
@@ -230,9 +265,12 @@ impl Redis {
 /// Both return whether clients must act differently now.
 impl State {
     fn pass(&mut self, redis: Endpoint, mut traits: Traits) -> bool {
+        let has_new_pubsub =
+            self.traits.as_ref().is_some_and(|before| before.has_pubsub != traits.has_pubsub);
+        self.has_client_without_login &= traits.needs_login;
         // A busy Redis gives none.
         traits.info = traits.info.or(self.traits.take().and_then(|before| before.info));
-        let is_new = !matches!(self.condition, Condition::Answers(_));
+        let is_new = !matches!(self.condition, Condition::Answers(_)) || has_new_pubsub;
         if is_new {
             tracing::info!(%redis, "the Redis of --keys-at answers");
             if traits.needs_login {

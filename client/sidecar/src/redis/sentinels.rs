@@ -11,7 +11,7 @@ use carillon_session::{encode, shown};
 use tokio::{
     sync::watch,
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{REFUSAL_INTERVAL, Redis, check::rejected_login};
@@ -25,6 +25,9 @@ const QUESTIONS_MAX: usize = 50;
 
 /// How long the first answer waits for the others, which may be newer.
 const OTHERS_TIME: Duration = Duration::from_millis(500);
+
+/// After this time, all Sentinels have heard of a failover. They tell each other every 2 s.
+const SPREAD_TIME: Duration = Duration::from_secs(10);
 
 /// A Sentinel's opinion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +43,7 @@ type Answer = Option<Result<Primary, Failure>>;
 pub(super) struct Sentinels {
     answers: watch::Receiver<Vec<Answer>>,
     chosen: Option<Primary>,
+    chosen_at: Instant,
     _tasks: JoinSet<()>,
 }
 
@@ -54,12 +58,18 @@ impl Sentinels {
         let tasks = endpoints.iter().cloned().enumerate().map(task).collect();
         let _ = answers.wait_for(|all| !all.contains(&None) || all.iter().flatten().any(Result::is_ok)).await;
         let _ = timeout(OTHERS_TIME, answers.wait_for(|all| !all.contains(&None))).await;
-        Self { answers, chosen: None, _tasks: tasks }
+        Self { answers, chosen: None, chosen_at: Instant::now(), _tasks: tasks }
     }
 
     /// The primary. It stays the same while no Sentinel answers.
     pub(super) fn primary(&mut self, has_failed: bool) -> Option<Endpoint> {
-        self.chosen = choose(self.chosen.take(), &self.answers.borrow(), has_failed);
+        let answers = self.answers.borrow();
+        let are_all_informed =
+            self.chosen_at.elapsed() >= SPREAD_TIME && answers.iter().all(|one| matches!(one, Some(Ok(_))));
+        let chosen = choose(self.chosen.clone(), &answers, has_failed || are_all_informed);
+        if chosen != self.chosen {
+            (self.chosen, self.chosen_at) = (chosen, Instant::now());
+        }
         self.chosen.as_ref().map(|primary| primary.endpoint.clone())
     }
 
@@ -77,12 +87,13 @@ impl Sentinels {
     }
 }
 
-/// The newest opinion wins. An older one replaces only a primary that has failed and that nobody names: new Sentinels begin with epoch 0.
-fn choose(present: Option<Primary>, answers: &[Answer], has_failed: bool) -> Option<Primary> {
+/// The newest opinion wins, then the most frequent one, then the present one. Sentinels that are set up anew begin with epoch 0, so a
+/// primary that nobody names can lose its claim.
+fn choose(present: Option<Primary>, answers: &[Answer], needs_naming: bool) -> Option<Primary> {
     let opinions = || answers.iter().flatten().flatten();
-    let confirmed = present.as_ref().filter(|present| !has_failed || opinions().any(|one| one == *present));
-    // The last of equal ones wins.
-    opinions().chain(confirmed).max_by_key(|one| one.epoch).cloned().or(present)
+    let votes = |primary: &Primary| opinions().filter(|one| *one == primary).count();
+    let confirmed = present.as_ref().filter(|present| !needs_naming || votes(present) > 0);
+    opinions().chain(confirmed).max_by_key(|one| (one.epoch, votes(one))).cloned().or(present)
 }
 
 /// The task for one address.
@@ -194,11 +205,11 @@ mod tests {
     use super::*;
 
     /// The port of the choice, for pairs of a port and an epoch.
-    fn chosen(present: (u16, i64), named: &[(u16, i64)], has_failed: bool) -> String {
+    fn chosen(present: (u16, i64), named: &[(u16, i64)], needs_naming: bool) -> String {
         let primary =
             |&(port, epoch)| Primary { endpoint: Endpoint::Tcp { host: String::new(), port }, epoch };
         let answers: Vec<_> = named.iter().map(|one| Some(Ok(primary(one)))).collect();
-        choose(Some(primary(&present)), &answers, has_failed).unwrap().endpoint.to_string()
+        choose(Some(primary(&present)), &answers, needs_naming).unwrap().endpoint.to_string()
     }
 
     #[test]
@@ -206,6 +217,8 @@ mod tests {
         assert_eq!(chosen((1, 5), &[(1, 5), (2, 6), (1, 5)], false), ":2");
         assert_eq!(chosen((2, 6), &[(1, 5)], false), ":2", "only an outdated Sentinel is left");
         assert_eq!(chosen((2, 6), &[(2, 6), (3, 6)], true), ":2", "two names for one server");
+        assert_eq!(chosen((3, 0), &[(2, 0), (2, 0), (3, 0)], false), ":2", "one has a wrong address");
+        assert_eq!(chosen((1, 0), &[(2, 0)], false), ":2", "an operator has named another server");
         assert_eq!(chosen((2, 6), &[], true), ":2", "no Sentinel answers");
         assert_eq!(chosen((2, 6), &[(3, 0)], true), ":3", "all were replaced");
     }

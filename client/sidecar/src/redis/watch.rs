@@ -1,12 +1,12 @@
 //! Checks the Redis: at the start, now and then, when a client has lost it, and after a failover.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use carillon_client::Endpoint;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Condition, REFUSAL_INTERVAL, Redis,
+    Condition, HANDSHAKE_TIME, REFUSAL_INTERVAL, Redis,
     address::Location,
     check::{Check, IS_CARILLON, Traits},
     sentinels::Sentinels,
@@ -21,10 +21,29 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns only if the first check finds Carillon.
 pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> KeysAtCarillon {
-    let (endpoints, name) = match &redis.address.location {
-        Location::Server(endpoint) => return watch_server(redis, endpoint, clients).await,
-        Location::Sentinels(endpoints, name) => (endpoints, name),
+    let checks = async {
+        match &redis.address.location {
+            Location::Server(endpoint) => watch_server(redis, endpoint, clients).await,
+            Location::Sentinels(endpoints, name) => {
+                match watch_primary(redis, endpoints, name, clients).await {}
+            }
+        }
     };
+    let mut checks = pin!(checks);
+    if let Ok(error) = timeout(HANDSHAKE_TIME, &mut checks).await {
+        return error;
+    }
+    // From now on, HELLO does not wait for the first check.
+    clients.wake();
+    checks.await
+}
+
+async fn watch_primary(
+    redis: &Arc<Redis>,
+    endpoints: &[Endpoint],
+    name: &str,
+    clients: &Clients,
+) -> Infallible {
     let (mut sentinels, mut last) = (Sentinels::start(redis, endpoints, name).await, None);
     loop {
         let primary = sentinels.primary(matches!(redis.condition(), Condition::Fails { .. }));
@@ -42,7 +61,7 @@ pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> KeysAtCarill
                     redis.note(check_primary(redis, primary, endpoints, clients).await, clients);
                 }
                 (None, Some(failure)) => redis.note(Err(failure), clients),
-                (None, None) => pending().await,
+                (None, None) => {}
             }
             rest(redis).await;
         };

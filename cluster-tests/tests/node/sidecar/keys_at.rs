@@ -24,6 +24,7 @@ fn replies_are_those_of_one_redis() {
         "select 20;sadd s a;publish c x;select 0;scard s;select 99;select 20;client setname n;scard s;reset;scard s",
         "watch k;multi;incr k;publish c x;ping;exec;multi;nosuch;exec;multi;select 20;exec;client setname n;scard s",
         "multi;incr k;reset;get k;exec;client reply off;incr k;publish c x;client reply on;get k",
+        "select 3;reset;set r 1;select 0;get r",
         "subscribe a;get k;ping;multi;unsubscribe;get k",
         "client reply skip;hello 3;hgetall h;subscribe a;hgetall h;ping;client reply skip;hello 2;unsubscribe;hgetall h",
     ] {
@@ -134,6 +135,27 @@ fn the_database_of_the_url_applies_until_a_client_selects_one() {
     let [node, redis, _] = start();
     let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &format!("redis://{}/3", redis.addr)]);
     assert_eq!(Wire::connect(sidecar.addr).say("incr n;select 0;get n;select 3;get n"), "1;OK;null;OK;1");
+}
+
+#[test]
+fn a_client_with_few_rights_locks_no_other_one_out() {
+    let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--requirepass", "keys"]));
+    let [mut at_node, mut at_redis] = [&node, &redis].map(|server| Wire::connect(server.addr));
+    for wire in [&mut at_node, &mut at_redis] {
+        wire.say("auth keys;acl setuser adapter on >pw &* +@pubsub");
+    }
+    let sidecar = beside(&node, &format!("redis://{}/2", redis.addr), &[]);
+    let mut adapter = Wire::connect(sidecar.addr);
+    adapter.say("auth adapter pw;subscribe a");
+    eventually(PATIENCE, || at_redis.say("acl log").find("select")).expect("a check uses that login");
+    assert_eq!(Wire::connect(sidecar.addr).say("auth keys;incr n"), "OK;1");
+}
+
+#[test]
+fn the_last_free_connection_of_the_redis_serves_a_client() {
+    let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--maxclients", "1"]));
+    let sidecar = beside(&node, &redis.addr, &[]);
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
 }
 
 #[test]

@@ -74,6 +74,16 @@ fn a_redis_that_has_never_answered_is_reported_and_blocks_no_start() {
 }
 
 #[test]
+fn a_password_that_no_client_has_is_reported() {
+    let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--requirepass", "hush"]));
+    let sidecar = beside(&node, &redis.addr, &[]);
+    expect_only_pubsub(&sidecar, "NOAUTH");
+    expect_mistake(&sidecar, "keys-at", "asks for a password");
+    assert_eq!(Wire::connect(sidecar.addr).say("auth hush;incr n"), "OK;1");
+    wait_for_readiness(&sidecar, 200, "ready");
+}
+
+#[test]
 fn a_changed_password_is_reported_until_its_file_follows() {
     let (node, redis) = (Server::carillon(&[]), Server::redis());
     let (mut admin, file) = (Wire::connect(redis.addr), tempfile::NamedTempFile::new().expect("a file"));

@@ -26,6 +26,10 @@ fn matching_streams_and_sessions_outlive_the_redis() {
         "OK;QUEUED;QUEUED;state 1;1-1"
     );
     assert_eq!(reader.hear(1), "socket.io 1-1 a b");
+    assert_eq!(
+        writer.say(&format!("multi;xadd socket.io 2-1 a {};exec", "x".repeat(200_000))),
+        "OK;QUEUED;2-1"
+    );
 }
 
 #[test]
@@ -62,6 +66,7 @@ fn a_command_that_needs_both_servers_changes_nothing() {
         "eval return(1) 1 s",
         "multi;xadd s * a b;incr n;exec",
         "multi;incr n;xadd s * a b;exec",
+        "select 20;multi;xadd s * a b;select 0;incr n;exec",
         "watch n;multi;xadd s * a b;exec",
     ] {
         let replies = Wire::connect(sidecar.addr).say(requests);

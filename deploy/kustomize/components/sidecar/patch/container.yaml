@@ -31,7 +31,7 @@ spec:
           ports:
             - name: carillon-admin
               containerPort: 9379
-          # /startupz passes at the first contact with a broker, or after 30 s of silence, but never with a wrong setting.
+          # /startupz passes at the first contact with a broker, or after 30 s of silence, but never after a refusal.
           # There is no readiness probe: an outage of the brokers must not take the application out of its Service.
           startupProbe:
             httpGet:
