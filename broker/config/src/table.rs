@@ -518,8 +518,8 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::Path,
     }
-    /// Milliseconds of an outage of that Redis after which its commands get an error; 0 lets a cache fail at once. By default they wait for
-    /// `--patience-s`, and then their client is disconnected.
+    /// Milliseconds of an outage of that Redis after which its commands get an error; 0 lets a cache fail at once. By default they wait
+    /// until it is back.
     keys_wait_ms: Option<u64> = None, {
         used_by: UsedBy::Sidecar,
         kind: Kind::Number { min: 0, max: MS_MAX },
@@ -530,7 +530,7 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::List(PATTERN),
     }
-    /// Seconds without a node, or without its Redis, after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
+    /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
     patience_s: u64 = 30, {
         used_by: UsedBy::Sidecar,
         // Subscribers recognise the copy of a message for a minute.

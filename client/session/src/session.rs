@@ -232,7 +232,7 @@ impl Session {
 
     /// Whether the first command is one of Redis's blocking ones.
     pub fn may_block(&self) -> bool {
-        let name = self.commands().next().and_then(|command| command.args().next()).unwrap_or_default();
+        let name = self.awaited().and_then(|command| command.args().next()).unwrap_or_default();
         let begins = |start: &str| {
             name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
         };

@@ -45,7 +45,7 @@ pub struct SidecarSettings {
     pub to: Vec<Endpoint>,
     /// The Redis for everything but pub/sub.
     pub keys_at: Option<KeysAt>,
-    /// How long an outage of the Redis lasts before commands get an error; `None` to disconnect their clients after the patience.
+    /// How long an outage of the Redis lasts before commands get an error; `None` for ever.
     pub keys_wait: Option<Duration>,
     /// Patterns for the keys that stay at the nodes.
     pub node_streams: Vec<String>,

@@ -7,7 +7,7 @@ use carillon_session::{Place, Setup, encode, shown};
 use tokio::time::Instant;
 
 use super::{
-    outage::{self, Outcome},
+    outage::Outage,
     redis_link::RedisLink,
     requests::encoded,
     sockets::{self, Turn},
@@ -21,9 +21,6 @@ use crate::{
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The shortest wait before a close, and before the error of a blocking command. Some libraries try again at once.
-const RETRY_TIME: Duration = Duration::from_millis(100);
-
 /// Errors with the address of another server.
 const REDIRECTS: [&[u8]; 3] = [b"-MOVED ", b"-ASK ", b"-REDIRECT "];
 
@@ -33,7 +30,7 @@ pub(super) struct Keys {
     stage: Stage,
     /// The sidecar's own commands without a reply.
     setup: VecDeque<Step>,
-    /// Since when commands wait, before the stage `Used`.
+    /// Since when commands wait without a word from the Redis.
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
 }
@@ -82,16 +79,31 @@ impl Keys {
             }
             return Ok(());
         }
-        if !matches!(self.stage, Stage::Used) {
-            if let Condition::Fails { failure, since } = redis.condition() {
-                return self.wait(&failure, since, redis, turn);
-            }
-            if turn.is_due(*self.waiting_since.get_or_insert(turn.now) + HANDSHAKE_TIME) {
-                // It may hang.
-                redis.check_soon();
+        if !matches!(self.stage, Stage::Used)
+            && let Condition::Fails { failure, since } = redis.condition()
+        {
+            self.wait(&Outage { failure, since, has_answered: redis.has_answered() }, turn);
+            return Ok(());
+        }
+        let exchanged = self.exchange(redis, turn).and_then(|()| self.notice_hang(redis, turn));
+        exchanged.or_else(|error| self.fail(&error, redis, turn))
+    }
+
+    /// With `--keys-wait-ms`, gives up a link that is silent while the checks get no answer either.
+    fn notice_hang(&mut self, redis: &Redis, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+        let Some(wait) = turn.io.sidecar.settings.keys_wait else { return Ok(()) };
+        let is_waiting =
+            turn.session.waits_for(Place::Redis) && !turn.session.may_block() && !turn.is_client_slow();
+        self.waiting_since = is_waiting.then(|| self.waiting_since.unwrap_or(turn.now));
+        if self.waiting_since.is_some_and(|since| turn.is_due(since + HANDSHAKE_TIME)) {
+            match redis.condition() {
+                Condition::Fails { failure: Failure::Silence(text), since } if turn.is_due(since + wait) => {
+                    return Err(io::Error::other(text));
+                }
+                _ => redis.check_soon(),
             }
         }
-        self.exchange(redis, turn).or_else(|error| self.fail(&error, redis, turn))
+        Ok(())
     }
 
     /// For a client that may only want pub/sub. Nothing that happens at the Redis harms it.
@@ -121,24 +133,14 @@ impl Keys {
         }
     }
 
-    /// Holds the commands during an outage that has lasted `since` then.
-    fn wait(
-        &mut self,
-        failure: &Failure,
-        since: Instant,
-        redis: &Redis,
-        turn: &mut Turn<'_, '_>,
-    ) -> Result<(), CloseReason> {
+    fn wait(&mut self, outage: &Outage, turn: &mut Turn<'_, '_>) {
         let arrived = self.waiting_since.unwrap_or(turn.now);
         turn.has_progress |= !self.is_retrying();
         *self = Self { stage: Stage::Waiting, waiting_since: Some(arrived), ..Self::default() };
-        let (wait, outcome) = outage::rule(failure, redis.has_answered(), &turn.io.sidecar.settings);
-        let may_loop = matches!(outcome, Outcome::Close) || turn.session.may_block();
-        if turn.is_due(since + wait) && (!may_loop || turn.is_due(arrived + RETRY_TIME)) {
-            let Outcome::Error(error) = outcome else { return Err(CloseReason::RedisLost) };
-            self.reject(error, turn);
+        if outage.deadline(arrived, turn.io.sidecar.settings.keys_wait).is_some_and(|time| turn.is_due(time))
+        {
+            self.reject(outage.error(), turn);
         }
-        Ok(())
     }
 
     fn reject(&mut self, error: Vec<u8>, turn: &mut Turn<'_, '_>) {
@@ -176,6 +178,7 @@ impl Keys {
         let Some(link) = &mut self.link.open else { return Ok(()) };
         let is_used = matches!(self.stage, Stage::Used);
         if !turn.is_client_slow() && sockets::read(turn, link)? {
+            self.waiting_since = None;
             while let Some(value) = link.frame()? {
                 // A replica answers ROLE with five values.
                 if !is_used

@@ -1,34 +1,43 @@
-//! The one rule for commands whose Redis is of no use. It is the same for all libraries.
-//!
-//! Times count from the start of the outage: a short one stays hidden, and in a long one no request holds a worker of the application.
+//! The one rule for commands whose Redis is of no use: they wait, until a limit if there is one. It is the same for all libraries.
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::requests::encoded;
-use crate::{SidecarSettings, attempt::Failure};
+use crate::attempt::Failure;
 
 /// How long commands wait for a Redis that has never answered. It may start together with the application, but the address may be wrong.
 const FIRST_ANSWER_TIME: Duration = Duration::from_secs(5);
 
-/// What the client gets when its wait is over.
-pub(super) enum Outcome {
-    /// The end of its connection. Its library then acts as without the sidecar: it reports that, or sends its commands again.
-    Close,
-    /// This reply to each command.
-    Error(Vec<u8>),
+/// The shortest wait for an error. Workers of queues and the Streams adapter try again at once, and would take a whole processor.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The same with `--keys-wait-ms`, which is for caches.
+const SHORT_PAUSE: Duration = Duration::from_millis(5);
+
+pub(super) struct Outage {
+    pub(super) failure: Failure,
+    pub(super) since: Instant,
+    pub(super) has_answered: bool,
 }
 
-/// The time for which commands wait, and what follows.
-pub(super) fn rule(failure: &Failure, has_answered: bool, settings: &SidecarSettings) -> (Duration, Outcome) {
-    // Libraries know LOADING as an error that passes. redis-py reports it like a lost connection, which ends no worker of Celery.
-    let code = if failure.is_refusal() && !has_answered { "ERR" } else { "LOADING" };
-    let error = || {
-        Outcome::Error(encoded(&format!("{code} the sidecar cannot use the Redis of --keys-at: {failure}")))
-    };
-    match settings.keys_wait {
-        _ if failure.is_refusal() => (Duration::ZERO, error()),
-        Some(wait) => (wait, error()),
-        None if has_answered => (settings.patience, Outcome::Close),
-        None => (FIRST_ANSWER_TIME, error()),
+impl Outage {
+    /// When commands that have `arrived` then get the error. The limit counts from the start of the outage, so that in a long one no
+    /// request holds a worker of the application.
+    pub(super) fn deadline(&self, arrived: Instant, keys_wait: Option<Duration>) -> Option<Instant> {
+        let (wait, pause) = match keys_wait {
+            _ if self.failure.is_refusal() => (Duration::ZERO, PAUSE),
+            Some(wait) => (wait, SHORT_PAUSE),
+            None if self.has_answered => return None,
+            None => (FIRST_ANSWER_TIME, PAUSE),
+        };
+        Some((self.since + wait).max(arrived + pause))
+    }
+
+    pub(super) fn error(&self) -> Vec<u8> {
+        // Libraries know LOADING as an error that passes: redis-py reports it like a lost connection.
+        let code = if self.failure.is_refusal() && !self.has_answered { "ERR" } else { "LOADING" };
+        encoded(&format!("{code} the sidecar cannot use the Redis of --keys-at: {}", self.failure))
     }
 }

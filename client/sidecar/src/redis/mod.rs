@@ -276,6 +276,9 @@ impl State {
             if traits.needs_login {
                 tracing::info!(%redis, "the Redis asks for a password, and --keys-at has none: each client must send it");
             }
+            if traits.says("role:slave") {
+                tracing::warn!(%redis, "the Redis is a replica; for changes, name the primary or its Sentinels in --keys-at");
+            }
             if !traits.has_pubsub {
                 tracing::warn!(%redis, "the Redis has no pub/sub: messages of its scripts and keyspace events reach no subscriber");
             }

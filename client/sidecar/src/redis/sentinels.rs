@@ -69,6 +69,11 @@ impl Sentinels {
         let chosen = choose(self.chosen.clone(), &answers, has_failed || are_all_informed);
         if chosen != self.chosen {
             (self.chosen, self.chosen_at) = (chosen, Instant::now());
+        } else if are_all_informed
+            && let Some(own) = &chosen
+            && let Some(other) = answers.iter().flatten().flatten().find(|one| one.endpoint != own.endpoint)
+        {
+            tracing::warn!(chosen = %own.endpoint, other = %other.endpoint, "the Sentinels name different primaries; check that they belong together");
         }
         self.chosen.as_ref().map(|primary| primary.endpoint.clone())
     }

@@ -68,6 +68,9 @@ fn a_redis_that_has_never_answered_is_reported_and_blocks_no_start() {
     expect_mistake(&sidecar, "keys-at", "has never answered");
     wait_for_page(sidecar.admin, "/startupz", 200, "");
     expect_only_pubsub(&sidecar, "cannot connect to");
+    let (mut worker, start) = (Wire::connect(sidecar.addr), std::time::Instant::now());
+    (0..3).for_each(|_| drop(worker.say("evalsha next-job 0")));
+    assert!(start.elapsed().as_millis() >= 300, "a worker that tries again at once would spin");
     redis.start_again();
     wait_for_readiness(&sidecar, 200, "ready");
     assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");

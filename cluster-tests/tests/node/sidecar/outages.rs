@@ -1,6 +1,6 @@
 //! The Redis of `--keys-at` is down, loads its data, or is busy.
 
-use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
+use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually, http};
 
 use super::{
     beside, expect_close, keys_at::start, wait_for, wait_for_close, wait_for_readiness, wait_for_redis,
@@ -68,14 +68,31 @@ fn commands_wait_while_the_redis_loads_its_data() {
 }
 
 #[test]
-fn after_its_patience_the_sidecar_disconnects_users_of_the_redis() {
+fn an_outage_of_the_redis_outlasts_the_patience_for_nodes() {
     let [node, mut redis, _] = start();
     let sidecar = beside(&node, &redis.addr, &["--patience-s", "1"]);
     redis.kill();
-    for library in ["redis-py", "ioredis"] {
-        expect_close(&sidecar, &mut client_of(library, &sidecar, "incr n"), "redis_lost");
-    }
+    let mut client = client_of("node-redis", &sidecar, "incr n");
+    let is_long = |(_, status): &(u16, String)| {
+        (2..60).any(|seconds| status.contains(&format!("silent for {seconds} s")))
+    };
+    eventually(PATIENCE, || http::get(sidecar.admin, "/status").filter(is_long))
+        .expect("the status has the outage");
     wait_for_readiness(&sidecar, 200, "ready");
+    redis.start_again();
+    assert_eq!(client.hear(1), "1");
+}
+
+#[test]
+fn a_cache_gives_up_a_redis_that_hangs() {
+    let [node, redis, _] = start();
+    let sidecar = beside(&node, &redis.addr, &["--keys-wait-ms", "0"]);
+    let mut client = Wire::connect(sidecar.addr);
+    client.say("get k");
+    redis.signal(Signal::STOP);
+    client.tell("get k");
+    expect_close(&sidecar, &mut client, "redis_lost");
+    assert!(Wire::connect(sidecar.addr).say("get k").starts_with("LOADING"));
 }
 
 #[test]

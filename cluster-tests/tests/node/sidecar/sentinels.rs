@@ -132,3 +132,13 @@ fn the_primary_serves_while_sentinels_hang_or_are_gone() {
     wait_for_page(sidecar.admin, "/status", 200, "answers, but no Sentinel does");
     assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
 }
+
+#[test]
+fn a_primary_that_no_sentinel_names_is_left_whatever_its_epoch() {
+    let (node, [old, new]) = (Server::carillon(&[]), [(); 2].map(|()| Server::redis()));
+    let monitor = |redis: &Server| format!("sentinel monitor shop 127.0.0.1 {} 1", redis.addr.port());
+    let sentinel = Server::redis_of_file(&format!("{}\nsentinel config-epoch shop 5", monitor(&old)), false);
+    let sidecar = beside(&node, &format!("redis+sentinel://{}/shop", sentinel.addr), &[]);
+    assert_eq!(Wire::connect(sentinel.addr).say(&format!("sentinel remove shop;{}", monitor(&new))), "OK;OK");
+    wait_for_page(sidecar.admin, "/status", 200, &format!("{} answers", new.addr));
+}
