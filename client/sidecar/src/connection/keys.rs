@@ -61,7 +61,13 @@ enum Step {
 }
 
 impl Keys {
-    pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+    /// `has_backlog` says that further commands wait behind those of the session.
+    pub(super) fn poll(
+        &mut self,
+        redis: &Arc<Redis>,
+        has_backlog: bool,
+        turn: &mut Turn<'_, '_>,
+    ) -> Result<(), CloseReason> {
         if std::mem::take(&mut turn.session.was_reset) {
             // A node has run it, and a new link is the same.
             *self = Self::default();
@@ -82,7 +88,7 @@ impl Keys {
         if !matches!(self.stage, Stage::Used)
             && let Condition::Fails { failure, since } = redis.condition()
         {
-            self.wait(&Outage { failure, since, has_answered: redis.has_answered() }, turn);
+            self.wait(&Outage { failure, since, has_answered: redis.has_answered() }, has_backlog, turn);
             return Ok(());
         }
         let exchanged = self.exchange(redis, turn).and_then(|()| self.notice_hang(redis, turn));
@@ -133,8 +139,9 @@ impl Keys {
         }
     }
 
-    fn wait(&mut self, outage: &Outage, turn: &mut Turn<'_, '_>) {
-        let arrived = self.waiting_since.unwrap_or(turn.now);
+    fn wait(&mut self, outage: &Outage, has_backlog: bool, turn: &mut Turn<'_, '_>) {
+        // A pause before each error would let the PUBLISH commands between them pile up.
+        let arrived = if has_backlog { outage.since } else { self.waiting_since.unwrap_or(turn.now) };
         turn.has_progress |= !self.is_retrying();
         *self = Self { stage: Stage::Waiting, waiting_since: Some(arrived), ..Self::default() };
         if outage.deadline(arrived, turn.io.sidecar.settings.keys_wait).is_some_and(|time| turn.is_due(time))

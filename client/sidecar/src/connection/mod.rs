@@ -137,7 +137,7 @@ impl Connection {
         let mut is_held = false;
         if let (Some(redis), Some(at)) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
             let is_behind = at_nodes
-                .and_then(|()| at.keys.poll(redis, &mut turn))
+                .and_then(|()| at.keys.poll(redis, !has_all, &mut turn))
                 .and_then(|()| at.tap.poll(redis, &mut turn));
             // A client that is disconnected gets all its output.
             at.confirmations.sort(is_behind == Ok(true), old_len, &mut turn);

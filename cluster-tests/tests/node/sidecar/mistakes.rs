@@ -71,6 +71,10 @@ fn a_redis_that_has_never_answered_is_reported_and_blocks_no_start() {
     let (mut worker, start) = (Wire::connect(sidecar.addr), std::time::Instant::now());
     (0..3).for_each(|_| drop(worker.say("evalsha next-job 0")));
     assert!(start.elapsed().as_millis() >= 300, "a worker that tries again at once would spin");
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe last");
+    worker.tell(&format!("{}publish last x", "get k;publish a x;".repeat(200)));
+    assert_eq!(subscriber.hear(1), "message last x", "the pauses do not add up before a message");
     redis.start_again();
     wait_for_readiness(&sidecar, 200, "ready");
     assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
