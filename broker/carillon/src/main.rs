@@ -104,7 +104,7 @@ fn check(sources: &Sources) -> ExitCode {
         eprintln!("carillon: {error}");
         return ExitCode::from(error.exit_code());
     }
-    print(&configuration.to_toml())
+    print(&configuration.to_shown_toml())
 }
 
 fn print(text: &str) -> ExitCode {

@@ -33,11 +33,20 @@ impl Configuration {
     /// The effective settings as a configuration file, with their sources. Omits contents that a program has
     /// provided.
     pub fn to_toml(&self) -> String {
+        self.toml_of(Row::get)
+    }
+
+    /// The same for output: without the names of missing files that may be their secret contents.
+    pub fn to_shown_toml(&self) -> String {
+        self.toml_of(Row::get_for_output)
+    }
+
+    fn toml_of(&self, get: fn(&Row, &Settings) -> Value) -> String {
         let mut lines = Vec::new();
         for group in Group::ALL {
             lines.push((format!("# {}", group.heading()), None));
             for (row, _, origin) in self.rows().filter(|(row, _, _)| row.group == group && row.is_of_node()) {
-                let (value, origin) = (row.get_for_output(&self.settings), origin.of(row).to_string());
+                let (value, origin) = (get(row, &self.settings), origin.of(row).to_string());
                 lines.push(match row.kind.toml(&value) {
                     Some(text) => (format!("{} = {text}", row.name), Some(origin)),
                     None if value == Value::Unset => (format!("# {} is not set", row.name), None),
