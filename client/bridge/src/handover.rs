@@ -64,7 +64,7 @@ async fn mark(shared: &Shared) -> Option<()> {
     while repeated < MARKS_MIN || shared.state().mirror.bytes(Side::To) > 0 {
         sleep(MARK_INTERVAL).await;
         if shared.state().stage == Stage::HandedOver {
-            marks.request([b"publish", BEATS, BRIDGE_HANDED_OVER]).await.ok()?;
+            marks.request([&b"publish"[..], BEATS, BRIDGE_HANDED_OVER]).await.ok()?;
             repeated += 1;
         }
     }

@@ -88,7 +88,7 @@ async fn write_on(
         }
         loop {
             if side == Side::From && shared.state().stage >= Stage::Marking {
-                connection.send([b"publish", BEATS, BRIDGE_HANDED_OVER]).await?;
+                connection.send([&b"publish"[..], BEATS, BRIDGE_HANDED_OVER]).await?;
                 return std::future::pending().await;
             }
             // Others would take this bridge for gone while it has much to publish. The mark of a beat is for all messages that were taken, so

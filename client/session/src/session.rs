@@ -191,7 +191,7 @@ impl Session {
         if self.node_database.is(wanted) || self.node_database.rejection.is_some() {
             return Some(self.node_database.rejection.take().map_or(Ok(()), Err));
         }
-        self.push(Command::new(encode(&[b"SELECT", wanted]), Kind::NodeDatabase), Place::Nodes);
+        self.push(Command::new(encode(&[&b"SELECT"[..], wanted]), Kind::NodeDatabase), Place::Nodes);
         None
     }
 

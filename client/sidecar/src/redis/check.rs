@@ -125,8 +125,8 @@ impl Check<'_> {
 
     /// Tries the first commands of a tap, which needs RESP2.
     async fn has_pubsub(&self, link: &mut Link) -> Result<bool, Failure> {
-        let counts = self.try_command(link, &[b"PUBSUB", b"NUMSUB", BRIDGE_CHANNEL]).await?;
-        let subscribed = self.try_command(link, &[b"PSUBSCRIBE", BRIDGE_CHANNEL]).await?;
+        let counts = self.try_command(link, &[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL]).await?;
+        let subscribed = self.try_command(link, &[&b"PSUBSCRIBE"[..], BRIDGE_CHANNEL]).await?;
         Ok(counts.and(subscribed).is_some_and(|reply| !is_lacking(&reply)))
     }
 
