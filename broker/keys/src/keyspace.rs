@@ -313,10 +313,11 @@ impl Keyspace {
 
     /// Sorts the streams again. The order of the strings does not depend on the limits.
     pub(crate) fn fit_orders_to_limits(&mut self) {
-        let streams = Orders::new(self.limits, self.streams().map(|(_, item)| item)).streams;
-        if let Some(orders) = &mut self.orders {
-            (orders.streams, orders.strings.bytes_max) = (streams, self.limits.string_bytes_max);
-        }
+        let Some(orders) = &mut self.orders else { return };
+        let item = |handle: &Handle| self.items.get(handle.place, |item| item.handle() == *handle);
+        orders.streams =
+            Orders::new(self.limits, orders.streams.all.iter().filter_map(item).map(Arc::as_ref)).streams;
+        orders.strings.bytes_max = self.limits.string_bytes_max;
     }
 
     /// The orders of the keys. The first call sorts all of them.
@@ -368,6 +369,11 @@ impl Keyspace {
         Some(item)
     }
 
+    /// Whether a command gives its key a new revision, which aborts a WATCH. Older rules do that even if the command has no effect.
+    pub(crate) fn counts_as_change(&self, has_effect: bool) -> bool {
+        has_effect || self.rules < Rules::Fourth
+    }
+
     /// Changes the deadline of a key, if it exists.
     pub(crate) fn set_deadline(&mut self, key: &[u8], deadline: Option<u64>) {
         let Some(handle) = self.find(self.database, key).map(Item::handle) else { return };
@@ -412,6 +418,11 @@ impl Keyspace {
     /// Removes all keys of the present database.
     pub(crate) fn clear_database(&mut self) {
         self.note_read(self.len() * KEY_BYTES);
+        match self.len_of(self.database) {
+            0 => return,
+            all if all == self.len() => return self.clear(),
+            _ => {}
+        }
         let handles = self.items().filter(|item| item.database == self.database).map(Item::handle);
         self.remove_all(&handles.collect::<Vec<_>>());
     }

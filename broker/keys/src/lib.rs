@@ -6,6 +6,7 @@
 
 mod commands;
 mod compiled;
+mod copies;
 mod creations;
 mod deadlines;
 mod error;
@@ -30,6 +31,7 @@ pub fn database(number: i64) -> Option<u8> {
 }
 
 pub use commands::{Reading, View};
+pub use copies::KeysCopy;
 pub use error::KeyError;
 pub use id::StreamId;
 pub use keyspace::{Evicted, KeyCounts, Keyspace};

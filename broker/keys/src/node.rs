@@ -12,15 +12,19 @@ use std::{
 use carillon_proto::{position::Stamp, resp::Protocol};
 use carillon_system::lock::lock;
 use prost::Message as _;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 
 use crate::{
-    Applied, Batch, KeyLimits, Keyspace, Proposal, Proposer, Replica, Restoration, Rules, ScriptMessage,
+    Applied, Batch, KeyLimits, KeysCopy, Keyspace, Proposal, Proposer, Replica, Restoration, Rules,
+    ScriptMessage, copies::Retired,
 };
 
 /// The limits until an operator chooses others. All nodes must remove the same, so other defaults need new [`Rules`].
 const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 32 * 1024 * 1024, string_bytes_max: 32 * 1024 * 1024, streams_max: 10_000 };
+
+/// Each long read takes a core, and memory for its reply. With two, a client that lists all keys does not hold up the others.
+const LONG_READS_MAX: usize = 2;
 
 /// Gets the result of a proposal, or `None` if nobody will ever know it.
 pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
@@ -74,8 +78,7 @@ struct WaitingClients {
 /// What only the log uses.
 struct Writer {
     replica: Replica,
-    /// Earlier copies that are still read, at most one for each thread. The writer frees them: after FLUSHALL that takes milliseconds.
-    retired: Vec<Arc<Replica>>,
+    retired: Retired,
 }
 
 struct Shared {
@@ -83,6 +86,7 @@ struct Shared {
     /// A copy of the keys after the last entry of the log. The lock is only held to copy or replace the pointer, so readers and the log never
     /// wait for each other.
     readable: Mutex<Arc<Replica>>,
+    long_reads: Arc<Semaphore>,
     clients: Mutex<WaitingClients>,
     /// Signals that proposals or readers wait for the log.
     asked: Notify,
@@ -116,8 +120,9 @@ impl NodeKeys {
     /// Without keys. `on_event` must not use them.
     pub fn new(on_event: impl Fn(LogEvent) + Send + Sync + 'static) -> Self {
         Self(Arc::new(Shared {
-            writer: Mutex::new(Writer { replica: Replica::new(LIMITS), retired: Vec::new() }),
+            writer: Mutex::new(Writer { replica: Replica::new(LIMITS), retired: Retired::default() }),
             readable: Mutex::new(Arc::new(Replica::new(LIMITS))),
+            long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             clients: Mutex::default(),
             asked: Notify::new(),
             has_lone_readers: Notify::new(),
@@ -161,6 +166,19 @@ impl NodeKeys {
         clients.last += 1;
         let proposal = proposal(clients.me, clients.last);
         clients.waiting.push_back(Waiting { proposal, protocol, answer });
+    }
+
+    /// Proposes and submits at once, for the node itself. The result is `None` if nobody will ever know it.
+    pub fn run(&self, generation: u64, proposal: Proposal) -> impl Future<Output = Option<Applied>> + use<> {
+        let (answer, answered) = oneshot::channel();
+        let answer = Box::new(move |applied| drop(answer.send(applied)));
+        self.propose(generation, Protocol::Resp2, answer, |proposer, number| Proposal {
+            proposer,
+            number,
+            ..proposal
+        });
+        self.submit();
+        async { answered.await.ok()? }
     }
 
     /// Wakes the task that writes proposals to the log. After the first of several, it would give that one an entry of its own.
@@ -242,6 +260,23 @@ impl NodeKeys {
         read(self.readable().keys())
     }
 
+    /// The same on another thread, for work that grows with the keys. Also returns the keys that it has read; `None` if the runtime ends.
+    pub async fn read_at_length<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Keyspace) -> T + Send + 'static,
+    ) -> Option<(T, KeysCopy)> {
+        let turn = Arc::clone(&self.0.long_reads).acquire_owned().await.ok()?;
+        let keys = KeysCopy(self.read(Keyspace::clone).into());
+        let reading = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            (read(&keys), keys)
+        });
+        match reading.await {
+            Ok(result) => Some(result),
+            Err(error) => std::panic::resume_unwind(error.try_into_panic().ok()?),
+        }
+    }
+
     fn readable(&self) -> Arc<Replica> {
         Arc::clone(&lock(&self.0.readable))
     }
@@ -252,8 +287,8 @@ impl NodeKeys {
         let changed = change(&mut writer.replica);
         let copy = Arc::new(writer.replica.clone());
         let before = std::mem::replace(&mut *lock(&self.0.readable), copy);
-        writer.retired.push(before);
-        writer.retired.retain(|copy| Arc::strong_count(copy) > 1);
+        let removed_bytes = before.keys().bytes().saturating_sub(writer.replica.keys().bytes());
+        writer.retired.add(before, removed_bytes);
         changed
     }
 
@@ -272,7 +307,8 @@ impl NodeKeys {
         if self.allows_sessions() { self.read(|keys| keys.sessions.period()) } else { 0 }
     }
 
-    pub(crate) fn allows_sessions(&self) -> bool {
+    /// Whether all members have the fourth rules.
+    pub fn allows_sessions(&self) -> bool {
         self.0.allows_sessions.load(Relaxed) || self.rules() >= Rules::Fourth
     }
 
@@ -353,7 +389,10 @@ impl NodeKeys {
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
         replica.keys_mut().evicted = self.readable().keys().evicted;
-        self.change(|present| *present = replica);
+        let replaced = self.change(|present| std::mem::replace(present, replica));
+        // The new keys share nothing with the old ones, whatever their size.
+        let bytes = replaced.keys().bytes();
+        lock(&self.0.writer).retired.add(Arc::new(replaced), bytes);
         let mut clients = lock(&self.0.clients);
         if clients.served.is_some() {
             (self.0.on_event)(LogEvent::Snapshot(self.readable().last_message));

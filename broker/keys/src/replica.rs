@@ -69,6 +69,9 @@ pub struct Proposal {
     /// Instead of requests: the node cannot run a repeated script. The client gets NOSCRIPT, unless another node has run it.
     #[prost(bool, tag = "12")]
     pub lacks_script: bool,
+    /// Instead of requests: a client begins to watch keys, which is exact only from the fourth rules on.
+    #[prost(bool, tag = "13")]
+    pub begins_watch: bool,
 }
 
 /// The result of a proposal, for the node of its client.

@@ -56,7 +56,7 @@ pub enum Rules {
     Second = 1,
     /// Those of version 10: scripts follow Lua 5.1, all nodes deliver their messages, and the limits for the memory can change.
     Third = 2,
-    /// Those of version 11: the commands of a session run once.
+    /// Those of version 11: the commands of a session run once, and one without an effect aborts no WATCH.
     Fourth = 3,
 }
 
@@ -64,9 +64,13 @@ impl Rules {
     /// The rules of this version.
     pub const NEWEST: Self = Self::Fourth;
 
-    /// The rules of a new batch. A cluster whose clients have no sessions can still go back to the last release.
+    /// The rules of a new batch. A cluster that has not needed the fourth can still go back to the last release.
     pub fn needed_by(proposals: &[Proposal]) -> Self {
-        if proposals.iter().any(|proposal| proposal.session.is_some()) { Self::Fourth } else { Self::Third }
+        if proposals.iter().any(|proposal| proposal.session.is_some() || proposal.begins_watch) {
+            Self::Fourth
+        } else {
+            Self::Third
+        }
     }
 
     /// Fails unless these rules have the command.

@@ -44,6 +44,12 @@ impl Block {
         self.slots.len() - self.gone
     }
 
+    /// Approximate memory of its entries.
+    fn bytes(&self) -> usize {
+        let start = self.gone.checked_sub(1).map_or(0, |last| self.slots[last].end);
+        self.fields.len() - start + self.len() * ENTRY_BYTES
+    }
+
     fn shrink(&mut self) {
         self.fields.shrink_to_fit();
         self.slots.shrink_to_fit();
@@ -74,8 +80,7 @@ impl Block {
     fn free_gone(&mut self) {
         let start = self.slots[self.gone - 1].end;
         let gone = start + self.gone * ENTRY_BYTES;
-        let left = self.fields.len() - start + self.len() * ENTRY_BYTES;
-        if gone <= left || self.len() == 0 {
+        if gone <= self.bytes() || self.len() == 0 {
             return;
         }
         self.slots.drain(..self.gone);
@@ -219,6 +224,15 @@ impl Stream {
     /// their number.
     pub(crate) fn trim(&mut self, limit: u64, is_due: impl Fn(u64, StreamId) -> bool) -> u64 {
         let before = self.len;
+        // Whole blocks first: a stream can have 20 million entries.
+        while let Some(block) = self.blocks.front()
+            && let len = block.len() as u64
+            && before - self.len + len <= limit
+            && is_due(self.len - len + 1, block.last())
+        {
+            (self.len, self.bytes) = (self.len - len, self.bytes - block.bytes());
+            self.blocks.remove((0, 0));
+        }
         while before - self.len < limit
             && let Some((id, _)) = self.first_entry()
             && is_due(self.len, id)

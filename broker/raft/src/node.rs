@@ -24,6 +24,7 @@ use super::{
     compactor,
     durable_logs::{DurableLogs, OwnLog},
     elections::Candidate,
+    long_work::LongEntries,
     network::Network,
     runtime,
     snapshot_transfer::ReceivedKeys,
@@ -76,6 +77,7 @@ pub struct RaftNode {
     times: RaftTimes,
     sync_times: SyncTimes,
     log: LogReach,
+    long_entries: Arc<LongEntries>,
     pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
     pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
@@ -131,7 +133,7 @@ impl RaftNode {
             let log = LogStore::open(disk)?.with_ballot(network.ballot.clone());
             let (machine, state, views) = StateMachine::open(disk, keys)?;
             log.check(machine.applied())?;
-            let has_started = machine.has_started();
+            let (has_started, long_entries) = (machine.has_started(), Arc::clone(&machine.long_entries));
             let views = Arc::new(Mutex::new(Some(views)));
             let logs = network.logs();
             logs.follow(state.clone());
@@ -155,6 +157,7 @@ impl RaftNode {
                 times,
                 sync_times,
                 log: reach,
+                long_entries,
                 logs,
                 own_log,
                 received_keys: Arc::default(),
@@ -347,8 +350,11 @@ impl RaftNode {
         lock(&self.own_log).tell(self.applied())
     }
 
-    /// Index up to which this node has applied the log and has it on disk.
+    /// Index up to which this node has applied the log and has it on disk. While a long entry holds up all nodes, only the disk counts.
     pub fn applied(&self) -> u64 {
+        if self.long_entries.hold_up_the_log(Instant::now()) {
+            return self.log.synced().min(self.log.committed());
+        }
         let applied = self.raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, LogId::index);
         self.log.synced().min(applied)
     }

@@ -11,6 +11,7 @@ use std::{
 
 use carillon_cluster::{ClusterNode, Condition};
 use carillon_hub::{SubscriptionKind, Traffic};
+use carillon_keys::Keyspace;
 use carillon_server::{CloseReason, Node};
 use carillon_system::{clock::unix_ms, lock::lock};
 use serde::Serialize;
@@ -152,9 +153,8 @@ impl Recorder {
     /// All data, as JSON.
     pub(super) async fn overview(&self) -> Value {
         let clients = self.node.largest_clients(CLIENTS_MAX).await;
-        // It takes longer with more keys.
-        let node = Arc::clone(&self.node);
-        let streams = tokio::task::spawn_blocking(move || streams(&node)).await.unwrap_or_default();
+        let streams =
+            self.node.keys.read_at_length(streams).await.map(|(streams, _)| streams).unwrap_or_default();
         let mut recent = lock(&self.recent);
         recent.requested = Some(Instant::now());
         json!({
@@ -188,14 +188,12 @@ impl Recorder {
     }
 }
 
-fn streams(node: &Node) -> Vec<Value> {
-    node.keys.read(|keys| {
-        let longest = keys.longest_streams(NAMES_MAX).into_iter();
-        let shown = longest.map(|(name, entries, bytes)| {
+fn streams(keys: &Keyspace) -> Vec<Value> {
+    let longest = keys.longest_streams(NAMES_MAX).into_iter();
+    let shown = longest.map(|(name, entries, bytes)| {
             json!({"name": String::from_utf8_lossy(name), "entries": entries, "bytes": bytes})
         });
-        shown.collect()
-    })
+    shown.collect()
 }
 
 fn label(kind: SubscriptionKind) -> &'static str {

@@ -21,6 +21,7 @@ mod key_limits;
 mod keys;
 mod kills;
 mod long_names;
+mod many_keys;
 mod membership;
 mod networks;
 mod operators;

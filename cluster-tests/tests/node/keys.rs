@@ -250,3 +250,34 @@ fn new_keys_abort_only_the_transactions_that_watch_them() {
     assert_eq!(affected.ask(&["exec"]), Value::Null);
     assert_eq!(unaffected.ask(&["exec"]), Value::Array(vec![Value::Integer(1)]));
 }
+
+#[test]
+fn commands_without_an_effect_abort_no_watch_as_in_redis() {
+    let servers = [Server::carillon(&[]), Server::redis()];
+    let commands = "getex k,getex k persist,getex k ex 9,xdel s 2,xdel s 1,xtrim s maxlen 1,xtrim s minid 1,xtrim s maxlen 0";
+    for command in commands.split(',') {
+        let [own, of_redis] = servers.each_ref().map(|server| {
+            Wire::connect(server.addr)
+                .say(&format!("flushall;set k v;xadd s 1 f v;watch k s;{command};multi;incr n;exec"))
+        });
+        assert_eq!(own, of_redis, "{command}");
+    }
+}
+
+#[test]
+fn the_empty_key_and_repeated_streams_are_read_as_in_redis() {
+    let [own, of_redis] = [Server::carillon(&[]), Server::redis()].map(|server| {
+        let mut wire = Wire::connect(server.addr);
+        let requests = [
+            "set  v",
+            "keys *",
+            "scan 0 match *",
+            "keys ?*",
+            "xadd s 1 f v",
+            "xread streams s s s 0 0 0",
+            "xread block 9 streams s s s 0 0 0",
+        ];
+        requests.map(|request| wire.ask(&request.split(' ').collect::<Vec<_>>()))
+    });
+    assert_eq!(own, of_redis);
+}

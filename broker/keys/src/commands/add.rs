@@ -69,10 +69,15 @@ impl Options {
             Some(0) => u64::MAX,
             Some(limit) => limit,
         };
+        stream.trim(limit, |len, oldest| self.is_due(len, oldest))
+    }
+
+    /// Whether a stream of this length loses its oldest entry.
+    fn is_due(&self, len: u64, oldest: StreamId) -> bool {
         match self.strategy {
-            None => 0,
-            Some(Strategy::Length(max)) => stream.trim(limit, |len, _| len > max),
-            Some(Strategy::From(min)) => stream.trim(limit, |_, oldest| oldest < min),
+            None => false,
+            Some(Strategy::Length(max)) => len > max,
+            Some(Strategy::From(min)) => oldest < min,
         }
     }
 }
@@ -175,7 +180,12 @@ pub(super) fn xtrim(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encod
         return Err(KeyError::NoStrategy);
     }
     options.check()?;
-    keys.view().stream(request.arg(1))?;
+    let is_long =
+        |stream: &Stream| stream.first_entry().is_some_and(|(id, _)| options.is_due(stream.len(), id));
+    if !keys.counts_as_change(keys.view().stream(request.arg(1))?.is_some_and(is_long)) {
+        reply.integer(0);
+        return Ok(());
+    }
     let removed = keys.change_stream(request.arg(1), |stream| options.trim(stream));
     reply.integer(removed.unwrap_or(0));
     Ok(())
@@ -183,11 +193,15 @@ pub(super) fn xtrim(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encod
 
 /// [XDEL](https://redis.io/docs/latest/commands/xdel/)
 pub(super) fn xdel(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    if keys.view().stream(request.arg(1))?.is_none() {
+    let Some(stream) = keys.view().stream(request.arg(1))? else {
+        reply.integer(0);
+        return Ok(());
+    };
+    let ids = request.args(2).map(|argument| id(argument, 0)).collect::<Result<Vec<_>, _>>()?;
+    if !keys.counts_as_change(ids.iter().any(|id| stream.range(*id, *id).next().is_some())) {
         reply.integer(0);
         return Ok(());
     }
-    let ids = request.args(2).map(|argument| id(argument, 0)).collect::<Result<Vec<_>, _>>()?;
     let removed =
         keys.change_stream(request.arg(1), |stream| ids.into_iter().filter(|id| stream.delete(*id)).count());
     reply.integer(removed.unwrap_or(0));

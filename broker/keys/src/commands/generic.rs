@@ -6,7 +6,7 @@ use carillon_proto::resp::{Encoder, Request};
 use super::{Done, View, integer, is};
 use crate::{
     KeyError, Keyspace, Rules, database,
-    item::{Item, KEY_BYTES, Value},
+    item::{Item, Value},
 };
 
 /// Keys in a reply of SCAN without COUNT.
@@ -118,7 +118,7 @@ pub(super) fn copy(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
 pub(super) fn randomkey(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
     let start = digest([view.seed, view.now_ms].map(u64::to_be_bytes).as_flattened());
     let all = view.keys.items_from(start).map(|(_, item)| item).chain(view.keys.items());
-    let all = all.inspect(|item| view.note_read(KEY_BYTES + item.key.len()));
+    let all = all.take_while(|item| view.visit(item));
     let mut own = all.filter(|item| item.database == view.database).take(view.keys.len_of(view.database));
     match own.find(|item| item.is_live(view.now_ms)) {
         Some(item) => reply.bulk(&item.key),
@@ -187,15 +187,21 @@ pub(super) fn persist(keys: &mut Keyspace, request: Request<'_>, reply: &mut Enc
 }
 
 /// Whether the name of a key matches. The search counts as reading.
-fn matches(view: &View<'_>, glob: &Glob, item: &Item) -> bool {
+fn matches(view: &View<'_>, glob: Option<&Glob>, item: &Item) -> bool {
+    let Some(glob) = glob else { return true };
     view.note_read(glob.searched_bytes(item.key.len()));
-    glob.matches(&item.key)
+    view.may_go_on() && glob.matches(&item.key)
+}
+
+/// The pattern of KEYS or SCAN. As in Redis, a single star is none: it would not match the empty name.
+fn pattern(view: &View<'_>, text: &[u8]) -> Option<Glob> {
+    (text != b"*" || view.rules < Rules::Fourth).then(|| Glob::new(text))
 }
 
 /// [KEYS](https://redis.io/docs/latest/commands/keys/)
 pub(super) fn keys(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let glob = Glob::new(request.arg(1));
-    let found = view.items().filter(|item| item.is_live(view.now_ms) && matches(view, &glob, item));
+    let glob = pattern(view, request.arg(1));
+    let found = view.items().filter(|item| item.is_live(view.now_ms) && matches(view, glob.as_ref(), item));
     let found: Vec<_> = found.map(|item| &*item.key).collect();
     reply.array(found.len());
     found.into_iter().for_each(|key| reply.bulk(key));
@@ -213,7 +219,7 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
     for at in (2..request.len()).step_by(2) {
         let (option, value) = (request.arg(at), request.get(at + 1).ok_or(KeyError::Syntax)?);
         if is(option, "match") {
-            glob = Some(Glob::new(value));
+            glob = pattern(view, value);
         } else if is(option, "type") {
             kind = Some(value);
         } else if is(option, "count") {
@@ -235,10 +241,12 @@ pub(super) fn scan(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_
             break;
         }
         last = place;
-        view.note_read(KEY_BYTES + item.key.len());
+        if !view.visit(item) {
+            break;
+        }
         if item.database == view.database
             && item.is_live(view.now_ms)
-            && glob.as_ref().is_none_or(|glob| matches(view, glob, item))
+            && matches(view, glob.as_ref(), item)
             && kind.is_none_or(|kind| is(kind, item.value.kind()))
         {
             found.push(item);
@@ -306,8 +314,10 @@ mod tests {
         assert!(keys.ask(&format!("mget{}", " k".repeat(1000))).starts_with("-ERR not executed"));
         keys.take_read();
         assert!(keys.ask("mget k none k").starts_with("*3\\r\\n$1048576\\r\\nxxx"));
-        keys.ask("xadd s 1 f v");
-        assert!(keys.ask("xread streams s t s s 0 0 0 0").starts_with("-ERR not executed"));
+        keys.ask(&format!("xadd s 1 f {}", "x".repeat(1 << 20)));
+        assert!(keys.ask("xread streams s t s s 0 0 0 0").starts_with("*3"));
+        let copies = format!("xread streams{}{}", " s".repeat(1000), " 0".repeat(1000));
+        assert!(keys.ask(&copies).starts_with("-ERR not executed"));
     }
 
     /// node-redis 4 found 946 of 1,000 keys.

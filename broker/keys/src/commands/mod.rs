@@ -17,7 +17,7 @@ use std::cell::Cell;
 
 use carillon_proto::{
     command::{CommandId as Id, find},
-    resp::{Encoder, Request},
+    resp::{Encoder, Protocol, Request},
 };
 
 pub use self::read::Reading;
@@ -28,6 +28,9 @@ use crate::{
     sessions::Sessions,
     stream::{ENTRY_BYTES, Entry, Stream},
 };
+
+/// Reading this many bytes takes about a millisecond, also in the shortest keys or entries.
+const BRIEF_READ_BYTES: usize = 512 * 1024;
 
 type Done = Result<(), KeyError>;
 
@@ -127,6 +130,7 @@ impl Keyspace {
             rules: Rules::NEWEST,
             seed: self.progress(),
             read_bytes: Cell::new(0),
+            read_bytes_max: Cell::new(usize::MAX),
         }
     }
 
@@ -175,6 +179,8 @@ pub struct View<'a> {
     seed: u64,
     /// Bytes that were read.
     read_bytes: Cell<usize>,
+    /// Above this, commands stop early, and their reply is incomplete.
+    read_bytes_max: Cell<usize>,
 }
 
 impl<'a> View<'a> {
@@ -191,6 +197,31 @@ impl<'a> View<'a> {
         {
             reply.error(error.to_string());
         }
+    }
+
+    /// The same, with the reply as the result.
+    pub fn reply_to(&self, request: Request<'_>, protocol: Protocol) -> Vec<u8> {
+        let mut reply = Vec::new();
+        self.read(request, &mut Encoder::new(&mut reply, protocol));
+        reply
+    }
+
+    /// The result of `read`; `None` if it takes too long for a thread that delivers messages.
+    pub fn briefly<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
+        self.within(BRIEF_READ_BYTES, read)
+    }
+
+    /// The result of `read`, unless it reads more than this.
+    fn within<T>(&self, bytes: usize, read: impl FnOnce() -> T) -> Option<T> {
+        let outer = self.read_bytes_max.get();
+        self.read_bytes_max.set(outer.min(self.read_bytes.get().saturating_add(bytes)));
+        let result = Some(read()).filter(|_| self.may_go_on());
+        self.read_bytes_max.set(outer);
+        result
+    }
+
+    fn may_go_on(&self) -> bool {
+        self.read_bytes.get() <= self.read_bytes_max.get()
     }
 
     /// The number of a key's last change, or one that stands for its absence. It never repeats, so that
@@ -236,18 +267,27 @@ impl<'a> View<'a> {
         self.read_bytes.set(self.read_bytes.get() + bytes);
     }
 
-    /// All keys.
-    fn items(&self) -> impl Iterator<Item = &'a Item> {
-        let items = self.keys.items().inspect(|item| self.note_read(KEY_BYTES + item.key.len()));
-        items.filter(|item| item.database == self.database)
+    /// Counts a key as read. Returns whether the command may go on.
+    fn visit(&self, item: &Item) -> bool {
+        self.note_read(KEY_BYTES + item.key.len());
+        self.may_go_on()
     }
 
-    /// Replies with an entry of a stream.
-    fn entry(&self, reply: &mut Encoder<'_>, (id, fields): Entry<'_>) {
-        self.note_read(ENTRY_BYTES + fields.len());
-        reply.array(2);
-        reply.bulk(id.to_string());
-        reply.encoded(fields);
+    /// All keys.
+    fn items(&self) -> impl Iterator<Item = &'a Item> {
+        self.keys.items().take_while(|item| self.visit(item)).filter(|item| item.database == self.database)
+    }
+
+    /// Counts entries of a stream as read, and collects them.
+    fn entries<'s>(&self, entries: impl IntoIterator<Item = Entry<'s>>) -> Vec<Entry<'s>> {
+        let counted = entries.into_iter().inspect(|(_, fields)| self.note_read(ENTRY_BYTES + fields.len()));
+        counted.take_while(|_| self.may_go_on()).collect()
+    }
+
+    /// Reads an entry of a stream, and replies with it.
+    fn entry(&self, reply: &mut Encoder<'_>, entry: Entry<'_>) {
+        self.note_read(ENTRY_BYTES + entry.1.len());
+        write_entry(reply, entry);
     }
 
     fn get(&self, key: &[u8]) -> Option<&'a Value> {
@@ -296,6 +336,12 @@ impl Keyspace {
     }
 }
 
+fn write_entry(reply: &mut Encoder<'_>, (id, fields): Entry<'_>) {
+    reply.array(2);
+    reply.bulk(id.to_string());
+    reply.encoded(fields);
+}
+
 fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
@@ -319,7 +365,7 @@ impl Keyspace {
 
     pub(crate) fn ask_with(&mut self, args: &[bytes::Bytes]) -> String {
         let (request, mut reply) = (carillon_proto::resp::OwnedRequest::from_args(args), Vec::new());
-        self.run(request.as_request(), &mut Encoder::new(&mut reply, carillon_proto::resp::Protocol::Resp2));
+        self.run(request.as_request(), &mut Encoder::new(&mut reply, Protocol::Resp2));
         reply.escape_ascii().to_string()
     }
 }

@@ -2,7 +2,7 @@
 
 use carillon_proto::resp::{Encoder, Request};
 
-use super::{Done, View, id, integer, is};
+use super::{Done, View, id, integer, is, write_entry};
 use crate::{KeyError, StreamId};
 
 /// [XLEN](https://redis.io/docs/latest/commands/xlen/)
@@ -39,13 +39,13 @@ pub(super) fn xrange(
         reply.null_array();
         return Ok(());
     }
-    let entries: Vec<_> = if is_reverse {
-        stream.range_back(from, to).take(count).collect()
+    let entries = if is_reverse {
+        view.entries(stream.range_back(from, to).take(count))
     } else {
-        stream.range(from, to).take(count).collect()
+        view.entries(stream.range(from, to).take(count))
     };
     reply.array(entries.len());
-    entries.into_iter().for_each(|found| view.entry(reply, found));
+    entries.into_iter().for_each(|found| write_entry(reply, found));
     Ok(())
 }
 

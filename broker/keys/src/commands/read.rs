@@ -2,8 +2,8 @@
 
 use carillon_proto::resp::{Encoder, Protocol, Request};
 
-use super::{Done, View, id, integer, is};
-use crate::{KeyError, StreamId};
+use super::{Done, View, id, integer, is, write_entry};
+use crate::{KeyError, Rules, StreamId, keyspace::READ_BYTES_MAX, stream::Entry};
 
 /// The entries that a reader wants from a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ enum Start {
     Invalid(KeyError),
 }
 
-/// How often a request can name the same stream.
+/// How often a request can name the same stream, whatever its length.
 const COPIES_MAX: usize = 2;
 
 /// The arguments of [XREAD](https://redis.io/docs/latest/commands/xread/).
@@ -27,6 +27,8 @@ pub struct Reading {
     /// How long to wait for entries, in milliseconds; 0 for ever, `None` not at all.
     pub block_ms: Option<u64>,
     count: usize,
+    /// A stream is named more than [`COPIES_MAX`] times. A short request could ask for gigabytes in this way.
+    has_many_copies: bool,
     streams: Vec<(Box<[u8]>, Start)>,
 }
 
@@ -84,13 +86,10 @@ impl Reading {
             (key.into(), start)
         });
         let streams: Vec<(Box<[u8]>, Start)> = streams.collect();
-        // A short request could otherwise ask for hundreds of copies of a long stream.
         let mut names: Vec<&[u8]> = streams.iter().map(|(name, _)| &name[..]).collect();
         names.sort_unstable();
-        if names.windows(COPIES_MAX + 1).any(|names| names[0] == names[COPIES_MAX]) {
-            return Err(KeyError::TooMuchAtOnce);
-        }
-        Ok(Self { block_ms, count, streams })
+        let has_many_copies = names.windows(COPIES_MAX + 1).any(|names| names[0] == names[COPIES_MAX]);
+        Ok(Self { block_ms, count, has_many_copies, streams })
     }
 
     /// The id after which it continues to read a stream.
@@ -104,6 +103,9 @@ impl View<'_> {
     /// Checks the ids and the types of the keys, and replaces `$`: by the position of an earlier reading of the stream, or by the last id.
     /// Do it once, before the first [`read_streams`](Self::read_streams).
     pub fn resolve(&self, reading: &mut Reading, before: Option<&Reading>) -> Result<(), KeyError> {
+        if reading.has_many_copies && self.rules < Rules::Fourth {
+            return Err(KeyError::TooMuchAtOnce);
+        }
         for (key, start) in &mut reading.streams {
             let stream = self.stream(key)?;
             match start {
@@ -119,25 +121,35 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Replies with the wanted entries, and returns the time of the oldest, in milliseconds since 1970. `None`, without a reply, if there are
-    /// none.
-    pub fn read_streams(&self, reading: &Reading, reply: &mut Encoder<'_>) -> Option<u64> {
+    /// The streams that have wanted entries, with these.
+    fn wanted<'a>(&'a self, reading: &'a Reading) -> Vec<(&'a [u8], Vec<Entry<'a>>)> {
         let mut found = Vec::new();
         for (key, start) in &reading.streams {
             // Like Redis, a reader goes on waiting if the key gets a value of another type.
             let Ok(Some(stream)) = self.stream(key) else { continue };
             let entries: Vec<_> = match start {
                 Start::End | Start::Invalid(_) => Vec::new(),
-                Start::Last => stream.last_entry().into_iter().collect(),
+                Start::Last => self.entries(stream.last_entry()),
                 Start::After(id) => match id.next().filter(|_| *id < stream.last) {
                     None => Vec::new(),
-                    Some(from) => stream.range(from, StreamId::MAX).take(reading.count).collect(),
+                    Some(from) => self.entries(stream.range(from, StreamId::MAX).take(reading.count)),
                 },
             };
             if !entries.is_empty() {
-                found.push((key, entries));
+                found.push((&key[..], entries));
             }
         }
+        found
+    }
+
+    /// Replies with the wanted entries, and returns the time of the oldest, in milliseconds since 1970. `None`, without a reply, if there are
+    /// none.
+    pub fn read_streams(&self, reading: &Reading, reply: &mut Encoder<'_>) -> Option<u64> {
+        let bytes_max = if reading.has_many_copies { READ_BYTES_MAX } else { usize::MAX };
+        let Some(found) = self.within(bytes_max, || self.wanted(reading)) else {
+            reply.error(KeyError::TooMuchAtOnce.to_string());
+            return Some(self.now_ms);
+        };
         let oldest_ms = found.iter().map(|(_, entries)| entries[0].0.ms).min()?;
         let in_pairs = reply.protocol() == Protocol::Resp2;
         if in_pairs {
@@ -151,7 +163,7 @@ impl View<'_> {
             }
             reply.bulk(key);
             reply.array(entries.len());
-            entries.into_iter().for_each(|found| self.entry(reply, found));
+            entries.into_iter().for_each(|found| write_entry(reply, found));
         }
         Some(oldest_ms)
     }

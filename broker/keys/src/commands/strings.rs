@@ -66,7 +66,7 @@ pub(super) fn get(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>
 pub(super) fn mget(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     // A request can name the same key thousands of times.
     let len = |key| view.text(key).ok().flatten().map_or(0, <[u8]>::len);
-    if request.args(1).map(len).sum::<usize>() > READ_BYTES_MAX {
+    if request.args(1).map(len).sum::<usize>() > READ_BYTES_MAX || !view.may_go_on() {
         return Err(KeyError::TooMuchAtOnce);
     }
     reply.array(request.len() - 1);
@@ -180,11 +180,15 @@ pub(super) fn getex(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encod
         reply.null();
         return Ok(());
     };
-    let deadline = expiry.deadline(keys, keys.get(key).and_then(|item| item.deadline), "getex")?;
+    let before = keys.get(key).and_then(|item| item.deadline);
+    let is_given = matches!(expiry, Expiry::Given { .. });
+    let deadline = expiry.deadline(keys, before, "getex")?;
     reply.bulk(text);
     let read = text.len();
     keys.note_read(read);
-    keys.set_deadline(key, deadline);
+    if keys.counts_as_change(is_given || deadline != before) {
+        keys.set_deadline(key, deadline);
+    }
     Ok(())
 }
 

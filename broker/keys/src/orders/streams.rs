@@ -17,7 +17,7 @@ pub(crate) struct StreamOrder {
     /// Memory of the names and the newest entries.
     kept_bytes: usize,
     kept_bytes_max: usize,
-    all: BTreeSet<Handle>,
+    pub(crate) all: BTreeSet<Handle>,
     /// Those whose name or newest entry is long.
     long: BTreeSet<Handle>,
     /// Those for which they alone exceed `kept_bytes_max`.

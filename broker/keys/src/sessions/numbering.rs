@@ -131,12 +131,12 @@ impl Numbering {
         SessionCommand { session, generation, number, confirmed, period, ..SessionCommand::default() }
     }
 
-    /// Answers a read without the log. `run` writes its reply, unless a later change of the session has already run.
+    /// Answers a read without the log. `present` is its reply from `view`, which counts unless a later change of the session has already run.
     pub fn read(
         &mut self,
         (view, request): (&View<'_>, Request<'_>),
         protocol: Protocol,
-        run: impl FnOnce(&mut Encoder<'_>),
+        present: Vec<u8>,
     ) -> Vec<u8> {
         let mut reply = Vec::new();
         let encoder = &mut Encoder::new(&mut reply, protocol);
@@ -146,7 +146,7 @@ impl Numbering {
             None | Some(History::New | History::Replaced) => None,
         };
         if !past.is_some_and(|stored| repeat_reply(stored, Some((view, request)), encoder)) {
-            run(encoder);
+            reply = present;
         }
         if past.is_none() && self.answered_bytes + reply.len() <= ANSWERED_BYTES_MAX {
             self.keep_reply(&reply);

@@ -57,7 +57,7 @@ impl Log {
         on.count();
         let (view, request) = (self.replica.keys().at(0, self.now_ms), request(words));
         let request = request.as_request();
-        text(&on.read((&view, request), Protocol::Resp2, |reply| view.read(request, reply)))
+        text(&on.read((&view, request), Protocol::Resp2, view.reply_to(request, Protocol::Resp2)))
     }
 
     fn pass(&mut self, ms: u64) {

@@ -117,7 +117,7 @@ impl KeyLog {
             self.disk.write_and_wait(changes).await?;
             self.next += 1;
             self.bytes += entry_bytes;
-            self.keys.apply(&batch, |_| true);
+            long_work::apply(&self.keys, batch, |_| true).await?;
             if let Some(written) = self.shortening.take_if(|shortening| shortening.task.is_finished()) {
                 self.shorten(written).await?;
             } else if self.shortening.is_none()

@@ -160,6 +160,11 @@ impl LogReach {
         lock(&self.memory).end()
     }
 
+    /// Index of the last entry that is known to be committed.
+    pub(crate) fn committed(&self) -> u64 {
+        lock(&self.memory).committed.map_or(0, |last| last.index())
+    }
+
     /// Waits for new entries. Meanwhile, those that were written leave the memory.
     pub(crate) async fn grown(&self) {
         loop {

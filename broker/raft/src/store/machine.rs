@@ -28,7 +28,8 @@ use super::{
     writer::Batch,
 };
 use crate::{
-    ClusterState, Command, Outcome, long_work,
+    ClusterState, Command, Outcome,
+    long_work::{self, LongEntries},
     types::{LogId, StoredMembership, TypeConfig},
 };
 
@@ -112,6 +113,7 @@ pub struct StateMachine {
     /// All views in order. Readers of the state alone can miss some.
     views: mpsc::UnboundedSender<View>,
     keys: NodeKeys,
+    pub(crate) long_entries: Arc<LongEntries>,
     has_started: Arc<AtomicBool>,
     /// Another node's snapshot is being written, or waits for one of this node.
     is_installing: Arc<AtomicBool>,
@@ -141,6 +143,7 @@ impl StateMachine {
             state,
             views,
             keys: keys.clone(),
+            long_entries: Arc::default(),
             has_started: Arc::default(),
             is_installing,
         };
@@ -164,15 +167,9 @@ impl StateMachine {
             long_work::run(move || lock(&snapshots).disk.exclude_older_versions(rules)).await?;
         }
         let state = Arc::clone(&self.state.borrow());
-        if batch.may_take_long() {
-            let keys = self.keys.clone();
-            return long_work::run(move || {
-                keys.apply(&batch, is_in(&state.view));
-                Ok(())
-            })
-            .await;
-        }
-        self.keys.apply(&batch, is_in(&state.view));
+        self.long_entries.begin(Instant::now());
+        long_work::apply(&self.keys, batch, move |proposer| is_in(&state.view)(proposer)).await?;
+        self.long_entries.end(Instant::now());
         Ok(())
     }
 

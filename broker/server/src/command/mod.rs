@@ -6,6 +6,7 @@ pub(crate) mod handlers;
 pub(crate) mod oversized;
 pub(crate) mod pipeline;
 pub(crate) mod precheck;
+pub(crate) mod read;
 pub(crate) mod script;
 pub(crate) mod script_cache;
 pub(crate) mod unknown;

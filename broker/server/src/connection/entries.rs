@@ -56,16 +56,34 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     let mut has_waited = false;
     let has_reply = loop {
         grown.mark_unchanged();
-        let found = keys.read(|keys| {
+        let brief = keys.read(|keys| {
             let view = keys.at(database, unix_ms());
             // A later change of the client may have removed the entries that it has read at another node.
             let movable = &connection.session.borrow().movable;
             if let Some(stored) = movable.as_ref().and_then(|movable| movable.numbering.stored_reply(&view)) {
                 reply.extend_from_slice(stored);
-                return Some(unix_ms());
+                return Some(Some(unix_ms()));
             }
-            view.read_streams(&reading, &mut Encoder::new(&mut reply, protocol))
+            view.briefly(|| view.read_streams(&reading, &mut Encoder::new(&mut reply, protocol)))
         });
+        let found = if let Some(found) = brief {
+            found
+        } else {
+            let reading = reading.clone();
+            let long = keys.read_at_length(move |keys| {
+                let mut reply = Vec::new();
+                (
+                    keys.at(database, unix_ms())
+                        .read_streams(&reading, &mut Encoder::new(&mut reply, protocol)),
+                    reply,
+                )
+            });
+            let Some(((found, entries), _)) = Box::pin(connection.unless_closing(long)).await else {
+                return connection.closing.get();
+            };
+            reply = entries;
+            found
+        };
         if let Some(oldest_ms) = found {
             let age = Duration::from_millis(unix_ms().saturating_sub(oldest_ms));
             // Clients can also choose ids that are no times.

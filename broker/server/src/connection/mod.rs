@@ -273,6 +273,15 @@ impl Connection {
         }
     }
 
+    /// Ends a wait of the connection's task when it closes. A fenced node closes its connections, and may not reach the leader for hours.
+    pub(crate) async fn unless_closing<T>(&self, wait: impl Future<Output = Option<T>>) -> Option<T> {
+        let mut wait = std::pin::pin!(wait);
+        std::future::poll_fn(
+            |context| if self.is_closing() { None.into() } else { wait.as_mut().poll(context) },
+        )
+        .await
+    }
+
     /// Runs PUBLISH or SPUBLISH. Its reply follows those of earlier publishes.
     ///
     /// As in Redis 7.2, a client that publishes to itself gets the reply before the message, if the reply is

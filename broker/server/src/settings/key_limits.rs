@@ -7,9 +7,7 @@ use std::{
 
 use carillon_config::{Settings, StringsWhenFull};
 use carillon_keys::{Applied, ChosenLimits, Evicted, Keyspace, Proposal};
-use carillon_proto::resp::Protocol;
 use carillon_system::{chores, os};
-use tokio::sync::oneshot;
 
 use crate::Node;
 
@@ -42,20 +40,13 @@ pub(crate) fn chosen_by(settings: &Settings) -> ChosenLimits {
 
 /// Changes the limits of all nodes. The proposal precedes all that follow this call.
 pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = Result<(), String>> + use<> {
-    let (answer, answered) = oneshot::channel();
-    if limits != ChosenLimits::default() {
-        let proposal =
-            |proposer, number| Proposal { proposer, number, limits: Some(limits), ..Proposal::default() };
-        let answer = Box::new(move |applied| drop(answer.send(applied)));
-        node.keys.propose(node.gate.fences(), Protocol::Resp2, answer, proposal);
-        node.keys.submit();
-    }
+    let proposal = Proposal { limits: Some(limits), ..Proposal::default() };
+    let applied = (limits != ChosenLimits::default()).then(|| node.keys.run(node.gate.fences(), proposal));
     async move {
-        match answered.await {
-            // Nothing was proposed.
-            Err(_) => Ok(()),
-            Ok(None) => Err("this node does not serve; try again".to_owned()),
-            Ok(Some(Applied { reply, .. })) => match reply.strip_prefix(b"-ERR ") {
+        let Some(applied) = applied else { return Ok(()) };
+        match applied.await {
+            None => Err("this node does not serve; try again".to_owned()),
+            Some(Applied { reply, .. }) => match reply.strip_prefix(b"-ERR ") {
                 Some(error) => Err(String::from_utf8_lossy(error).trim_end().to_owned()),
                 None => Ok(()),
             },

@@ -1,29 +1,28 @@
 //! Commands about keys. The log orders the changes of all nodes, and any node answers reads.
 
 use std::{
-    future::poll_fn,
-    pin::Pin,
     rc::Rc,
     sync::{Arc, atomic::Ordering},
-    task::Poll,
 };
 
 use bytes::Bytes;
-use carillon_keys::{Proposal, Reading, View, Watched};
+use carillon_keys::{Keyspace, Proposal, Reading, Rules, Watched};
 use carillon_proto::{
     command::CommandId,
     limits::CHANGE_BYTES_MAX,
-    resp::{Encoder, OwnedRequest, Request},
+    resp::{OwnedRequest, Request},
 };
 use carillon_script::Script;
-use carillon_system::clock::{now_ns, unix_ms};
+use carillon_system::clock::unix_ms;
 
+use super::client::encoded;
 use crate::{
     Shard,
     command::{
         dispatch::{Call, Flow},
         pipeline::{reply_bytes, script_result_bytes},
         precheck::denial,
+        read,
         script::may_run_in_log,
     },
     connection::{Connection, in_flight::Kind, session::Queued},
@@ -62,9 +61,7 @@ pub(super) fn run(call: &Call<'_>) -> Flow {
     {
         return Flow::Entries(reading);
     }
-    read(call, |keys, request, reply| {
-        keys.read(request, reply);
-    })
+    read::run(call, |keys, request, protocol| encoded(protocol, |reply| keys.read(request, reply)))
 }
 
 /// Runs a request whose value is too long, and gives the usual reply: the value is evicted at once. An error would end a Socket.IO server.
@@ -90,66 +87,43 @@ pub(crate) fn run_without_value(shard: &Shard, connection: &Connection, request:
     });
 }
 
-/// Reads the keys as they are after every change that any client knows of.
-fn read(call: &Call<'_>, read: impl FnOnce(&View<'_>, Request<'_>, &mut Encoder<'_>) + 'static) -> Flow {
-    let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
-    let (protocol, database) = {
-        let session = call.connection.session.borrow();
-        (session.protocol, session.database)
-    };
-    let seed = call.shard.stats().commands.get();
-    // WATCH changes the connection, so it must run at each node.
-    let is_watch = call.spec.id == CommandId::Watch;
-    let encode = move |request: Request<'_>, now_ms: u64| {
-        shard.node.keys.read(|keys| {
-            let view = keys.at(database, now_ms).with_seed(seed);
-            if !is_watch && let Some(movable) = &mut connection.session.borrow_mut().movable {
-                let reply =
-                    movable.numbering.read((&view, request), protocol, |reply| read(&view, request, reply));
-                movable.account(&shard);
-                return reply;
-            }
-            let mut reply = Vec::new();
-            read(&view, request, &mut Encoder::new(&mut reply, protocol));
-            reply
-        })
-    };
-    let is_newest = !call.shard.node.is_member || call.shard.node.keys.newest_index(now_ns()).is_some();
-    if let Some(ahead_ms) = if is_newest { Some(0) } else { call.connection.reads_at_once.get() } {
-        let reply = encode(call.request, unix_ms().wrapping_add_signed(ahead_ms));
-        return call.reply_encoded(reply);
-    }
-    let (mut newest, request) =
-        (call.shard.node.keys.newest(call.connection.generation), OwnedRequest::from(call.request));
-    let connection = Rc::clone(call.connection);
-    Flow::defer(async move {
-        // A fenced node closes its connections. It may not reach the leader for hours.
-        let now_ms = poll_fn(|context| {
-            if connection.is_closing() {
-                Poll::Ready(None)
-            } else {
-                Pin::new(&mut newest).poll(context).map(Result::ok)
-            }
-        });
-        let Some(now_ms) = now_ms.await else { return Vec::new() };
-        connection.reads_at_once.set(Some(now_ms.wrapping_sub(unix_ms()) as i64));
-        encode(request.as_request(), now_ms)
-    })
-}
-
 /// [MEMORY USAGE](https://redis.io/docs/latest/commands/memory-usage/).
 pub(super) fn memory_usage(call: &Call<'_>) -> Flow {
-    read(call, |keys, request, reply| match keys.bytes_of(request.arg(2)) {
-        Some(bytes) => reply.integer(bytes as u64),
-        None => reply.null(),
+    read::run(call, |keys, request, protocol| {
+        encoded(protocol, |reply| match keys.bytes_of(request.arg(2)) {
+            Some(bytes) => reply.integer(bytes as u64),
+            None => reply.null(),
+        })
     })
 }
 
 /// [WATCH](https://redis.io/docs/latest/commands/watch/).
 pub(super) fn watch(call: &Call<'_>) -> Flow {
-    let connection = Rc::clone(call.connection);
-    read(call, move |keys, request, reply| {
-        let session = &mut *connection.session.borrow_mut();
+    let keys = &call.shard.node.keys;
+    let needs_rules = keys.rules() < Rules::Fourth && keys.allows_sessions();
+    if let Some(now_ms) = read::time_if_newest(call).filter(|_| !needs_rules) {
+        return call.reply_encoded(watch_at(call.shard, call.connection, call.request, now_ms));
+    }
+    let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
+    let request = OwnedRequest::from(call.request);
+    Flow::defer(async move {
+        let newest = async {
+            if !needs_rules {
+                return read::catch_up(&shard, &connection).await;
+            }
+            let keys = &shard.node.keys;
+            keys.run(connection.generation, Proposal { begins_watch: true, ..Proposal::default() }).await;
+            Some(keys.read(Keyspace::now_ms))
+        };
+        let now_ms = connection.unless_closing(newest).await;
+        now_ms.map(|now_ms| watch_at(&shard, &connection, request.as_request(), now_ms)).unwrap_or_default()
+    })
+}
+
+/// WATCH changes the connection, so it runs again at each node of a session.
+fn watch_at(shard: &Shard, connection: &Connection, request: Request<'_>, now_ms: u64) -> Vec<u8> {
+    let session = &mut *connection.session.borrow_mut();
+    encoded(session.protocol, |reply| {
         if session.repeated_by() > 0 {
             // The reads that follow can get their first replies, which are older than this WATCH.
             session.watched = vec![Watched::changed()];
@@ -164,7 +138,7 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
         }
         for key in request.args(1) {
             if !all.iter().any(|other| other.key == key && other.database == database) {
-                all.push(keys.watch(key));
+                all.push(shard.node.keys.read(|keys| keys.at(session.database, now_ms).watch(key)));
             }
         }
         reply.simple("OK");

@@ -231,7 +231,7 @@ impl Connection {
         self.numbering().count();
         let read = keys.read(|keys| {
             let view = keys.at(0, now_ms);
-            self.numbering().read((&view, request), Protocol::Resp2, |reply| view.read(request, reply))
+            self.numbering().read((&view, request), Protocol::Resp2, view.reply_to(request, Protocol::Resp2))
         });
         self.write(|reply| reply.encoded(&read));
         true

@@ -1,0 +1,56 @@
+//! Commands whose work grows with the keys.
+
+use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Wire};
+
+use crate::ms;
+
+/// Runs a command a thousand times in each script, with a number as `n`.
+fn repeat(wire: &mut Wire, thousands: u32, command: &str) {
+    let script = format!("for n = ARGV[1] * 1000 + 1, ARGV[1] * 1000 + 1000 do redis.call({command}) end");
+    for thousand in 0..thousands {
+        wire.ask(&["eval", &script, "0", &thousand.to_string()]);
+    }
+}
+
+/// KEYS stopped a node's messages for a second and cost it its links. During FLUSHDB, one leader after the other stepped aside.
+fn nothing_stops_with(thousands: u32) {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let node = &cluster.nodes[cluster.wait_for_leader(&[0, 1, 2])];
+    let (mut wire, count) = (Wire::connect(node.client), thousands * 1000);
+    wire.socket.set_read_timeout(Some(ms(120_000))).expect("a timeout");
+    assert_eq!(wire.say("config set maxmemory 1gb maxmemory-streams 1gb"), "OK");
+    repeat(&mut wire, thousands, "'set', n, 'v'");
+    wire.say("select 1");
+    repeat(&mut wire, thousands, "'xadd', 's', n, 'f', 'v'");
+    let terms = || cluster.status(0).map(|status| (status.term, status.epoch));
+    let (before, last_entry) = (terms(), format!("{count}-0 f v"));
+    for (requests, end) in [
+        ("keys s*", "s"),
+        ("scan 0 match s* count 100000000", "0 s"),
+        ("randomkey", "s"),
+        ("xrange s - +", &last_entry),
+        ("xread block 1 streams s 0", &last_entry),
+        ("xadd s maxlen 1 * f v;xlen s", ";1"),
+        ("multi;keys s*;exec", ";s"),
+        ("select 0;dbsize;flushdb async;dbsize;set k v", &format!("OK;{count};OK;0;OK")),
+    ] {
+        let canary = Canary::at(node.client, node.pid().expect("it runs"), "canary");
+        assert!(wire.say(requests).ends_with(end), "{requests}");
+        let seen = canary.end();
+        eprintln!("{requests}: {seen:?}");
+        assert!(seen.longest < ms(100), "{requests}: {seen:?}");
+    }
+    assert_eq!(terms(), before, "the leader and the view are the same");
+    assert_eq!(node.metric("carillon_links_lost_total"), Some(0.0));
+}
+
+#[test]
+fn half_a_million_keys_stop_no_messages() {
+    nothing_stops_with(500);
+}
+
+#[test]
+#[ignore = "needs minutes and 4 GiB"]
+fn a_gigabyte_of_keys_stops_no_messages() {
+    nothing_stops_with(6000);
+}
