@@ -50,9 +50,10 @@ impl SmallDisk {
         self.path().join("ballast")
     }
 
-    /// Fills it completely.
+    /// Fills it completely, also what has become free since the last time.
     pub fn fill(&self) {
-        let mut ballast = File::create(self.ballast()).expect("a file on the small disk");
+        let mut ballast =
+            File::options().append(true).create(true).open(self.ballast()).expect("a file on the small disk");
         for bytes in [CHUNK_BYTES, 1] {
             while ballast.write_all(&vec![0; bytes]).is_ok() {}
         }

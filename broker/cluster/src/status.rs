@@ -28,6 +28,8 @@ struct KeysStatus {
     entries: u64,
     bytes: usize,
     readers: usize,
+    capacity: Option<u64>,
+    volume_nearly_full: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -106,7 +108,15 @@ impl Status {
         keys: &NodeKeys,
     ) -> Self {
         let KeyCounts { keys: all, streams, entries, bytes, .. } = keys.read(Keyspace::counts);
-        let keys = KeysStatus { strings: all - streams, streams, entries, bytes, readers: keys.readers() };
+        let keys = KeysStatus {
+            strings: all - streams,
+            streams,
+            entries,
+            bytes,
+            readers: keys.readers(),
+            capacity: keys.capacity(),
+            volume_nearly_full: keys.is_volume_nearly_full(),
+        };
         Self {
             name,
             version: env!("CARGO_PKG_VERSION"),

@@ -11,6 +11,11 @@ pub enum KeyError {
         "OOM command not allowed when used memory > 'maxmemory'. Delete strings, or raise the limit of {0} bytes"
     )]
     StringsAreFull(usize),
+    /// The keys would exceed this capacity.
+    #[error(
+        "OOM command not allowed when the volumes are nearly full: they can hold {0} bytes of keys. Delete strings, or enlarge the volumes"
+    )]
+    VolumesAreFull(usize),
     /// A string would have to be evicted at once.
     #[error("ERR the value is too long to be stored; shorten it")]
     ValueIsLeftOut,

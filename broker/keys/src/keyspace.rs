@@ -117,6 +117,10 @@ pub struct Keyspace {
     pub(crate) chosen: ChosenLimits,
     /// The present proposal may not add to the strings.
     pub(crate) is_full: bool,
+    /// The [capacity](crate::Batch::capacity) of the present batch.
+    pub(crate) capacity: Option<usize>,
+    /// The present proposal has run a command that changes keys. Only known with a capacity.
+    pub(crate) has_changed: bool,
     pub(crate) evicted: Evicted,
     /// A stream got entries since the last call of [`take_grown`](Self::take_grown).
     has_grown: bool,
@@ -162,6 +166,8 @@ impl Keyspace {
             limits,
             chosen: ChosenLimits::default(),
             is_full: false,
+            capacity: None,
+            has_changed: false,
             evicted: Evicted::default(),
             has_grown: false,
             read_bytes: 0,

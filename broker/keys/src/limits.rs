@@ -1,7 +1,7 @@
 //! Limits for the memory of keys. All nodes must remove the same, so the limits are a part of the replicated state.
 
 use carillon_proto::{
-    command::{Categories, CommandId as Id, Flags, find},
+    command::{Categories, CommandId as Id, CommandSpec, Flags, find},
     resp::Request,
 };
 
@@ -19,6 +19,13 @@ pub struct KeyLimits {
     pub string_bytes_max: usize,
     /// Number of streams. Above it, the one that did not change for the longest time goes first.
     pub streams_max: usize,
+}
+
+impl KeyLimits {
+    /// Bytes of all keys.
+    pub fn bytes_max(&self) -> u64 {
+        (self.string_bytes_max + self.stream_bytes_max) as u64
+    }
 }
 
 /// What an operator has chosen. Missing values stay as they are.
@@ -87,7 +94,7 @@ impl Keyspace {
 
     /// Decides whether the next proposal may add to the strings.
     pub(crate) fn note_room(&mut self) {
-        self.is_full = self.refuses_above(0);
+        (self.is_full, self.has_changed) = (self.refuses_above(0), false);
     }
 
     /// Why a transaction with this request cannot begin.
@@ -98,6 +105,9 @@ impl Keyspace {
 
     /// Fails if the present proposal may not run this request. As in Redis, a script that has changed something may continue.
     pub(crate) fn check_room(&mut self, request: Request<'_>) -> Result<(), KeyError> {
+        self.check_capacity(|| self.growth(request))?;
+        self.has_changed |=
+            self.is_restricted() && request.get(0).and_then(find).is_some_and(CommandSpec::changes_keys);
         let Some(spec) = self.is_full.then(|| find(request.get(0)?)).flatten() else { return Ok(()) };
         let is_overfull = self.refuses_above(EXCESS_BYTES_MAX);
         if adds_to_strings(request) || is_overfull && matches!(spec.id, Id::Rename | Id::Renamenx) {

@@ -94,6 +94,7 @@ struct Shared {
     authority: Mutex<Option<ReadAuthority>>,
     /// No member of the cluster is too old for sessions.
     allows_sessions: AtomicBool,
+    capacity: Mutex<Option<u64>>,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
     /// Called while `clients` is locked, so that events keep their order.
@@ -128,6 +129,7 @@ impl NodeKeys {
             has_lone_readers: Notify::new(),
             authority: Mutex::default(),
             allows_sessions: AtomicBool::new(true),
+            capacity: Mutex::default(),
             grown: watch::Sender::new(0),
             on_event: Box::new(on_event),
         }))
@@ -310,6 +312,21 @@ impl NodeKeys {
     /// Whether all members have the fourth rules.
     pub fn allows_sessions(&self) -> bool {
         self.0.allows_sessions.load(Relaxed) || self.rules() >= Rules::Fourth
+    }
+
+    /// The size of keys that the volume of this node can hold; `None` before it is measured.
+    pub fn capacity(&self) -> Option<u64> {
+        *lock(&self.0.capacity)
+    }
+
+    /// Whether the keys are near the capacity of this node.
+    pub fn is_volume_nearly_full(&self) -> bool {
+        self.capacity().is_some_and(|capacity| self.read(|keys| keys.is_near(capacity)))
+    }
+
+    /// Sets the [`capacity`](Self::capacity).
+    pub fn set_capacity(&self, bytes: u64) {
+        *lock(&self.0.capacity) = Some(bytes);
     }
 
     /// Changes whenever a stream gets entries.

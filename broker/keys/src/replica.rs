@@ -7,12 +7,12 @@ use carillon_proto::{
     command::CommandSpec,
     limits::SKIPPED_BYTES_MAX,
     position::{Origin, Stamp},
-    resp::{Encoder, Protocol, Request, RequestDecoder},
+    resp::{Encoder, OwnedRequest, Protocol, Request, RequestDecoder},
 };
 use carillon_script::Publish;
 
 use crate::{
-    ChosenLimits, KeyLimits, Keyspace, Rules, SessionCommand, StreamId,
+    ChosenLimits, KeyError, KeyLimits, Keyspace, Rules, SessionCommand, StreamId,
     sessions::{History, repeat_reply},
 };
 
@@ -72,6 +72,9 @@ pub struct Proposal {
     /// Instead of requests: a client begins to watch keys, which is exact only from the fourth rules on.
     #[prost(bool, tag = "13")]
     pub begins_watch: bool,
+    /// Instead of requests that were too long for the [capacity](Batch::capacity).
+    #[prost(bool, tag = "14")]
+    pub lacks_space: bool,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -137,7 +140,13 @@ pub struct Batch {
     /// The rules that it needs, which all members have. Keys never return to older ones.
     #[prost(enumeration = "Rules", tag = "3")]
     pub rules: i32,
+    /// The size of keys that the volumes can hold, if the limits allow more.
+    #[prost(uint64, optional, tag = "4")]
+    pub capacity: Option<u64>,
 }
+
+/// Longer arguments of a value that is too long are left out.
+const KEPT_BYTES_MAX: usize = 1024;
 
 impl Proposal {
     /// A single request.
@@ -148,6 +157,15 @@ impl Proposal {
     /// The same for a request whose row is known.
     pub fn of_command(proposer: Proposer, number: u64, spec: &CommandSpec, request: Request<'_>) -> Self {
         Self { is_short: !spec.may_take_long, ..Self::new(proposer, number, request) }
+    }
+
+    /// A request whose value is too long, and is left out. It has no proposer and no number yet.
+    pub fn without_value(request: Request<'_>) -> Self {
+        let shorten = |(at, arg): (usize, &[u8])| {
+            if at > 1 && arg.len() > KEPT_BYTES_MAX { Bytes::new() } else { Bytes::copy_from_slice(arg) }
+        };
+        let request = OwnedRequest::from_args(&request.args(0).enumerate().map(shorten).collect::<Vec<_>>());
+        Self { requests: encoded([request.as_request()]), lacks_value: true, ..Self::default() }
     }
 
     /// The requests of a transaction.
@@ -161,7 +179,7 @@ impl Proposal {
         Self { proposer, number, requests: encoded(requests), in_transaction, watched, ..Self::default() }
     }
 
-    fn for_each_request(&self, mut visit: impl FnMut(Request<'_>)) {
+    pub(crate) fn for_each_request(&self, mut visit: impl FnMut(Request<'_>)) {
         let (mut decoder, mut rest) = (RequestDecoder::new(SKIPPED_BYTES_MAX), &self.requests[..]);
         // The node that wrote the entry has encoded the requests, so they are complete.
         while let Ok(Some((request, len))) = decoder.decode(rest) {
@@ -177,13 +195,14 @@ const SHORT_BATCH_BYTES: usize = 32 * 1024;
 impl Batch {
     /// With the rules that the proposals need.
     pub fn new(now_ms: u64, proposals: Vec<Proposal>) -> Self {
-        Self { now_ms, rules: Rules::needed_by(&proposals).into(), proposals }
+        Self { now_ms, rules: Rules::needed_by(&proposals).into(), proposals, capacity: None }
     }
 
     /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.
     pub fn may_take_long(&self) -> bool {
         let bytes: usize = self.proposals.iter().map(|proposal| proposal.requests.len()).sum();
         self.rules() == Rules::First
+            || self.capacity.is_some()
             || bytes > SHORT_BATCH_BYTES
             || !self.proposals.iter().all(|proposal| proposal.is_short)
     }
@@ -286,6 +305,7 @@ impl Replica {
         replies: &mut Vec<(u64, Applied)>,
     ) -> Vec<ScriptMessage> {
         self.keys.rules = self.keys.rules.max(batch.rules());
+        self.keys.capacity = batch.capacity.map(|bytes| bytes as usize);
         self.keys.advance(batch.now_ms);
         let (mut unread, mut of_others, mut read) = (Vec::new(), Vec::new(), 0);
         for proposal in &batch.proposals {
@@ -360,6 +380,9 @@ impl Replica {
         if proposal.lacks_script {
             return reply.error(NOSCRIPT);
         }
+        if proposal.lacks_space {
+            return reply.error(KeyError::VolumesAreFull(self.keys.capacity.unwrap_or_default()).to_string());
+        }
         if let Some(limits) = proposal.limits {
             return match self.keys.change_limits(limits) {
                 Ok(()) => reply.simple("OK"),
@@ -373,7 +396,12 @@ impl Replica {
         self.keys.select(proposal.database as u8);
         self.keys.note_room();
         if proposal.in_transaction > 0 {
-            let mut refusal = None;
+            let growth = || {
+                let mut sum = 0;
+                proposal.for_each_request(|request| sum += self.keys.growth(request));
+                sum
+            };
+            let mut refusal = self.keys.check_capacity(growth).err();
             if self.keys.is_full {
                 proposal.for_each_request(|request| {
                     refusal = self.keys.refusal(request).or(refusal.take());
@@ -396,7 +424,7 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use carillon_proto::{command::find, resp::OwnedRequest};
+    use carillon_proto::command::find;
 
     use super::*;
 
@@ -565,8 +593,12 @@ mod tests {
         let (mut replica, mut replies) = (Replica::new(LIMITS), Vec::new());
         // A new leader can write the first rules again before it has applied the log.
         for (number, rules) in (1..).zip([Rules::First, Rules::Second, Rules::First]) {
-            let batch =
-                Batch { now_ms: 1, proposals: vec![proposal(A, number, &["incr n"])], rules: rules.into() };
+            let batch = Batch {
+                now_ms: 1,
+                proposals: vec![proposal(A, number, &["incr n"])],
+                rules: rules.into(),
+                capacity: None,
+            };
             replica.apply(&batch, |_| true, |_| Some(Protocol::Resp2), &mut replies);
             replica = Replica::restore(replica.parts(), LIMITS).unwrap();
         }

@@ -56,7 +56,7 @@ pub enum Rules {
     Second = 1,
     /// Those of version 10: scripts follow Lua 5.1, all nodes deliver their messages, and the limits for the memory can change.
     Third = 2,
-    /// Those of version 11: the commands of a session run once, and one without an effect aborts no WATCH.
+    /// Those of version 11: the commands of a session run once, one without an effect aborts no WATCH, and a batch can name a capacity.
     Fourth = 3,
 }
 

@@ -71,6 +71,18 @@ pub fn next_step(log: &impl LogSizes, at: Positions) -> Compaction {
     }
 }
 
+/// The same while space is short: no entry stays for an absent node, and a snapshot is due whenever it helps.
+pub(crate) fn urgent_step(at: Positions, would_snapshot_help: bool) -> Compaction {
+    let unwanted = at.in_snapshot.min(at.with_members.unwrap_or(u64::MAX));
+    if unwanted > at.removed {
+        Compaction::Remove(unwanted)
+    } else if at.removed >= at.in_snapshot && would_snapshot_help {
+        Compaction::Snapshot
+    } else {
+        Compaction::Wait
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::ops::RangeInclusive;

@@ -1,19 +1,22 @@
 //! The task that takes the steps of [`compaction`](crate::compaction).
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use carillon_keys::{Keyspace, NodeKeys};
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _};
 
 use super::{
-    compaction::{Compaction, Positions},
+    compaction::{Compaction, Positions, urgent_step},
     network::Network,
-    store::{LogReach, StateMachine},
+    store::{LogReach, SPACE_PAUSE, Space, StateMachine},
     types::{LogId, Metrics, TypeConfig},
 };
 
 /// How long to wait for openraft to take a step.
 const PATIENCE: Duration = Duration::from_millis(500);
+
+/// While space is short, connected members have this long to fetch the entries in a new snapshot. Changes may wait meanwhile.
+const MEMBERS_TIME_MAX: Duration = Duration::from_secs(2);
 
 fn index(id: Option<&LogId>) -> u64 {
     id.map_or(0, LogId::index)
@@ -25,9 +28,12 @@ pub(super) async fn run(
     log: LogReach,
     network: Network,
     keys: NodeKeys,
+    space: Space,
 ) {
+    // The latest snapshot, since when it exists, and the space for the next one while that is written.
+    let (mut latest, mut since, mut claim) = (0, Instant::now(), None);
     loop {
-        let at = {
+        let (at, applied) = {
             let metrics = raft.metrics();
             let now = metrics.borrow_watched();
             let (in_snapshot, removed) = (index(now.snapshot.as_ref()), index(now.purged.as_ref()));
@@ -36,15 +42,37 @@ pub(super) async fn run(
                     members.iter().filter_map(|(node, has)| network.reached(*node, index(has.as_ref())));
                 has.filter(|has| *has >= removed).min().unwrap_or(u64::MAX)
             });
-            Positions { in_snapshot, removed, with_members, key_bytes: keys.read(Keyspace::bytes) as u64 }
+            let key_bytes = keys.read(Keyspace::bytes) as u64;
+            (Positions { in_snapshot, removed, with_members, key_bytes }, index(now.last_applied.as_ref()))
         };
-        let asked = match log.next_step(at) {
-            Compaction::Wait => {
-                log.grown().await;
+        if at.in_snapshot != latest {
+            (latest, since, claim) = (at.in_snapshot, Instant::now(), None);
+        }
+        let budget = space.budget();
+        let step = if budget.is_short() {
+            let with_members = at.with_members.filter(|_| since.elapsed() < MEMBERS_TIME_MAX);
+            urgent_step(
+                Positions { with_members, ..at },
+                applied > latest && (claim.is_some() || budget.would_snapshot_help()),
+            )
+        } else {
+            log.next_step(at)
+        };
+        if step == Compaction::Snapshot && applied > latest {
+            claim = claim.or_else(|| space.claim_own_snapshot().ok());
+        }
+        let asked = match step {
+            // openraft ignores this while it writes one.
+            Compaction::Snapshot if claim.is_some() => raft.trigger().snapshot().await,
+            Compaction::Snapshot | Compaction::Wait => {
+                let is_pressing = budget.is_short() || step == Compaction::Snapshot || claim.is_some();
+                tokio::select! {
+                    () = log.grown() => {}
+                    () = space.became_short() => {}
+                    () = tokio::time::sleep(SPACE_PAUSE), if is_pressing => {}
+                }
                 continue;
             }
-            // openraft ignores this while it writes one.
-            Compaction::Snapshot => raft.trigger().snapshot().await,
             Compaction::Remove(unwanted) => {
                 let asked = raft.trigger().purge_log(unwanted).await;
                 network.keep_from(unwanted + 1);

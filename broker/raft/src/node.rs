@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config, EntryPayload, LogId, Membership, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::watch::WatchReceiver as _,
-    errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError},
     raft::Precondition,
 };
 use tokio::{sync::watch, task::AbortHandle};
@@ -28,7 +28,7 @@ use super::{
     network::Network,
     runtime,
     snapshot_transfer::ReceivedKeys,
-    store::{Disk, DiskError, LogReach, LogStore, StateMachine, StateWatch, SyncTimes, Views},
+    store::{Disk, DiskError, LogReach, LogStore, Space, StateMachine, StateWatch, SyncTimes, Views},
     types::{Metrics, StoredMembership},
 };
 
@@ -76,6 +76,7 @@ pub struct RaftNode {
     pub(super) network: Network,
     times: RaftTimes,
     sync_times: SyncTimes,
+    pub(super) space: Space,
     log: LogReach,
     long_entries: Arc<LongEntries>,
     pub(super) logs: Arc<DurableLogs>,
@@ -130,8 +131,9 @@ impl RaftNode {
                 ..Config::default()
             };
             let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
-            let log = LogStore::open(disk)?.with_ballot(network.ballot.clone());
+            // First, because it can free space only in files that the log does not read.
             let (machine, state, views) = StateMachine::open(disk, keys)?;
+            let log = LogStore::open(disk)?.with_ballot(network.ballot.clone());
             log.check(machine.applied())?;
             let (has_started, long_entries) = (machine.has_started(), Arc::clone(&machine.long_entries));
             let views = Arc::new(Mutex::new(Some(views)));
@@ -143,8 +145,11 @@ impl RaftNode {
             let raft = runtime::with_tasks(tasks.clone(), raft).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
-            let compaction = compactor::run(raft.clone(), reach.clone(), network.clone(), keys.clone());
-            let compaction = tasks.spawn_endless("Raft's log", compaction).abort_handle();
+            let space = disk.space().clone();
+            space.follow(keys);
+            let compaction =
+                compactor::run(raft.clone(), reach.clone(), network.clone(), keys.clone(), space.clone());
+            let compaction = tasks.spawn("Raft's log", compaction).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
             Ok(Self {
@@ -156,6 +161,7 @@ impl RaftNode {
                 network,
                 times,
                 sync_times,
+                space,
                 log: reach,
                 long_entries,
                 logs,
@@ -217,6 +223,12 @@ impl RaftNode {
     /// Changes the replicated state. Only on the leader.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<Outcome, WriteError>> {
         Box::pin(async move {
+            let _claim = match &command {
+                Command::Keys(batch) => {
+                    Some(self.space.admit(batch.0.len()).await.map_err(WriteError::Refused)?)
+                }
+                _ => None,
+            };
             let written = self.raft.client_write(command).await.map_err(write_error).inspect_err(|_| {
                 if self.role().is_leader {
                     lock(&self.commit_wait).refused(Instant::now());
@@ -408,6 +420,13 @@ impl RaftNode {
                     Ok(()) = disk_has_failed.changed() => false,
                 };
                 if is_over {
+                    if *disk_has_failed.borrow()
+                        || matches!(metrics.borrow_watched().running_state, Err(Fatal::StorageError(_)))
+                    {
+                        // The core ends the node with that cause. The end of this task would count as a bug.
+                        sender.send_modify(|role| role.has_failed = true);
+                        std::future::pending::<()>().await;
+                    }
                     return;
                 }
             }

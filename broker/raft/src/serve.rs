@@ -64,6 +64,8 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
         match request.method.as_str() {
             "append" => {
                 let mut append: AppendEntriesRequest<TypeConfig> = read(body)?;
+                let bytes = request.batches.iter().map(Bytes::len).sum();
+                let _claim = if bytes > 0 { Some(node.space.admit(bytes).await?) } else { None };
                 add_batches(&mut append.entries, request.batches)?;
                 let answer = raft.append_entries(append).await.map(AppendAnswer::from);
                 node.network.ballot.stored().await;
@@ -92,6 +94,9 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
                 let SnapshotTransfer { vote, meta, data, keys } = read(body)?;
                 let keys = keys.map(|sent| ReceivedKeys::take(&mut lock(&node.received_keys), sent));
                 let snapshot = StateCopy { state: read(&data)?, keys: keys.transpose()? };
+                let _claim = node
+                    .space
+                    .claim_snapshot(snapshot.keys.as_ref().map_or(0, |keys| keys.keys().snapshot_bytes()))?;
                 write(raft.install_full_snapshot(vote, openraft::Snapshot { meta, snapshot }).await)
             }
             "transfer_leader" => write(raft.handle_transfer_leader(read(body)?).await),

@@ -82,7 +82,7 @@ impl MemberNode {
             let replaced = tokio::task::spawn_blocking(move || {
                 let aside = replace_folder(&path)?;
                 tracing::warn!(aside = %aside.display(), "{why}; it joins as a new node, with its old data set aside");
-                Ok::<_, RunError>(Disk::open(&path)?)
+                Ok::<_, RunError>(Disk::open_for(&path, true)?)
             });
             disk = replaced.await.map_err(|error| RunError::Panicked(error.to_string()))??;
             is_again = true;

@@ -167,6 +167,16 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         Metric::gauge("keys", "Keys: streams and strings", keys as f64),
         Metric::gauge("key_bytes", "Approximate memory of all keys", bytes as f64),
         Metric::gauge(
+            "key_capacity_bytes",
+            "Size of keys that the volume can hold",
+            node.keys.capacity().unwrap_or_default() as f64,
+        ),
+        Metric::gauge(
+            "volume_nearly_full",
+            "1 if that is below the limits for keys, and the keys are near it",
+            f64::from(u8::from(node.keys.is_volume_nearly_full())),
+        ),
+        Metric::gauge(
             "sessions",
             "Clients with a session whose changes of keys the cluster remembers",
             sessions as f64,

@@ -257,7 +257,7 @@ pub(super) fn admin_token(file: &Contents) -> Result<Token, RunError> {
 /// Opens the data folder. A member of a cluster replaces a corrupt one and joins as a new node.
 fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
     let path = &settings.data_dir;
-    match Disk::open(path) {
+    match Disk::open_for(path, is_member) {
         Err(error @ DiskError::Corrupt { .. }) if is_member => {
             let aside = replace_folder(path)?;
             tracing::error!(
@@ -265,7 +265,7 @@ fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
                 aside = %aside.display(),
                 "set a corrupt data folder aside; this node joins its cluster as a new one",
             );
-            Ok(Disk::open(path)?)
+            Ok(Disk::open_for(path, is_member)?)
         }
         Err(error @ DiskError::Corrupt { .. }) => {
             Err(RunError::Corrupt { error, path: path.display().to_string() })

@@ -1,4 +1,6 @@
-//! Full disks, and disks that are read-only.
+//! Disks on which a node cannot run: full before its first start, read-only, or failing.
+
+use std::{net::SocketAddr, path::Path};
 
 use carillon_cluster_tests::{
     Cluster, ClusterSettings, Server, SmallDisk, Wire, eventually,
@@ -7,70 +9,42 @@ use carillon_cluster_tests::{
 
 use crate::ms;
 
-/// More changes than fit into the space that the store has already allocated.
-const COMINGS_MAX: usize = 30;
-
 /// Large enough for a store and its first segments.
 const DISK_MIB: u32 = 8;
 
 /// The operating system's error for a full disk.
 const NO_ROOM: &str = "No space left on device";
 
-/// Fills one node's disk under load and changes the view, which the node cannot write to disk: it exits with
-/// the reason, the others continue, and once there is space it returns with the same id.
-fn fill(pick: impl Fn(&Scenario, usize) -> usize) {
-    let disks: Option<Vec<SmallDisk>> = (0..3).map(|_| SmallDisk::mount(DISK_MIB)).collect();
-    let Some(disks) = disks else { return };
-    let mut cluster = Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::of(3) });
-    for (node, disk) in cluster.nodes.iter_mut().zip(disks) {
-        node.set_disk(disk);
-    }
-    cluster.start();
+/// Makes the writes of a node's store fail, and changes a key until the node has ended.
+fn write_to_the_end(addr: SocketAddr, data: &Path) {
+    let (mut wire, value) = (Wire::connect(addr), "x".repeat(500_000));
+    std::fs::remove_dir_all(data.join("store/blobs")).expect("sled has this folder");
+    assert!((0..100).any(|_| wire.try_ask(&["set", "key", &value]).is_err()), "the node continues");
+}
+
+/// A node whose write fails exits with the reason, the others continue, and it returns with the same id.
+fn fail_a_write(pick: impl Fn(&Scenario, usize) -> usize) {
     let (publishers, subscribers) = clients_of(&[0, 1, 2]);
-    let mut scenario = Scenario::with(cluster, publishers, subscribers);
-    let leader = scenario.cluster.wait_for_leader(&scenario.all());
-    let victim = pick(&scenario, leader);
+    let mut scenario = Scenario::with(Cluster::form(ClusterSettings::of(3)), publishers, subscribers);
+    let victim = pick(&scenario, scenario.cluster.wait_for_leader(&scenario.all()));
     let before = scenario.cluster.status(victim).expect("answers");
-    disk_of(&scenario.cluster, victim).fill();
     scenario.healthy(200);
-
-    // A fourth node joins, leaves and joins again: every node has to write that. Small changes still fit into
-    // the space that the store has already allocated.
-    let rest_and_fourth = [&scenario.others(&[victim])[..], &[3]].concat();
-    let mut comings = 0;
-    while scenario.cluster.nodes[victim].is_running() && comings < COMINGS_MAX {
-        comings += 1;
-        scenario.cluster.nodes[3].start();
-        scenario.cluster.wait("the fourth node is in", || scenario.cluster.nodes[3].readiness().ok());
-        assert_eq!(scenario.cluster.nodes[3].terminate(), Some(0));
-    }
-    eprintln!("the victim ended after {comings} comings and goings of the fourth node");
-    assert_eq!(
-        scenario.cluster.nodes[victim].wait(),
-        Some(1),
-        "it stops rather than forget what it has promised"
-    );
-    scenario.cluster.nodes[3].start();
-    scenario.cluster.wait_until_serving(&rest_and_fourth);
+    let node = &mut scenario.cluster.nodes[victim];
+    write_to_the_end(node.client, &node.data);
+    assert_eq!(node.wait(), Some(1), "it stops rather than forget what it has promised");
+    assert_ends_with(&node.log(), "cannot write to the data folder");
     scenario.wait_for_answers(200);
-    assert_ends_with(&scenario.cluster.nodes[victim].log(), NO_ROOM);
-
-    // Restarted without free space, it exits again, each time with the reason.
-    assert_cannot_start(&mut scenario, victim, NO_ROOM);
-
-    disk_of(&scenario.cluster, victim).free();
     scenario.cluster.nodes[victim].start();
-    scenario.cluster.wait_until_serving(&[0, 1, 2, 3]);
+    scenario.recover();
     let after = scenario.cluster.status(victim).expect("answers");
     assert_eq!(
         (after.node, after.cluster_id),
         (before.node, before.cluster_id),
         "nothing of it was set aside"
     );
-    scenario.healthy(200);
     let start = scenario.start;
     let (_cluster, history) = scenario.finish();
-    assert_closed(&history, 2, start, "only the clients of the node without room were disconnected");
+    assert_closed(&history, 2, start, "only the clients of that node were disconnected");
 }
 
 fn disk_of(cluster: &Cluster, node: usize) -> &SmallDisk {
@@ -89,33 +63,31 @@ fn assert_cannot_start(scenario: &mut Scenario, victim: usize, why: &str) {
 }
 
 fn assert_ends_with(log: &str, why: &str) {
+    assert!(!log.contains("panicked") && !log.contains("a bug"), "{log}");
     for words in ["ERROR", why, "carillon stops"] {
         assert!(log.contains(words), "'{words}' is not in\n{log}");
     }
 }
 
 #[test]
-fn a_follower_with_a_full_disk_exits_and_returns_when_there_is_space() {
-    fill(|scenario, leader| scenario.others(&[leader])[0]);
+fn a_follower_whose_write_fails_exits_and_returns() {
+    fail_a_write(|scenario, leader| scenario.others(&[leader])[0]);
 }
 
 #[test]
-fn a_leader_with_a_full_disk_exits_and_returns_when_there_is_space() {
-    fill(|_, leader| leader);
+fn a_leader_whose_write_fails_exits_and_returns() {
+    fail_a_write(|_, leader| leader);
 }
 
 #[test]
-fn a_single_node_with_a_full_disk_ends_with_the_reason_and_without_a_panic() {
-    let Some(disk) = SmallDisk::mount(24) else { return };
-    let data = disk.data();
+fn a_single_node_whose_write_fails_ends_with_the_reason() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let data = folder.path();
     let (server, log) = Server::carillon_with_log_pipe(&["--data-dir", data.to_str().expect("UTF-8")]);
     let log = std::thread::spawn(|| std::io::read_to_string(log).expect("a log in UTF-8"));
-    disk.fill();
-    let (mut wire, value) = (Wire::connect(server.addr), "x".repeat(500_000));
-    assert!((0..100).any(|_| wire.try_ask(&["set", "key", &value]).is_err()), "the node continues");
+    write_to_the_end(server.addr, data);
     let log = log.join().expect("reads the log");
-    assert_ends_with(&log, NO_ROOM);
-    assert!(!log.contains("panicked"), "{log}");
+    assert_ends_with(&log, "cannot write to the data folder");
     assert!(
         !log.contains("did not read their last replies"),
         "it waited for a reply that cannot come: {log}"

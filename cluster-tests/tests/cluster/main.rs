@@ -14,6 +14,7 @@ mod far_nodes;
 mod formation;
 mod full_disks;
 mod full_store;
+mod full_volumes;
 mod gathering;
 mod hosts;
 mod joint_configurations;

@@ -338,6 +338,9 @@ pub struct LeaseRequest {
     /// Log index of the oldest voters that it may need for a completion; `None` while it enters.
     #[prost(uint64, optional, tag = "20")]
     pub oldest_voters: Option<u64>,
+    /// The size of keys that its volume can hold.
+    #[prost(uint64, optional, tag = "21")]
+    pub capacity: Option<u64>,
 }
 
 /// The leader's answer.

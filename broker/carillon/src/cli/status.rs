@@ -51,7 +51,7 @@ fn is_single_node(status: &Value) -> bool {
 /// Prints the nodes of a cluster. Warnings go to standard error, because scripts read the table.
 pub fn nodes(settings: &AdminSettings) -> ExitCode {
     show(settings, "/nodes", |status| {
-        for warning in warnings(status) {
+        for warning in warnings(status).into_iter().chain(troubles(status)) {
             eprintln!("carillon: {warning}");
         }
         nodes_table(status)
@@ -67,6 +67,20 @@ fn warnings(status: &Value) -> Vec<String> {
         format!("{name} does not serve, so its table can be outdated: {why}")
     });
     own.into_iter().chain(silent.map(|member| format!("{} does not answer", text(&member["name"])))).collect()
+}
+
+/// What the nodes report about themselves.
+fn troubles(status: &Value) -> Vec<String> {
+    let mib = |bytes: &Value| bytes.as_u64().unwrap_or_default() >> 20;
+    let mut all = Vec::new();
+    for member in status["members"].as_array().into_iter().flatten() {
+        let (name, keys) = (text(&member["name"]), &member["status"]["keys"]);
+        if keys["volume_nearly_full"] == true {
+            let (bytes, capacity) = (mib(&keys["bytes"]), mib(&keys["capacity"]));
+            all.push(format!("the volume of {name} is nearly full: it has {bytes} MiB of keys, and can hold {capacity}; enlarge it"));
+        }
+    }
+    all
 }
 
 /// Drains a node.
@@ -213,6 +227,9 @@ fn summary(status: &Value) -> String {
     if let Some(host) = status["critical_host"].as_str().map(line::printable) {
         let advice = "the cluster stops if it fails; move voters to other hosts, one at a time";
         line("WARNING", format!("a majority depends on the host {host}: {advice}"));
+    }
+    for trouble in troubles(status) {
+        line("WARNING", trouble);
     }
     line("clients", text(&status["clients"]));
     let keys = &status["keys"];

@@ -1,6 +1,6 @@
 //! The leader's answers. Most need a write to the log: [`answer`] starts it, and [`finish`] gets its result.
 
-use carillon_keys::{Batch, Proposal, Rules};
+use carillon_keys::{Batch, Proposal};
 use carillon_proto::peer::{
     DoneReply, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply, UsersRequest, VERSION,
     ViewChangeRequest, reply, request,
@@ -57,7 +57,7 @@ pub(super) fn answer<A>(
         request::Kind::Keys(_) if cx.facts.now < leader.leases().started() + FIRST_CHANGE_AFTER => {
             refuse(asker, Refusal::temporary("the previous leader may still answer reads"))
         }
-        request::Kind::Keys(request) => match change_keys(&request, admission, cx) {
+        request::Kind::Keys(request) => match change_keys(&request, leader, admission, cx) {
             Ok(command) => {
                 authority.begin_change();
                 write(command, Purpose::Keys { asker, now_ms: cx.facts.unix_ms, bytes: request.batch.len() })
@@ -223,13 +223,14 @@ fn index_reply<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) ->
     }
 }
 
-/// The requests of a node about keys, with the leader's time and the rules.
+/// The requests of a node about keys, with the leader's time, the rules, and the capacity.
 fn change_keys<A>(
     request: &KeysRequest,
+    leader: &Leader,
     admission: &mut Admission,
     cx: &Context<'_, A>,
 ) -> Result<Command, String> {
-    let Facts { state, unix_ms, .. } = *cx.facts;
+    let Facts { state, keys, unix_ms, .. } = *cx.facts;
     // This copies no request. An entry that cannot be decoded would stop every node.
     let proposals = Batch::decode(request.batch.clone()).map_err(|error| error.to_string())?.proposals;
     let Proposal { proposer, .. } = proposals.first().ok_or("the batch has no requests")?;
@@ -238,10 +239,16 @@ fn change_keys<A>(
         return Err("the sender is not in the view".to_owned());
     }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    // Protobuf reads two messages in a row as one. Senders leave the time empty.
-    let head = Batch { now_ms: unix_ms, proposals: Vec::new(), rules: Rules::needed_by(&proposals).into() }
-        .encode_to_vec();
-    Ok(Command::Keys(EncodedBatch([&head[..], &request.batch].concat().into())))
+    // The last release does not know capacities.
+    let capacity = if keys.allows_sessions() { leader.capacity(cx.facts) } else { u64::MAX };
+    let batch = keys.read(|keys| Batch::new(unix_ms, proposals).within(capacity, keys));
+    let encoded = if batch.capacity.is_some() {
+        batch.encode_to_vec()
+    } else {
+        // Protobuf reads two messages in a row as one, which keeps the fields of newer senders. Senders leave the time empty.
+        [&Batch { proposals: Vec::new(), ..batch }.encode_to_vec()[..], &request.batch].concat()
+    };
+    Ok(Command::Keys(EncodedBatch(encoded.into())))
 }
 
 fn change_users(request: &UsersRequest) -> Result<Command, Refusal> {

@@ -86,7 +86,7 @@ impl Forwarding {
         // A member that has just gone back to the last release may lead. It does not know which rules a session needs.
         let rules =
             Some(Rules::needed_by(&proposals)).filter(|rules| *rules > Rules::Third).unwrap_or_default();
-        let batch = Batch { proposals, rules: rules.into(), now_ms: 0 }.encode_to_vec();
+        let batch = Batch { proposals, rules: rules.into(), ..Batch::default() }.encode_to_vec();
         (self.stage, self.began, self.bytes) = (Stage::Asked(leader), now, batch.len());
         self.number += 1;
         cx.outputs.push(Output::Ask {

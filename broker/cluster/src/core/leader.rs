@@ -128,6 +128,11 @@ impl Leader {
         &self.leases
     }
 
+    /// See [`Reports::capacity`].
+    pub(super) fn capacity(&self, facts: &Facts<'_>) -> u64 {
+        self.reports.capacity(facts)
+    }
+
     /// When the next round must happen. In a calm cluster it waits for the requests for leases, which come within `renewal_max`.
     pub(super) fn next_wake(&self, renewal_max: Nanos) -> Nanos {
         self.next_round + if self.is_calm { renewal_max.saturating_sub(ROUND) } else { 0 }
@@ -158,6 +163,12 @@ impl Leader {
             self.step_down(&evidence, "it does not keep up with the log", cx);
         } else if slowness.is_too_slow(self.is_unfit(&evidence, cx), cx.settings.times.eviction, now) {
             self.step_down(&evidence, "it is slow or out of reach for other nodes", cx);
+        } else if self.reports.has_small_volume(cx.settings.node, cx.facts)
+            && self
+                .successor(&evidence, cx.facts)
+                .is_some_and(|next| !self.reports.has_small_volume(next, cx.facts))
+        {
+            self.step_down(&evidence, "its volume has less space than those of other nodes", cx);
         }
         if self.duty.is_some() {
             return;
@@ -258,13 +269,15 @@ impl Leader {
     }
 
     /// The best next leader.
-    fn successor(&self, evidence: &Evidence, Facts { role, state, .. }: &Facts<'_>) -> Option<u64> {
+    fn successor(&self, evidence: &Evidence, facts: &Facts<'_>) -> Option<u64> {
+        let Facts { role, state, .. } = *facts;
         successors(role, &state.view).max_by_key(|voter| {
             let (has_link, has_quick_disk) =
                 (role.reachable.contains(voter), !self.reports.has_slow_disk(*voter));
             (
                 has_link,
                 has_quick_disk,
+                !self.reports.has_small_volume(*voter, facts),
                 Reverse(evidence.poor_links_of(*voter)),
                 role.matched.get(voter),
                 *voter,

@@ -284,6 +284,7 @@ impl Core {
             can_ask_voters: has_lease,
             epoch: view.epoch,
             is_closed: !is_open,
+            capacity: cx.facts.keys.capacity(),
             oldest_voters: self.life.is_open().then_some(holdings.oldest_voters),
             is_completing: holdings
                 .present

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use carillon_keys::Keyspace;
 use carillon_mesh::{Nanos, NodeIncarnation, View};
 use carillon_proto::peer::{AccuseRequest, LeaseRequest};
 use carillon_raft::Role;
@@ -210,6 +211,29 @@ impl Reports {
     /// Whether most members with changes report them as slow.
     pub(super) fn are_changes_slow(&self, now: Nanos) -> bool {
         are_most_slow(self.fresh(now).filter_map(|request| request.are_changes_slow))
+    }
+
+    fn capacity_of(&self, node: u64, facts: &Facts<'_>) -> Option<u64> {
+        if node == self.leader {
+            return facts.keys.capacity();
+        }
+        self.requests.values().find(|(_, request)| request.node == node)?.1.capacity
+    }
+
+    /// The size of keys that a majority of the voters can hold. A single full volume does not restrict the others, while they can do
+    /// without it. A voter without a report counts like the smallest one.
+    pub(super) fn capacity(&self, facts: &Facts<'_>) -> u64 {
+        let voters = &facts.role.voters;
+        let known = voters.all().iter().filter_map(|voter| self.capacity_of(*voter, facts));
+        known
+            .min()
+            .map_or(u64::MAX, |least| voters.reached(|voter| self.capacity_of(voter, facts).unwrap_or(least)))
+    }
+
+    /// Whether the keys may outgrow the volume of this node, but not those of a majority.
+    pub(super) fn has_small_volume(&self, node: u64, facts: &Facts<'_>) -> bool {
+        let allowed = || self.capacity(facts).min(facts.keys.read(Keyspace::capacity_needed));
+        self.capacity_of(node, facts).is_some_and(|own| own < allowed() / 8 * 7)
     }
 
     /// Whether the last report of a member says that its disk is too slow for a quick election.

@@ -246,7 +246,12 @@ fn change(proposals: Vec<Proposal>) -> Input<()> {
 #[test]
 fn an_entry_has_the_third_rules_also_while_a_member_is_absent() {
     for applied in [None, Some(Rules::First), Some(Rules::Second)] {
-        let batch = |rules: Rules| Batch { now_ms: 99, proposals: proposals(10), rules: rules.into() };
+        let batch = |rules: Rules| Batch {
+            now_ms: 99,
+            proposals: proposals(10),
+            rules: rules.into(),
+            capacity: None,
+        };
         let mut leader = TestLeader::established();
         leader.links.remove(&3);
         applied.into_iter().for_each(|applied| leader.keys.apply(&batch(applied), |_| true));

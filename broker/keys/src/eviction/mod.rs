@@ -25,8 +25,9 @@ impl Keyspace {
         {
             self.evicted.streams += self.remove_all(&[next]);
         }
-        while self.sizes.stream_bytes > limits.stream_bytes_max {
-            let excess = self.sizes.stream_bytes - limits.stream_bytes_max;
+        let stream_bytes_max = self.stream_bytes_max();
+        while self.sizes.stream_bytes > stream_bytes_max {
+            let excess = self.sizes.stream_bytes - stream_bytes_max;
             let streams = &self.orders().streams;
             if let Some(next) = streams.without_room() {
                 self.evicted.streams += self.remove_all(&[next]);

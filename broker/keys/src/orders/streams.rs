@@ -72,7 +72,9 @@ impl StreamOrder {
     /// The next to go if names and newest entries alone need too much memory. Long ones go first, and the one that changed last goes last.
     pub(crate) fn without_room(&self) -> Option<Handle> {
         let long = self.long.first().filter(|long| Some(*long) != self.all.last());
-        long.or(self.all.first()).copied().filter(|_| self.kept_bytes > self.kept_bytes_max)
+        long.or(self.all.first())
+            .copied()
+            .filter(|_| self.kept_bytes > self.kept_bytes_max || self.histories.is_empty())
     }
 
     /// The stream that loses the next entry, and for how many bytes it stays the next one at least. The longest history comes first. If none is

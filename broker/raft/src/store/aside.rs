@@ -6,7 +6,10 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use super::{layout::LOCK_FILE, private};
+use super::{
+    layout::{LOCK_FILE, RESERVE_FILE},
+    private,
+};
 
 /// Whether a running node uses a data folder.
 pub fn is_in_use(path: &Path) -> bool {
@@ -14,8 +17,10 @@ pub fn is_in_use(path: &Path) -> bool {
     matches!(lock, Ok(Err(fs::TryLockError::WouldBlock)))
 }
 
-/// Renames a data folder, so that a node can start without it. Nothing is deleted. Returns the new path.
+/// Renames a data folder, so that a node can start without it. No data is deleted. Returns the new path.
 pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
+    // The next folder needs that space. Older versions have no reserve.
+    let _ = fs::remove_file(path.join(RESERVE_FILE));
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     // The mount point of a volume cannot be renamed: its content is moved to a folder inside.
@@ -42,31 +47,42 @@ const KEPT: usize = 3;
 /// after many changes of the cluster's size.
 pub fn replace_folder(path: &Path) -> io::Result<PathBuf> {
     let aside = set_aside(path)?;
-    if let Err(error) = delete_older(&aside) {
-        tracing::warn!(%error, "cannot delete data folders that were set aside earlier");
+    // The clock may have gone back.
+    let earlier = all_aside(path).into_iter().filter(|other| other.file_name() != aside.file_name());
+    for old in earlier.rev().skip(KEPT - 1) {
+        delete(&old, "there are newer ones");
     }
     Ok(aside)
 }
 
-fn delete_older(aside: &Path) -> io::Result<()> {
-    let (Some(folder), Some(name)) = (aside.parent(), aside.file_name()) else { return Ok(()) };
-    // The parent of a name without a folder is empty.
-    let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    let name = name.to_string_lossy();
-    let prefix = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let seconds =
-        |path: &PathBuf| path.file_name()?.to_string_lossy().strip_prefix(prefix)?.parse::<u64>().ok();
-    let found = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    let mut all: Vec<_> = found.into_iter().filter_map(|path| Some((seconds(&path)?, path))).collect();
-    all.sort_unstable();
-    for (_, old) in &all[..all.len().saturating_sub(KEPT)] {
-        // The clock may have gone back.
-        if old.file_name() != aside.file_name() {
-            tracing::warn!(path = %old.display(), "deletes a data folder that was set aside earlier");
-            fs::remove_dir_all(old)?;
-        }
+/// Deletes the oldest folder that was set aside in place of this one. Returns whether it did.
+pub(super) fn delete_oldest(path: &Path) -> bool {
+    all_aside(path).iter().any(|old| delete(old, "space is short"))
+}
+
+fn delete(aside: &Path, reason: &str) -> bool {
+    let (path, result) = (aside.display(), fs::remove_dir_all(aside));
+    match &result {
+        Ok(()) => tracing::warn!(%path, reason, "deleted a data folder that was set aside earlier"),
+        Err(error) => tracing::warn!(%path, %error, "cannot delete a data folder that was set aside earlier"),
     }
-    Ok(())
+    result.is_ok()
+}
+
+/// The folders that were set aside in place of this one, the oldest first.
+fn all_aside(path: &Path) -> Vec<PathBuf> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    // The parent of a name without a folder is empty.
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut all = Vec::new();
+    for (folder, prefix) in [(parent, &*format!("{name}.aside-")), (path, "aside-")] {
+        all.extend(fs::read_dir(folder).into_iter().flatten().flatten().filter_map(|entry| {
+            let seconds: u64 = entry.file_name().to_str()?.strip_prefix(prefix)?.parse().ok()?;
+            Some((seconds, entry.path()))
+        }));
+    }
+    all.sort_unstable();
+    all.into_iter().map(|(_, path)| path).collect()
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use super::{
     },
     private,
     segments::{SegmentError, Segments, StoredValues},
+    space::{Load, Space, is_lack_of_space},
     sync_times::SyncTimes,
     tree::{BATCH_KEY, END_KEY, Found, Unread, keys_with_prefix, read_store},
     writer::{BLOBS_FOLDER, Batch, Mark, Opened, StoreWriter, Writer},
@@ -93,6 +94,7 @@ pub struct Disk {
     found: Arc<Mutex<Found>>,
     values: StoredValues,
     times: SyncTimes,
+    space: Space,
     /// Locked as long as the folder is open.
     _lock: Arc<File>,
 }
@@ -100,6 +102,11 @@ pub struct Disk {
 impl Disk {
     /// Opens a data folder, and creates it if necessary.
     pub fn open(path: &Path) -> Result<Self, DiskError> {
+        Self::open_for(path, false)
+    }
+
+    /// The same. A member of a cluster deletes the folders that it has set aside when space is short: the other nodes have their data.
+    pub fn open_for(path: &Path, is_member: bool) -> Result<Self, DiskError> {
         let io_error = |source| DiskError::Io { path: path.to_owned(), source };
         private::create_folder(path).map_err(io_error)?;
         let lock = private::create_file(&path.join(LOCK_FILE)).map_err(io_error)?;
@@ -107,6 +114,7 @@ impl Disk {
             TryLockError::WouldBlock => DiskError::InUse(path.to_owned()),
             TryLockError::Error(source) => io_error(source),
         })?;
+        let space = Space::open(path, is_member, (ROOM_BYTES + JOURNAL_BYTES) as u64).map_err(io_error)?;
         let found_format = check_format(path)?;
         private::create_folder(&path.join(STORE_FOLDER)).map_err(io_error)?;
         private::close_to_others(path, &FILES);
@@ -128,7 +136,7 @@ impl Disk {
         let end = found.remove(END_KEY).map(|end| serde_json::from_slice(&end)).transpose();
         let end = end.map_err(|error| corrupt(format!("the end of the log entries: {error}")))?;
         let in_tree = found.keys().filter(|key| Segments::takes(key)).cloned().collect();
-        let segments = Segments::open(&path.join(STORE_FOLDER).join(ENTRIES_FOLDER), end);
+        let segments = Segments::open(&path.join(STORE_FOLDER).join(ENTRIES_FOLDER), end, space.clone());
         let segments = segments.map_err(|error| match error {
             SegmentError::Damaged(_) => corrupt(error.to_string()),
             SegmentError::Io(source) => io_error(source),
@@ -150,7 +158,9 @@ impl Disk {
         let store_file = File::open(path.join(STORE_FOLDER).join(STORE_FILE)).map_err(io_error)?;
         let blobs = path.join(STORE_FOLDER).join(BLOBS_FOLDER);
         let values = segments.values();
-        let mut store_writer = StoreWriter { tree, blobs, file: store_file, mark, segments, in_tree };
+        space.opened(segments.bytes());
+        let mut store_writer =
+            StoreWriter { tree, blobs, file: store_file, mark, segments, in_tree, space: space.clone() };
         if !missed.is_empty() {
             for (key, value) in &missed {
                 match value {
@@ -158,12 +168,14 @@ impl Disk {
                     _ => drop(found.remove(key)),
                 }
             }
+            space.expect(Load::of(&missed));
             // When the store has all batches, the next record may overwrite any part of the journal.
             store_writer.checkpoint(missed, last_batch).map_err(io_error)?;
         }
         if found_format < FORMAT {
-            write_format(path, FORMAT).map_err(io_error)?;
+            space.spend(0, || write_format(path, FORMAT)).map_err(io_error)?;
         }
+        store_writer.measure().map_err(io_error)?;
         let folder = path.to_owned();
         let lock = Arc::new(lock);
         let of_writer = Arc::clone(&lock);
@@ -176,18 +188,25 @@ impl Disk {
             found: Arc::new(Mutex::new(found)),
             values,
             times,
+            space,
             _lock: lock,
         })
     }
 
     /// Makes versions without these rules for keys reject this folder. Blocks until that is on disk.
     pub(super) fn exclude_older_versions(&self, rules: Rules) -> io::Result<()> {
-        write_format(&self.path, format_with(rules)).inspect_err(|error| self.writer.fail(error))
+        self.space
+            .spend(0, || write_format(&self.path, format_with(rules)))
+            .inspect_err(|error| self.writer.fail(error))
     }
 
     /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub(crate) fn space(&self) -> &Space {
+        &self.space
     }
 
     /// The times of its syncs.
@@ -308,11 +327,13 @@ fn find_room(path: &Path) -> Result<SyncTimes, DiskError> {
     let has_journal = path.join(JOURNAL_FILE).metadata().is_ok_and(|file| file.len() >= JOURNAL_BYTES as u64);
     let bytes = ROOM_BYTES + if has_journal { 0 } else { JOURNAL_BYTES };
     let measured = with_room(path, bytes, SyncTimes::measured);
-    measured.map_err(|source| match source.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            DiskError::Full { path: path.to_owned(), bytes, source }
+    measured.map_err(|source| {
+        let path = path.to_owned();
+        if is_lack_of_space(&source) {
+            DiskError::Full { path, bytes, source }
+        } else {
+            DiskError::Io { path, source }
         }
-        _ => DiskError::Io { path: path.to_owned(), source },
     })
 }
 

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use super::{
     Disk, DiskError,
     key_snapshots::{KeySnapshots, StoredKeys},
+    space::{Claim, SPACE_PAUSE},
     writer::Batch,
 };
 use crate::{EncodedBatch, long_work};
@@ -63,13 +64,14 @@ struct Shortening {
     next: u64,
     /// Size of the entries that it contains.
     bytes: usize,
+    claim: Claim,
 }
 
 impl KeyLog {
     /// Restores `keys` from a data folder. `incarnation` identifies this run.
     pub fn open(disk: &Disk, keys: &NodeKeys, incarnation: u64) -> Result<Self, DiskError> {
         let corrupt = |what: String| DiskError::Corrupt { path: disk.path().to_owned(), what };
-        let snapshots = KeySnapshots::open(disk, SNAPSHOT_PREFIX);
+        let mut snapshots = KeySnapshots::open(disk, SNAPSHOT_PREFIX);
         let snapshot: Option<KeyLogSnapshot> = disk.take(SNAPSHOT_KEY)?;
         let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.next);
         let stored = snapshot.and_then(|snapshot| snapshot.keys);
@@ -82,6 +84,8 @@ impl KeyLog {
             keys.apply(&batch, |_| true);
             next += 1;
         }
+        disk.space().follow(keys);
+        snapshots.keep_only(stored)?;
         keys.begin(1, incarnation);
         keys.serve(0);
         keys.forget(|proposer| proposer.incarnation == incarnation);
@@ -106,6 +110,16 @@ impl KeyLog {
                 return Ok(());
             }
             let batch = KeyBatch::new(unix_ms(), proposals);
+            let batch = self.keys.read(|keys| batch.within(self.keys.capacity().unwrap_or(u64::MAX), keys));
+            if self.disk.space().try_admit(batch.encoded_len()).is_none() {
+                self.compact().await?;
+                if self.shortening.is_none() && !self.disk.space().budget().would_snapshot_help() {
+                    // It warns if the wait is long.
+                    let _ = self.disk.space().admit(batch.encoded_len()).await;
+                }
+                tokio::time::sleep(SPACE_PAUSE).await;
+                continue;
+            }
             if batch.rules() > self.keys.rules() {
                 let (disk, rules) = (self.disk.clone(), batch.rules());
                 long_work::run(move || disk.exclude_older_versions(rules)).await?;
@@ -118,17 +132,26 @@ impl KeyLog {
             self.next += 1;
             self.bytes += entry_bytes;
             long_work::apply(&self.keys, batch, |_| true).await?;
-            if let Some(written) = self.shortening.take_if(|shortening| shortening.task.is_finished()) {
-                self.shorten(written).await?;
-            } else if self.shortening.is_none()
-                && self.bytes > LOG_BYTES_MAX.max(self.keys.read(Keyspace::bytes) / 2)
-            {
-                self.shortening = Some(self.write_snapshot());
-            }
+            self.compact().await?;
         }
     }
 
-    fn write_snapshot(&self) -> Shortening {
+    /// Begins or completes a snapshot, if that is due.
+    async fn compact(&mut self) -> io::Result<()> {
+        if let Some(written) = self.shortening.take_if(|shortening| shortening.task.is_finished()) {
+            return self.shorten(written).await;
+        }
+        let (space, is_long) =
+            (self.disk.space(), self.bytes > LOG_BYTES_MAX.max(self.keys.read(Keyspace::bytes) / 2));
+        let budget = space.budget();
+        let frees_needed_space = budget.is_short() && budget.would_snapshot_help();
+        if self.shortening.is_none() && (is_long || frees_needed_space) {
+            self.shortening = space.claim_own_snapshot().ok().map(|claim| self.write_snapshot(claim));
+        }
+        Ok(())
+    }
+
+    fn write_snapshot(&self, claim: Claim) -> Shortening {
         let (keys, next, snapshots) = (self.keys.copy(), self.next, Arc::clone(&self.snapshots));
         let write = long_work::run(move || {
             let mut changes = Batch::default();
@@ -138,14 +161,15 @@ impl KeyLog {
         });
         #[expect(clippy::disallowed_methods, reason = "`shorten` returns its panic")]
         let task = tokio::spawn(write);
-        Shortening { task, next, bytes: self.bytes }
+        Shortening { task, next, bytes: self.bytes, claim }
     }
 
     /// Replaces entries by the snapshot that contains them.
-    async fn shorten(&mut self, Shortening { task, next, bytes }: Shortening) -> io::Result<()> {
+    async fn shorten(&mut self, Shortening { task, next, bytes, claim }: Shortening) -> io::Result<()> {
         let mut changes = task.await.map_err(io::Error::other)??;
         (self.first..next).for_each(|number| changes.remove(&entry_key(number)));
         self.disk.write_and_wait(changes).await?;
+        drop(claim);
         (self.first, self.bytes) = (next, self.bytes - bytes);
         Ok(())
     }
@@ -192,7 +216,7 @@ mod tests {
         drop(log);
         let mut log = open(11);
         assert_eq!(ask(&mut log, "xadd s 6 f v").await, "$3\\r\\n6-0\\r\\n");
-        let written = log.write_snapshot();
+        let written = log.write_snapshot(log.disk.space().claim_own_snapshot().unwrap());
         assert_eq!(ask(&mut log, "xadd s 7 f v").await, "$3\\r\\n7-0\\r\\n");
         log.shorten(written).await.unwrap();
         drop(log);

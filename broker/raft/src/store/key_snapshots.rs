@@ -37,6 +37,22 @@ impl KeySnapshots {
         [self.prefix, &snapshot.to_be_bytes(), &part.to_be_bytes()].concat()
     }
 
+    /// Removes the parts of all other snapshots, if space is short. A crash has interrupted them, and the next one may not fit beside them.
+    pub(super) fn keep_only(&mut self, stored: Option<StoredKeys>) -> Result<(), DiskError> {
+        let own = stored
+            .map(|stored| self.key(stored.snapshot, 0)..self.key(stored.snapshot, stored.parts))
+            .unwrap_or_default();
+        if !self.disk.space().budget().is_short() {
+            return Ok(());
+        }
+        let mut batch = Batch::default();
+        self.parts.iter().filter(|key| !own.contains(*key)).for_each(|key| batch.remove(key));
+        self.parts.retain(|key| own.contains(key));
+        self.disk
+            .write_now(batch)
+            .map_err(|source| DiskError::Io { path: self.disk.path().to_owned(), source })
+    }
+
     pub(super) fn read(&self, stored: StoredKeys) -> Result<Replica, DiskError> {
         let corrupt = |what: String| DiskError::Corrupt { path: self.disk.path().to_owned(), what };
         let mut keys = NodeKeys::restoration();
@@ -61,6 +77,7 @@ impl KeySnapshots {
         for part in keys.parts() {
             let key = self.key(self.last, self.parts.len() as u64);
             bytes += part.len();
+            self.disk.space().note_part(part.len());
             own.put_encoded(&key, part);
             self.parts.insert(key);
             if bytes >= together() {

@@ -24,9 +24,12 @@ pub(super) const LOCK_FILE: &str = "lock";
 /// The numbers of the last acknowledged batch, and of the last one that the store has synced.
 pub(super) const SYNCED_FILE: &str = "synced";
 pub(super) const JOURNAL_FILE: &str = "journal";
+/// Occupies the space that the folder will need.
+pub(super) const RESERVE_FILE: &str = "reserve";
 pub(super) const STORE_FOLDER: &str = "store";
 /// The content of a data folder.
-pub(super) const FILES: [&str; 5] = [FORMAT_FILE, LOCK_FILE, SYNCED_FILE, JOURNAL_FILE, STORE_FOLDER];
+pub(super) const FILES: [&str; 6] =
+    [RESERVE_FILE, FORMAT_FILE, LOCK_FILE, SYNCED_FILE, JOURNAL_FILE, STORE_FOLDER];
 /// sled's file in the store, which must be synced.
 pub(super) const STORE_FILE: &str = "db";
 /// The files of log entries, in the folder of the store.

@@ -124,8 +124,9 @@ impl StateMachine {
     pub fn open(disk: &Disk, keys: &NodeKeys) -> Result<(Self, StateWatch, Views), DiskError> {
         let snapshot: Option<Snapshot> = disk.take(SNAPSHOT_KEY)?;
         let Snapshot { meta, state, keys: stored } = snapshot.unwrap_or_default();
-        let of_keys = KeySnapshots::open(disk, KEYS_PREFIX);
+        let mut of_keys = KeySnapshots::open(disk, KEYS_PREFIX);
         keys.replace(stored.map(|stored| of_keys.read(stored)).transpose()?);
+        of_keys.keep_only(stored)?;
         let is_installing = Arc::default();
         let snapshots = Snapshots {
             disk: disk.clone(),

@@ -17,6 +17,7 @@ mod log_entries;
 mod machine;
 mod private;
 mod segments;
+mod space;
 mod sync_times;
 mod tree;
 mod writer;
@@ -28,4 +29,5 @@ pub use log::{LogReach, LogStore};
 #[cfg(test)]
 pub(crate) use log_entries::LogEntries;
 pub use machine::{MachineBuilder, StateCopy, StateMachine, StateWatch, Views};
+pub(crate) use space::{SPACE_PAUSE, Space};
 pub use sync_times::SyncTimes;

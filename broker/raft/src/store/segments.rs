@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     journal::{Change, decode, encode, value_starts},
     private,
+    space::{Space, is_lack_of_space},
     tree::{Found, keys_with_prefix},
 };
 
@@ -27,6 +28,12 @@ const PREFIXES: [&[u8]; 4] = [b"raft/log/", b"keys/log/", b"raft/snapshot", b"ke
 
 /// A file gets no more records above this size.
 const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
+
+/// The next content of a file. A start deletes it, like any other name that is no number.
+const NEW_FILE: &str = "new";
+
+/// A file is not written again to free less than this.
+const WASTED_BYTES_MIN: u64 = 256 * 1024;
 
 /// Length and checksum of a record.
 const HEADER_BYTES: usize = 4 + 4;
@@ -48,6 +55,7 @@ pub(super) struct Segments {
     /// From the oldest on.
     files: BTreeMap<u64, Segment>,
     values: StoredValues,
+    space: Space,
 }
 
 /// A file.
@@ -56,6 +64,20 @@ struct Segment {
     file: Arc<File>,
     /// Number of values in it that were not removed.
     live: usize,
+    /// Their size, and that of the file.
+    live_bytes: u64,
+    bytes: u64,
+}
+
+impl Segment {
+    fn new(file: Arc<File>, bytes: u64) -> Self {
+        Self { file, live: 0, live_bytes: 0, bytes }
+    }
+
+    /// Whether others have kept one of its values. The file would then occupy its space even after it is deleted.
+    fn has_readers(&self) -> bool {
+        Arc::strong_count(&self.file) > self.live + 1
+    }
 }
 
 /// Where each value is. Other threads can read them.
@@ -124,7 +146,7 @@ impl Segments {
     }
 
     /// Checks the values up to `end`. What follows was not acknowledged by the store, and is removed.
-    pub(super) fn open(folder: &Path, end: Option<End>) -> Result<Self, SegmentError> {
+    pub(super) fn open(folder: &Path, end: Option<End>, space: Space) -> Result<Self, SegmentError> {
         private::create_folder(folder)?;
         let mut numbers = Vec::new();
         for entry in fs::read_dir(folder)? {
@@ -143,6 +165,7 @@ impl Segments {
             end: end.unwrap_or(End { segment: 0, len: 0 }),
             files: BTreeMap::new(),
             values: StoredValues::default(),
+            space,
         };
         let Some(end) = end else { return Ok(segments) };
         let damaged = |number| SegmentError::Damaged(path_of(folder, number));
@@ -161,7 +184,7 @@ impl Segments {
             if is_last {
                 file.set_len(len)?;
             }
-            segments.files.insert(number, Segment { file: Arc::new(file), live: 0 });
+            segments.files.insert(number, Segment::new(Arc::new(file), bytes.len() as u64));
             let mut rest = &bytes[..];
             while !rest.is_empty() {
                 let (changes, after) = record(rest).ok_or_else(|| damaged(number))?;
@@ -174,27 +197,29 @@ impl Segments {
 
     /// Writes and syncs changes of log entries.
     pub(super) fn append(&mut self, changes: &[Change]) -> io::Result<End> {
-        let payload = encode(changes);
-        let len = u32::try_from(payload.len()).map_err(io::Error::other)?;
-        let record = [&len.to_be_bytes(), &crc32fast::hash(&payload).to_be_bytes(), &payload[..]].concat();
+        let record = encode_record(changes)?;
+        // The last file cannot be deleted or written again.
+        let frees_last = changes.iter().any(|(_, value)| value.is_none()) && self.space.budget().is_short();
         let file = match self.files.get(&self.end.segment) {
-            Some(last) if self.end.len < SEGMENT_BYTES => Arc::clone(&last.file),
+            Some(last) if self.end.len < SEGMENT_BYTES && !frees_last => Arc::clone(&last.file),
             last => {
                 if !self.is_in_place() {
                     return Err(io::Error::other("the data folder was moved"));
                 }
                 let segment = self.end.segment + u64::from(last.is_some());
-                let file = Arc::new(private::create_file(&path_of(&self.folder, segment))?);
+                let file =
+                    Arc::new(self.space.spend(0, || private::create_file(&path_of(&self.folder, segment)))?);
                 File::open(&self.folder)?.sync_all()?;
                 self.end = End { segment, len: 0 };
-                self.files.insert(segment, Segment { file: Arc::clone(&file), live: 0 });
+                self.files.insert(segment, Segment::new(Arc::clone(&file), 0));
                 file
             }
         };
-        file.write_all_at(&record, self.end.len)?;
+        self.space.spend_or_wait(record.len() as u64, || file.write_all_at(&record, self.end.len))?;
         file.sync_data()?;
         self.note(changes, self.end.segment, self.end.len);
         self.end.len += record.len() as u64;
+        self.files.entry(self.end.segment).and_modify(|last| last.bytes = self.end.len);
         Ok(self.end)
     }
 
@@ -216,11 +241,15 @@ impl Segments {
                 Some(stored) => values.insert(key.clone(), stored),
                 None => values.remove(key),
             };
-            if let Some(before) = before.and_then(|before| self.files.get_mut(&before.segment)) {
-                before.live -= 1;
+            if let Some(before) = before
+                && let Some(segment) = self.files.get_mut(&before.segment)
+            {
+                segment.live -= 1;
+                segment.live_bytes -= before.digest.len as u64;
             }
-            if let (Some(_), Some(segment)) = (value, self.files.get_mut(&segment)) {
+            if let (Some(value), Some(segment)) = (value, self.files.get_mut(&segment)) {
                 segment.live += 1;
+                segment.live_bytes += value.len() as u64;
             }
         }
     }
@@ -238,9 +267,75 @@ impl Segments {
             && *oldest.key() != self.end.segment
         {
             fs::remove_file(path_of(&self.folder, *oldest.key()))?;
-            oldest.remove();
+            let deleted = oldest.remove();
+            self.free(&deleted)?;
         }
         Ok(())
+    }
+
+    /// Frees the blocks of a deleted file before the next measurement. ext4 and XFS would take seconds.
+    fn free(&self, deleted: &Segment) -> io::Result<()> {
+        if self.space.is_tight() && Arc::strong_count(&deleted.file) == 1 {
+            // After a power failure, the name must not return with an empty file.
+            File::open(&self.folder)?.sync_all()?;
+            deleted.file.set_len(0)?;
+            deleted.file.sync_all()?;
+        }
+        Ok(())
+    }
+
+    /// Writes the files again that consist largely of removed values. Otherwise a single entry would keep such a file and all later
+    /// ones, for example with the parts of a snapshot that a crash has interrupted.
+    pub(super) fn drop_removed_values(&mut self) -> io::Result<()> {
+        let is_wasteful = |segment: &Segment| {
+            !segment.has_readers()
+                && segment.bytes - segment.live_bytes > (segment.bytes / 4).max(WASTED_BYTES_MIN)
+        };
+        let earlier = self.files.range(..self.end.segment).filter(|(_, segment)| is_wasteful(segment));
+        for number in earlier.map(|(number, _)| *number).collect::<Vec<_>>() {
+            if self.is_in_place() {
+                self.write_again(number)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does nothing without space for the copy.
+    fn write_again(&mut self, number: u64) -> io::Result<()> {
+        let (path, new_path) = (path_of(&self.folder, number), self.folder.join(NEW_FILE));
+        // The last change of each key. Removals stay, because an earlier file can have the value.
+        let (bytes, mut last) = (fs::read(&path)?, BTreeMap::new());
+        let mut rest = &bytes[..];
+        while !rest.is_empty() {
+            let (changes, after) =
+                record(rest).ok_or_else(|| io::Error::other(SegmentError::Damaged(path.clone())))?;
+            last.extend(changes);
+            rest = after;
+        }
+        last.retain(|key, value| {
+            self.values.get(key).map_or(value.is_none(), |stored| stored.segment == number)
+        });
+        let kept = Vec::from_iter(last);
+        let record = encode_record(&kept)?;
+        let written = self.space.spend(record.len() as u64, || {
+            let file = private::create_file(&new_path)?;
+            file.write_all_at(&record, 0)?;
+            file.sync_all().map(|()| file)
+        });
+        let file = match written {
+            Err(error) if is_lack_of_space(&error) => {
+                let _ = fs::remove_file(new_path);
+                return Ok(());
+            }
+            written => Arc::new(written?),
+        };
+        fs::rename(new_path, path)?;
+        // Later files may rely on this content.
+        File::open(&self.folder)?.sync_all()?;
+        let new = Segment { file, bytes: record.len() as u64, ..self.files[&number] };
+        let old = self.files.insert(number, new);
+        self.note(&kept, number, 0);
+        old.map_or(Ok(()), |old| self.free(&old))
     }
 
     /// Whether the folder still has its path.
@@ -249,8 +344,8 @@ impl Segments {
     }
 
     /// Size of all files.
-    pub(super) fn bytes(&self) -> io::Result<u64> {
-        self.files.values().map(|segment| Ok(segment.file.metadata()?.len())).sum()
+    pub(super) fn bytes(&self) -> u64 {
+        self.files.values().map(|segment| segment.bytes).sum()
     }
 
     /// All values.
@@ -273,6 +368,12 @@ fn path_of(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:016x}"))
 }
 
+fn encode_record(changes: &[Change]) -> io::Result<Vec<u8>> {
+    let payload = encode(changes);
+    let len = u32::try_from(payload.len()).map_err(io::Error::other)?;
+    Ok([&len.to_be_bytes(), &crc32fast::hash(&payload).to_be_bytes(), &payload[..]].concat())
+}
+
 /// The first record, and the bytes after it.
 fn record(bytes: &[u8]) -> Option<(Vec<Change>, &[u8])> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
@@ -286,6 +387,12 @@ fn record(bytes: &[u8]) -> Option<(Vec<Change>, &[u8])> {
 mod tests {
     use super::*;
 
+    fn opened(folder: &Path, end: Option<End>) -> Result<Segments, SegmentError> {
+        let space = Space::open(tempfile::tempdir()?.path(), false, 0)?;
+        space.settle(crate::store::space::Load::default(), 0)?;
+        Segments::open(folder, end, space)
+    }
+
     fn entry(number: u64, size: usize) -> Change {
         ([PREFIXES[0], &number.to_be_bytes()].concat(), Some(vec![b'x'; size]))
     }
@@ -298,7 +405,7 @@ mod tests {
     fn entries_are_found_again_and_old_files_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path().join("entries");
-        let mut segments = Segments::open(&folder, None).unwrap();
+        let mut segments = opened(&folder, None).unwrap();
         assert!(segments.read().unwrap().is_empty());
         let mut end = None;
         for number in 0..100 {
@@ -307,26 +414,26 @@ mod tests {
                 end = Some(segments.append(&[removed(number - 10)]).unwrap());
             }
             segments.delete_unused().unwrap();
-            assert!(segments.bytes().unwrap() < 3 * SEGMENT_BYTES);
+            assert!(segments.bytes() < 3 * SEGMENT_BYTES);
         }
-        let mut segments = Segments::open(&folder, end).unwrap();
+        let mut segments = opened(&folder, end).unwrap();
         assert_eq!(
             segments.values().keys(b""),
             (90..100).map(|number| entry(number, 0).0).collect::<Vec<_>>()
         );
         // Without a later end, an entry was never acknowledged.
         segments.append(&[entry(100, 5)]).unwrap();
-        let mut segments = Segments::open(&folder, end).unwrap();
+        let mut segments = opened(&folder, end).unwrap();
         assert_eq!(segments.read().unwrap().len(), 10);
         let end = segments.append(&[entry(200, 5)]).unwrap();
-        assert_eq!(Segments::open(&folder, Some(end)).unwrap().read().unwrap().len(), 11);
+        assert_eq!(opened(&folder, Some(end)).unwrap().read().unwrap().len(), 11);
     }
 
     #[test]
     fn damage_is_detected() {
         let folder = tempfile::tempdir().unwrap();
-        let open = |end| Segments::open(folder.path(), Some(end));
-        let mut segments = Segments::open(folder.path(), None).unwrap();
+        let open = |end| opened(folder.path(), Some(end));
+        let mut segments = opened(folder.path(), None).unwrap();
         segments.append(&[entry(1, 100)]).unwrap();
         let end = segments.append(&[entry(2, 100)]).unwrap();
         let path = path_of(folder.path(), 0);
@@ -341,5 +448,21 @@ mod tests {
         assert!(matches!(open(end), Err(SegmentError::Damaged(_))));
         fs::remove_file(&path).unwrap();
         assert!(matches!(open(end), Err(SegmentError::Damaged(_))));
+    }
+
+    #[test]
+    fn files_that_are_written_again_keep_values_and_removals() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut segments = opened(folder.path(), None).unwrap();
+        segments.append(&[entry(1, 9 << 20), entry(2, 5), entry(3, 5)]).unwrap();
+        segments
+            .append(&[removed(2), removed(3), entry(4, 9 << 20), entry(5, 5), entry(5, 6), entry(6, 5)])
+            .unwrap();
+        let end = segments.append(&[removed(4), entry(3, 7), entry(6, 8)]).unwrap();
+        let values = segments.read().unwrap();
+        segments.drop_removed_values().unwrap();
+        for segments in [segments, opened(folder.path(), Some(end)).unwrap()] {
+            assert!(segments.bytes() < 10 << 20 && segments.read().unwrap() == values);
+        }
     }
 }

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::lock::lock;
+use carillon_system::{lock::lock, os};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -26,6 +26,7 @@ use super::{
     layout::{FORMAT_WITHOUT_JOURNAL, LOCK_FILE, write_format},
     private,
     segments::Segments,
+    space::{Load, Space},
     sync_times::SyncTimes,
     tree::{BATCH_KEY, END_KEY, sealed},
 };
@@ -42,6 +43,9 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(8);
 /// A checkpoint writes the journal's batches to the store after this time at the latest. It limits how much is only in
 /// the journal, and how long the number of the last batch may not be on disk.
 pub(super) const CHECKPOINT_AFTER: Duration = Duration::from_secs(1);
+
+/// An idle node measures its volume this often, because other files can fill it, and operators can enlarge it.
+const MEASURE_AFTER: Duration = Duration::from_secs(2);
 
 /// Changes that are written together.
 #[derive(Debug, Default)]
@@ -112,6 +116,7 @@ pub(super) struct Opened {
 pub(super) struct Writer {
     queue: Option<Sender<(Batch, Option<Done>)>>,
     failure: Failure,
+    space: Space,
     /// Changes for the next batch, one for each key. In the queue they would wake the thread.
     postponed: Mutex<Vec<Change>>,
     /// Closed when the thread has ended.
@@ -123,7 +128,9 @@ impl Writer {
         let (queue, waiting) = channel();
         let failure = Failure { first: Arc::default(), tell: watch::Sender::new(false) };
         let Opened { folder, lock, journal, store_writer, last_batch, times } = opened;
-        let mark = store_writer.mark.file.try_clone()?;
+        let (mark, space) = (Mark { file: store_writer.mark.file.try_clone()? }, store_writer.space.clone());
+        // The first write needs a block, which a full volume lacks later.
+        mark.write_acknowledged(mark.read()?.0)?;
         let (begin_checkpoint, checkpoints) = channel();
         let (end_checkpoint, checkpoint_ended) = channel();
         let of_store_writer = failure.clone();
@@ -134,7 +141,8 @@ impl Writer {
             folder,
             lock,
             journal,
-            mark: Mark { file: mark },
+            mark,
+            space: space.clone(),
             last_batch,
             times,
             failure: failure.clone(),
@@ -148,7 +156,7 @@ impl Writer {
             writing.run(&waiting);
             drop(running);
         })?;
-        Ok(Self { queue: Some(queue), failure, postponed: Mutex::default(), end: Mutex::new(end) })
+        Ok(Self { queue: Some(queue), failure, space, postponed: Mutex::default(), end: Mutex::new(end) })
     }
 
     /// Becomes true when writing has failed, even if nobody waits for the failed write.
@@ -166,6 +174,7 @@ impl Writer {
         // Locked until the batch is queued: that of another thread must not overtake these changes.
         let mut postponed = lock(&self.postponed);
         batch.changes.splice(..0, postponed.drain(..));
+        self.space.expect(Load::of(&batch.changes));
         self.send(batch, Some(done));
     }
 
@@ -204,6 +213,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
+        self.space.close();
         self.write(Batch::default(), Box::new(drop));
         // The thread ends with its queue, and then releases the folder.
         self.queue = None;
@@ -229,6 +239,7 @@ struct Writing {
     lock: Arc<File>,
     journal: Journal,
     mark: Mark,
+    space: Space,
     last_batch: u64,
     times: SyncTimes,
     failure: Failure,
@@ -306,7 +317,8 @@ impl Writing {
 
     fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
         let (number, payload) = (self.last_batch + 1, encode(&changes));
-        if !Journal::can_take(&payload) {
+        let frees_needed_space = Load::of(&changes).removals > 0 && self.space.budget().is_short();
+        if frees_needed_space || !Journal::can_take(&payload) {
             return self.commit_to_store(number, changes);
         }
         if !self.journal.has_room(&payload) {
@@ -325,7 +337,7 @@ impl Writing {
         Ok(())
     }
 
-    /// Writes a batch that is too large for the journal directly to the store, after all earlier ones.
+    /// Writes a batch directly to the store, after all earlier ones.
     fn commit_to_store(&mut self, number: u64, changes: Vec<Change>) -> io::Result<()> {
         self.wait_for_checkpoint()?;
         self.switch_halves()?;
@@ -438,11 +450,22 @@ pub(super) struct StoreWriter {
     pub(super) segments: Segments,
     /// Log entries that are in the tree: older versions wrote them, or the last stop.
     pub(super) in_tree: BTreeSet<Vec<u8>>,
+    pub(super) space: Space,
 }
 
 impl StoreWriter {
     fn run(mut self, checkpoints: &Receiver<Checkpoint>, ended: &Sender<()>, failure: &Failure) -> bool {
-        while let Ok(checkpoint) = checkpoints.recv() {
+        loop {
+            let checkpoint = match checkpoints.recv_timeout(MEASURE_AFTER) {
+                Ok(checkpoint) => checkpoint,
+                Err(RecvTimeoutError::Disconnected) => break,
+                Err(RecvTimeoutError::Timeout) => {
+                    if let Err(error) = self.measure() {
+                        tracing::warn!(%error, "cannot adjust the reserve; check the volume of the data folder");
+                    }
+                    continue;
+                }
+            };
             if failure.outcome().is_ok()
                 && let Err(error) = self.checkpoint(checkpoint.changes, checkpoint.last_batch)
             {
@@ -457,10 +480,17 @@ impl StoreWriter {
             })
     }
 
+    pub(super) fn measure(&self) -> io::Result<()> {
+        self.space.settle(Load::default(), self.segments.bytes())
+    }
+
     /// Moves the log entries to the tree, so that older versions can read them. Returns false if there are too many: only keys make the
     /// log long, and older versions have none.
     fn complete(self) -> io::Result<bool> {
-        if !self.segments.is_in_place() || self.segments.bytes()? > MOVED_BYTES_MAX {
+        let bytes = self.segments.bytes();
+        // sled writes a value several times, and the reserve is for the next start.
+        let has_space = os::free_bytes(&self.file).is_none_or(|free| free > MOVED_BYTES_MAX + 8 * bytes);
+        if !self.segments.is_in_place() || bytes > MOVED_BYTES_MAX || !has_space {
             return Ok(false);
         }
         let mut all = sled::Batch::default();
@@ -488,6 +518,7 @@ impl StoreWriter {
     /// the new copy is only in the disk's cache.
     fn write(&mut self, changes: Vec<Change>, last_batch: u64) -> io::Result<()> {
         let mut all = sled::Batch::default();
+        let load = Load::of(&changes);
         let (entries, others): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|(key, _)| Segments::takes(key));
         for (key, _) in &entries {
@@ -509,6 +540,16 @@ impl StoreWriter {
             }
         }
         all.insert(BATCH_KEY, sealed(BATCH_KEY, &last_batch.to_be_bytes()));
+        self.space.spend(0, || self.write_tree(all))?;
+        self.mark.sync_stored(last_batch)?;
+        self.segments.delete_unused()?;
+        if load.removals > 0 && self.space.budget().is_short() {
+            self.segments.drop_removed_values()?;
+        }
+        self.space.settle(load, self.segments.bytes())
+    }
+
+    fn write_tree(&self, all: sled::Batch) -> io::Result<()> {
         let blobs = self.blobs()?;
         if let Err(error) = self.tree.apply_batch(all) {
             // sled leaves the file that it could not write, and could then never write one of that name.
@@ -518,9 +559,7 @@ impl StoreWriter {
             return Err(error.into());
         }
         self.tree.flush()?;
-        self.file.sync_data()?;
-        self.mark.sync_stored(last_batch)?;
-        self.segments.delete_unused()
+        self.file.sync_data()
     }
 
     fn blobs(&self) -> io::Result<HashSet<PathBuf>> {
@@ -537,9 +576,10 @@ mod tests {
         let (journal, _) = Journal::open(&folder.join("journal")).unwrap();
         let mark = Mark::open(&folder.join("synced")).unwrap();
         let times = SyncTimes::measured(&File::create(folder.join("trial")).unwrap()).unwrap();
-        let segments = Segments::open(&folder.join("entries"), None).unwrap();
+        let space = Space::open(folder, false, 0).unwrap();
+        let segments = Segments::open(&folder.join("entries"), None, space.clone()).unwrap();
         let blobs = folder.join("tree").join(BLOBS_FOLDER);
-        let store_writer = StoreWriter { tree, blobs, file, mark, segments, in_tree: BTreeSet::new() };
+        let store_writer = StoreWriter { tree, blobs, file, mark, segments, in_tree: BTreeSet::new(), space };
         let lock = Arc::new(File::create(folder.join(LOCK_FILE)).unwrap());
         Opened { folder: folder.to_owned(), lock, journal, store_writer, last_batch: 0, times }
     }

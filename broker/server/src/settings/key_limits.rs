@@ -38,6 +38,52 @@ pub(crate) fn chosen_by(settings: &Settings) -> ChosenLimits {
     }
 }
 
+/// Fails if these limits are higher than the present ones, and do not fit on the volume of this node.
+pub(crate) fn check_volume(node: &Node, limits: ChosenLimits) -> Result<(), String> {
+    let (present, capacity) = (node.keys.read(Keyspace::limits), node.keys.capacity().unwrap_or(u64::MAX));
+    let strings = limits.string_bytes_max.unwrap_or(present.string_bytes_max as u64);
+    let streams = limits.stream_bytes_max.unwrap_or(present.stream_bytes_max as u64);
+    if strings + streams <= capacity.max(present.bytes_max()) {
+        return Ok(());
+    }
+    let [strings, streams, capacity] = [strings, streams, capacity].map(|bytes| bytes >> 20);
+    Err(format!(
+        "{strings} MiB of strings and {streams} MiB of streams do not fit: the volume can hold {capacity} MiB of keys, \
+         a third of its space; enlarge the volumes first"
+    ))
+}
+
+/// Warns when the limits begin to exceed the capacity, and when the keys come near it.
+#[derive(Default)]
+struct VolumeWarnings {
+    is_small: bool,
+    next: Option<Instant>,
+}
+
+impl VolumeWarnings {
+    fn look(&mut self, node: &Node) {
+        let Some(capacity) = node.keys.capacity() else { return };
+        let (bytes, bytes_max) = node.keys.read(|keys| (keys.bytes() as u64, keys.limits().bytes_max()));
+        if !std::mem::replace(&mut self.is_small, capacity < bytes_max) && self.is_small {
+            tracing::warn!(
+                capacity,
+                bytes_max,
+                "the volume cannot hold as many keys as their limits allow; enlarge it, or lower --strings-bytes-max and \
+                 --streams-bytes-max"
+            );
+        }
+        if node.keys.is_volume_nearly_full() && self.next.is_none_or(|next| Instant::now() >= next) {
+            self.next = Some(Instant::now() + REPORT_PAUSE);
+            tracing::warn!(
+                capacity,
+                bytes,
+                "the volume is nearly full; if most volumes are, new strings get an error and streams lose their oldest entries; \
+                 enlarge it, or delete keys"
+            );
+        }
+    }
+}
+
 /// Changes the limits of all nodes. The proposal precedes all that follow this call.
 pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = Result<(), String>> + use<> {
     let proposal = Proposal { limits: Some(limits), ..Proposal::default() };
@@ -67,15 +113,17 @@ pub(crate) fn propose_settings(node: &Arc<Node>) {
     });
 }
 
-/// Logs changes of the limits, and evictions. Call it when the node has applied the log of earlier runs.
+/// Logs changes of the limits, evictions, and a lack of space. Call it when the node has applied the log of earlier runs.
 pub(crate) fn report(node: Arc<Node>) -> impl Future<Output = ()> {
-    let look = move || node.keys.read(|keys| ((keys.limits(), policy(keys)), keys.counts().evicted));
-    let ((mut known, mut reported), mut next_report) = (look(), Instant::now());
+    let look = |node: &Node| node.keys.read(|keys| ((keys.limits(), policy(keys)), keys.counts().evicted));
+    let ((mut known, mut reported), mut next_report) = (look(&node), Instant::now());
+    let mut volume = VolumeWarnings::default();
     let mut ticks = chores::every(chores::SECOND);
     async move {
         loop {
             ticks.tick().await;
-            let (present @ (limits, policy), evicted) = look();
+            let (present @ (limits, policy), evicted) = look(&node);
+            volume.look(&node);
             let (strings_bytes_max, streams_bytes_max) = (limits.string_bytes_max, limits.stream_bytes_max);
             if std::mem::replace(&mut known, present) != present {
                 tracing::info!(
@@ -97,13 +145,18 @@ pub(crate) fn report(node: Arc<Node>) -> impl Future<Output = ()> {
             if evicted != reported && Instant::now() >= next_report {
                 let Evicted { strings, streams, entries } = std::mem::replace(&mut reported, evicted);
                 next_report = Instant::now() + REPORT_PAUSE;
+                let advice = if node.keys.read(Keyspace::is_restricted) && node.keys.is_volume_nearly_full() {
+                    "enlarge the volumes"
+                } else {
+                    "raise --strings-bytes-max or --streams-bytes-max"
+                };
                 tracing::warn!(
                     strings = evicted.strings - strings,
                     streams = evicted.streams - streams,
                     entries = evicted.entries - entries,
                     strings_bytes_max,
                     streams_bytes_max,
-                    "evicted keys or entries of streams; raise --strings-bytes-max or --streams-bytes-max to keep more"
+                    "evicted keys or entries of streams; {advice} to keep more"
                 );
             }
         }

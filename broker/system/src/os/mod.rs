@@ -16,6 +16,12 @@ pub use linux::*;
 pub use portable::*;
 pub use reports::{CpuTime, DatagramError, ProcessUsage, Ready};
 
+/// The free space on the volume of a file; `None` if the file system does not tell.
+pub fn free_bytes(file: &std::fs::File) -> Option<u64> {
+    let volume = rustix::fs::fstatvfs(file).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+}
+
 /// The same tests for this system's code and for the portable code.
 #[cfg(test)]
 mod tests {
@@ -73,6 +79,11 @@ mod tests {
                     let files: Vec<_> = (0..50).map(|_| File::open("/dev/null").unwrap()).collect();
                     os::drop_cached_pages(&files[0]);
                     assert!(os::open_file_count().unwrap() > files.len());
+                }
+
+                #[test]
+                fn a_failed_allocation_is_reported() {
+                    assert!(os::allocate(&File::open("/dev/null").unwrap(), 0..4096).is_err());
                 }
 
                 #[test]

@@ -110,6 +110,15 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} removes {{ $labels.what }} because the keys exceed a limit"
             runbook: docs/OPERATION.md#keys-are-removed
+        - alert: CarillonVolumeNearlyFull
+          expr: >-
+            carillon_volume_nearly_full == 1
+          for: 1m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} has a nearly full volume: new strings may get errors"
+            runbook: docs/OPERATION.md#full-disk
         - alert: CarillonDiskSlow
           expr: >-
             carillon_disk_sync_seconds > carillon_disk_sync_seconds_max

@@ -197,6 +197,24 @@ tests:
             exp_annotations:
               summary: "carillon-0 removes strings because the keys exceed a limit"
               runbook: docs/OPERATION.md#keys-are-removed
+  - name: a node that has a nearly full volume
+    interval: 1m
+    input_series:
+      - series: 'carillon_volume_nearly_full{namespace="app",pod="carillon-0"}'
+        values: '1x10'
+      - series: 'carillon_volume_nearly_full{namespace="app",pod="carillon-1"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: CarillonVolumeNearlyFull
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 has a nearly full volume: new strings may get errors"
+              runbook: docs/OPERATION.md#full-disk
   - name: a disk that is too slow, and one spike
     interval: 1m
     input_series:

@@ -148,6 +148,10 @@ pub(super) fn set(call: &Call<'_>) -> Flow {
     }
     let (client, addr) = (call.connection.id, call.connection.peer.clone());
     let limits = key_limits::chosen_by(&wanted.of_cluster);
+    if let Err(reason) = key_limits::check_volume(node, limits) {
+        let name = if limits.string_bytes_max.is_some() { "maxmemory" } else { "maxmemory-streams" };
+        return fail(call, name, &reason);
+    }
     if password.is_none() && limits == ChosenLimits::default() {
         wanted.apply_and_tell(node, client, &addr);
         return call.ok();

@@ -32,9 +32,6 @@ use crate::{
 /// Memory for an argument besides its text, while a change waits.
 const ARGUMENT_BYTES: usize = 16;
 
-/// Longer arguments of a value that is too long are left out.
-const KEPT_BYTES_MAX: usize = 1024;
-
 /// Limits for the keys that a connection watches. They are a part of its next transaction.
 const WATCHED_MAX: usize = 1024;
 const WATCHED_BYTES_MAX: usize = 128 * 1024;
@@ -76,14 +73,11 @@ pub(crate) fn run_without_value(shard: &Shard, connection: &Connection, request:
         bytes_max = CHANGE_BYTES_MAX,
         "evicted a value that is too long at once"
     );
-    let shorten = |(at, arg): (usize, &[u8])| {
-        if at > 1 && arg.len() > KEPT_BYTES_MAX { Bytes::new() } else { Bytes::copy_from_slice(arg) }
-    };
-    let args: Vec<_> = request.args(0).enumerate().map(shorten).collect();
-    let request = OwnedRequest::from_args(&args);
-    connection.propose(shard, Kind::Change, (request.bytes(), 0), |me, number| Proposal {
-        lacks_value: true,
-        ..Proposal::new(me, number, request.as_request())
+    let proposal = Proposal::without_value(request);
+    connection.propose(shard, Kind::Change, (proposal.requests.len(), 0), |proposer, number| Proposal {
+        proposer,
+        number,
+        ..proposal
     });
 }
 

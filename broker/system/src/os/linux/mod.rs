@@ -5,10 +5,10 @@ mod poller;
 mod process;
 mod sockets;
 
-use std::fs::File;
+use std::{fs::File, io, ops::Range};
 
 use rustix::{
-    fs::{Advice, fadvise},
+    fs::{Advice, FallocateFlags, fadvise, fallocate},
     time::{ClockId, clock_gettime},
 };
 
@@ -22,4 +22,9 @@ pub(crate) fn since_boot_ns() -> u64 {
 /// Advises the kernel to remove a file from its cache.
 pub fn drop_cached_pages(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
+}
+
+/// Gives a file the blocks of this range, without writing them.
+pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::empty(), range.start, range.end - range.start)?)
 }

@@ -4,7 +4,7 @@ mod poller;
 mod process;
 mod sockets;
 
-use std::fs::File;
+use std::{fs::File, io, ops::Range};
 
 use nix::{libc::CLOCK_MONOTONIC_RAW, time::ClockId};
 use sysinfo::{MemoryRefreshKind, System};
@@ -26,3 +26,8 @@ pub fn memory_bytes() -> u64 {
 
 /// Does nothing: macOS has no `posix_fadvise`.
 pub fn drop_cached_pages(_: &File) {}
+
+/// Fails: macOS has no `fallocate`.
+pub fn allocate(_: &File, _: Range<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

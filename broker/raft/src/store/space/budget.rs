@@ -1,0 +1,117 @@
+//! How the space of a volume is divided. Pure.
+//!
+//! Only a snapshot makes the log shorter, and it is written before the previous one goes. The keys therefore get a third of the space, the next
+//! snapshot a third, and the log the rest.
+
+pub(super) const MIB: u64 = 1024 * 1024;
+
+const PARTS: u64 = 3;
+
+/// What keys leave for votes, views, users and the next start.
+const FLOOR: u64 = 4 * MIB;
+
+/// The same when nothing else helps.
+const LAST_FLOOR: u64 = 5 * MIB / 2;
+
+/// Space for the log, however few keys fit.
+const LOG_BYTES_MIN: u64 = 4 * MIB;
+
+/// What a node with keys reserves for changes that it accepts before it notices that the volume is full. The largest one has 16 MiB.
+const UNDER_WAY_BYTES: u64 = 24 * MIB;
+
+/// A snapshot must free at least this much.
+const FREED_BYTES_MIN: u64 = MIB / 2;
+
+/// The state of a volume, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    /// The free space and the reserve.
+    pub(super) available: u64,
+    /// Log entries and snapshots in their files.
+    pub(super) used: u64,
+    /// Those on their way there.
+    pub(super) waiting: u64,
+    /// The number of removals on their way.
+    pub(super) removals: u64,
+    /// A snapshot of the present keys.
+    pub(super) keys: u64,
+    /// Snapshots that have begun, and how much of them is written.
+    pub(super) promised: u64,
+    pub(super) written: u64,
+}
+
+impl Budget {
+    /// The size of keys that the volume can hold.
+    pub(super) fn capacity(&self) -> u64 {
+        (self.available + self.used).saturating_sub(FLOOR + LOG_BYTES_MIN) / PARTS
+    }
+
+    /// With this reserve, the present keys can be changed for ever, whatever fills the volume.
+    pub(super) fn reserve_needed(&self) -> u64 {
+        let under_way = if self.keys > 0 { UNDER_WAY_BYTES } else { PARTS * MIB };
+        FLOOR + LOG_BYTES_MIN + under_way + (PARTS * self.keys).saturating_sub(self.used).max(self.keys)
+    }
+
+    fn has(&self, bytes: u64) -> bool {
+        self.available >= self.waiting + bytes
+    }
+
+    /// Whether the next snapshot still fits after the log has grown by this size. A short request can add much to the keys, so their
+    /// capacity counts.
+    fn has_for_log(&self, bytes: u64) -> bool {
+        self.has(FLOOR + self.keys.max(self.capacity()).saturating_sub(self.written) + bytes)
+    }
+
+    /// Whether the log must become as short as possible.
+    pub(crate) fn is_short(&self) -> bool {
+        !self.has_for_log(self.capacity().midpoint(LOG_BYTES_MIN))
+    }
+
+    /// Whether one more snapshot of this size fits.
+    pub(crate) fn has_for_snapshot(&self, bytes: u64) -> bool {
+        self.has(LAST_FLOOR + self.promised.saturating_sub(self.written) + bytes)
+    }
+
+    /// Whether a snapshot fits, and would free space.
+    pub(crate) fn would_snapshot_help(&self) -> bool {
+        self.removals == 0 && self.used > self.keys + FREED_BYTES_MIN && self.has_for_snapshot(self.keys)
+    }
+
+    /// Whether the log takes changes of this size now. If no snapshot can help, only a deletion can, so changes may use its space.
+    pub(super) fn admits(&self, bytes: u64) -> bool {
+        let is_help_coming = self.promised > 0 || self.removals > 0 || self.would_snapshot_help();
+        self.has_for_log(bytes) || !is_help_coming && self.has(LAST_FLOOR + bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_lasts_for_any_number_of_changes() {
+        for (keys, used) in [(1, 0), (1, 60), (30, 5), (30, 120), (1000, 1000)] {
+            let mut budget = Budget { keys: keys * MIB, used: used * MIB, ..Budget::default() };
+            budget.available = budget.reserve_needed();
+            let (total, capacity) = (budget.available + budget.used, budget.capacity());
+            assert!(capacity > budget.keys);
+            for _ in 0..100 {
+                if budget.admits(capacity / 4) {
+                    (budget.used, budget.keys) = (budget.used + capacity / 4, capacity);
+                } else {
+                    assert!(budget.is_short() && budget.would_snapshot_help(), "{budget:?}");
+                    budget.used = budget.keys;
+                }
+                budget.available = total - budget.used;
+                assert!(budget.available >= FLOOR + budget.keys, "{budget:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn keys_that_no_longer_fit_can_be_deleted() {
+        let budget = Budget { available: 20 * MIB, used: 100 * MIB, keys: 60 * MIB, ..Budget::default() };
+        assert!(budget.admits(100) && !budget.would_snapshot_help());
+        assert!(Budget { keys: 0, ..budget }.would_snapshot_help());
+    }
+}

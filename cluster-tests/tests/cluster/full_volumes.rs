@@ -1,0 +1,160 @@
+//! Volumes that keys or other files have filled. Pub/sub, streams, deletions and restarts go on.
+
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
+use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Server, SmallDisk, Wire, run};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+fn form(mib: u32) -> Option<Cluster> {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    for node in &mut cluster.nodes {
+        node.set_disk(SmallDisk::mount(mib)?);
+    }
+    cluster.start();
+    Some(cluster)
+}
+
+fn disk(cluster: &Cluster, node: usize) -> &SmallDisk {
+    cluster.nodes[node].disk().expect("it was given one")
+}
+
+fn canary(cluster: &Cluster, node: usize) -> Canary {
+    let node = &cluster.nodes[node];
+    Canary::at(node.client, node.pid().expect("it runs"), &node.name)
+}
+
+/// Sends a request with a value of 200 kB.
+fn write(wire: &mut Wire, request: &str) -> String {
+    wire.say(&format!("{request} {}", "x".repeat(200_000)))
+}
+
+fn write_strings(wire: &mut Wire, count: usize) {
+    (0..count).for_each(|key| assert_eq!(write(wire, &format!("set {key}")), "OK"));
+}
+
+/// Adds strings until one is refused, then 20 MB of entries. Deletions still work.
+fn use_up(wire: &mut Wire) {
+    let mut replies = (0..500).map(|key| write(wire, &format!("set {key}")));
+    let refusal = replies.find(|reply| reply != "OK").expect("a string is refused");
+    assert!(refusal.starts_with("OOM") && refusal.contains("volumes"), "{refusal}");
+    for _ in 0..100 {
+        let id = write(wire, "xadd events * f");
+        assert!(wire.say("xrevrange events + - count 1").starts_with(&id), "{id}");
+    }
+    assert!(wire.say("xlen events").parse::<u32>().expect("a number") < 100);
+    assert_eq!(wire.say("del events"), "1");
+    write(wire, "xadd events * f");
+}
+
+/// All nodes exited at the same moment, and none started again.
+fn stay_full(time: Duration, has_other_files: bool) {
+    let Some(mut cluster) = form(64) else { return };
+    let mut wire = Wire::connect(cluster.nodes[0].client);
+    let refusal = wire.say("config set maxmemory 100mb");
+    assert!(refusal.contains("100 MiB of strings") && refusal.contains("can hold 18 MiB"), "{refusal}");
+    assert_eq!(wire.say("config set maxmemory 31mb;set kept v"), "OK;OK");
+    write_strings(&mut wire, 10);
+    let until = Instant::now() + time;
+    for round in (0..).take_while(|round| *round < 3 || Instant::now() < until) {
+        let [restarted, one, other] = ALL.map(|node| (node + round) % 3);
+        let canaries = [one, other].map(|node| canary(&cluster, node));
+        let fill = |cluster: &Cluster| {
+            ALL.into_iter().filter(|_| has_other_files).for_each(|node| disk(cluster, node).fill())
+        };
+        fill(&cluster);
+        let mut wire = Wire::connect(cluster.nodes[one].client);
+        use_up(&mut wire);
+        if round % 2 == 0 {
+            cluster.nodes[restarted].kill();
+        } else {
+            assert_eq!(cluster.nodes[restarted].terminate(), Some(0));
+        }
+        use_up(&mut wire);
+        fill(&cluster);
+        cluster.nodes[restarted].start();
+        cluster.wait_until_serving(&ALL);
+        let sizes = "get kept;dbsize;xlen events";
+        assert_eq!(Wire::connect(cluster.nodes[restarted].client).say(sizes), wire.say(sizes));
+        assert!(canaries.into_iter().all(|canary| canary.end().messages > 0));
+    }
+    let node = &cluster.nodes[0];
+    let status = run(&["status", "--admin-addr", &node.admin.to_string()], &[], b"").output;
+    assert_eq!(status.matches("is nearly full").count(), 3, "{status}");
+    assert_eq!(node.metric("carillon_volume_nearly_full"), Some(1.0));
+    cluster.wait("a warning", || node.log().contains("cannot hold as many keys").then_some(()));
+    assert_eq!(Wire::connect(node.client).say("get kept;flushall;set new v"), "v;OK;OK");
+}
+
+#[test]
+fn keys_that_fill_all_volumes_end_no_node() {
+    stay_full(Duration::ZERO, false);
+}
+
+#[test]
+fn other_files_that_fill_all_volumes_end_no_node() {
+    stay_full(Duration::ZERO, true);
+}
+
+#[test]
+#[ignore = "takes ten minutes"]
+fn all_volumes_stay_full_for_ten_minutes() {
+    stay_full(Duration::from_secs(600), true);
+}
+
+#[test]
+fn one_full_volume_does_not_restrict_the_other_nodes() {
+    let Some(cluster) = form(256) else { return };
+    let leader = cluster.wait_for_leader(&ALL);
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    let (canary, id) = (canary(&cluster, others[0]), || cluster.status(leader).expect("it runs").node);
+    let before = id();
+    disk(&cluster, leader).fill();
+    write_strings(&mut Wire::connect(cluster.nodes[others[0]].client), 100);
+    cluster.wait_until_serving(&others);
+    assert!(cluster.nodes[leader].log().contains("the volume is full"));
+    disk(&cluster, leader).free();
+    cluster.wait_until_serving(&ALL);
+    assert_eq!((Wire::connect(cluster.nodes[leader].client).say("dbsize"), id()), ("100".to_owned(), before));
+    canary.end();
+}
+
+/// The parts of an interrupted snapshot must not take the space of the next one.
+#[test]
+fn a_single_node_on_a_full_volume_survives_kills() {
+    let Some(disk) = SmallDisk::mount(64) else { return };
+    let mut server = Server::carillon(&["--data-dir", disk.data().to_str().expect("UTF-8")]);
+    let (seed, value) = (carillon_cluster_tests::seed(), "x".repeat(200_000));
+    eprintln!("seed {seed}");
+    let mut random = fastrand::Rng::with_seed(seed);
+    for _ in 0..8 {
+        let mut wire = Wire::connect(server.addr);
+        use_up(&mut wire);
+        for _ in 0..random.u32(0..60) {
+            wire.ask(&["xadd", "events", "*", "f", &value]);
+        }
+        let sizes = wire.say("dbsize;xlen events");
+        disk.fill();
+        server.kill();
+        server.start_again();
+        assert_eq!(Wire::connect(server.addr).say("dbsize;xlen events"), sizes);
+    }
+}
+
+/// The node joined, filled its volume, and exited at every start.
+#[test]
+fn a_folder_that_was_set_aside_goes_when_space_is_short() {
+    let Some(mut cluster) = form(64) else { return };
+    write_strings(&mut Wire::connect(cluster.nodes[0].client), 60);
+    cluster.nodes[2].kill();
+    fs::remove_dir_all(cluster.nodes[2].data.join("store/entries")).expect("it has entries");
+    fs::write(cluster.nodes[2].data.join("store/damaged"), vec![1; 10 << 20]).expect("they have left space");
+    disk(&cluster, 2).fill();
+    cluster.nodes[2].start();
+    cluster.wait_until_serving(&ALL);
+    assert_eq!(Wire::connect(cluster.nodes[2].client).say("dbsize"), "60");
+    cluster.wait("the folder goes", || cluster.nodes[2].log().contains("space is short").then_some(()));
+}
