@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_keys::{KeyCounts, Keyspace, NodeKeys};
+use carillon_raft::SnapshotProgress;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -48,6 +49,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) foreign_clusters: Vec<ForeignStatus>,
     pub(crate) machine: Option<String>,
     pub(crate) critical_host: Option<String>,
+    pub(crate) snapshot: Option<SnapshotProgress>,
     pub(crate) messages: MessagesStatus,
 }
 

@@ -256,6 +256,11 @@ impl Restoration {
         Ok(())
     }
 
+    /// The [size](Keyspace::snapshot_bytes) of the keys so far.
+    pub fn bytes(&self) -> u64 {
+        self.keys.snapshot_bytes() + self.last.as_ref().map_or(0, |(_, stream)| stream.bytes() as u64)
+    }
+
     fn put_last(&mut self) {
         let Some((StoredKey { key, deadline, text, stream: stored, revision, database, .. }, mut stream)) =
             self.last.take()

@@ -9,7 +9,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_keys::Replica;
 use carillon_proto::peer::RaftRequest;
 use carillon_system::lock::lock;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
@@ -26,14 +25,14 @@ use openraft::{
 };
 use prost::Message as _;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::{
     NodeId, RaftMember, TypeConfig,
     durable_logs::DurableLogs,
     elections::{Ballot, VOTE_TIME_MAX},
-    keys, long_work,
-    snapshot_transfer::{KeysPart, SentKeys, SnapshotTransfer},
+    keys,
+    snapshot_transfer::{SnapshotTransfer, send_keys},
     store::StateCopy,
     types::{LogId, Vote},
     wire::{AppendAnswer, SentVoteRequest},
@@ -42,9 +41,6 @@ use super::{
 /// Timeout for appending entries. openraft would use one heartbeat interval, which is too short for a distant
 /// node or a slow disk: nothing would ever be committed. The link detects a dead node much earlier.
 pub const APPEND_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// Timeout for a part of a snapshot. openraft would use 200 ms.
-const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Timeout for installing a snapshot. A slow disk needs a minute for the keys, and would begin again with each repetition.
 const INSTALL_TIME_MAX: Duration = Duration::from_secs(600);
@@ -150,7 +146,7 @@ impl std::fmt::Debug for Network {
 /// openraft's client for one peer.
 pub struct Client {
     network: Network,
-    target: NodeId,
+    pub(super) target: NodeId,
     /// Extends openraft's timeout for append requests.
     append_time_min: Duration,
 }
@@ -168,7 +164,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-fn network_error(error: impl std::error::Error + 'static) -> RPCError<TypeConfig> {
+pub(super) fn network_error(error: impl std::error::Error + 'static) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::new(&error))
 }
 
@@ -183,7 +179,7 @@ impl Client {
         self.send(method, body, Vec::new(), timeout).await
     }
 
-    async fn send<A: DeserializeOwned>(
+    pub(super) async fn send<A: DeserializeOwned>(
         &self,
         method: &str,
         body: Vec<u8>,
@@ -200,27 +196,6 @@ impl Client {
         // After this error, openraft waits a little before it retries.
         let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
         serde_json::from_slice(&answer).map_err(network_error)
-    }
-
-    /// Sends the keys of a snapshot.
-    async fn send_keys(&self, keys: Replica, timeout: Duration) -> Result<SentKeys, RPCError<TypeConfig>> {
-        let (next, mut parts) = mpsc::channel(1);
-        let create = long_work::run(move || {
-            keys.parts().try_for_each(|part| next.blocking_send(part)).map_err(io::Error::other)
-        });
-        let mut sent = SentKeys { transfer: rand::random(), parts: 0 };
-        let send = async move {
-            while let Some(part) = parts.recv().await {
-                let part = KeysPart { transfer: sent.transfer, number: sent.parts, part: part.into() };
-                let () = self.send("snapshot_keys", part.encode_to_vec(), Vec::new(), timeout).await?;
-                sent.parts += 1;
-            }
-            Ok::<_, RPCError<TypeConfig>>(sent)
-        };
-        let (sent, created) = tokio::join!(send, create);
-        let sent = sent?;
-        created.map_err(network_error)?;
-        Ok(sent)
     }
 
     /// Asks for a vote. The vote of a node with an older disk does not count: entries that it has lost may
@@ -330,29 +305,30 @@ impl RaftNetworkV2<TypeConfig> for Client {
         vote: Vote,
         snapshot: SnapshotOf<TypeConfig, StateCopy>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let openraft::Snapshot { meta, mut snapshot } = snapshot;
         lock(&self.network.in_snapshots)
             .insert(self.target, meta.last_log_id.as_ref().map_or(0, LogId::index));
-        let time = option.hard_ttl().max(SNAPSHOT_TIME_MAX);
         let transfer = async {
             self.network.ballot.stored().await;
             let keys = match snapshot.keys.take() {
-                Some(keys) => Some(self.send_keys(keys, time).await?),
+                Some(keys) => Some(send_keys(self, keys).await?),
                 None => None,
             };
             let data = serde_json::to_vec(&snapshot.state).map_err(network_error)?;
             self.call("snapshot", &SnapshotTransfer { vote, meta, data, keys }, INSTALL_TIME_MAX).await
         };
-        tokio::select! {
+        let answer = tokio::select! {
             answer = transfer => answer.map_err(|error| match error {
                 RPCError::Unreachable(error) => StreamingError::Unreachable(error),
                 RPCError::Timeout(error) => StreamingError::Timeout(error),
                 other => StreamingError::Network(NetworkError::new(&other)),
             }),
             closed = cancel => Err(StreamingError::Closed(closed)),
-        }
+        };
+        // The log keeps no entries for a node that cannot take the snapshot.
+        answer.inspect_err(|_| _ = lock(&self.network.in_snapshots).remove(&self.target))
     }
 
     async fn transfer_leader(

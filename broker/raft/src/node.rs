@@ -27,7 +27,7 @@ use super::{
     long_work::LongEntries,
     network::Network,
     runtime,
-    snapshot_transfer::ReceivedKeys,
+    snapshot_transfer::{ReceivedKeys, SnapshotProgress},
     store::{Disk, DiskError, LogReach, LogStore, Space, StateMachine, StateWatch, SyncTimes, Views},
     types::{Metrics, StoredMembership},
 };
@@ -81,7 +81,7 @@ pub struct RaftNode {
     long_entries: Arc<LongEntries>,
     pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
-    pub(super) received_keys: Arc<Mutex<Option<ReceivedKeys>>>,
+    pub(super) received_keys: Arc<ReceivedKeys>,
     commit_wait: Arc<Mutex<CommitWait>>,
     /// Tasks that end when Raft stops. If Raft panics, they end before, which ends the node.
     running: Arc<Mutex<Vec<AbortHandle>>>,
@@ -141,7 +141,7 @@ impl RaftNode {
             logs.follow(state.clone());
             let reach = log.reach();
             let own_log = Arc::new(Mutex::new(OwnLog::found(reach.end())));
-            let raft = Raft::new(id, Arc::new(config), network.clone(), log, machine);
+            let raft = Raft::new(id, Arc::new(config), network.clone(), log, machine.with_log(reach.clone()));
             let raft = runtime::with_tasks(tasks.clone(), raft).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
@@ -339,6 +339,11 @@ impl RaftNode {
         *members = Arc::clone(&metrics.membership_config);
         let before = std::mem::replace(role, self.role_in(metrics));
         role.is_change_from(&before)
+    }
+
+    /// Set while the leader sends its keys to this node.
+    pub fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        self.received_keys.progress()
     }
 
     /// The election times.

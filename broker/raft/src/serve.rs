@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use carillon_proto::peer::RaftRequest;
-use carillon_system::lock::lock;
 use futures_util::future::BoxFuture;
 use openraft::{
     async_runtime::watch::WatchReceiver as _,
@@ -15,7 +14,7 @@ use crate::{
     RaftNode,
     elections::Candidate,
     keys,
-    snapshot_transfer::{KeysPart, ReceivedKeys, SnapshotTransfer},
+    snapshot_transfer::{KeysPart, SnapshotTransfer},
     store::StateCopy,
     succession::CONFIRM_END,
     types::{Entry, LogId, TypeConfig, Vote},
@@ -88,12 +87,15 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
             CONFIRM_END => write(node.confirm_end(read(body)?).await),
             "snapshot_keys" => {
                 let part = KeysPart::decode(request.body).map_err(|error| undecodable(&error))?;
-                write(ReceivedKeys::add(&mut lock(&node.received_keys), part))
+                write(node.received_keys.add(part, &node.space).await)
             }
             "snapshot" => {
                 let SnapshotTransfer { vote, meta, data, keys } = read(body)?;
-                let keys = keys.map(|sent| ReceivedKeys::take(&mut lock(&node.received_keys), sent));
-                let snapshot = StateCopy { state: read(&data)?, keys: keys.transpose()? };
+                let keys = match keys {
+                    Some(sent) => Some(node.received_keys.take(sent).await?),
+                    None => None,
+                };
+                let snapshot = StateCopy { state: read(&data)?, keys };
                 let _claim = node
                     .space
                     .claim_snapshot(snapshot.keys.as_ref().map_or(0, |keys| keys.keys().snapshot_bytes()))?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, Path,
+    Cluster, ClusterSettings, Path, Wire, run,
     scenario::{Scenario, clients_of},
 };
 
@@ -77,4 +77,41 @@ fn a_blocked_commit_is_reported() {
     }
     cluster.wait_until_serving(&[0, 1, 2]);
     cluster.wait("nothing waits any more", || (waits(&cluster) < 0.5).then_some(()));
+}
+
+/// Each break began the transfer anew, so the node never served, and no log said why.
+#[test]
+fn a_snapshot_continues_after_breaks_and_shows_its_progress() {
+    let mut cluster = Cluster::form(ClusterSettings { spare: 1, ..ClusterSettings::with_default_times(3) });
+    let (mut wire, value) = (Wire::connect(cluster.nodes[0].client), "x".repeat(100_000));
+    // Enough changes for the log to lose its first entries.
+    for key in (0..100).cycle().take(500) {
+        wire.ask(&["set", &key.to_string(), &value]);
+    }
+    let far = Path { delay: ms(15), bits_per_s: 20_000_000, ..Path::default() };
+    let set_paths = |cluster: &Cluster, path| (0..3).for_each(|node| cluster.network.set_both(node, 3, path));
+    set_paths(&cluster, far);
+    cluster.nodes[3].start();
+    let (admin, mut received) = (cluster.nodes[3].admin.to_string(), 0);
+    for _ in 0..2 {
+        received = cluster.wait("2 MiB more arrive", || {
+            let warnings = run(&["nodes", "--admin-addr", &admin], &[], b"").errors;
+            let mib: u32 =
+                warnings.split_once("a snapshot of the keys: ")?.1.split_once(" of 9 MiB")?.0.parse().ok()?;
+            assert!(mib >= received, "the transfer has begun anew");
+            (mib >= received + 2).then_some(mib)
+        });
+        let lost = || cluster.nodes[3].metric("carillon_links_lost_total");
+        let before = lost().expect("it answers");
+        set_paths(&cluster, Path::CUT);
+        cluster.wait("the links break", || lost().filter(|lost| *lost >= before + 3.0));
+        set_paths(&cluster, far);
+    }
+    cluster.wait_until_serving(&[0, 1, 2, 3]);
+    assert_eq!(Wire::connect(cluster.nodes[3].client).say("dbsize;strlen 99"), "100;100000");
+    assert!(cluster.nodes[3].log().contains("receiving a snapshot"));
+    assert_eq!(
+        cluster.nodes.iter().map(|node| node.log().matches("sending a snapshot").count()).sum::<usize>(),
+        1
+    );
 }

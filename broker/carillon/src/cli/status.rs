@@ -73,8 +73,21 @@ fn warnings(status: &Value) -> Vec<String> {
 fn troubles(status: &Value) -> Vec<String> {
     let mib = |bytes: &Value| bytes.as_u64().unwrap_or_default() >> 20;
     let mut all = Vec::new();
-    for member in status["members"].as_array().into_iter().flatten() {
-        let (name, keys) = (text(&member["name"]), &member["status"]["keys"]);
+    // A new node knows no members before it has the snapshot.
+    let others =
+        status["members"].as_array().into_iter().flatten().filter(|member| member["name"] != status["name"]);
+    for node in [status].into_iter().chain(others.map(|member| &member["status"])) {
+        let (name, keys) = (text(&node["name"]), &node["keys"]);
+        if let snapshot @ Value::Object(_) = &node["snapshot"] {
+            let total = snapshot["total_bytes"]
+                .as_u64()
+                .map(|bytes| format!(" of {}", bytes >> 20))
+                .unwrap_or_default();
+            all.push(format!(
+                "{name} receives a snapshot of the keys: {}{total} MiB",
+                mib(&snapshot["bytes"])
+            ));
+        }
         if keys["volume_nearly_full"] == true {
             let (bytes, capacity) = (mib(&keys["bytes"]), mib(&keys["capacity"]));
             all.push(format!("the volume of {name} is nearly full: it has {bytes} MiB of keys, and can hold {capacity}; enlarge it"));

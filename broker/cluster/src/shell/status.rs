@@ -6,6 +6,7 @@ use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_mesh::PlaneCommand;
 use carillon_proto::peer::{NodeStatus, QueryRequest, query_request, reply, request};
+use carillon_raft::RaftNode;
 use carillon_system::{clock, lock::lock};
 use futures_util::future::BoxFuture;
 use serde::{
@@ -199,6 +200,7 @@ impl ClusterNode {
                 foreign_clusters: foreign.collect(),
                 machine: Some(self.settings.machine.clone()).filter(|machine| !machine.is_empty()),
                 critical_host: self.critical_host(),
+                snapshot: self.raft.get().and_then(RaftNode::snapshot_progress),
                 messages: MessagesStatus {
                     published: report.published,
                     unanswered: report.unanswered,

@@ -10,7 +10,9 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use carillon_system::lock::lock;
+use futures_util::{Stream, stream};
 use openraft::{
     LogIdOptionExt as _, OptionalSend, RaftLogReader,
     entry::RaftEntry as _,
@@ -165,6 +167,13 @@ impl LogReach {
         lock(&self.memory).committed.map_or(0, |last| last.index())
     }
 
+    /// The batch of a committed entry. Only applied entries leave the log.
+    pub(super) async fn batch(&self, index: u64) -> io::Result<Bytes> {
+        let slots = lock(&self.memory).entries.range(index..=index).cloned().collect();
+        let batch = load(slots).await?.first().and_then(keys::batch_of).cloned();
+        batch.ok_or_else(|| io::Error::other(format!("log entry {index} is missing")))
+    }
+
     /// Waits for new entries. Meanwhile, those that were written leave the memory.
     pub(crate) async fn grown(&self) {
         loop {
@@ -200,6 +209,17 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let slots = self.memory().entries.range(range).cloned().collect();
         load(slots).await
+    }
+
+    /// For the state machine, which [fetches](LogReach::batch) each long batch when it is due.
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let slots = self.memory().entries.range(range).map(Slot::for_reading_ahead).collect();
+        let (entries, error) =
+            load(slots).await.map_or_else(|error| (Vec::new(), Some(error)), |entries| (entries, None));
+        stream::iter(entries.into_iter().map(Ok).chain(error.map(Err)))
     }
 
     /// For other nodes. A request with all entries that a slow node lacks would keep both nodes busy for too long.
@@ -341,7 +361,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 mod tests {
     use std::time::Duration;
 
-    use bytes::Bytes;
+    use futures_util::TryStreamExt as _;
     use openraft::{EntryPayload, storage::RaftLogStorageExt as _, vote::RaftLeaderId as _};
 
     use super::*;
@@ -398,5 +418,16 @@ mod tests {
         let mut log = LogStore::open(&Disk::open(folder.path()).unwrap()).unwrap();
         assert!(has(&log.try_get_log_entries(0..COUNT).await.unwrap(), expected()));
         assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(entry(2, COUNT - 1).log_id()));
+    }
+
+    /// A node that applied more slowly than it stored needed 512 MiB.
+    #[tokio::test]
+    async fn reading_ahead_loads_no_long_batches() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut log = LogStore::open(&Disk::open(folder.path()).unwrap()).unwrap();
+        log.blocking_append((0..COUNT).map(|index| entry(1, index))).await.unwrap();
+        let ahead: Vec<_> = log.entries_stream(0..COUNT).await.try_collect().await.unwrap();
+        assert!(ahead.iter().filter_map(keys::batch_of).map(Bytes::len).eq((0..COUNT).map(|_| 0)));
+        assert!(keys::batch_of(&entry(1, 7)) == Some(&log.reach().batch(7).await.unwrap()));
     }
 }

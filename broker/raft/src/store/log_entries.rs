@@ -7,10 +7,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use openraft::entry::RaftEntry as _;
+use openraft::{EntryPayload, entry::RaftEntry as _};
 
 use super::segments::{StoredValue, ValueDigest};
 use crate::{
+    Command, EncodedBatch,
     compaction::{ENTRY_BYTES_MIN, LogSizes},
     keys, long_work,
     types::{Entry, LogId},
@@ -18,6 +19,9 @@ use crate::{
 
 /// Size of the changes of keys that stay in memory. Nodes that lack more of the log get it from the disk.
 pub(super) const CACHED_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// openraft reads up to 2,048 entries ahead of the state machine, whatever their size. With batches up to this size, that is 8 MiB.
+const READ_AHEAD_BYTES_MAX: usize = 4096;
 
 /// The entries, without a gap.
 #[derive(Debug, Default)]
@@ -56,6 +60,15 @@ impl Slot {
 
     fn cached_bytes(&self) -> usize {
         if matches!(self.content, Content::Cached(_, Some(_))) { self.bytes } else { 0 }
+    }
+
+    /// The same entry, with an empty batch in place of a long one.
+    pub(super) fn for_reading_ahead(&self) -> Self {
+        if self.bytes <= READ_AHEAD_BYTES_MAX {
+            return self.clone();
+        }
+        let entry = Entry::new(self.log_id, EntryPayload::Normal(Command::Keys(EncodedBatch::default())));
+        Self { content: Content::Cached(entry, None), ..*self }
     }
 
     fn load(self) -> io::Result<Entry> {

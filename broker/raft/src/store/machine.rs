@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    Disk, DiskError,
+    Disk, DiskError, LogReach,
     key_snapshots::{KeySnapshots, StoredKeys},
     writer::Batch,
 };
@@ -113,6 +113,7 @@ pub struct StateMachine {
     /// All views in order. Readers of the state alone can miss some.
     views: mpsc::UnboundedSender<View>,
     keys: NodeKeys,
+    log: Option<LogReach>,
     pub(crate) long_entries: Arc<LongEntries>,
     has_started: Arc<AtomicBool>,
     /// Another node's snapshot is being written, or waits for one of this node.
@@ -144,12 +145,18 @@ impl StateMachine {
             state,
             views,
             keys: keys.clone(),
+            log: None,
             long_entries: Arc::default(),
             has_started: Arc::default(),
             is_installing,
         };
         machine.tell_view(0);
         Ok((machine, reader, followed))
+    }
+
+    /// Fetches the batches from this log that openraft has not read ahead.
+    pub(crate) fn with_log(self, log: LogReach) -> Self {
+        Self { log: Some(log), ..self }
     }
 
     /// The last applied entry.
@@ -232,8 +239,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     Outcome::Done
                 }
                 EntryPayload::Normal(Command::Keys(batch)) => {
+                    let batch = match &self.log {
+                        Some(log) if batch.0.is_empty() => log.batch(log_id.index()).await?,
+                        _ => batch.0,
+                    };
                     // A damaged entry cannot come from the log, which has checksums. It would be the same on all nodes.
-                    if let Ok(batch) = KeyBatch::decode(batch.0) {
+                    if let Ok(batch) = KeyBatch::decode(batch) {
                         self.apply_keys(batch).await?;
                     }
                     Outcome::At(log_id.index())

@@ -1,0 +1,84 @@
+//! The leader's side.
+
+use std::{
+    io,
+    time::{Duration, Instant},
+};
+
+use carillon_keys::Replica;
+use futures_util::{StreamExt as _, stream::FuturesOrdered};
+use openraft::errors::{RPCError, Unreachable};
+use prost::Message as _;
+use tokio::sync::mpsc;
+
+use super::{KeysPart, PART_TIME_MAX, Receipt, SentKeys, WINDOW_MAX};
+use crate::{
+    TypeConfig, long_work,
+    network::{Client, network_error},
+};
+
+/// The window grows while parts arrive within this time. Parts share the link, so on a slow one none of many would be complete at a break.
+const QUICK_PART: Duration = Duration::from_secs(1);
+
+/// Pause before a part is sent again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Sends the keys of a snapshot.
+pub(crate) async fn send_keys(client: &Client, keys: Replica) -> Result<SentKeys, RPCError<TypeConfig>> {
+    let (total_bytes, (next, mut parts)) = (keys.keys().snapshot_bytes(), mpsc::channel(1));
+    let create = long_work::run(move || {
+        keys.parts().try_for_each(|part| next.blocking_send(part)).map_err(io::Error::other)
+    });
+    let send = async move {
+        let mut sent = SentKeys { transfer: rand::random(), parts: 0 };
+        let (mut under_way, mut window, mut can_repeat) = (FuturesOrdered::new(), 1, false);
+        loop {
+            while under_way.len() < window
+                && let Some(part) = parts.recv().await
+            {
+                let part = KeysPart {
+                    transfer: sent.transfer,
+                    number: sent.parts,
+                    part: part.into(),
+                    total_bytes: Some(total_bytes),
+                };
+                under_way.push_back(send_part(client, part, can_repeat));
+                sent.parts += 1;
+            }
+            let Some(result) = under_way.next().await else { return Ok::<_, RPCError<TypeConfig>>(sent) };
+            if let Some(took) = result? {
+                can_repeat = true;
+                window = if took < QUICK_PART { window + 1 } else { window / 2 }.clamp(1, WINDOW_MAX);
+            }
+            if sent.parts == 1 {
+                tracing::info!(node = client.target, total_bytes, "sending a snapshot of the keys");
+            }
+        }
+    };
+    let (sent, created) = tokio::join!(send, create);
+    let sent = sent?;
+    created.map_err(network_error)?;
+    Ok(sent)
+}
+
+/// Returns how long it took; `None` if the node is too old for a [`Receipt`].
+async fn send_part(
+    client: &Client,
+    part: KeysPart,
+    can_repeat: bool,
+) -> Result<Option<Duration>, RPCError<TypeConfig>> {
+    let began = Instant::now();
+    loop {
+        match client.send("snapshot_keys", part.encode_to_vec(), Vec::new(), PART_TIME_MAX).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(Receipt::Taken)) => return Ok(Some(began.elapsed())),
+            Ok(Some(Receipt::Refused(reason))) => {
+                return Err(Unreachable::new(&io::Error::other(reason)).into());
+            }
+            Err(RPCError::Unreachable(_)) if can_repeat && began.elapsed() < PART_TIME_MAX => {
+                tokio::time::sleep(PAUSE).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
