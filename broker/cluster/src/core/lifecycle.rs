@@ -263,6 +263,13 @@ impl Lifecycle {
         matches!(&self.phase, Phase::In(stay) if stay.is_open)
     }
 
+    /// Ends the pause after short stays.
+    pub(super) fn end_pause(&mut self, now: Nanos) {
+        if let Phase::Entering { next, .. } = &mut self.phase {
+            *next = (now + PAUSE).min(*next);
+        }
+    }
+
     /// Processes an event. `fresh` creates incarnations, each only once.
     pub(super) fn handle(
         &mut self,

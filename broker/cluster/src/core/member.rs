@@ -94,6 +94,10 @@ impl Core {
                 return;
             }
         }
+        if !facts.role.voters.have_majority(|voter| self.views.current().members.contains_key(&voter)) {
+            // No node serves, so there are no clients whom a pause could spare.
+            self.life.end_pause(facts.now);
+        }
         if let Some(leader) = &mut self.leader {
             leader.proceed(&mut self.slowness, cx);
         }

@@ -194,3 +194,20 @@ fn a_hung_disk_and_a_stopping_node_fence_no_other() {
         }
     }
 }
+
+/// Two healthy nodes served nobody, because one of them sat out its pause.
+#[test]
+fn a_pause_ends_when_the_view_lacks_a_majority() {
+    let [one, other] = FOLLOWERS;
+    let flaps = [0, 8000, 18_000, 30_000, 45_000].map(|at| fault(at, 6500, Link(LEADER, one)));
+    let faults: Vec<Fault> = flaps.into_iter().chain([fault(52_000, 9000, Kill(vec![other]))]).collect();
+    let settings = WorldSettings { faults: 80 * SECOND, has_streams: false, ..WorldSettings::of(3) };
+    for seed in 0..10 {
+        let mut world = World::new(settings, seed, &faults, Keep::All);
+        world.run();
+        let after_death = world.trace.lines().skip_while(|line| !line.contains("Kill"));
+        let returns =
+            after_death.take_while(|line| !line.contains("END of Kill")).any(|line| line.ends_with("serves"));
+        assert_eq!((world.judge.violation(), returns), (None, true), "seed {seed}:\n{}", world.trace);
+    }
+}
