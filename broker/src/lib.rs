@@ -65,7 +65,7 @@ mod app;
 
 pub use app::{Broker, InProcess, RunError};
 #[cfg(feature = "service")]
-pub use app::{check, serve_here, serve_here_with, sidecar_here};
+pub use app::{check, election_warning, serve_here, serve_here_with, sidecar_here};
 /// The client of the same version.
 pub use carillon_client as client;
 /// Settings, and the table that defines them.

@@ -104,6 +104,9 @@ fn check(sources: &Sources) -> ExitCode {
         eprintln!("carillon: {error}");
         return ExitCode::from(error.exit_code());
     }
+    if let Some(warning) = carillon_broker::election_warning(&configuration.settings) {
+        eprintln!("carillon: {warning}");
+    }
     print(&configuration.to_shown_toml())
 }
 
@@ -127,6 +130,9 @@ fn sidecar(sources: &Sources) -> ExitCode {
 fn run(sources: &Sources, node: impl FnOnce(&Settings, Log, Greeting) -> Result<(), RunError>) -> ExitCode {
     run_with_log(sources, |configuration, log, greeting| {
         configuration.warnings().for_each(|warning| tracing::warn!("{warning}"));
+        if let Some(warning) = carillon_broker::election_warning(&configuration.settings) {
+            tracing::warn!("{warning}");
+        }
         warn_if_unreachable(&configuration.settings);
         node(&configuration.settings, log, greeting)
     })

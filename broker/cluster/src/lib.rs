@@ -19,8 +19,8 @@ pub use self::{
     identity::{Identity, endpoint_keys, joined_name},
     own_addr::own_addr,
     shell::{
-        ClientPort, ClusterNode, ClusterSettings, Counted, Counters, Delays, LocalNode, StartError,
-        Subscriptions, UsersError, number_of,
+        ClientPort, ClusterNode, ClusterSettings, Counted, Counters, Delays, LocalNode, PeerChecks,
+        StartError, Subscriptions, UsersError, number_of,
     },
     status::Status,
 };

@@ -50,6 +50,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) machine: Option<String>,
     pub(crate) critical_host: Option<String>,
     pub(crate) snapshot: Option<SnapshotProgress>,
+    pub(crate) warnings: Vec<String>,
     pub(crate) messages: MessagesStatus,
 }
 

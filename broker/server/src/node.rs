@@ -119,6 +119,8 @@ pub struct Node {
     pub tls: OnceLock<Tls>,
     /// Publishers must wait until other nodes have caught up.
     pub plane_is_full: AtomicBool,
+    /// A publisher waits while this many of its bytes have no reply, so that its flood does not fill slow links.
+    pub publisher_bytes_max: AtomicUsize,
     pub(crate) lacked: Lacked,
     pub(crate) waking: Waking,
     /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
@@ -164,6 +166,7 @@ impl Node {
             tls: OnceLock::new(),
             lacked: Lacked::default(),
             waking: Waking::default(),
+            publisher_bytes_max: AtomicUsize::new(usize::MAX),
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),

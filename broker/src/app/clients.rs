@@ -69,6 +69,10 @@ impl ClientPort for NodeClients {
         self.node.total(|stats| stats.published.get() + stats.delivered.get())
     }
 
+    fn limit_publishers(&self, bytes_max: usize) {
+        self.node.publisher_bytes_max.store(bytes_max, std::sync::atomic::Ordering::Relaxed);
+    }
+
     fn has_resuming_clients(&self) -> bool {
         self.node.has_resuming_clients()
     }

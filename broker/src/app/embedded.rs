@@ -213,7 +213,7 @@ impl Broker {
     /// | `condition`, `reason` | `joining`, `entering`, `serving` or `draining`; for the first two the reason |
     /// | `in_view` | whether the node accepts clients |
     /// | `clients` | number of connected clients |
-    /// | `keys` | numbers of `strings`, `streams`, their `entries`, and `readers` that wait for more; approximate memory in `bytes` |
+    /// | `keys` | numbers of `strings`, `streams`, their `entries`, and `readers` that wait for more; approximate memory in `bytes`; the `capacity` of the volume, and `volume_nearly_full` |
     ///
     /// For a member of a cluster also:
     ///
@@ -225,6 +225,8 @@ impl Broker {
     /// | `lease_ms_left` | milliseconds until the lease expires |
     /// | `delays` | `disk_sync_ms` (the slowest sync of the last 30 to 60 seconds), `disk_sync_ms_max` (the slowest sync that still lets a new leader be elected before leases expire; `null` for none), `round_trip_us`, `election_ms_min`, `election_ms_max`, `commit_wait_ms` |
     /// | `machine`, `critical_host` | its host, and a shared host whose loss would leave no majority of the voters; `null` for none |
+    /// | `snapshot` | `bytes` and `total_bytes` while the leader sends its keys to this node; otherwise `null` |
+    /// | `warnings` | texts about clocks, secrets and links of its peers |
     /// | `members` | a list with `id`, `name`, `addr`, `in_view`, `voter`, `link_up`, `rtt_us` (round trip in microseconds, `null` without a link), `lag` (unacknowledged messages) |
     pub async fn status(&self) -> Value {
         self.admin_api.status().await

@@ -328,6 +328,27 @@ fn raft_times(settings: &Settings, disk: &Disk) -> RaftTimes {
     times
 }
 
+/// A warning if `--election-ms` leaves the disks less time than its default does.
+#[cfg(feature = "service")]
+pub fn election_warning(settings: &Settings) -> Option<String> {
+    let sync_ms_max = |election_ms, lease_ms: u64| {
+        let budget = lease_budget(&settings.clone().lease_ms(lease_ms));
+        let times = RaftTimes::fitting(election_ms, Duration::ZERO, Duration::ZERO, budget);
+        times.disk_sync_max(Duration::ZERO, budget).unwrap_or_default().as_millis()
+    };
+    let Settings { election_ms, lease_ms, .. } = *settings;
+    let (own, usual) =
+        (sync_ms_max(election_ms, lease_ms), sync_ms_max(Settings::default().election_ms, lease_ms));
+    let enough =
+        (lease_ms..2 * lease_ms).step_by(100).find(|longer| sync_ms_max(election_ms, *longer) >= usual)?;
+    (enough > lease_ms && election_ms > Settings::default().election_ms).then(|| {
+        format!(
+            "with --election-ms {election_ms}, an election ends within a lease only if disks sync within {own} ms, instead of \
+             {usual} ms; raise --lease-ms to {enough}, and --eviction-ms by as much"
+        )
+})
+}
+
 fn lease_budget(settings: &Settings) -> LeaseBudget {
     LeaseBudget { lease_ms: settings.lease_ms, renewal_ms: settings.renewal_ms() }
 }

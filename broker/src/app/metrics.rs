@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use carillon_cluster::{ClusterNode, Condition};
+use carillon_cluster::{ClusterNode, Condition, PeerChecks};
 use carillon_hub::SubscriptionKind;
 use carillon_keys::{KeyCounts, Keyspace};
 use carillon_mesh::Lag;
@@ -21,6 +21,7 @@ impl AdminApi {
         let cluster = self.member.as_ref().and_then(|member| member.cluster.borrow().clone());
         if let Some(cluster) = cluster {
             metrics.extend(of_cluster(&cluster));
+            metrics.extend(of_peer_checks(&cluster.checks));
         }
         if let Some(member) = &self.member {
             metrics.push(Metric::counter(
@@ -230,6 +231,26 @@ pub(super) fn of_process() -> Vec<Metric> {
     let limit = open_files::limit();
     let max = Metric::gauge("process_max_fds", "File descriptors that may be open", limit as f64);
     cpu_s.into_iter().chain(open).chain([max]).collect()
+}
+
+fn of_peer_checks(checks: &PeerChecks) -> [Metric; 3] {
+    [
+        Metric::gauge(
+            "clock_skew_seconds",
+            "Largest difference to the clock of another node",
+            checks.clock_skew().as_secs_f64(),
+        ),
+        Metric::gauge(
+            "peers_with_other_secret",
+            "Other nodes with a different cluster secret",
+            checks.other_secrets() as f64,
+        ),
+        Metric::gauge(
+            "links_unsupported",
+            "Links with a longer round trip or more loss than is supported",
+            checks.unsupported_links() as f64,
+        ),
+    ]
 }
 
 fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {

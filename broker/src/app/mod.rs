@@ -32,6 +32,8 @@ use crate::admin::AdminError;
 pub use embedded::Broker;
 pub use in_process::InProcess;
 #[cfg(feature = "service")]
+pub use member::election_warning;
+#[cfg(feature = "service")]
 pub use service::{check, serve_here, serve_here_with, sidecar_here};
 pub(crate) use users::AccessError;
 

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, WallClock, Wire,
+    Cluster, ClusterSettings, WallClock, Wire, run,
     scenario::{Scenario, assert_all_answered, assert_closed, clients_of},
 };
 use carillon_proto::resp::Value;
@@ -61,4 +61,23 @@ fn wall_clock_jumps_of_years_have_no_effect() {
     let (_cluster, history) = scenario.finish();
     assert_closed(&history, 2, start, "only the clients of the node that was restarted were disconnected");
     assert_all_answered(&history, start, "no clock delays an answer");
+}
+
+/// After a change of the leader, a lock had a second holder, and nothing had warned.
+#[test]
+fn clocks_that_differ_are_reported() {
+    let Some(clock) = WallClock::right() else { return };
+    let mut cluster = Cluster::prepare(ClusterSettings { has_secret: true, ..ClusterSettings::of(3) });
+    cluster.nodes[1].set_environment(clock.environment());
+    clock.set("+60");
+    cluster.start();
+    let (node, skew) = (&cluster.nodes[0], "carillon_clock_skew_seconds");
+    cluster.wait("the metric", || node.metric(skew).filter(|seconds| (59.6..60.1).contains(seconds)));
+    let status = run(&["status", "--admin-addr", &node.admin.to_string()], &[], b"").output;
+    assert!(
+        status.contains("the clocks of n1 and n2 are 60 s apart") && !status.contains("n1 and n3"),
+        "{status}"
+    );
+    clock.set("+0");
+    cluster.wait("the skew ends", || node.metric(skew).filter(|seconds| *seconds < 0.01));
 }

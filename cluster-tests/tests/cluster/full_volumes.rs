@@ -63,7 +63,7 @@ fn stay_full(time: Duration, has_other_files: bool) {
         let [restarted, one, other] = ALL.map(|node| (node + round) % 3);
         let canaries = [one, other].map(|node| canary(&cluster, node));
         let fill = |cluster: &Cluster| {
-            ALL.into_iter().filter(|_| has_other_files).for_each(|node| disk(cluster, node).fill())
+            ALL.into_iter().filter(|_| has_other_files).for_each(|node| disk(cluster, node).fill());
         };
         fill(&cluster);
         let mut wire = Wire::connect(cluster.nodes[one].client);

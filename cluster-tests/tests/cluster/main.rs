@@ -22,6 +22,7 @@ mod key_limits;
 mod keys;
 mod kills;
 mod long_names;
+mod lossy_links;
 mod many_keys;
 mod membership;
 mod networks;

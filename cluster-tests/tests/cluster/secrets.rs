@@ -111,3 +111,19 @@ fn a_weak_new_secret_is_rejected_at_the_reload() {
 
     change(&cluster, &[0], NEW, Some(OLD), RELOADED);
 }
+
+/// All nodes logged that they had reloaded it, and the next restart locked a correct one out.
+#[test]
+fn a_mistyped_secret_is_reported_while_the_previous_one_still_works() {
+    let cluster = form();
+    let reports = |counts: [f64; 3]| {
+        let found = cluster.nodes[..3].iter().map(|node| node.metric("carillon_peers_with_other_secret"));
+        found.eq(counts.map(Some)).then_some(())
+    };
+    change(&cluster, &[0, 1], NEW, Some(OLD), RELOADED);
+    change(&cluster, &[2], &NEW.replace("newer", "never"), Some(OLD), RELOADED);
+    cluster.wait("the third node differs from both others", || reports([1.0, 1.0, 2.0]));
+    assert!(cluster.nodes[2].log().contains("n1 and n3 have different cluster secrets"));
+    change(&cluster, &[2], NEW, Some(OLD), RELOADED);
+    cluster.wait("the warnings end", || reports([0.0; 3]));
+}

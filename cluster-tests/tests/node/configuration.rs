@@ -295,3 +295,13 @@ fn help_man_page_and_completions_contain_every_setting() {
         }
     }
 }
+
+#[test]
+fn check_warns_of_an_election_time_that_needs_a_longer_lease() {
+    let warnings =
+        |flags: &str| run(&format!("check{flags}").split(' ').collect::<Vec<_>>(), &[], b"").errors;
+    let warning = warnings(" --election-ms 350");
+    assert!(warning.contains("within 9 ms, instead of 200 ms; raise --lease-ms to 3000"), "{warning}");
+    assert_eq!(warnings(" --election-ms 350 --lease-ms 3000 --eviction-ms 4000"), "");
+    assert_eq!(warnings(""), "");
+}

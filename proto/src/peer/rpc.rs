@@ -235,6 +235,12 @@ pub struct WhoReply {
     /// The address for other nodes.
     #[prost(string, tag = "5")]
     pub addr: String,
+    /// Its time, in milliseconds since 1970; 0 from version 0.2.0.
+    #[prost(uint64, tag = "6")]
+    pub now_ms: u64,
+    /// Tells its secret from another one; 0 if it is unknown.
+    #[prost(uint64, tag = "7")]
+    pub fingerprint: u64,
 }
 
 /// Asks to become a member, or to form a cluster.

@@ -78,6 +78,7 @@ fn troubles(status: &Value) -> Vec<String> {
         status["members"].as_array().into_iter().flatten().filter(|member| member["name"] != status["name"]);
     for node in [status].into_iter().chain(others.map(|member| &member["status"])) {
         let (name, keys) = (text(&node["name"]), &node["keys"]);
+        all.extend(node["warnings"].as_array().into_iter().flatten().map(text));
         if let snapshot @ Value::Object(_) = &node["snapshot"] {
             let total = snapshot["total_bytes"]
                 .as_u64()
@@ -93,6 +94,9 @@ fn troubles(status: &Value) -> Vec<String> {
             all.push(format!("the volume of {name} is nearly full: it has {bytes} MiB of keys, and can hold {capacity}; enlarge it"));
         }
     }
+    // Both ends of a link report it.
+    all.sort_unstable();
+    all.dedup();
     all
 }
 

@@ -115,7 +115,9 @@ struct Missing {
 impl ClusterNode {
     /// Uses these credentials for new links.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), CredentialsError> {
-        self.endpoint.renew(credentials)
+        self.endpoint.renew(credentials)?;
+        self.checks.set_fingerprint(credentials.fingerprint);
+        Ok(())
     }
 
     /// Accepts connections until the endpoint is closed.

@@ -90,7 +90,9 @@ impl ClusterNode {
             disk.probe(PROBE_AFTER);
             let is_due = |warned: Option<tokio::time::Instant>| warned.is_none_or(|at| now - at >= REPEAT);
             let Some(delays) = self.delays() else { continue };
-            *lock(&self.slow_links) = links.among(&self.peers_in_view(), times);
+            let peers = self.peers_in_view();
+            *lock(&self.slow_links) = links.among(&peers, times);
+            self.clients.limit_publishers(links.publisher_bytes_max(&peers));
             let before = std::mem::replace(&mut messages, self.clients.messages());
             let is_quiet = messages.saturating_sub(before) <= QUIET_MESSAGES_MAX;
             let slack = if is_quiet { delays.renewal_slack } else { Duration::ZERO };

@@ -28,6 +28,8 @@ pub trait ClientPort {
     fn count(&self) -> usize;
     /// Number of messages that clients have published or received so far.
     fn messages(&self) -> u64;
+    /// Limits the size of the messages that one connection has on their way to the other nodes.
+    fn limit_publishers(&self, bytes_max: usize);
     /// Whether clients get message numbers, with which they may resume at another node.
     fn has_resuming_clients(&self) -> bool;
     /// Some node has such clients.

@@ -14,6 +14,7 @@ mod hosts;
 mod local_node;
 mod majority;
 mod member;
+mod peer_checks;
 mod reads;
 mod remote_clients;
 mod rpc_server;
@@ -44,6 +45,7 @@ pub use self::{
     census::number_of,
     delays::Delays,
     local_node::{ClientPort, LocalNode, Subscriptions},
+    peer_checks::PeerChecks,
     start::StartError,
     users::UsersError,
 };
@@ -123,6 +125,8 @@ pub struct ClusterNode {
     left: Notify,
     /// Its counters.
     pub counters: Counters,
+    /// How it differs from its peers.
+    pub checks: PeerChecks,
     peers: KnownPeers,
     consent: Consent,
     majority: LostMajority,
@@ -181,6 +185,7 @@ impl ClusterNode {
             condition: watch::Sender::new(Condition::Joining("just started".to_owned())),
             left: Notify::new(),
             counters: Counters::default(),
+            checks: PeerChecks::default(),
             peers: KnownPeers::default(),
             consent: Consent::default(),
             majority: LostMajority::default(),

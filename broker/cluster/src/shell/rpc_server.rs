@@ -8,6 +8,7 @@ use carillon_proto::peer::{
     WhoReply, query_request, reply, request,
 };
 use carillon_raft::serve_rpc;
+use carillon_system::clock::unix_ms;
 use tokio::sync::oneshot;
 
 use super::{ClusterNode, census, counts::CountQuestion};
@@ -97,6 +98,8 @@ impl ClusterNode {
             cluster_id: self.identity().map(|identity| identity.cluster_id.clone()).unwrap_or_default(),
             expect: self.settings.expect,
             run: self.run,
+            now_ms: unix_ms(),
+            fingerprint: self.checks.fingerprint(),
             addr: self.settings.advertise.clone(),
         }
     }

@@ -11,6 +11,11 @@ const MEMORY: f64 = 0.9;
 /// A link has a queue if its packets wait this much longer than on the best link of the node. A busy machine delays all of them.
 const LONG_QUEUE: Duration = Duration::from_millis(10);
 
+/// On links that lose packets, one connection may have the messages of this many round trips on their way, or those of this time. Other
+/// publishers wait behind them.
+const FLOOD_ROUND_TRIPS: f64 = 3.0;
+const FLOOD_TIME: Duration = Duration::from_millis(10);
+
 /// The losses of a link in about the last ten measurements.
 #[derive(Clone, Copy, Debug, Default)]
 struct Losses {
@@ -57,6 +62,19 @@ impl SlowLinks {
             is_lossy || is_full || times.is_too_far(link.round_trip())
         };
         links.iter().filter(is_slow).map(|link| link.peer.node).collect()
+    }
+
+    /// The size of the messages that one connection may have on their way. It follows the links to a majority, so one slow peer restricts
+    /// nobody. Only a link that loses packets knows its rate.
+    pub(super) fn publisher_bytes_max(&self, links: &[Link]) -> usize {
+        let of_link = |link: &Link| {
+            let is_lossy = self.0.get(&link.peer.node).is_some_and(|(losses, _)| losses.lost >= 1.0);
+            let round_trips = FLOOD_TIME.div_duration_f64(link.shortest_round_trip()).max(FLOOD_ROUND_TRIPS);
+            if is_lossy { (link.window() as f64 * round_trips) as usize } else { usize::MAX }
+        };
+        let mut all: Vec<usize> = links.iter().map(of_link).collect();
+        all.sort_unstable();
+        all.get(all.len() / 2).copied().unwrap_or(usize::MAX)
     }
 }
 

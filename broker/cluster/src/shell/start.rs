@@ -151,6 +151,7 @@ impl ClusterNode {
                 self.endpoint.on_its_thread(|| tasks.spawn_endless("reads", reads)),
                 tasks.spawn_endless("links to peers", Arc::clone(self).keep_links()),
                 tasks.spawn_endless("foreign clusters", Arc::clone(self).look_for_foreign_clusters()),
+                tasks.spawn_endless("checks of peers", Arc::clone(self).check_peers()),
                 tasks.spawn("majority", Arc::clone(self).watch_majority()),
                 tasks.spawn_endless("delays", Arc::clone(self).watch_delays(disk.clone(), raft.times())),
             ]);

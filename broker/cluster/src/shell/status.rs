@@ -201,6 +201,7 @@ impl ClusterNode {
                 machine: Some(self.settings.machine.clone()).filter(|machine| !machine.is_empty()),
                 critical_host: self.critical_host(),
                 snapshot: self.raft.get().and_then(RaftNode::snapshot_progress),
+                warnings: self.checks.warnings(),
                 messages: MessagesStatus {
                     published: report.published,
                     unanswered: report.unanswered,

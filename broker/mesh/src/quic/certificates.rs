@@ -35,6 +35,8 @@ pub struct Credentials {
     own: Arc<SingleCertAndKey>,
     /// The name that a peer's certificate must contain.
     pub(super) name: String,
+    /// The same on nodes with the same secret, and no help in guessing it; 0 with certificates from files.
+    pub fingerprint: u64,
 }
 
 impl Credentials {
@@ -49,12 +51,12 @@ impl Credentials {
     }
 
     pub(super) fn from_secrets(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
-        let Minted { authorities, own } = Minted::new(secret, previous)?;
+        let Minted { authorities, own, fingerprint } = Minted::new(secret, previous)?;
         let mut roots = RootCertStore::empty();
         for authority in authorities {
             roots.add(authority).map_err(|error| CredentialsError::Tls(error.to_string()))?;
         }
-        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name: NAME.to_owned() })
+        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name: NAME.to_owned(), fingerprint })
     }
 
     /// Reads an authority, its certificate for `name`, and the key of the certificate.
@@ -72,7 +74,7 @@ impl Credentials {
         // Also checks that the key belongs to the certificate.
         let own = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| CredentialsError::Tls(error.to_string()))?;
-        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name })
+        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name, fingerprint: 0 })
     }
 
     /// The configuration for incoming connections from peers whose certificate contains `name`.

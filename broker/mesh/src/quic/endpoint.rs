@@ -15,7 +15,8 @@ use quinn::{
 use tokio::runtime::Handle;
 
 use super::{
-    Credentials, CredentialsError, handshakes::Handshakes, runtime::OnOneRuntime, socket::PeerSocket,
+    Credentials, CredentialsError, congestion::Congestion, handshakes::Handshakes, runtime::OnOneRuntime,
+    socket::PeerSocket,
 };
 
 /// Requested kernel buffers for each direction, in bytes. The default ones lose packets at full speed.
@@ -193,6 +194,7 @@ fn transport(settings: EndpointSettings) -> TransportConfig {
         .reordering_threshold(VarInt::from_u32(1));
     let mut transport = TransportConfig::default();
     transport
+        .congestion_controller_factory(Arc::new(Congestion))
         .ack_frequency_config(Some(acks))
         .max_idle_timeout(settings.idle.try_into().ok())
         .keep_alive_interval(Some(settings.keep_alive))

@@ -1,6 +1,7 @@
 //! QUIC, with quinn. No other folder uses quinn's types.
 
 mod certificates;
+mod congestion;
 mod credentials_error;
 mod endpoint;
 mod error;

@@ -37,6 +37,8 @@ const PKCS8_ED25519: [u8; 16] =
 pub(super) struct Minted {
     pub(super) authorities: Vec<CertificateDer<'static>>,
     pub(super) own: CertifiedKey,
+    /// The start of the public key of the present authority.
+    pub(super) fingerprint: u64,
 }
 
 impl Minted {
@@ -57,6 +59,7 @@ impl Minted {
             let previous = Issuer::new(params.clone(), previous_key);
             chain.push(params.signed_by(&authority_key, &previous).map_err(tls)?.into());
         }
+        let fingerprint = authority_key.public_key_raw().first_chunk().copied().map_or(0, u64::from_be_bytes);
         let issuer = Issuer::new(params, authority_key);
         let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).map_err(tls)?;
         let mut params = CertificateParams::new(vec![NAME.to_owned()]).map_err(tls)?;
@@ -66,7 +69,7 @@ impl Minted {
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let own = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| CredentialsError::Tls(error.to_string()))?;
-        Ok(Self { authorities, own })
+        Ok(Self { authorities, own, fingerprint })
     }
 }
 

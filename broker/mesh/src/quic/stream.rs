@@ -314,6 +314,11 @@ impl Link {
         self.connection.rtt().saturating_sub(self.connection.min_rtt())
     }
 
+    /// How many bytes congestion control lets this end send in a round trip.
+    pub fn window(&self) -> u64 {
+        self.connection.stats().path.cwnd
+    }
+
     /// How many packets this end has sent, and how many of them were lost.
     pub fn packets(&self) -> (u64, u64) {
         let path = self.connection.stats().path;

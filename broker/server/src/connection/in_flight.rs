@@ -58,6 +58,8 @@ pub(crate) struct InFlight {
     first: u64,
     /// Size of their payloads or changes.
     bytes: usize,
+    /// The part of [`BYTES_IN_FLIGHT_MAX`] that slow links cannot take.
+    withheld_bytes: usize,
     /// The numbers of the requests in the log, from the first incomplete one on.
     in_log: VecDeque<u64>,
     /// The numbers after those of the last change, the last publish and the last count.
@@ -97,7 +99,12 @@ impl InFlight {
 
     /// Whether another request must wait for earlier ones.
     pub(super) fn is_full(&self) -> bool {
-        self.len() >= IN_FLIGHT_MAX || self.bytes >= BYTES_IN_FLIGHT_MAX
+        self.len() >= IN_FLIGHT_MAX || self.bytes + self.withheld_bytes >= BYTES_IN_FLIGHT_MAX
+    }
+
+    /// Lowers the limit for the size of the requests.
+    pub(super) fn limit(&mut self, bytes_max: usize) {
+        self.withheld_bytes = BYTES_IN_FLIGHT_MAX.saturating_sub(bytes_max.max(1));
     }
 
     /// The number that [`push`](Self::push) gives the next request.

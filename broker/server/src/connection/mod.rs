@@ -341,6 +341,7 @@ impl Connection {
             }
             return;
         }
+        in_flight.limit(shard.node.publisher_bytes_max.load(std::sync::atomic::Ordering::Relaxed));
         let began = number.is_multiple_of(CALLS_PER_TIMED).then_some(came);
         in_flight.push(Pending {
             parts_left,

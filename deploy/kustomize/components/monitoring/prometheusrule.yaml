@@ -119,6 +119,33 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} has a nearly full volume: new strings may get errors"
             runbook: docs/OPERATION.md#full-disk
+        - alert: CarillonClockSkew
+          expr: >-
+            carillon_clock_skew_seconds > 1
+          for: 2m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} has another time than a peer: locks can expire early"
+            runbook: docs/OPERATION.md#clocks-differ
+        - alert: CarillonSecretsDiffer
+          expr: >-
+            carillon_peers_with_other_secret > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} has another cluster secret than a peer: a restart can lock one out"
+            runbook: docs/OPERATION.md#secrets-differ
+        - alert: CarillonLinkUnsupported
+          expr: >-
+            carillon_links_unsupported > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} has a link that is too long or loses too many packets"
+            runbook: docs/OPERATION.md#a-link-is-poor
         - alert: CarillonDiskSlow
           expr: >-
             carillon_disk_sync_seconds > carillon_disk_sync_seconds_max

@@ -215,6 +215,60 @@ tests:
             exp_annotations:
               summary: "carillon-0 has a nearly full volume: new strings may get errors"
               runbook: docs/OPERATION.md#full-disk
+  - name: a node that has another time than a peer
+    interval: 1m
+    input_series:
+      - series: 'carillon_clock_skew_seconds{namespace="app",pod="carillon-0"}'
+        values: '60x10'
+      - series: 'carillon_clock_skew_seconds{namespace="app",pod="carillon-1"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: CarillonClockSkew
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 has another time than a peer: locks can expire early"
+              runbook: docs/OPERATION.md#clocks-differ
+  - name: a node that has another cluster secret than a peer
+    interval: 1m
+    input_series:
+      - series: 'carillon_peers_with_other_secret{namespace="app",pod="carillon-0"}'
+        values: '2x10'
+      - series: 'carillon_peers_with_other_secret{namespace="app",pod="carillon-1"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: CarillonSecretsDiffer
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 has another cluster secret than a peer: a restart can lock one out"
+              runbook: docs/OPERATION.md#secrets-differ
+  - name: a node that has a link that is too long or loses too many packets
+    interval: 1m
+    input_series:
+      - series: 'carillon_links_unsupported{namespace="app",pod="carillon-0"}'
+        values: '1x10'
+      - series: 'carillon_links_unsupported{namespace="app",pod="carillon-1"}'
+        values: '0x10'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: CarillonLinkUnsupported
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 has a link that is too long or loses too many packets"
+              runbook: docs/OPERATION.md#a-link-is-poor
   - name: a disk that is too slow, and one spike
     interval: 1m
     input_series:
