@@ -87,12 +87,12 @@ impl Keyspace {
     }
 
     /// Fails unless the strings may grow by this size. A script or transaction that has changed something may use the part of the
-    /// streams, so that it can finish.
+    /// streams, and what it has deleted, so that it can finish.
     pub(crate) fn check_capacity(&self, growth: impl FnOnce() -> usize) -> Result<(), KeyError> {
         let Some(capacity) = self.capacity else { return Ok(()) };
-        let for_streams =
-            if self.has_changed { 0 } else { (capacity / STREAMS_PART).min(self.limits.stream_bytes_max) };
-        let (bytes_max, growth) = (capacity - for_streams, growth());
+        let for_streams = (capacity / STREAMS_PART).min(self.limits.stream_bytes_max);
+        let bytes_max = self.strings_before.map_or(capacity - for_streams, |before| before.max(capacity));
+        let growth = growth();
         let is_evicted_before = !self.refuses_strings() && self.limits.string_bytes_max <= bytes_max;
         let fits =
             growth == 0 || is_evicted_before || self.sizes.string_bytes.saturating_add(growth) <= bytes_max;
@@ -174,7 +174,7 @@ mod tests {
     fn a_short_request_cannot_exceed_the_capacity() {
         let replica = &mut Replica::new(LIMITS);
         assert!(ask(replica, MIB, "setrange k 9000000 v").starts_with("-OOM"));
-        let script = "eval for\ti=1,99\tdo\tredis.call('set',i,'V')end 0";
+        let script = "eval for\ti=1,99\tdo\tredis.call('set',i,KEYS[1])end 1 V";
         assert!(ask(replica, MIB, script).contains("OOM"));
     }
 
@@ -189,5 +189,14 @@ mod tests {
         for stream in 0..20 {
             assert!(ask(replica, MIB, &format!("xadd s{stream} 1 f V")).ends_with("1-0"));
         }
+    }
+
+    #[test]
+    fn a_fallen_capacity_loses_neither_a_replaced_string_nor_all_streams() {
+        let replica = &mut Replica::new(LIMITS);
+        ask(replica, 64 * MIB, &format!("mset a {} b V;xadd other 1 f v", "V".repeat(43)));
+        assert!(ask(replica, 4 * MIB, "del b;set b V").ends_with("+OK"));
+        ask(replica, 4 * MIB, "xadd s 1 f VVVVVVVV");
+        assert_eq!(ask(replica, 4 * MIB, "xlen other"), ":1");
     }
 }

@@ -119,8 +119,8 @@ pub struct Keyspace {
     pub(crate) is_full: bool,
     /// The [capacity](crate::Batch::capacity) of the present batch.
     pub(crate) capacity: Option<usize>,
-    /// The present proposal has run a command that changes keys. Only known with a capacity.
-    pub(crate) has_changed: bool,
+    /// The size of the strings before the first change of the present proposal, if it has made one. Only known with a capacity.
+    pub(crate) strings_before: Option<usize>,
     pub(crate) evicted: Evicted,
     /// A stream got entries since the last call of [`take_grown`](Self::take_grown).
     has_grown: bool,
@@ -167,7 +167,7 @@ impl Keyspace {
             chosen: ChosenLimits::default(),
             is_full: false,
             capacity: None,
-            has_changed: false,
+            strings_before: None,
             evicted: Evicted::default(),
             has_grown: false,
             read_bytes: 0,

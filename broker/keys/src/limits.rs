@@ -94,7 +94,7 @@ impl Keyspace {
 
     /// Decides whether the next proposal may add to the strings.
     pub(crate) fn note_room(&mut self) {
-        (self.is_full, self.has_changed) = (self.refuses_above(0), false);
+        (self.is_full, self.strings_before) = (self.refuses_above(0), None);
     }
 
     /// Why a transaction with this request cannot begin.
@@ -106,8 +106,9 @@ impl Keyspace {
     /// Fails if the present proposal may not run this request. As in Redis, a script that has changed something may continue.
     pub(crate) fn check_room(&mut self, request: Request<'_>) -> Result<(), KeyError> {
         self.check_capacity(|| self.growth(request))?;
-        self.has_changed |=
-            self.is_restricted() && request.get(0).and_then(find).is_some_and(CommandSpec::changes_keys);
+        if self.is_restricted() && request.get(0).and_then(find).is_some_and(CommandSpec::changes_keys) {
+            self.strings_before.get_or_insert(self.sizes.string_bytes);
+        }
         let Some(spec) = self.is_full.then(|| find(request.get(0)?)).flatten() else { return Ok(()) };
         let is_overfull = self.refuses_above(EXCESS_BYTES_MAX);
         if adds_to_strings(request) || is_overfull && matches!(spec.id, Id::Rename | Id::Renamenx) {

@@ -12,6 +12,9 @@ use carillon_system::lock::lock;
 /// Only an entry that visits most keys takes this long, such as FLUSHDB or a much lower limit.
 const LONG_ENTRY: Duration = Duration::from_millis(750);
 
+/// A working node visits keys of this size in a second, even on a busy machine. One that takes longer does lag.
+const VISITED_BYTES_PER_S: f64 = 8e6;
+
 /// Runs it on a thread of its own: leases are extended on the caller's thread, and would expire meanwhile.
 pub(crate) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -48,25 +51,35 @@ pub(crate) struct LongEntries(Mutex<EntryTimes>);
 struct EntryTimes {
     /// The start of the entry that is being applied.
     began: Option<Instant>,
+    /// How long the size of the keys explains.
+    time_max: Duration,
     /// After a long entry, the node has until then for those that have waited behind it.
     caught_up: Option<Instant>,
 }
 
 impl LongEntries {
-    pub(crate) fn begin(&self, now: Instant) {
-        lock(&self.0).began = Some(now);
+    pub(crate) fn begin(&self, now: Instant, key_bytes: usize) {
+        let times = &mut *lock(&self.0);
+        (times.began, times.time_max) =
+            (Some(now), Duration::from_secs_f64(key_bytes as f64 / VISITED_BYTES_PER_S));
     }
 
     pub(crate) fn end(&self, now: Instant) {
         let mut times = lock(&self.0);
-        if let Some(took) = times.began.take().map(|began| now - began).filter(|took| *took >= LONG_ENTRY) {
+        if let Some(took) = times
+            .began
+            .take()
+            .map(|began| now - began)
+            .filter(|took| (LONG_ENTRY..times.time_max).contains(took))
+        {
             times.caught_up = Some(now + took / 2);
         }
     }
 
     pub(crate) fn hold_up_the_log(&self, now: Instant) -> bool {
         let times = lock(&self.0);
-        times.began.is_some_and(|began| now - began >= LONG_ENTRY) || times.caught_up > Some(now)
+        times.began.is_some_and(|began| (LONG_ENTRY..times.time_max).contains(&(now - began)))
+            || times.caught_up > Some(now)
     }
 }
 
@@ -78,10 +91,10 @@ mod tests {
     fn only_a_long_entry_explains_a_lag_and_not_for_ever() {
         let (entries, start) = (LongEntries::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
-        entries.begin(at(0));
+        entries.begin(at(0), 1 << 26);
         entries.end(at(500));
-        entries.begin(at(500));
-        assert_eq!([1000, 2000].map(|ms| entries.hold_up_the_log(at(ms))), [false, true]);
+        entries.begin(at(500), 1 << 26);
+        assert_eq!([1000, 2000, 20_000].map(|ms| entries.hold_up_the_log(at(ms))), [false, true, false]);
         entries.end(at(4500));
         assert_eq!([6000, 7000].map(|ms| entries.hold_up_the_log(at(ms))), [true, false]);
     }

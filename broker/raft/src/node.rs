@@ -142,7 +142,7 @@ impl RaftNode {
             let reach = log.reach();
             let own_log = Arc::new(Mutex::new(OwnLog::found(reach.end())));
             let raft = Raft::new(id, Arc::new(config), network.clone(), log, machine.with_log(reach.clone()));
-            let raft = runtime::with_tasks(tasks.clone(), raft).await;
+            let raft = Box::pin(runtime::with_tasks(tasks.clone(), raft)).await;
             let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
             has_started.store(true, Ordering::Relaxed);
             let space = disk.space().clone();

@@ -29,7 +29,13 @@ fn canary(cluster: &Cluster, node: usize) -> Canary {
 
 /// Sends a request with a value of 200 kB.
 fn write(wire: &mut Wire, request: &str) -> String {
-    wire.say(&format!("{request} {}", "x".repeat(200_000)))
+    let value = "x".repeat(200_000);
+    let args: Vec<&str> = request.split(' ').chain([&*value]).collect();
+    wire.send(format!("*{}\r\n", args.len()).as_bytes());
+    for arg in args {
+        wire.send(format!("${}\r\n{arg}\r\n", arg.len()).as_bytes());
+    }
+    wire.hear(1)
 }
 
 fn write_strings(wire: &mut Wire, count: usize) {
@@ -41,10 +47,9 @@ fn use_up(wire: &mut Wire) {
     let mut replies = (0..500).map(|key| write(wire, &format!("set {key}")));
     let refusal = replies.find(|reply| reply != "OK").expect("a string is refused");
     assert!(refusal.starts_with("OOM") && refusal.contains("volumes"), "{refusal}");
-    for _ in 0..100 {
-        let id = write(wire, "xadd events * f");
-        assert!(wire.say("xrevrange events + - count 1").starts_with(&id), "{id}");
-    }
+    let ids: Vec<String> = (0..100).map(|_| write(wire, "xadd events * f")).collect();
+    assert!(ids.iter().all(|id| id.starts_with(char::is_numeric)), "{ids:?}");
+    assert!(wire.say("xrevrange events + - count 1").starts_with(&ids[99]));
     assert!(wire.say("xlen events").parse::<u32>().expect("a number") < 100);
     assert_eq!(wire.say("del events"), "1");
     write(wire, "xadd events * f");

@@ -23,19 +23,25 @@ fn nothing_stops_with(thousands: u32) {
     wire.say("select 1");
     repeat(&mut wire, thousands, "'xadd', 's', n, 'f', 'v'");
     let terms = || cluster.status(0).map(|status| (status.term, status.epoch));
-    let (before, last_entry) = (terms(), format!("{count}-0 f v"));
+    let (before, last_entry) = (terms(), format!("{count}-0 *2 $1 f $1 v"));
     for (requests, end) in [
         ("keys s*", "s"),
-        ("scan 0 match s* count 100000000", "0 s"),
+        ("scan 0 match s* count 100000000", "0 *1 $1 s"),
         ("randomkey", "s"),
         ("xrange s - +", &last_entry),
         ("xread block 1 streams s 0", &last_entry),
-        ("xadd s maxlen 1 * f v;xlen s", ";1"),
-        ("multi;keys s*;exec", ";s"),
-        ("select 0;dbsize;flushdb async;dbsize;set k v", &format!("OK;{count};OK;0;OK")),
+        ("xadd s maxlen 1 * f v;xlen s", ":1"),
+        ("multi;keys s*;exec", "*1 *1 $1 s"),
+        ("select 0;dbsize;flushdb async;dbsize;set k v", &format!(":{count} +OK :0 +OK")),
     ] {
         let canary = Canary::at(node.client, node.pid().expect("it runs"), "canary");
-        assert!(wire.say(requests).ends_with(end), "{requests}");
+        // Decoding the long replies would delay the canary in this process.
+        let end = format!("{end} ").replace(' ', "\r\n");
+        wire.tell(requests);
+        assert!(
+            wire.read_until(|bytes| bytes.ends_with(end.as_bytes()).then_some(bytes.len())).is_ok(),
+            "{requests}"
+        );
         let seen = canary.end();
         eprintln!("{requests}: {seen:?}");
         assert!(seen.longest < ms(100), "{requests}: {seen:?}");

@@ -12,9 +12,8 @@ use crate::{
     stage::{PORT, Stage, claim, ok},
 };
 
-/// Changes of users, each of which every node has to write: more than fit into the space that a store has
-/// already allocated.
-const CHANGES_MAX: usize = 20_000;
+/// More changes of users than fit into a node's reserve.
+const CHANGES: usize = 12_000;
 
 /// Changes a file of the kustomize base.
 fn edit(stage: &Stage, file: &str, from: &str, to: &str) {
@@ -161,30 +160,23 @@ fn a_permanently_lost_cluster_is_formed_again_without_foreign_volumes() {
 /// "Full disk".
 #[test]
 #[ignore = "./test.sh release runs it"]
-fn a_pod_with_a_full_volume_exits_and_returns_with_its_id() {
+fn a_pod_with_a_full_volume_serves_and_restarts_with_its_id() {
     let stage = Stage::with_volumes(2);
-    let disk = SmallDisk::mount(8).expect("the scenarios run as root");
+    let disk = SmallDisk::mount(32).expect("the scenarios run as root");
     stage.kube.provide([(claim(2), Some(disk.path().to_owned()))]);
     stage.apply("three", |_| ());
     stage.wait_for_rollout();
     let before = stage.status(0);
     disk.fill();
     let mut operator = stage.connect(stage.pod(0).addr(PORT));
-    for change in 0..CHANGES_MAX {
-        if change % 50 == 0 && stage.pod(2).exit_code().is_some() {
-            break;
-        }
+    for change in 0..CHANGES {
         let channel = format!("&{change}{}", "x".repeat(1000));
         let reply = operator.ask(&["acl", "setuser", "ann", "resetchannels", &channel]);
         assert_eq!(reply, ok(), "the others go on");
     }
-    wait_until("it ends again, for as long as there is no room", || {
-        let full = stage.pod(2);
-        assert!(matches!(full.exit_code(), None | Some(1)), "{:?}", full.exit_code());
-        full.restarts() > 1
-    });
-    stage.wait_for_log(2, &["No space left on device"]);
-    disk.free();
+    stage.wait_for_log(2, &["the volume is nearly full"]);
+    assert_eq!(stage.pod(2).restarts(), 0);
+    stage.kube.kubectl("rollout restart statefulset/carillon");
     stage.wait_for_rollout();
     assert_eq!(stage.status(0).voters, before.voters, "it has kept its id");
     stage.assert_probes_killed_nothing();

@@ -281,3 +281,18 @@ fn the_empty_key_and_repeated_streams_are_read_as_in_redis() {
     });
     assert_eq!(own, of_redis);
 }
+
+/// These leave the thread of their client.
+#[test]
+fn long_reads_have_the_replies_of_redis() {
+    let [own, of_redis] = [Server::carillon(&[]), Server::redis()].map(|server| {
+        let mut wire = Wire::connect(server.addr);
+        let script =
+            "for n = 1, 4000 do redis.call('set', n, 'v') redis.call('xadd', 's', n, 'f', ARGV[1]) end";
+        wire.ask(&["eval", script, "0", &"x".repeat(120)]);
+        wire.say(
+            "dbsize;keys s*;scan 0 match s count 99999;xrange s - +;xread block 1 streams s 0;del s;keys s*",
+        )
+    });
+    assert!(own.starts_with("4001;s;") && own == of_redis);
+}

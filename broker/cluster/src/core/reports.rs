@@ -221,13 +221,13 @@ impl Reports {
     }
 
     /// The size of keys that a majority of the voters can hold. A single full volume does not restrict the others, while they can do
-    /// without it. A voter without a report counts like the smallest one.
+    /// without it. A voter outside of the view counts like the smallest one, and one that has not reported yet like the largest.
     pub(super) fn capacity(&self, facts: &Facts<'_>) -> u64 {
         let voters = &facts.role.voters;
         let known = voters.all().iter().filter_map(|voter| self.capacity_of(*voter, facts));
-        known
-            .min()
-            .map_or(u64::MAX, |least| voters.reached(|voter| self.capacity_of(voter, facts).unwrap_or(least)))
+        let Some((least, most)) = known.clone().min().zip(known.max()) else { return u64::MAX };
+        let assumed = |voter| if facts.state.view.members.contains_key(&voter) { most } else { least };
+        voters.reached(|voter| self.capacity_of(voter, facts).unwrap_or_else(|| assumed(voter)))
     }
 
     /// Whether the keys may outgrow the volume of this node, but not those of a majority.

@@ -2,7 +2,7 @@
 
 mod first_rules;
 
-use crate::{Keyspace, Rules, stream::Stream};
+use crate::{Keyspace, Rules, orders::lengths::kept_bytes_max, stream::Stream};
 
 impl Keyspace {
     /// Removes what exceeds the limits, and no more. The time depends on what it removes, not on what stays.
@@ -26,10 +26,13 @@ impl Keyspace {
             self.evicted.streams += self.remove_all(&[next]);
         }
         let stream_bytes_max = self.stream_bytes_max();
+        if self.is_restricted() && self.sizes.stream_bytes > stream_bytes_max {
+            self.evict_new_entry_above(kept_bytes_max(stream_bytes_max));
+        }
         while self.sizes.stream_bytes > stream_bytes_max {
             let excess = self.sizes.stream_bytes - stream_bytes_max;
             let streams = &self.orders().streams;
-            if let Some(next) = streams.without_room() {
+            if let Some(next) = streams.without_room(stream_bytes_max) {
                 self.evicted.streams += self.remove_all(&[next]);
                 continue;
             }
@@ -44,6 +47,16 @@ impl Keyspace {
             let Some(removed) = removed else { return };
             self.evicted.entries += removed;
         }
+    }
+
+    /// An entry that exceeds what the capacity leaves to the streams would remove all of them, and then itself.
+    fn evict_new_entry_above(&mut self, bytes_max: usize) {
+        let Some(&changed) = self.orders().streams.all.last() else { return };
+        let is_evicted = self.shorten_stream(changed, |stream| {
+            let too_long = stream.last_entry().filter(|(_, fields)| fields.len() > bytes_max);
+            too_long.map(|(id, _)| id).is_some_and(|id| stream.delete(id))
+        });
+        self.evicted.entries += u64::from(is_evicted == Some(true));
     }
 
     /// With a low limit, one value can exceed it. It would push out all others before it goes itself.

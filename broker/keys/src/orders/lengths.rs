@@ -20,3 +20,8 @@ pub(crate) fn kept_bytes(stream: &Stream, item: &Item) -> usize {
 pub(crate) fn length(item: &Item) -> usize {
     item.string_bytes() - KEY_BYTES
 }
+
+/// Limit for the [`kept_bytes`] of all streams: histories get at least a quarter of their memory.
+pub(crate) fn kept_bytes_max(stream_bytes_max: usize) -> usize {
+    stream_bytes_max / 4 * 3
+}

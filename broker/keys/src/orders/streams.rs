@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::lengths::{LONG_STREAM_PART, kept_bytes};
+use super::lengths::{LONG_STREAM_PART, kept_bytes, kept_bytes_max};
 use crate::{
     item::{Handle, Item},
     stream::Stream,
@@ -28,10 +28,9 @@ pub(crate) struct StreamOrder {
 }
 
 impl StreamOrder {
-    /// Histories get at least a quarter of this memory.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
-            kept_bytes_max: bytes_max / 4 * 3,
+            kept_bytes_max: kept_bytes_max(bytes_max),
             long_history_bytes: bytes_max / LONG_HISTORY_PART,
             ..Self::default()
         }
@@ -69,12 +68,10 @@ impl StreamOrder {
         self.all.first().copied()
     }
 
-    /// The next to go if names and newest entries alone need too much memory. Long ones go first, and the one that changed last goes last.
-    pub(crate) fn without_room(&self) -> Option<Handle> {
+    /// The next to go if names and newest entries alone need too much of this memory. Long ones go first, and the one that changed last goes last.
+    pub(crate) fn without_room(&self, bytes_max: usize) -> Option<Handle> {
         let long = self.long.first().filter(|long| Some(*long) != self.all.last());
-        long.or(self.all.first())
-            .copied()
-            .filter(|_| self.kept_bytes > self.kept_bytes_max || self.histories.is_empty())
+        long.or(self.all.first()).copied().filter(|_| self.kept_bytes > kept_bytes_max(bytes_max))
     }
 
     /// The stream that loses the next entry, and for how many bytes it stays the next one at least. The longest history comes first. If none is

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::{Batch as KeyBatch, NodeKeys, Proposer, Replica, Rules};
+use carillon_keys::{Batch as KeyBatch, Keyspace, NodeKeys, Proposer, Replica, Rules};
 use carillon_mesh::View;
 use carillon_system::lock::lock;
 use futures_util::{Stream, TryStreamExt as _};
@@ -175,7 +175,7 @@ impl StateMachine {
             long_work::run(move || lock(&snapshots).disk.exclude_older_versions(rules)).await?;
         }
         let state = Arc::clone(&self.state.borrow());
-        self.long_entries.begin(Instant::now());
+        self.long_entries.begin(Instant::now(), self.keys.read(Keyspace::bytes));
         long_work::apply(&self.keys, batch, move |proposer| is_in(&state.view)(proposer)).await?;
         self.long_entries.end(Instant::now());
         Ok(())

@@ -33,6 +33,8 @@ pub(crate) struct Budget {
     pub(super) waiting: u64,
     /// The number of removals on their way.
     pub(super) removals: u64,
+    /// The largest change that waits for space.
+    pub(super) refused: u64,
     /// A snapshot of the present keys.
     pub(super) keys: u64,
     /// Snapshots that have begun, and how much of them is written.
@@ -64,7 +66,7 @@ impl Budget {
 
     /// Whether the log must become as short as possible.
     pub(crate) fn is_short(&self) -> bool {
-        !self.has_for_log(self.capacity().midpoint(LOG_BYTES_MIN))
+        !self.has_for_log(self.capacity().midpoint(LOG_BYTES_MIN).max(self.refused))
     }
 
     /// Whether one more snapshot of this size fits.
@@ -113,5 +115,12 @@ mod tests {
         let budget = Budget { available: 20 * MIB, used: 100 * MIB, keys: 60 * MIB, ..Budget::default() };
         assert!(budget.admits(100) && !budget.would_snapshot_help());
         assert!(Budget { keys: 0, ..budget }.would_snapshot_help());
+    }
+
+    #[test]
+    fn a_refused_change_makes_a_snapshot_due() {
+        let budget = Budget { available: 38 * MIB, used: 30 * MIB, keys: 10 * MIB, ..Budget::default() };
+        assert!(!budget.admits(15 * MIB) && !budget.is_short());
+        assert!(Budget { refused: 15 * MIB, ..budget }.is_short());
     }
 }

@@ -127,7 +127,7 @@ impl Space {
         Budget { keys, ..*lock(&self.0.budget) }
     }
 
-    /// Waits for a measurement that finds space short.
+    /// Waits until a measurement or a change finds space short.
     pub(crate) async fn became_short(&self) {
         self.0.became_short.notified().await;
     }
@@ -135,10 +135,19 @@ impl Space {
     /// Space for changes of keys, until they are handed to the disk.
     pub(crate) fn try_admit(&self, bytes: usize) -> Option<Claim> {
         let waiting = bytes as u64;
-        self.budget().admits(waiting).then(|| {
-            lock(&self.0.budget).waiting += waiting;
-            Claim { space: self.clone(), waiting, promised: 0 }
-        })
+        if self.budget().admits(waiting) {
+            return Some(self.claim_for_log(waiting));
+        }
+        let budget = &mut *lock(&self.0.budget);
+        budget.refused = budget.refused.max(waiting);
+        self.0.became_short.notify_one();
+        None
+    }
+
+    fn claim_for_log(&self, waiting: u64) -> Claim {
+        let budget = &mut *lock(&self.0.budget);
+        (budget.waiting, budget.refused) = (budget.waiting + waiting, 0);
+        Claim { space: self.clone(), waiting, promised: 0 }
     }
 
     /// The same, with some time for the compaction.
@@ -149,6 +158,11 @@ impl Space {
                 return Ok(claim);
             }
             tokio::time::sleep(SPACE_PAUSE).await;
+        }
+        // Raft writes no snapshot without a new entry.
+        let budget = self.budget();
+        if budget.promised == 0 && budget.has_for_snapshot(budget.keys + 2 * bytes as u64) {
+            return Ok(self.claim_for_log(bytes as u64));
         }
         Err(self.report_lack(bytes as u64))
     }
