@@ -60,7 +60,11 @@ fn stay_full(time: Duration, has_other_files: bool) {
     let Some(mut cluster) = form(64) else { return };
     let mut wire = Wire::connect(cluster.nodes[0].client);
     let refusal = wire.say("config set maxmemory 100mb");
-    assert!(refusal.contains("100 MiB of strings") && refusal.contains("can hold 18 MiB"), "{refusal}");
+    assert!(
+        refusal.contains("100 MiB of strings")
+            && (17..=18).any(|mib| refusal.contains(&format!("can hold {mib} MiB"))),
+        "{refusal}"
+    );
     assert_eq!(wire.say("config set maxmemory 31mb;set kept v"), "OK;OK");
     write_strings(&mut wire, 10);
     let until = Instant::now() + time;

@@ -118,11 +118,12 @@ impl Disk {
         let found_format = check_format(path)?;
         private::create_folder(&path.join(STORE_FOLDER)).map_err(io_error)?;
         private::close_to_others(path, &FILES);
-        let times = find_room(path)?;
+        let times = space.spend(ROOM_BYTES as u64, || Ok(find_room(path))).map_err(io_error)??;
         let corrupt = |what: String| DiskError::Corrupt { path: path.to_owned(), what };
         let mark = Mark::open(&path.join(SYNCED_FILE)).map_err(io_error)?;
         let (acknowledged, stored) = mark.read().map_err(io_error)?;
-        let (tree, mut found) = read_store(&path.join(STORE_FOLDER)).map_err(|error| match error {
+        let read = space.spend(ROOM_BYTES as u64, || Ok(read_store(&path.join(STORE_FOLDER))));
+        let (tree, mut found) = read.map_err(io_error)?.map_err(|error| match error {
             Unread::Corrupt(what) => corrupt(what),
             Unread::Io(source) => io_error(source),
         })?;
@@ -155,10 +156,10 @@ impl Disk {
         }
         // The store's library has just created some of them.
         private::close_tree(&path.join(STORE_FOLDER));
-        let store_file = File::open(path.join(STORE_FOLDER).join(STORE_FILE)).map_err(io_error)?;
+        let store_file =
+            private::options().open(path.join(STORE_FOLDER).join(STORE_FILE)).map_err(io_error)?;
         let blobs = path.join(STORE_FOLDER).join(BLOBS_FOLDER);
         let values = segments.values();
-        space.opened(segments.bytes());
         let mut store_writer =
             StoreWriter { tree, blobs, file: store_file, mark, segments, in_tree, space: space.clone() };
         if !missed.is_empty() {
@@ -592,5 +593,14 @@ mod tests {
         drop(tree);
         fs::write(folder.path().join(SYNCED_FILE), 3_u64.to_be_bytes()).unwrap();
         assert_eq!(last_there(folder.path()).unwrap(), Some(9));
+    }
+
+    /// The folder counted as corrupt, and was set aside.
+    #[test]
+    fn a_start_that_ran_out_of_space_damages_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        Disk::open(folder.path()).unwrap().put_now(b"last", &1).unwrap();
+        fs::write(folder.path().join(STORE_FOLDER).join("snap.00000000000FFFFF.generating"), "").unwrap();
+        assert_eq!(last_there(folder.path()).unwrap(), Some(1));
     }
 }

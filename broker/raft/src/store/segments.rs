@@ -147,7 +147,7 @@ impl Segments {
 
     /// Checks the values up to `end`. What follows was not acknowledged by the store, and is removed.
     pub(super) fn open(folder: &Path, end: Option<End>, space: Space) -> Result<Self, SegmentError> {
-        private::create_folder(folder)?;
+        space.spend(0, || private::create_folder(folder))?;
         let mut numbers = Vec::new();
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
@@ -280,6 +280,7 @@ impl Segments {
             File::open(&self.folder)?.sync_all()?;
             deleted.file.set_len(0)?;
             deleted.file.sync_all()?;
+            self.space.take_back(deleted.bytes)?;
         }
         Ok(())
     }

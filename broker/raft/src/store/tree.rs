@@ -47,6 +47,12 @@ impl From<sled::Error> for Unread {
 
 /// Opens the store, reads all values and checks them.
 pub(super) fn read_store(path: &Path) -> Result<(sled::Db, Found), Unread> {
+    // At each start sled writes a summary. It would read one that a full volume or a kill has left unfinished, and report damage.
+    for file in std::fs::read_dir(path).map_err(Unread::Io)?.flatten().map(|entry| entry.path()) {
+        if file.extension().is_some_and(|extension| extension == "generating") {
+            std::fs::remove_file(file).map_err(Unread::Io)?;
+        }
+    }
     // sled panics on some kinds of damage. The node must report them as an error.
     catch_unwind(AssertUnwindSafe(|| {
         let config = sled::Config::new()

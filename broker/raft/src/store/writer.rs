@@ -26,7 +26,7 @@ use super::{
     layout::{FORMAT_WITHOUT_JOURNAL, LOCK_FILE, write_format},
     private,
     segments::Segments,
-    space::{Load, Space},
+    space::{Load, Space, is_lack_of_space},
     sync_times::SyncTimes,
     tree::{BATCH_KEY, END_KEY, sealed},
 };
@@ -36,6 +36,12 @@ pub(super) const BLOBS_FOLDER: &str = "blobs";
 
 /// Log entries up to this size are moved to the tree when the node stops.
 const MOVED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+/// Two of sled's segments, which is more than a checkpoint adds to the tree.
+const TREE_GROWTH_BYTES: u64 = 1024 * 1024;
+
+/// A tree with longer values can need a file for one of its nodes.
+const SHORT_VALUE_BYTES: usize = 1024;
 
 /// How long a stopping node waits for its last writes. A hung disk may never end them.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(8);
@@ -521,6 +527,10 @@ impl StoreWriter {
         let load = Load::of(&changes);
         let (entries, others): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|(key, _)| Segments::takes(key));
+        let is_long =
+            |(_, value): &Change| value.as_ref().is_some_and(|value| value.len() > SHORT_VALUE_BYTES);
+        let may_need_files =
+            !self.in_tree.is_empty() || others.iter().any(is_long) || !self.blobs()?.is_empty();
         for (key, _) in &entries {
             if self.in_tree.remove(key) {
                 all.remove(&key[..]);
@@ -540,13 +550,25 @@ impl StoreWriter {
             }
         }
         all.insert(BATCH_KEY, sealed(BATCH_KEY, &last_batch.to_be_bytes()));
-        self.space.spend(0, || self.write_tree(all))?;
+        self.space.spend_or_wait(TREE_GROWTH_BYTES, || self.allocate_ahead())?;
+        if may_need_files {
+            self.space.spend(TREE_GROWTH_BYTES, || self.write_tree(all))?;
+        } else {
+            self.write_tree(all)?;
+        }
         self.mark.sync_stored(last_batch)?;
         self.segments.delete_unused()?;
         if load.removals > 0 && self.space.budget().is_short() {
             self.segments.drop_removed_values()?;
         }
         self.space.settle(load, self.segments.bytes())
+    }
+
+    /// Gives sled's file its next blocks, and those of its holes, because sled cannot repeat a write. Only a lack of space is an error.
+    fn allocate_ahead(&self) -> io::Result<()> {
+        let end = self.file.metadata()?.len().next_multiple_of(TREE_GROWTH_BYTES / 2) + TREE_GROWTH_BYTES;
+        let result = os::allocate(&self.file, end.saturating_sub(8 * TREE_GROWTH_BYTES)..end);
+        result.or_else(|error| if is_lack_of_space(&error) { Err(error) } else { Ok(()) })
     }
 
     fn write_tree(&self, all: sled::Batch) -> io::Result<()> {

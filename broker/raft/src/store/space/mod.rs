@@ -23,8 +23,11 @@ use self::{
 };
 use super::{aside, journal::Change, segments::Segments};
 
-/// Free space beside each write: two of sled's segments, and the blocks of the file system itself.
-const MARGIN: u64 = 3 * MIB / 2;
+/// Free space beside each write, for the blocks of the file system itself.
+const MARGIN: u64 = 64 * 1024;
+
+/// A write that can wait leaves this much for the next start.
+const START_BYTES: u64 = 3 * MIB / 2;
 
 /// How often those who wait for space look again.
 pub(crate) const SPACE_PAUSE: Duration = Duration::from_millis(20);
@@ -94,7 +97,7 @@ impl Load {
 }
 
 impl Space {
-    /// Frees `bytes` for opening the store. A member of a cluster can do without the folders that it has set aside.
+    /// Opening the store needs `bytes`. A member of a cluster can do without the folders that it has set aside.
     pub(super) fn open(folder: &Path, is_member: bool, bytes: u64) -> io::Result<Self> {
         let space = Self(Arc::new(Shared {
             replaceable: is_member.then(|| folder.to_owned()),
@@ -107,13 +110,12 @@ impl Space {
             is_closing: AtomicBool::new(false),
         }));
         while lock(&space.0.reserve).available() < bytes + MARGIN && space.delete_aside() {}
-        lock(&space.0.reserve).make_free(bytes + MARGIN)?;
         Ok(space)
     }
 
-    /// The store is open, and its entries and snapshots have this size.
-    pub(super) fn opened(&self, used: u64) {
-        lock(&self.0.budget).used = used;
+    /// A file of this size was deleted.
+    pub(super) fn take_back(&self, bytes: u64) -> io::Result<()> {
+        lock(&self.0.reserve).take_back(bytes)
     }
 
     /// From now on the reserve follows these keys, which must be loaded.
@@ -212,8 +214,10 @@ impl Space {
     /// Writes about so many bytes, from the reserve if necessary.
     pub(super) fn spend<T>(&self, bytes: u64, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let mut reserve = lock(&self.0.reserve);
-        reserve.make_free(bytes + MARGIN)?;
-        write()
+        let released = reserve.make_free(bytes + MARGIN)?;
+        let result = write();
+        reserve.take_back(released)?;
+        result
     }
 
     /// The same for a write that can be repeated. Without space it waits like a slow disk, because pub/sub needs none.
@@ -223,10 +227,13 @@ impl Space {
         mut write: impl FnMut() -> io::Result<()>,
     ) -> io::Result<()> {
         loop {
-            match self.spend(bytes, &mut write) {
+            let result = write().or_else(|error| {
+                let may_spend =
+                    is_lack_of_space(&error) && lock(&self.0.reserve).available() >= bytes + START_BYTES;
+                if may_spend { self.spend(bytes, &mut write) } else { Err(error) }
+            });
+            match result {
                 Err(error) if is_lack_of_space(&error) && !self.0.is_closing.load(Relaxed) => {
-                    // A quota does not show in the free space.
-                    lock(&self.0.reserve).release(MARGIN)?;
                     if !self.delete_aside() {
                         self.report_lack(bytes);
                         std::thread::sleep(10 * SPACE_PAUSE);
@@ -245,7 +252,6 @@ impl Space {
     /// Measures the volume and adjusts the reserve, after these changes have brought the files to this size.
     pub(super) fn settle(&self, done: Load, used: u64) -> io::Result<()> {
         let (mut reserve, before) = (lock(&self.0.reserve), self.budget());
-        reserve.note_used(before.used, used);
         let wanted = before.keys.max(self.0.refused_bytes.swap(0, Relaxed));
         let measure = || Budget { available: reserve.available(), used, ..before };
         let mut now = measure();
@@ -272,7 +278,7 @@ impl Space {
     /// Whether a late report of freed space would distort the capacity.
     pub(super) fn is_tight(&self) -> bool {
         let budget = lock(&self.0.budget);
-        budget.used > budget.available / 8
+        budget.used > budget.available / 8 || budget.available < 64 * MIB
     }
 
     fn delete_aside(&self) -> bool {

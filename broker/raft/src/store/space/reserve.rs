@@ -20,8 +20,6 @@ const UNLIMITED: u64 = 1 << 50;
 pub(super) struct Reserve {
     file: File,
     len: u64,
-    /// What the folder has released or deleted, and not used again. The reserve may take it back.
-    released: u64,
     is_supported: bool,
 }
 
@@ -30,7 +28,7 @@ impl Reserve {
         let file = private::options().open(folder.join(RESERVE_FILE))?;
         let len = occupied(&file)?;
         file.set_len(len)?;
-        Ok(Self { file, len, released: 0, is_supported: true })
+        Ok(Self { file, len, is_supported: true })
     }
 
     fn free(&self) -> u64 {
@@ -42,58 +40,54 @@ impl Reserve {
         self.len + self.free()
     }
 
-    /// Shrinks until the volume has this much free space, as far as possible.
-    pub(super) fn make_free(&mut self, bytes: u64) -> io::Result<()> {
-        self.release(bytes.saturating_sub(self.free()))
-    }
-
-    pub(super) fn release(&mut self, bytes: u64) -> io::Result<()> {
-        let bytes = bytes.min(self.len);
-        if bytes > 0 {
-            self.file.set_len(self.len - bytes)?;
-            (self.len, self.released) = (self.len - bytes, self.released + bytes);
+    /// Shrinks until the volume has this much free space, as far as possible. Returns by how much.
+    pub(super) fn make_free(&mut self, bytes: u64) -> io::Result<u64> {
+        let released = bytes.saturating_sub(self.free()).min(self.len);
+        if released > 0 {
+            self.file.set_len(self.len - released)?;
+            self.len -= released;
             // ext4 frees the blocks with the next commit of its journal.
             self.file.sync_all()?;
         }
-        Ok(())
+        Ok(released)
     }
 
-    /// The other files of the folder have changed their size.
-    pub(super) fn note_used(&mut self, before: u64, now: u64) {
-        self.released = (self.released + before).saturating_sub(now);
+    /// Takes what is left of the space that the folder has just released or freed, before another program does.
+    pub(super) fn take_back(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes == 0 {
+            return Ok(());
+        }
+        match self.free() {
+            // Root can use blocks that do not count as free.
+            0 => self.grow(bytes),
+            free if free < bytes + 2 * LEFT_BYTES => self.grow(bytes.min(free)),
+            _ => Ok(()),
+        }
     }
 
     /// Takes about this size, or what the volume allows. Before the keys are known, `may_shrink` is false.
     pub(super) fn resize(&mut self, needed: u64, may_shrink: bool) -> io::Result<()> {
-        let needed = if may_shrink { needed } else { needed.max(self.len + self.released) };
-        let wanted = needed + if may_shrink { STEP } else { 0 };
-        if self.len > wanted + STEP {
+        let wanted = needed + STEP;
+        if self.len > wanted + STEP && may_shrink {
             self.file.set_len(wanted)?;
             self.len = wanted;
-        } else if self.len < needed && self.is_supported {
-            let free = self.free();
-            let bytes = (wanted - self.len).min(self.released.max(free.saturating_sub(LEFT_BYTES)));
-            // Root can use blocks that do not count as free.
-            if !self.grow(bytes)? {
-                self.grow(bytes.min(free))?;
-            }
+        } else if self.len < needed {
+            self.grow((wanted - self.len).min(self.free().saturating_sub(LEFT_BYTES)))?;
         }
-        self.released = self.released.min(wanted.saturating_sub(self.len));
         Ok(())
     }
 
-    /// Returns false if the volume lacks the space.
-    fn grow(&mut self, bytes: u64) -> io::Result<bool> {
-        if bytes == 0 {
-            return Ok(true);
+    /// A lack of space is no error.
+    fn grow(&mut self, bytes: u64) -> io::Result<()> {
+        if bytes == 0 || !self.is_supported {
+            return Ok(());
         }
         let (before, result) = (self.len, os::allocate(&self.file, self.len..self.len + bytes));
-        self.len = occupied(&self.file)?;
-        self.released = self.released.saturating_sub(self.len.saturating_sub(before));
+        let allocated = (self.file.metadata()?.blocks() * 512).clamp(before, before + bytes);
+        self.len = if result.is_ok() { allocated } else { before };
+        self.file.set_len(self.len)?;
         match result {
-            Err(error) if is_lack_of_space(&error) || error.kind() == io::ErrorKind::Interrupted => {
-                return Ok(false);
-            }
+            Err(error) if is_lack_of_space(&error) || error.kind() == io::ErrorKind::Interrupted => {}
             Ok(()) if self.len > before => {}
             _ => {
                 tracing::info!(
@@ -102,7 +96,7 @@ impl Reserve {
                 self.is_supported = false;
             }
         }
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -24,7 +24,7 @@ pub fn drop_cached_pages(file: &File) {
     let _ = fadvise(file, 0, None, Advice::DontNeed);
 }
 
-/// Gives a file the blocks of this range, without writing them.
+/// Gives a file the blocks of this range, without writing them or changing its length.
 pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
-    Ok(fallocate(file, FallocateFlags::empty(), range.start, range.end - range.start)?)
+    Ok(fallocate(file, FallocateFlags::KEEP_SIZE, range.start, range.end - range.start)?)
 }
