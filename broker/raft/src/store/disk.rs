@@ -114,8 +114,11 @@ impl Disk {
             TryLockError::WouldBlock => DiskError::InUse(path.to_owned()),
             TryLockError::Error(source) => io_error(source),
         })?;
-        let space = Space::open(path, is_member, (ROOM_BYTES + JOURNAL_BYTES) as u64).map_err(io_error)?;
         let found_format = check_format(path)?;
+        let space = Space::open(path, is_member, (ROOM_BYTES + JOURNAL_BYTES) as u64).map_err(io_error)?;
+        if found_format.is_none() {
+            space.spend(0, || write_format(path, FORMAT)).map_err(io_error)?;
+        }
         private::create_folder(&path.join(STORE_FOLDER)).map_err(io_error)?;
         private::close_to_others(path, &FILES);
         let times = space.spend(ROOM_BYTES as u64, || Ok(find_room(path))).map_err(io_error)??;
@@ -173,7 +176,7 @@ impl Disk {
             // When the store has all batches, the next record may overwrite any part of the journal.
             store_writer.checkpoint(missed, last_batch).map_err(io_error)?;
         }
-        if found_format < FORMAT {
+        if found_format.is_some_and(|found| found < FORMAT) {
             space.spend(0, || write_format(path, FORMAT)).map_err(io_error)?;
         }
         store_writer.measure().map_err(io_error)?;
@@ -352,12 +355,12 @@ fn with_room<T>(folder: &Path, bytes: usize, use_file: impl FnOnce(&File) -> io:
     used
 }
 
-/// The format of a folder. Writes it for a new folder.
-fn check_format(path: &Path) -> Result<u32, DiskError> {
+/// The format of a folder; `None` for a new one.
+fn check_format(path: &Path) -> Result<Option<u32>, DiskError> {
     let io_error = |source| DiskError::Io { path: path.to_owned(), source };
     match fs::read_to_string(path.join(FORMAT_FILE)) {
         Ok(text) => match text.trim().parse() {
-            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT_NEWEST).contains(&format) => Ok(format),
+            Ok(format) if (FORMAT_WITHOUT_JOURNAL..=FORMAT_NEWEST).contains(&format) => Ok(Some(format)),
             _ => Err(DiskError::Format { path: path.to_owned(), found: text.trim().to_owned() }),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -365,8 +368,7 @@ fn check_format(path: &Path) -> Result<u32, DiskError> {
                 let what = format!("there is a {STORE_FOLDER} folder but no {FORMAT_FILE} file");
                 return Err(DiskError::Corrupt { path: path.to_owned(), what });
             }
-            write_format(path, FORMAT).map_err(io_error)?;
-            Ok(FORMAT)
+            Ok(None)
         }
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             Err(DiskError::Format { path: path.to_owned(), found: "no text".to_owned() })
