@@ -301,7 +301,7 @@ fn check_warns_of_an_election_time_that_needs_a_longer_lease() {
     let warnings =
         |flags: &str| run(&format!("check{flags}").split(' ').collect::<Vec<_>>(), &[], b"").errors;
     let warning = warnings(" --election-ms 350");
-    assert!(warning.contains("within 9 ms, instead of 200 ms; raise --lease-ms to 3000"), "{warning}");
-    assert_eq!(warnings(" --election-ms 350 --lease-ms 3000 --eviction-ms 4000"), "");
+    assert!(warning.contains("within 9 ms, instead of 200 ms; raise --lease-ms to 2900"), "{warning}");
+    assert_eq!(warnings(" --election-ms 350 --lease-ms 2900 --eviction-ms 3900"), "");
     assert_eq!(warnings(""), "");
 }

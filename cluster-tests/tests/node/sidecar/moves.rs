@@ -398,7 +398,15 @@ fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
     let impatient = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     stage.cable.lead_to(impatient.local_addr().expect("an address"));
     stage.cable.cut();
-    let mut next = Wire::on(impatient.accept().expect("the sidecar comes").0).expect("a socket");
+    // The sidecar's own checks of the address can come first, also with TLS.
+    let mut arrivals = impatient.incoming().map(|socket| socket.expect("the sidecar comes"));
+    let of_client = arrivals.find(|socket| {
+        let mut start = [0; 256];
+        let len = socket.peek(&mut start).unwrap_or_default();
+        let start = String::from_utf8_lossy(&start[..len]);
+        start.contains("SESSION") && !start.contains("CLUSTER")
+    });
+    let mut next = Wire::on(of_client.expect("the listener stays open")).expect("a socket");
     stage.cable.lead_to(stage.node.addr);
     assert_eq!(next.hear(2), "CARILLON RELAY;CARILLON SESSION");
     next.send(b":1\r\n:1\r\n");
