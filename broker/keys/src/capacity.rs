@@ -99,7 +99,7 @@ impl Keyspace {
         if fits { Ok(()) } else { Err(KeyError::VolumesAreFull(capacity)) }
     }
 
-    /// About how much a request adds to the strings. Replacing a string by one that is no longer adds nothing.
+    /// About how much a request adds to the strings. A replacement counts only with the bytes by which it is longer.
     pub(crate) fn growth(&self, request: Request<'_>) -> usize {
         let Some(spec) = request.get(0).and_then(find) else { return 0 };
         let arg = |at| request.get(at).unwrap_or_default();

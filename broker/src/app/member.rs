@@ -337,11 +337,14 @@ pub fn election_warning(settings: &Settings) -> Option<String> {
         times.disk_sync_max(Duration::ZERO, budget).unwrap_or_default().as_millis()
     };
     let Settings { election_ms, lease_ms, .. } = *settings;
-    let (own, usual) =
-        (sync_ms_max(election_ms, lease_ms), sync_ms_max(Settings::default().election_ms, lease_ms));
+    let default_ms = Settings::default().election_ms;
+    if election_ms <= default_ms {
+        return None;
+    }
+    let (own, usual) = (sync_ms_max(election_ms, lease_ms), sync_ms_max(default_ms, lease_ms));
     let enough =
         (lease_ms..2 * lease_ms).step_by(100).find(|longer| sync_ms_max(election_ms, *longer) >= usual)?;
-    (enough > lease_ms && election_ms > Settings::default().election_ms).then(|| {
+    (enough > lease_ms).then(|| {
         format!(
             "with --election-ms {election_ms}, an election ends within a lease only if disks sync within {own} ms, instead of \
              {usual} ms; raise --lease-ms to {enough}, and --eviction-ms by as much"

@@ -47,7 +47,7 @@ fn fail_a_write(pick: impl Fn(&Scenario, usize) -> usize) {
     assert_closed(&history, 2, start, "only the clients of that node were disconnected");
 }
 
-fn disk_of(cluster: &Cluster, node: usize) -> &SmallDisk {
+pub(crate) fn disk_of(cluster: &Cluster, node: usize) -> &SmallDisk {
     cluster.nodes[node].disk().expect("it was given one")
 }
 

@@ -7,6 +7,8 @@ use std::{
 
 use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Server, SmallDisk, Wire, run};
 
+use crate::full_disks::disk_of;
+
 const ALL: [usize; 3] = [0, 1, 2];
 
 fn form(mib: u32) -> Option<Cluster> {
@@ -16,10 +18,6 @@ fn form(mib: u32) -> Option<Cluster> {
     }
     cluster.start();
     Some(cluster)
-}
-
-fn disk(cluster: &Cluster, node: usize) -> &SmallDisk {
-    cluster.nodes[node].disk().expect("it was given one")
 }
 
 fn canary(cluster: &Cluster, node: usize) -> Canary {
@@ -72,7 +70,7 @@ fn stay_full(time: Duration, has_other_files: bool) {
         let [restarted, one, other] = ALL.map(|node| (node + round) % 3);
         let canaries = [one, other].map(|node| canary(&cluster, node));
         let fill = |cluster: &Cluster| {
-            ALL.into_iter().filter(|_| has_other_files).for_each(|node| disk(cluster, node).fill());
+            ALL.into_iter().filter(|_| has_other_files).for_each(|node| disk_of(cluster, node).fill());
         };
         fill(&cluster);
         let mut wire = Wire::connect(cluster.nodes[one].client);
@@ -121,11 +119,11 @@ fn one_full_volume_does_not_restrict_the_other_nodes() {
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let (canary, id) = (canary(&cluster, others[0]), || cluster.status(leader).expect("it runs").node);
     let before = id();
-    disk(&cluster, leader).fill();
+    disk_of(&cluster, leader).fill();
     write_strings(&mut Wire::connect(cluster.nodes[others[0]].client), 100);
     cluster.wait_until_serving(&others);
     assert!(cluster.nodes[leader].log().contains("the volume is full"));
-    disk(&cluster, leader).free();
+    disk_of(&cluster, leader).free();
     cluster.wait_until_serving(&ALL);
     assert_eq!((Wire::connect(cluster.nodes[leader].client).say("dbsize"), id()), ("100".to_owned(), before));
     canary.end();
@@ -161,7 +159,7 @@ fn a_folder_that_was_set_aside_goes_when_space_is_short() {
     cluster.nodes[2].kill();
     fs::remove_dir_all(cluster.nodes[2].data.join("store/entries")).expect("it has entries");
     fs::write(cluster.nodes[2].data.join("store/damaged"), vec![1; 10 << 20]).expect("they have left space");
-    disk(&cluster, 2).fill();
+    disk_of(&cluster, 2).fill();
     cluster.nodes[2].start();
     cluster.wait_until_serving(&ALL);
     assert_eq!(Wire::connect(cluster.nodes[2].client).say("dbsize"), "60");

@@ -238,7 +238,7 @@ pub struct WhoReply {
     /// Its time, in milliseconds since 1970; 0 from version 0.2.0.
     #[prost(uint64, tag = "6")]
     pub now_ms: u64,
-    /// Tells its secret from another one; 0 if it is unknown.
+    /// A number that is equal on nodes with the same cluster secret; 0 without a secret.
     #[prost(uint64, tag = "7")]
     pub fingerprint: u64,
 }

@@ -35,7 +35,7 @@ pub struct Credentials {
     own: Arc<SingleCertAndKey>,
     /// The name that a peer's certificate must contain.
     pub(super) name: String,
-    /// The same on nodes with the same secret, and no help in guessing it; 0 with certificates from files.
+    /// Equal on nodes with the same secret. Testing a guess against it is as slow as against a certificate; 0 with certificates from files.
     pub fingerprint: u64,
 }
 

@@ -529,8 +529,8 @@ impl StoreWriter {
             changes.into_iter().partition(|(key, _)| Segments::takes(key));
         let is_long =
             |(_, value): &Change| value.as_ref().is_some_and(|value| value.len() > SHORT_VALUE_BYTES);
-        let may_need_files =
-            !self.in_tree.is_empty() || others.iter().any(is_long) || !self.blobs()?.is_empty();
+        let blobs = self.blobs()?;
+        let may_need_files = !self.in_tree.is_empty() || others.iter().any(is_long) || !blobs.is_empty();
         for (key, _) in &entries {
             if self.in_tree.remove(key) {
                 all.remove(&key[..]);
@@ -552,9 +552,9 @@ impl StoreWriter {
         all.insert(BATCH_KEY, sealed(BATCH_KEY, &last_batch.to_be_bytes()));
         self.space.spend_or_wait(TREE_GROWTH_BYTES, || self.allocate_ahead())?;
         if may_need_files {
-            self.space.spend(TREE_GROWTH_BYTES, || self.write_tree(all))?;
+            self.space.spend(TREE_GROWTH_BYTES, || self.write_tree(all, &blobs))?;
         } else {
-            self.write_tree(all)?;
+            self.write_tree(all, &blobs)?;
         }
         self.mark.sync_stored(last_batch)?;
         self.segments.delete_unused()?;
@@ -571,11 +571,11 @@ impl StoreWriter {
         result.or_else(|error| if is_lack_of_space(&error) { Err(error) } else { Ok(()) })
     }
 
-    fn write_tree(&self, all: sled::Batch) -> io::Result<()> {
-        let blobs = self.blobs()?;
+    /// `blobs` are the files that sled has before this write.
+    fn write_tree(&self, all: sled::Batch, blobs: &HashSet<PathBuf>) -> io::Result<()> {
         if let Err(error) = self.tree.apply_batch(all) {
             // sled leaves the file that it could not write, and could then never write one of that name.
-            for path in self.blobs()?.difference(&blobs) {
+            for path in self.blobs()?.difference(blobs) {
                 fs::remove_file(path)?;
             }
             return Err(error.into());

@@ -48,7 +48,7 @@ impl Budget {
         (self.available + self.used).saturating_sub(FLOOR + LOG_BYTES_MIN) / PARTS
     }
 
-    /// With this reserve, the present keys can be changed for ever, whatever fills the volume.
+    /// The reserve with which the present keys can be changed without any free space.
     pub(super) fn reserve_needed(&self) -> u64 {
         let under_way = if self.keys > 0 { UNDER_WAY_BYTES } else { PARTS * MIB };
         FLOOR + LOG_BYTES_MIN + under_way + (PARTS * self.keys).saturating_sub(self.used).max(self.keys)

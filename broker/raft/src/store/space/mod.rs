@@ -152,7 +152,7 @@ impl Space {
         Claim { space: self.clone(), waiting, promised: 0 }
     }
 
-    /// The same, with some time for the compaction.
+    /// Like [`try_admit`](Self::try_admit), with some time for the compaction.
     pub(crate) async fn admit(&self, bytes: usize) -> Result<Claim, String> {
         let until = Instant::now() + ADMISSION_TIME_MAX;
         while Instant::now() < until {

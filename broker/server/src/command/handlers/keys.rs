@@ -130,11 +130,14 @@ fn watch_at(shard: &Shard, connection: &Connection, request: Request<'_>, now_ms
                 "ERR WATCH of more than {WATCHED_MAX} keys or {WATCHED_BYTES_MAX} bytes; run EXEC or UNWATCH first"
             ));
         }
-        for key in request.args(1) {
-            if !all.iter().any(|other| other.key == key && other.database == database) {
-                all.push(shard.node.keys.read(|keys| keys.at(session.database, now_ms).watch(key)));
+        shard.node.keys.read(|keys| {
+            let view = keys.at(session.database, now_ms);
+            for key in request.args(1) {
+                if !all.iter().any(|other| other.key == key && other.database == database) {
+                    all.push(view.watch(key));
+                }
             }
-        }
+        });
         reply.simple("OK");
     })
 }
