@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    layout::{LOCK_FILE, RESERVE_FILE},
+    layout::{LOCK_FILE, RESERVE_FILE, spare_files},
     private,
 };
 
@@ -20,7 +20,7 @@ pub fn is_in_use(path: &Path) -> bool {
 /// Renames a data folder, so that a node can start without it. No data is deleted. Returns the new path.
 pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     // The next folder needs that space. Older versions have no reserve.
-    let _ = fs::remove_file(path.join(RESERVE_FILE));
+    spare_files(path).chain([path.join(RESERVE_FILE)]).for_each(|file| drop(fs::remove_file(file)));
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     // The mount point of a volume cannot be renamed: its content is moved to a folder inside.

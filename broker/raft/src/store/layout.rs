@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use carillon_keys::Rules;
@@ -26,6 +26,8 @@ pub(super) const SYNCED_FILE: &str = "synced";
 pub(super) const JOURNAL_FILE: &str = "journal";
 /// Occupies the space that the folder will need.
 pub(super) const RESERVE_FILE: &str = "reserve";
+/// Further files of the reserve start like this.
+pub(super) const SPARE_PREFIX: &str = "reserve-";
 pub(super) const STORE_FOLDER: &str = "store";
 /// The content of a data folder.
 pub(super) const FILES: [&str; 6] =
@@ -34,6 +36,15 @@ pub(super) const FILES: [&str; 6] =
 pub(super) const STORE_FILE: &str = "db";
 /// The files of log entries, in the folder of the store.
 pub(super) const ENTRIES_FOLDER: &str = "entries";
+
+/// The files with [`SPARE_PREFIX`] and a number.
+pub(super) fn spare_files(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().filter_map(|entry| {
+        let name = entry.file_name();
+        let number = name.to_str()?.strip_prefix(SPARE_PREFIX).filter(|number| number.len() == 16)?;
+        u64::from_str_radix(number, 16).is_ok().then(|| entry.path())
+    })
+}
 
 /// The format of a folder whose keys follow these rules. A folder keeps one above [`FORMAT`]: older versions would replay its log wrongly.
 pub(super) const fn format_with(rules: Rules) -> u32 {

@@ -35,6 +35,9 @@ const NEW_FILE: &str = "new";
 /// A file is not written again to free less than this.
 const WASTED_BYTES_MIN: u64 = 256 * 1024;
 
+/// A record is written in steps of this size. On a full volume, another program can take the space of one step.
+const STEP_BYTES: usize = 128 * 1024;
+
 /// Length and checksum of a record.
 const HEADER_BYTES: usize = 4 + 4;
 
@@ -155,7 +158,7 @@ impl Segments {
             let number = name.to_str().and_then(|name| u64::from_str_radix(name, 16).ok());
             match number {
                 Some(number) if end.is_some_and(|end| number <= end.segment) => numbers.push(number),
-                _ => fs::remove_file(entry.path())?,
+                _ => remove(&space, &entry.path(), private::options().open(entry.path())?.into())?,
             }
         }
         numbers.sort_unstable();
@@ -182,7 +185,9 @@ impl Segments {
                 return Err(damaged(number));
             }
             if is_last {
+                let unacknowledged = file.metadata()?.len() - len;
                 file.set_len(len)?;
+                segments.space.take_back(unacknowledged)?;
             }
             segments.files.insert(number, Segment::new(Arc::new(file), bytes.len() as u64));
             let mut rest = &bytes[..];
@@ -215,7 +220,9 @@ impl Segments {
                 file
             }
         };
-        self.space.spend_or_wait(record.len() as u64, || file.write_all_at(&record, self.end.len))?;
+        for (at, step) in steps(&record) {
+            self.space.spend_or_wait(step.len() as u64, || file.write_all_at(step, self.end.len + at))?;
+        }
         file.sync_data()?;
         self.note(changes, self.end.segment, self.end.len);
         self.end.len += record.len() as u64;
@@ -266,21 +273,8 @@ impl Segments {
             && oldest.get().live == 0
             && *oldest.key() != self.end.segment
         {
-            fs::remove_file(path_of(&self.folder, *oldest.key()))?;
-            let deleted = oldest.remove();
-            self.free(&deleted)?;
-        }
-        Ok(())
-    }
-
-    /// Frees the blocks of a deleted file before the next measurement. ext4 and XFS would take seconds.
-    fn free(&self, deleted: &Segment) -> io::Result<()> {
-        if self.space.is_tight() && Arc::strong_count(&deleted.file) == 1 {
-            // After a power failure, the name must not return with an empty file.
-            File::open(&self.folder)?.sync_all()?;
-            deleted.file.set_len(0)?;
-            deleted.file.sync_all()?;
-            self.space.take_back(deleted.bytes)?;
+            let (number, unused) = oldest.remove_entry();
+            remove(&self.space, &path_of(&self.folder, number), unused.file)?;
         }
         Ok(())
     }
@@ -318,25 +312,23 @@ impl Segments {
         });
         let kept = Vec::from_iter(last);
         let record = encode_record(&kept)?;
-        let written = self.space.spend(record.len() as u64, || {
-            let file = private::create_file(&new_path)?;
-            file.write_all_at(&record, 0)?;
-            file.sync_all().map(|()| file)
-        });
-        let file = match written {
-            Err(error) if is_lack_of_space(&error) => {
-                let _ = fs::remove_file(new_path);
-                return Ok(());
-            }
-            written => Arc::new(written?),
+        let file = match self.space.spend(0, || private::create_file(&new_path)) {
+            Err(error) if is_lack_of_space(&error) => return Ok(()),
+            created => Arc::new(created?),
         };
-        fs::rename(new_path, path)?;
+        let written = steps(&record)
+            .try_for_each(|(at, step)| self.space.spend(step.len() as u64, || file.write_all_at(step, at)));
+        match written.and_then(|()| file.sync_all()) {
+            Err(error) if is_lack_of_space(&error) => return remove(&self.space, &new_path, file),
+            written => written?,
+        }
+        self.space.retire((&path, Arc::clone(&self.files[&number].file)), || fs::rename(new_path, &path))?;
         // Later files may rely on this content.
         File::open(&self.folder)?.sync_all()?;
         let new = Segment { file, bytes: record.len() as u64, ..self.files[&number] };
-        let old = self.files.insert(number, new);
+        self.files.insert(number, new);
         self.note(&kept, number, 0);
-        old.map_or(Ok(()), |old| self.free(&old))
+        Ok(())
     }
 
     /// Whether the folder still has its path.
@@ -359,6 +351,15 @@ impl Segments {
     pub(super) fn delete(self) -> io::Result<()> {
         fs::remove_dir_all(&self.folder)
     }
+}
+
+fn remove(space: &Space, path: &Path, file: Arc<File>) -> io::Result<()> {
+    space.retire((path, file), || fs::remove_file(path))
+}
+
+/// The parts of a record, each with its start.
+fn steps(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+    (0..).step_by(STEP_BYTES).zip(record.chunks(STEP_BYTES))
 }
 
 fn identity_of(folder: &Path) -> io::Result<(u64, u64)> {

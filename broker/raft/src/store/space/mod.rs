@@ -4,6 +4,7 @@ mod budget;
 mod reserve;
 
 use std::{
+    fs::File,
     io,
     path::{Path, PathBuf},
     sync::{
@@ -113,7 +114,16 @@ impl Space {
         Ok(space)
     }
 
-    /// A file of this size was deleted.
+    /// Runs `remove`, which deletes or replaces this file. If space is tight, the reserve gets its blocks.
+    pub(super) fn retire(
+        &self,
+        file: (&Path, Arc<File>),
+        remove: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        if self.is_tight() { lock(&self.0.reserve).take_over(file, remove) } else { remove() }
+    }
+
+    /// A file was shortened by this size.
     pub(super) fn take_back(&self, bytes: u64) -> io::Result<()> {
         lock(&self.0.reserve).take_back(bytes)
     }
@@ -275,8 +285,8 @@ impl Space {
         Ok(())
     }
 
-    /// Whether a late report of freed space would distort the capacity.
-    pub(super) fn is_tight(&self) -> bool {
+    /// Whether a late report of freed space would distort the capacity: ext4 and XFS take seconds.
+    fn is_tight(&self) -> bool {
         let budget = lock(&self.0.budget);
         budget.used > budget.available / 8 || budget.available < 64 * MIB
     }

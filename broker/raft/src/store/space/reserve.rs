@@ -1,11 +1,20 @@
-//! A file that only occupies space, so that nobody else can take it. It shrinks for a write that would not fit, and grows again afterwards.
+//! Files that only occupy space, so that nobody else can take it. They shrink for a write that would not fit, and grow again afterwards.
 
-use std::{fs::File, io, os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use carillon_system::os;
 
 use super::{budget::MIB, is_lack_of_space};
-use crate::store::{layout::RESERVE_FILE, private};
+use crate::store::{
+    layout::{RESERVE_FILE, SPARE_PREFIX, spare_files},
+    private,
+};
 
 /// The file is up to twice this much larger than needed, so that most writes do not change it.
 const STEP: u64 = 2 * MIB;
@@ -21,6 +30,23 @@ pub(super) struct Reserve {
     file: File,
     len: u64,
     is_supported: bool,
+    folder: PathBuf,
+    spares: Vec<Spare>,
+}
+
+/// A file of entries that is no longer needed. If it were deleted, another program could take its blocks before the reserve does.
+#[derive(Debug)]
+struct Spare {
+    path: PathBuf,
+    file: Arc<File>,
+    len: u64,
+}
+
+impl Spare {
+    /// What it can release now. Another thread may still read an entry from it.
+    fn available(&self) -> u64 {
+        if Arc::strong_count(&self.file) == 1 { self.len } else { 0 }
+    }
 }
 
 impl Reserve {
@@ -28,7 +54,60 @@ impl Reserve {
         let file = private::options().open(folder.join(RESERVE_FILE))?;
         let len = occupied(&file)?;
         file.set_len(len)?;
-        Ok(Self { file, len, is_supported: true })
+        let mut reserve =
+            Self { file, len, is_supported: true, folder: folder.to_owned(), spares: Vec::new() };
+        for path in spare_files(folder) {
+            let file = private::options().open(&path)?;
+            reserve.add(path, file.into())?;
+        }
+        Ok(reserve)
+    }
+
+    /// Keeps the blocks of a file while `remove` deletes or replaces its name.
+    pub(super) fn take_over(
+        &mut self,
+        (path, file): (&Path, Arc<File>),
+        remove: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let spare = self.folder.join(format!("{SPARE_PREFIX}{:016x}", rand::random::<u64>()));
+        // Some file systems have no links.
+        let is_kept = fs::hard_link(path, &spare).is_ok();
+        remove()?;
+        // After a power failure, the name must not return with a shortened file.
+        File::open(path.parent().unwrap_or(path))?.sync_all()?;
+        if is_kept { self.add(spare, file) } else { Ok(()) }
+    }
+
+    fn add(&mut self, path: PathBuf, file: Arc<File>) -> io::Result<()> {
+        let len = occupied(&file)?;
+        // After a crash it can still have its other name, and be needed.
+        if len == 0 || file.metadata()?.nlink() > 1 {
+            return fs::remove_file(path);
+        }
+        self.spares.push(Spare { path, file, len });
+        Ok(())
+    }
+
+    fn bytes(&self) -> u64 {
+        self.len + self.spares.iter().map(Spare::available).sum::<u64>()
+    }
+
+    /// Shrinks by at most its size, the spare files first.
+    fn release(&mut self, mut bytes: u64) -> io::Result<()> {
+        for spare in &mut self.spares {
+            let part = bytes.min(spare.available());
+            if part > 0 {
+                (spare.len, bytes) = (spare.len - part, bytes - part);
+                spare.file.set_len(spare.len)?;
+                spare.file.sync_all()?;
+            }
+        }
+        for spare in self.spares.extract_if(.., |spare| spare.len == 0) {
+            // An operator may have deleted it.
+            let _ = fs::remove_file(spare.path);
+        }
+        self.len -= bytes;
+        self.file.set_len(self.len)
     }
 
     fn free(&self) -> u64 {
@@ -37,15 +116,14 @@ impl Reserve {
 
     /// Its own size and the free space.
     pub(super) fn available(&self) -> u64 {
-        self.len + self.free()
+        self.bytes() + self.free()
     }
 
     /// Shrinks until the volume has this much free space, as far as possible. Returns by how much.
     pub(super) fn make_free(&mut self, bytes: u64) -> io::Result<u64> {
-        let released = bytes.saturating_sub(self.free()).min(self.len);
+        let released = bytes.saturating_sub(self.free()).min(self.bytes());
         if released > 0 {
-            self.file.set_len(self.len - released)?;
-            self.len -= released;
+            self.release(released)?;
             // ext4 frees the blocks with the next commit of its journal.
             self.file.sync_all()?;
         }
@@ -67,12 +145,11 @@ impl Reserve {
 
     /// Takes about this size, or what the volume allows. Before the keys are known, `may_shrink` is false.
     pub(super) fn resize(&mut self, needed: u64, may_shrink: bool) -> io::Result<()> {
-        let wanted = needed + STEP;
-        if self.len > wanted + STEP && may_shrink {
-            self.file.set_len(wanted)?;
-            self.len = wanted;
-        } else if self.len < needed {
-            self.grow((wanted - self.len).min(self.free().saturating_sub(LEFT_BYTES)))?;
+        let (present, wanted) = (self.bytes(), needed + STEP);
+        if present > wanted + STEP && may_shrink {
+            self.release(present - wanted)?;
+        } else if present < needed {
+            self.grow((wanted - present).min(self.free().saturating_sub(LEFT_BYTES)))?;
         }
         Ok(())
     }
@@ -104,4 +181,25 @@ impl Reserve {
 fn occupied(file: &File) -> io::Result<u64> {
     let metadata = file.metadata()?;
     Ok(if metadata.blocks() * 512 >= metadata.len() { metadata.len() } else { 0 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_file_keeps_its_blocks_until_nobody_needs_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, open) = (folder.path().join("entries"), || Reserve::open(folder.path()).unwrap());
+        fs::write(&path, [1; 8192]).unwrap();
+        let file = Arc::new(private::options().open(&path).unwrap());
+        open().take_over((&path, Arc::clone(&file)), || Err(io::Error::other("a crash"))).unwrap_err();
+        let mut reserve = open();
+        assert_eq!(reserve.bytes(), 0, "the store still has the file");
+        reserve.take_over((&path, Arc::clone(&file)), || fs::remove_file(&path)).unwrap();
+        assert_eq!(reserve.make_free(u64::MAX).unwrap(), 0, "it has a reader");
+        drop(file);
+        assert_eq!([reserve.bytes(), open().make_free(u64::MAX).unwrap()], [8192; 2]);
+        assert_eq!(spare_files(folder.path()).count(), 0);
+    }
 }
