@@ -97,19 +97,36 @@ pub struct UserTable {
     /// The latest numbered changes with their results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent: Vec<(u64, Changed)>,
+    /// The number of the last restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restored: Option<u64>,
 }
 
 impl UserTable {
     /// Replaces the users. Users that exist in both tables keep their identity.
     #[must_use]
     pub fn replaced(&self, users: impl IntoIterator<Item = User>) -> Self {
+        self.with_rules(users.into_iter().map(|user| (to_text(&user.name), to_text(&user.describe()))))
+    }
+
+    fn with_rules(&self, rules: impl IntoIterator<Item = (String, String)>) -> Self {
         let revision = self.revision + 1;
-        let kept = users.into_iter().map(|user| {
-            let name = to_text(&user.name);
+        let kept = rules.into_iter().map(|(name, rules)| {
             let created = self.users.get(&name).map_or(revision, |kept| kept.created);
-            (name, StoredUser { created, rules: to_text(&user.describe()) })
+            (name, StoredUser { created, rules })
         });
-        Self { revision, users: kept.collect(), recent: Vec::new() }
+        Self { revision, users: kept.collect(), recent: self.recent.clone(), restored: self.restored }
+    }
+
+    /// The rules of each user, for a backup.
+    pub fn rules(&self) -> BTreeMap<String, String> {
+        self.users.iter().map(|(name, user)| (name.clone(), user.rules.clone())).collect()
+    }
+
+    /// The table after the restore with this number and these [rules](Self::rules); `None` if it has followed that restore already.
+    pub fn after_restore(&self, number: u64, rules: &BTreeMap<String, String>) -> Option<Self> {
+        (self.restored < Some(number))
+            .then(|| Self { restored: Some(number), ..self.with_rules(rules.clone()) })
     }
 
     /// Applies a change once. A repeated request has the same number and gets the same result.

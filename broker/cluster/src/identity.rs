@@ -1,7 +1,10 @@
 //! The node's identity, assigned by its cluster and stored on disk.
 
 use carillon_mesh::quic::EndpointKeys;
-use carillon_raft::store::{Disk, DiskError};
+use carillon_raft::{
+    Member,
+    store::{Disk, DiskError, OwnData},
+};
 use serde::{Deserialize, Serialize};
 
 const IDENTITY_KEY: &[u8] = b"identity";
@@ -16,17 +19,42 @@ pub struct Identity {
     pub cluster_id: String,
     /// The node's id.
     pub node: u64,
+    /// The [digest](OwnData::digest) of what the node had stored before. The cluster has begun with that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_data: Option<u64>,
 }
 
 impl Identity {
+    /// For the first node of a new cluster.
+    pub(crate) fn first(own_data: Option<u64>) -> Self {
+        Self { cluster_id: format!("{:032x}", rand::random::<u128>()), node: 1, own_data }
+    }
+
     /// Loads the identity from a data folder, if there is one.
     pub fn load(disk: &Disk) -> Result<Option<Self>, DiskError> {
         disk.found(IDENTITY_KEY)
     }
 
-    /// Stores the identity on disk. The node uses it only after that.
-    pub async fn store(&self, disk: &Disk) -> Result<(), DiskError> {
-        put(disk, IDENTITY_KEY, self).await
+    /// Stores the identity on disk. The node uses it only after that. A `founder` begins its cluster with the data.
+    pub(crate) async fn store(
+        &self,
+        disk: &Disk,
+        data: OwnData,
+        founder: Option<Member>,
+    ) -> Result<(), DiskError> {
+        let stored = match founder {
+            Some(member) => data.found(self.cluster_id.clone(), member, (IDENTITY_KEY, self)).await,
+            None => data.discard((IDENTITY_KEY, self)).await,
+        };
+        stored.map_err(|source| DiskError::Io { path: disk.path().to_owned(), source })
+    }
+
+    /// Makes the data folder of a member that of a new cluster with the same keys and users. The other members cannot link to it,
+    /// because it has another id.
+    pub async fn rescue(disk: &Disk, member: Member) -> Result<Self, DiskError> {
+        let identity = Self::first(None);
+        identity.store(disk, OwnData::of_member(disk).await?, Some(member)).await?;
+        Ok(identity)
     }
 }
 

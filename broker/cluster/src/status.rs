@@ -44,6 +44,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) role: &'static str,
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
+    pub(crate) last_entry: Option<(u64, u64)>,
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) delays: Option<DelaysStatus>,
     pub(crate) foreign_clusters: Vec<ForeignStatus>,

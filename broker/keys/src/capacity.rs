@@ -29,7 +29,8 @@ impl Batch {
     /// Names the capacity, if `keys` could exceed it, and leaves out what is too long for the log.
     #[must_use]
     pub fn within(mut self, capacity: u64, keys: &Keyspace) -> Self {
-        if capacity < keys.capacity_needed() {
+        let steps = self.proposals.iter().filter_map(|proposal| proposal.restore.as_ref());
+        if capacity < steps.map(|step| keys.bytes_with(step)).fold(keys.capacity_needed(), u64::max) {
             (self.capacity, self.rules) = (Some(capacity), Rules::Fourth.into());
             let bytes_max = (capacity as usize / CHANGE_PART).max(ALWAYS_BYTES);
             for proposal in self.proposals.iter_mut().filter(|proposal| proposal.requests.len() > bytes_max) {
@@ -72,7 +73,10 @@ impl Keyspace {
 
     /// About the largest size that a snapshot of these keys can have.
     pub fn snapshot_bytes(&self) -> u64 {
-        (self.bytes() + self.sessions.bytes() + self.sessions.len() * KEY_BYTES) as u64
+        (self.bytes()
+            + self.restores.staged_bytes()
+            + self.sessions.bytes()
+            + self.sessions.len() * KEY_BYTES) as u64
     }
 
     /// The size above which streams lose entries.

@@ -6,6 +6,7 @@ use carillon_script::Publish;
 
 use crate::{
     ChosenLimits, KeyLimits, Rules, StreamId,
+    backup::Restores,
     compiled::CompiledScripts,
     creations::Creations,
     deadlines::Deadlines,
@@ -103,6 +104,7 @@ pub struct Keyspace {
     pub(crate) creations: Creations,
     /// They are here so that a reader sees them and the keys at the same entry of the log.
     pub(crate) sessions: Sessions,
+    pub(crate) restores: Restores,
     /// Copies have none.
     pub(crate) scripts: CompiledScripts,
     /// The time of the present request, in milliseconds since 1970. It goes back if a wrong clock was corrected, so that keys expire in
@@ -140,6 +142,7 @@ impl Clone for Keyspace {
             created: self.created.clone(),
             creations: self.creations.clone(),
             sessions: self.sessions.clone(),
+            restores: self.restores.clone(),
             scripts: CompiledScripts::default(),
             published: Vec::new(),
             ..*self
@@ -159,6 +162,7 @@ impl Keyspace {
             created: vec![0; GROUPS],
             creations: Creations::default(),
             sessions: Sessions::default(),
+            restores: Restores::default(),
             scripts: CompiledScripts::default(),
             now_ms: 0,
             unused_id: StreamId::MIN,
@@ -398,8 +402,8 @@ impl Keyspace {
         self.change_item(handle, self.revision, |item| item.value.stream_mut().map(change))?
     }
 
-    /// The same for entries that exceed a limit: without a new revision, and also if the key has expired.
-    pub(crate) fn shorten_stream<T>(
+    /// The same for an eviction or a restore: without a new revision, and also if the key has expired.
+    pub(crate) fn edit_stream<T>(
         &mut self,
         handle: Handle,
         change: impl FnOnce(&mut Stream) -> T,
@@ -444,6 +448,13 @@ impl Keyspace {
     /// Removes all keys.
     pub(crate) fn clear(&mut self) {
         (self.items, self.orders, self.sizes) = Default::default();
+    }
+
+    /// Takes these keys instead of its own. For WATCH, any missing key may have been created at the present revision.
+    pub(crate) fn replace_items(&mut self, other: Self) {
+        (self.items, self.orders, self.sizes) = (other.items, other.orders, other.sizes);
+        (self.created, self.creations) = (vec![self.revision; GROUPS], Creations::default());
+        self.note_grown();
     }
 
     /// The number of keys in a database that have expired and are not removed yet.

@@ -4,6 +4,7 @@
 //! Socket.IO's Streams adapter needs them, and applications that keep sessions, locks or documents next to it. Other types are
 //! deliberately absent.
 
+pub mod backup;
 mod capacity;
 mod commands;
 mod compiled;

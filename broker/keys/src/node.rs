@@ -268,7 +268,7 @@ impl NodeKeys {
         read: impl FnOnce(&Keyspace) -> T + Send + 'static,
     ) -> Option<(T, KeysCopy)> {
         let turn = Arc::clone(&self.0.long_reads).acquire_owned().await.ok()?;
-        let keys = KeysCopy(self.read(Keyspace::clone).into());
+        let keys = self.hold();
         let reading = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             (read(&keys), keys)
@@ -277,6 +277,11 @@ impl NodeKeys {
             Ok(result) => Some(result),
             Err(error) => std::panic::resume_unwind(error.try_into_panic().ok()?),
         }
+    }
+
+    /// The present keys, for as long as the caller needs them. It takes constant time.
+    pub fn hold(&self) -> KeysCopy {
+        KeysCopy(self.read(Keyspace::clone).into())
     }
 
     fn readable(&self) -> Arc<Replica> {
@@ -289,7 +294,8 @@ impl NodeKeys {
         let changed = change(&mut writer.replica);
         let copy = Arc::new(writer.replica.clone());
         let before = std::mem::replace(&mut *lock(&self.0.readable), copy);
-        let removed_bytes = before.keys().bytes().saturating_sub(writer.replica.keys().bytes());
+        let removed_bytes =
+            before.keys().snapshot_bytes().saturating_sub(writer.replica.keys().snapshot_bytes()) as usize;
         writer.retired.add(before, removed_bytes);
         changed
     }
@@ -408,7 +414,7 @@ impl NodeKeys {
         replica.keys_mut().evicted = self.readable().keys().evicted;
         let replaced = self.change(|present| std::mem::replace(present, replica));
         // The new keys share nothing with the old ones, whatever their size.
-        let bytes = replaced.keys().bytes();
+        let bytes = replaced.keys().snapshot_bytes() as usize;
         lock(&self.0.writer).retired.add(Arc::new(replaced), bytes);
         let mut clients = lock(&self.0.clients);
         if clients.served.is_some() {

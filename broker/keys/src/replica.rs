@@ -13,6 +13,7 @@ use carillon_script::Publish;
 
 use crate::{
     ChosenLimits, KeyError, KeyLimits, Keyspace, Rules, SessionCommand, StreamId,
+    backup::RestoreStep,
     sessions::{History, repeat_reply},
 };
 
@@ -75,6 +76,9 @@ pub struct Proposal {
     /// Instead of requests that were too long for the [capacity](Batch::capacity).
     #[prost(bool, tag = "14")]
     pub lacks_space: bool,
+    /// A step of a restore, instead of requests.
+    #[prost(message, optional, boxed, tag = "15")]
+    pub restore: Option<Box<RestoreStep>>,
 }
 
 /// The result of a proposal, for the node of its client.
@@ -86,6 +90,15 @@ pub struct Applied {
     pub published: Vec<ScriptMessage>,
     /// Nothing has run, because the client has moved to another connection.
     pub is_replaced: bool,
+}
+
+impl Applied {
+    /// The result of a proposal whose reply is OK or ERR.
+    pub fn into_result(self) -> Result<(), String> {
+        self.reply
+            .strip_prefix(b"-ERR ")
+            .map_or(Ok(()), |error| Err(String::from_utf8_lossy(error).trim_end().to_owned()))
+    }
 }
 
 /// A message of a script that uses keys.
@@ -293,6 +306,14 @@ impl Replica {
     /// also excludes them from [`apply`](Self::apply).
     pub fn forget(&mut self, is_present: impl Fn(Proposer) -> bool) {
         self.applied.retain(|proposer, _| is_present(*proposer));
+        self.keys.restores.forget(is_present);
+    }
+
+    /// The same keys as the beginning of another log. That numbers its messages anew, because subscribers may have seen later ones.
+    #[must_use]
+    pub fn for_new_log(mut self) -> Self {
+        self.forget(|_| false);
+        Self { last_message: None, ..self }
     }
 
     /// Applies a batch. `is_present` tells the runs that may propose: it must depend on the same log only. Appends the reply of each
@@ -382,6 +403,12 @@ impl Replica {
         }
         if proposal.lacks_space {
             return reply.error(KeyError::VolumesAreFull(self.keys.capacity.unwrap_or_default()).to_string());
+        }
+        if let Some(step) = &proposal.restore {
+            return match self.keys.run_step(proposal.proposer, step) {
+                Ok(()) => reply.simple("OK"),
+                Err(error) => reply.error(format!("ERR {error}")),
+            };
         }
         if let Some(limits) = proposal.limits {
             return match self.keys.change_limits(limits) {

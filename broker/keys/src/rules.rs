@@ -56,7 +56,7 @@ pub enum Rules {
     Second = 1,
     /// Those of version 10: scripts follow Lua 5.1, all nodes deliver their messages, and the limits for the memory can change.
     Third = 2,
-    /// Those of version 11: the commands of a session run once, one without an effect aborts no WATCH, and a batch can name a capacity.
+    /// Those of version 11: the commands of a session run once, one without an effect aborts no WATCH, and there are capacities and restores.
     Fourth = 3,
 }
 
@@ -66,7 +66,10 @@ impl Rules {
 
     /// The rules of a new batch. A cluster that has not needed the fourth can still go back to the last release.
     pub fn needed_by(proposals: &[Proposal]) -> Self {
-        if proposals.iter().any(|proposal| proposal.session.is_some() || proposal.begins_watch) {
+        if proposals
+            .iter()
+            .any(|proposal| proposal.session.is_some() || proposal.begins_watch || proposal.restore.is_some())
+        {
             Self::Fourth
         } else {
             Self::Third

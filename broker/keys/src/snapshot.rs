@@ -1,7 +1,7 @@
 //! A copy of the keys as bytes, for the disk and for nodes that lack much of the log. It has parts, so that only one of them is in memory
 //! at a time.
 
-use std::iter;
+use std::{iter, sync::Arc};
 
 use bytes::Bytes;
 use carillon_proto::position::{Origin, Stamp};
@@ -9,6 +9,7 @@ use prost::Message as _;
 
 use crate::{
     ChosenLimits, KeyLimits, Keyspace, Proposer, Replica, Rules, StreamId,
+    backup::{RestoredUsers, Staging, StagingState},
     creations::StoredCreations,
     item::{Item, Value},
     sessions::{PeriodClock, Session},
@@ -67,6 +68,12 @@ struct Head {
     limits: Option<ChosenLimits>,
     #[prost(message, optional, tag = "10")]
     period: Option<PeriodClock>,
+    #[prost(uint64, tag = "11")]
+    restored_at: u64,
+    #[prost(message, optional, tag = "12")]
+    restored_users: Option<RestoredUsers>,
+    #[prost(message, optional, tag = "13")]
+    staging: Option<StagingState>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -78,39 +85,56 @@ struct StoredProposer {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct StoredKey {
+pub(crate) struct StoredKey {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
     #[prost(uint64, optional, tag = "2")]
-    deadline: Option<u64>,
+    pub(crate) deadline: Option<u64>,
     /// Without it, the key has a stream.
     #[prost(bytes = "bytes", optional, tag = "3")]
     text: Option<Bytes>,
     #[prost(message, optional, tag = "4")]
-    stream: Option<StoredStream>,
+    pub(crate) stream: Option<StoredStream>,
     #[prost(uint64, tag = "5")]
-    revision: u64,
+    pub(crate) revision: u64,
     #[prost(message, repeated, tag = "6")]
-    entries: Vec<StoredEntry>,
+    pub(crate) entries: Vec<StoredEntry>,
     /// Has only more entries of the previous stream.
     #[prost(bool, tag = "7")]
-    continues: bool,
+    pub(crate) continues: bool,
     #[prost(uint32, tag = "8")]
-    database: u32,
+    pub(crate) database: u32,
+    /// It belongs to a restore that is not complete.
+    #[prost(bool, tag = "9")]
+    is_staged: bool,
+}
+
+impl StoredKey {
+    /// `stream` has its entries, unless it is a string.
+    pub(crate) fn into_item(self, mut stream: Stream) -> Item {
+        let value = if let Some(text) = self.text {
+            Value::Text(text[..].into())
+        } else {
+            let StoredStream { last, deleted, added } = self.stream.unwrap_or_default();
+            (stream.last, stream.deleted, stream.added) = (last.into(), deleted.into(), added);
+            Value::Stream(stream.into())
+        };
+        Item::new(self.database as u8, &self.key, value, self.deadline, self.revision)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-struct StoredStream {
+pub(crate) struct StoredStream {
     #[prost(message, required, tag = "1")]
     last: StoredId,
     #[prost(message, required, tag = "2")]
     deleted: StoredId,
     #[prost(uint64, tag = "3")]
-    added: u64,
+    pub(crate) added: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-struct StoredId {
+pub(crate) struct StoredId {
     #[prost(uint64, tag = "1")]
     ms: u64,
     #[prost(uint64, tag = "2")]
@@ -118,12 +142,12 @@ struct StoredId {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct StoredEntry {
+pub(crate) struct StoredEntry {
     #[prost(message, required, tag = "1")]
-    id: StoredId,
+    pub(crate) id: StoredId,
     /// As in a reply.
     #[prost(bytes = "bytes", tag = "2")]
-    fields: Bytes,
+    pub(crate) fields: Bytes,
 }
 
 impl From<StreamId> for StoredId {
@@ -139,7 +163,7 @@ impl From<StoredId> for StreamId {
 }
 
 /// A key, divided if it has a long stream.
-fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
+pub(crate) fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
     let (text, stream) = match &item.value {
         Value::Text(text) => (Some(Bytes::copy_from_slice(text)), None),
         Value::Stream(stream) => (None, Some(stream)),
@@ -157,6 +181,7 @@ fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
         entries: Vec::new(),
         continues: false,
         database: item.database.into(),
+        is_staged: false,
     });
     let mut entries =
         stream.into_iter().flat_map(|stream| stream.range(StreamId::MIN, StreamId::MAX)).peekable();
@@ -174,10 +199,23 @@ fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
     })
 }
 
+/// The pieces for the next part, and their size.
+pub(crate) fn take_part(pieces: &mut impl Iterator<Item = StoredKey>) -> (Vec<StoredKey>, usize) {
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    while bytes < PART_BYTES
+        && let Some(piece) = pieces.next()
+    {
+        bytes += piece.encoded_len();
+        part.push(piece);
+    }
+    (part, bytes)
+}
+
 impl Replica {
     /// All keys, and which proposals they contain.
     pub fn parts(&self) -> impl Iterator<Item = Vec<u8>> {
         let applied = self.applied().map(|(proposer, last)| StoredProposer { proposer, last });
+        let restores = &self.keys().restores;
         let mut head = Some(Head {
             now_ms: self.keys().now_ms(),
             applied: applied.collect(),
@@ -191,17 +229,20 @@ impl Replica {
             last_message: self
                 .last_message
                 .map(|Stamp { origin, number }| StoredStamp { log: origin.incarnation, number }),
+            restored_at: restores.revision,
+            restored_users: restores.users.as_deref().cloned(),
+            staging: restores.staging.as_ref().map(|staging| staging.state),
         });
-        let mut pieces = self.keys().items().flat_map(pieces);
+        let staged = restores.staging.iter().flat_map(|staging| staging.keys.items()).flat_map(pieces);
+        let mut pieces = self
+            .keys()
+            .items()
+            .flat_map(pieces)
+            .chain(staged.map(|piece| StoredKey { is_staged: true, ..piece }));
         let mut sessions = self.keys().sessions.all();
         iter::from_fn(move || {
-            let (mut part, mut bytes) = (Part { head: head.take(), ..Part::default() }, 0);
-            while bytes < PART_BYTES
-                && let Some(piece) = pieces.next()
-            {
-                bytes += piece.encoded_len();
-                part.keys.push(piece);
-            }
+            let (keys, mut bytes) = take_part(&mut pieces);
+            let mut part = Part { head: head.take(), keys, ..Part::default() };
             while bytes < PART_BYTES
                 && let Some((is_present, session)) = sessions.next()
             {
@@ -243,6 +284,9 @@ impl Restoration {
         let Part { head, keys, previous_sessions, sessions } = Part::decode(part)?;
         self.keys.sessions.restore(previous_sessions, sessions);
         self.head = head.unwrap_or_else(|| std::mem::take(&mut self.head));
+        if let Some(state) = self.head.staging.take() {
+            self.keys.restores.staging = Some(Staging::new(state, self.keys.limits).into());
+        }
         for mut key in keys {
             let entries = std::mem::take(&mut key.entries);
             if !key.continues {
@@ -262,19 +306,11 @@ impl Restoration {
     }
 
     fn put_last(&mut self) {
-        let Some((StoredKey { key, deadline, text, stream: stored, revision, database, .. }, mut stream)) =
-            self.last.take()
-        else {
-            return;
-        };
-        let value = if let Some(text) = text {
-            Value::Text(text[..].into())
-        } else {
-            let StoredStream { last, deleted, added } = stored.unwrap_or_default();
-            (stream.last, stream.deleted, stream.added) = (last.into(), deleted.into(), added);
-            Value::Stream(stream.into())
-        };
-        self.keys.insert(Item::new(database as u8, &key, value, deadline, revision));
+        let Some((key, stream)) = self.last.take() else { return };
+        match &mut self.keys.restores.staging {
+            Some(staging) if key.is_staged => staging.keys.insert(key.into_item(stream)),
+            _ => self.keys.insert(key.into_item(stream)),
+        }
     }
 
     /// The keys, after the last part.
@@ -282,6 +318,8 @@ impl Restoration {
         self.put_last();
         self.keys.choose(self.head.limits.unwrap_or_default());
         self.keys.revision = self.head.revision;
+        self.keys.restores.revision = self.head.restored_at;
+        self.keys.restores.users = self.head.restored_users.take().map(Arc::new);
         self.keys.rules = self.head.rules();
         self.keys.sessions.clock = self.head.period;
         if !self.head.created.is_empty() {

@@ -42,7 +42,7 @@ pub(super) async fn run(
                     members.iter().filter_map(|(node, has)| network.reached(*node, index(has.as_ref())));
                 has.filter(|has| *has >= removed).min().unwrap_or(u64::MAX)
             });
-            let key_bytes = keys.read(Keyspace::bytes) as u64;
+            let key_bytes = keys.read(Keyspace::snapshot_bytes);
             (Positions { in_snapshot, removed, with_members, key_bytes }, index(now.last_applied.as_ref()))
         };
         if at.in_snapshot != latest {

@@ -31,6 +31,6 @@ pub use node::{RaftNode, StartError as RaftStartError, WriteError};
 pub use role::Role;
 pub use serve::serve_rpc;
 pub use snapshot_transfer::SnapshotProgress;
-pub use state::{ClusterState, Command, Member, Outcome};
+pub use state::{ClusterState, Command, Member, Outcome, users_after_restore};
 pub use times::{LeaseBudget, RaftTimes};
 pub use types::{NodeId, RaftMember, TypeConfig};

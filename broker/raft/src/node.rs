@@ -362,6 +362,11 @@ impl RaftNode {
         lock(&self.own_log).tell(self.log.end())
     }
 
+    /// Term and index of the last entry. Of two logs, the newer one has the greater pair.
+    pub fn last_entry(&self) -> (u64, u64) {
+        self.log.last()
+    }
+
     /// Index up to which this node's log is committed and on disk. It must never lose these entries.
     pub fn durable(&self) -> u64 {
         lock(&self.own_log).tell(self.applied())

@@ -6,6 +6,7 @@ use std::{
 };
 
 use carillon_acl::{Change, Changed, UserTable};
+use carillon_keys::Keyspace;
 use carillon_mesh::View;
 use serde::{Deserialize, Serialize};
 
@@ -149,6 +150,12 @@ pub struct ClusterState {
     /// read the rest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<u64, u32>,
+}
+
+/// The users after the last restore of these keys; `None` if the table has followed it already.
+pub fn users_after_restore(table: Option<&UserTable>, keys: &Keyspace) -> Option<UserTable> {
+    let restored = keys.restored_users()?;
+    table.unwrap_or(&UserTable::default()).after_restore(restored.revision, &restored.rules.by_name)
 }
 
 impl ClusterState {

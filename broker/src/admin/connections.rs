@@ -8,25 +8,64 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll},
     time::Duration,
 };
 
 use axum::{
+    extract::connect_info::Connected,
     http::{HeaderValue, header::CONNECTION},
     response::Response,
-    serve::Listener,
+    serve::{IncomingStream, Listener},
 };
+use carillon_system::os::sock_diag;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},
     sync::oneshot,
-    time::Sleep,
+    time::{Instant, Sleep},
 };
 
 /// Timeout for a request with its answer. The slowest one asks all other nodes, which takes up to five
 /// seconds.
 const TIME_MAX: Duration = Duration::from_secs(15);
+
+/// Timeout for the next bytes of a [transfer](Caller::begin_transfer).
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The other end of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    /// This end and the other one.
+    addrs: Option<(SocketAddr, SocketAddr)>,
+    is_transfer: Arc<AtomicBool>,
+}
+
+impl Caller {
+    /// Whether it could read the data folder anyway.
+    pub(super) fn is_own_user(&self) -> bool {
+        self.addrs.is_some_and(|(local, client)| sock_diag::is_own_user(local, client))
+    }
+
+    /// Lets the connection last as long as bytes move. New connections replace others first.
+    pub(super) fn begin_transfer(&self) {
+        self.is_transfer.store(true, Relaxed);
+    }
+}
+
+impl Connected<IncomingStream<'_, Connections>> for Caller {
+    fn connect_info(incoming: IncomingStream<'_, Connections>) -> Self {
+        let Connection { stream, is_transfer, .. } = incoming.io();
+        Self {
+            addrs: stream.local_addr().ok().map(|local| (local, *incoming.remote_addr())),
+            is_transfer: Arc::clone(is_transfer),
+        }
+    }
+}
 
 /// Accepts connections. At the limit, a new connection replaces the oldest, so that probes always get an
 /// answer.
@@ -34,8 +73,8 @@ const TIME_MAX: Duration = Duration::from_secs(15);
 pub(super) struct Connections {
     listener: TcpListener,
     most: usize,
-    /// The oldest first. Dropping a sender ends its connection.
-    open: VecDeque<oneshot::Sender<Infallible>>,
+    /// The oldest first, each with whether it is a transfer. Dropping a sender ends its connection.
+    open: VecDeque<(oneshot::Sender<Infallible>, Arc<AtomicBool>)>,
 }
 
 impl Connections {
@@ -50,14 +89,15 @@ impl Listener for Connections {
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
         let (stream, addr) = Listener::accept(&mut self.listener).await;
-        self.open.retain(|connection| !connection.is_closed());
+        self.open.retain(|(connection, _)| !connection.is_closed());
         if self.open.len() >= self.most {
-            self.open.pop_front();
+            let oldest = self.open.iter().position(|(_, is_transfer)| !is_transfer.load(Relaxed));
+            self.open.remove(oldest.unwrap_or_default());
         }
-        let (place, taken) = oneshot::channel();
-        self.open.push_back(place);
+        let ((place, taken), is_transfer) = (oneshot::channel(), Arc::default());
+        self.open.push_back((place, Arc::clone(&is_transfer)));
         let time = Box::pin(tokio::time::sleep(TIME_MAX));
-        (Connection { stream, time, taken, is_over: false }, addr)
+        (Connection { stream, time, taken, is_transfer, last_progress: Instant::now(), is_over: false }, addr)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -71,32 +111,46 @@ pub(super) struct Connection {
     stream: TcpStream,
     time: Pin<Box<Sleep>>,
     taken: oneshot::Receiver<Infallible>,
+    is_transfer: Arc<AtomicBool>,
+    last_progress: Instant,
     is_over: bool,
 }
 
 impl Connection {
     /// The stream, as long as it is valid. Its task is woken at the end.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        if self.is_transfer.load(Relaxed) {
+            self.time.as_mut().reset(self.last_progress + IDLE_TIME_MAX);
+        }
         self.is_over = self.is_over
             || self.time.as_mut().poll(context).is_ready()
             || Pin::new(&mut self.taken).poll(context).is_ready();
         if self.is_over { Err(io::ErrorKind::TimedOut.into()) } else { Ok(Pin::new(&mut self.stream)) }
     }
+
+    fn note_progress<T>(&mut self, result: T) -> T {
+        self.last_progress = Instant::now();
+        result
+    }
 }
 
 impl AsyncRead for Connection {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.get_mut().stream(context)?.poll_read(context, buffer)
+        self.stream(context)?.poll_read(context, buffer).map(|read| self.note_progress(read))
     }
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().stream(context)?.poll_write(context, bytes)
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.stream(context)?.poll_write(context, bytes).map(|written| self.note_progress(written))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -5,6 +5,7 @@ mod browsers;
 mod connections;
 #[cfg_attr(not(feature = "console"), path = "no_console.rs")]
 mod console;
+mod data;
 mod metrics;
 mod route;
 
@@ -29,10 +30,11 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 
 use carillon_system::{bind::is_without_ipv6, open_files};
-use connections::{Connections, one_request};
+use connections::{Caller, Connections, one_request};
 use route::Route;
 
 pub(crate) use access::Token;
+pub(crate) use data::{Data, DataError};
 pub(crate) use metrics::{Kind, Metric};
 
 /// Provides the answers that a node and a sidecar both have.
@@ -48,7 +50,7 @@ pub(crate) trait Observed: Send + Sync + 'static {
 }
 
 /// Provides the other answers of a node.
-pub(crate) trait Source: Observed {
+pub(crate) trait Source: Observed + Data {
     /// Makes the node leave its cluster and stop.
     fn stop(&self);
 
@@ -106,7 +108,8 @@ impl Admin {
     /// With a token, requests must contain it, except for `/livez` and `/readyz`, which contain no data.
     /// Requests from pages of other sites are always rejected.
     pub(crate) async fn serve<S: Source>(self, source: Arc<S>, token: Option<Token>) -> io::Result<()> {
-        let closed = Route::router(node_routes()).merge(console::stream());
+        let closed =
+            Route::router(node_routes()).merge(console::stream()).merge(data::router(token.is_some()));
         self.serve_routes(closed, console::page(), source, token).await
     }
 
@@ -140,7 +143,7 @@ impl Admin {
         let open = open.merge(Route::router(probes()));
         let connections = Connections::new(self.listener, open_files::operators_max());
         let all = closed.merge(open).layer(middleware::map_response(one_request));
-        axum::serve(connections, all.with_state(source)).await
+        axum::serve(connections, all.with_state(source).into_make_service_with_connect_info::<Caller>()).await
     }
 }
 
@@ -175,7 +178,7 @@ fn node_routes<S: Source>() -> [Route<S>; 5] {
 /// The routes of a node, as a table for the manual.
 #[cfg(test)]
 pub(crate) fn routes_table<S: Source>() -> String {
-    let routes = probes::<S>().into_iter().chain(reports()).chain(node_routes());
+    let routes = probes::<S>().into_iter().chain(reports()).chain(node_routes()).chain(data::routes());
     let rows: Vec<_> = routes
         .map(|Route { method, path, about, .. }| format!("| `{method} {path}` | {about} |\n"))
         .collect();

@@ -7,8 +7,9 @@ use carillon_config::{Given, row};
 use carillon_hub::{ChannelKind, SubscriptionKind};
 use carillon_server::Node;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
-use super::{member::MemberNode, recorder::Recorder};
+use super::{member::MemberNode, recorder::Recorder, users::NodeUsers};
 use crate::admin::{Metric, Observed, Source};
 
 /// Provides the answers of the admin port.
@@ -17,6 +18,9 @@ pub(super) struct AdminApi {
     pub(super) node: Arc<Node>,
     pub(super) member: Option<Arc<MemberNode>>,
     pub(super) recorder: Arc<Recorder>,
+    pub(super) users: NodeUsers,
+    /// A permit for each backup that may run.
+    pub(super) backups: Arc<Semaphore>,
 }
 
 impl AdminApi {

@@ -5,8 +5,9 @@ use std::{
     time::Duration,
 };
 
-use carillon_acl::{Change, Changed, User};
+use carillon_acl::{Change, Changed, User, UserTable};
 use carillon_cluster::ClusterNode;
+use carillon_keys::{KeysCopy, NodeKeys};
 use carillon_raft::{ClusterState, store::StateWatch};
 use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::lock::lock;
@@ -57,6 +58,7 @@ impl ClusterUsers {
         let now = Arc::clone(&state.borrow_and_update());
         // The shards' queues apply this before any later connection.
         drop(self.install(&state));
+        self.installed.send_replace(revision(&now));
         let (this, Some(node)) = (Arc::clone(self), self.node.upgrade()) else { return };
         let follower = node.tasks.spawn("users", async move {
             let mut revision = revision(&now);
@@ -97,7 +99,16 @@ impl ClusterUsers {
         }
     }
 
-    async fn wait_until_installed(&self, revision: u64) {
+    /// The keys and the users at the same entry of the log, unless that is a restore.
+    pub(super) fn with_keys(&self, keys: &NodeKeys) -> (KeysCopy, UserTable) {
+        let state = lock(&self.cluster).as_ref().and_then(|cluster| cluster.follow_state());
+        // While the state is borrowed, the log cannot pass a change of users.
+        let borrowed = state.as_ref().map(StateWatch::borrow);
+        let (keys, state) = (keys.hold(), borrowed.map(|state| Arc::clone(&state)));
+        (keys, state.and_then(|state| state.users.clone()).unwrap_or_default())
+    }
+
+    pub(super) async fn wait_until_installed(&self, revision: u64) {
         let mut installed = self.installed.subscribe();
         let is_installed = installed.wait_for(|installed| *installed >= revision);
         if !matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_installed).await, Ok(Ok(_))) {

@@ -1,11 +1,12 @@
 //! A member of a cluster: peer endpoint, data plane, membership, and the client port that depends on it.
 
 use std::{
+    path::PathBuf,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use carillon_cluster::{ClusterNode, ClusterSettings, Ended, LeaseTimes, endpoint_keys, own_addr};
+use carillon_cluster::{ClusterNode, ClusterSettings, Ended, Identity, LeaseTimes, endpoint_keys, own_addr};
 use carillon_config::Settings;
 use carillon_mesh::{
     ExchangeSettings, Links, PlaneOutlet, RecentBounds,
@@ -13,7 +14,7 @@ use carillon_mesh::{
 };
 use carillon_raft::{
     LeaseBudget, RaftTimes,
-    store::{Disk, replace_folder},
+    store::{Disk, DiskError, replace_folder},
 };
 use carillon_server::{Listeners, Node, ReservedPorts};
 use carillon_system::lock::lock;
@@ -40,6 +41,8 @@ pub(super) struct MemberNode {
     /// Whether the client port is open.
     pub(super) port: watch::Sender<bool>,
     credentials: Mutex<Arc<Credentials>>,
+    /// Set if the membership ends for a rescue. It gets the next identity.
+    rescue: Mutex<Option<oneshot::Sender<Identity>>>,
 }
 
 impl MemberNode {
@@ -61,7 +64,15 @@ impl MemberNode {
             is_open: watch::Sender::new(false),
         });
         let (cluster, port) = (watch::Sender::new(None), watch::Sender::new(false));
-        Self { node, clients, census, cluster, port, credentials: Mutex::new(Arc::new(credentials)) }
+        Self {
+            node,
+            clients,
+            census,
+            cluster,
+            port,
+            credentials: Mutex::new(Arc::new(credentials)),
+            rescue: Mutex::default(),
+        }
     }
 
     /// Runs as a member, also as several ones after each other. Returns only with an error.
@@ -77,6 +88,21 @@ impl MemberNode {
             let path = disk.path().to_owned();
             self.forget_cluster();
             drop(disk);
+            is_again = true;
+            let rescue = lock(&self.rescue).take();
+            if let Some(done) = rescue {
+                // The folder has them, and two copies may not fit into the memory.
+                self.node.keys.replace(None);
+                disk = open_again(path).await?;
+                let identity =
+                    Identity::rescue(&disk, cluster_settings(settings.clone()).await?.member()).await?;
+                tracing::warn!(
+                    cluster = identity.cluster_id,
+                    "an operator has formed a new cluster from the data of this node"
+                );
+                let _ = done.send(identity);
+                continue;
+            }
             tokio::time::sleep(RESTART_PAUSE).await;
             // On another thread, so that the node can be stopped if its disk hangs.
             let replaced = tokio::task::spawn_blocking(move || {
@@ -85,8 +111,15 @@ impl MemberNode {
                 Ok::<_, RunError>(Disk::open_for(&path, true)?)
             });
             disk = replaced.await.map_err(|error| RunError::Panicked(error.to_string()))??;
-            is_again = true;
         }
+    }
+
+    /// Ends the membership, and forms a new cluster with its data; `None` if that has begun already.
+    pub(super) fn rescue(&self) -> Option<oneshot::Receiver<Identity>> {
+        let (mut rescue, (done, result)) = (lock(&self.rescue), oneshot::channel());
+        self.cluster.borrow().as_ref().filter(|_| rescue.is_none())?.give_up();
+        *rescue = Some(done);
+        Some(result)
     }
 
     /// Runs as the member that has this data folder.
@@ -258,6 +291,20 @@ impl MemberNode {
         }
         if let Some(cluster) = cluster {
             cluster.leave().await;
+        }
+    }
+}
+
+/// Opens a data folder when the last tasks of the previous membership have released it. One may be writing a snapshot.
+async fn open_again(path: PathBuf) -> Result<Disk, RunError> {
+    loop {
+        let path = path.clone();
+        match tokio::task::spawn_blocking(move || Disk::open_for(&path, true))
+            .await
+            .map_err(std::io::Error::from)?
+        {
+            Err(DiskError::InUse(_)) => tokio::time::sleep(BIND_PAUSE).await,
+            opened => return Ok(opened?),
         }
     }
 }

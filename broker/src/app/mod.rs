@@ -5,6 +5,7 @@ mod census;
 mod clients;
 mod cluster_thread;
 mod cluster_users;
+mod data_api;
 mod embedded;
 mod in_process;
 mod member;
@@ -13,6 +14,7 @@ mod node_builder;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads certificates again"))]
 mod ports;
 mod recorder;
+mod restore;
 #[cfg(feature = "service")]
 mod service;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]

@@ -3,13 +3,14 @@
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
 use ahash::RandomState;
-use carillon_cluster::joined_name;
+use carillon_cluster::{Identity, joined_name};
 use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
 use carillon_raft::store::{Disk, DiskError, KeyLog, replace_folder};
 use carillon_server::{ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts};
 use carillon_system::Contents;
 use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
 
 use crate::{
     admin::{Admin, Token},
@@ -17,10 +18,11 @@ use crate::{
         RunError,
         admin_api::AdminApi,
         cluster_thread::ClusterThread,
+        data_api::BACKUPS_MAX,
         member::{self, MemberNode},
         ports,
         recorder::Recorder,
-        users::{self, NodeUsers},
+        users,
     },
 };
 
@@ -46,8 +48,6 @@ impl ClientPorts {
 pub(crate) struct Prepared {
     pub(crate) node: Arc<Node>,
     pub(crate) admin_api: Arc<AdminApi>,
-    #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
-    pub(crate) users: NodeUsers,
     /// The addresses for clients, with the assigned ports if the configuration has port 0.
     pub(crate) client_addrs: ClientAddrs,
     settings: Settings,
@@ -110,6 +110,7 @@ impl Prepared {
             let key_log = if is_member { None } else { Some(open_keys(&settings, &disk, &node)?) };
             let shards = node.start()?;
             let stop_on_drop = StopOnDrop(Arc::clone(&node));
+            users.follow_restore(&node.keys).await;
             tracing::info!(
                 name = settings.name,
                 client_addr = %client_addrs.plain_text(),
@@ -127,12 +128,12 @@ impl Prepared {
                 let grace = Duration::from_millis(settings.grace_ms);
                 Arc::new(MemberNode::new(node, grace, credentials, users.cluster(), recorder))
             });
-            let name = settings.name.clone();
-            let admin_api = Arc::new(AdminApi { name, node: Arc::clone(&node), member, recorder });
+            let (name, backups) = (settings.name.clone(), Arc::new(Semaphore::new(BACKUPS_MAX)));
+            let admin_api =
+                Arc::new(AdminApi { name, node: Arc::clone(&node), member, recorder, users, backups });
             Ok(Self {
                 node,
                 admin_api,
-                users,
                 client_addrs,
                 settings,
                 disk,
@@ -276,6 +277,12 @@ fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
 
 /// Restores the keys of a single node.
 fn open_keys(settings: &Settings, disk: &Disk, node: &Node) -> Result<KeyLog, RunError> {
+    if matches!(Identity::load(disk), Ok(Some(_))) {
+        tracing::warn!(
+            "the data folder belongs to a member of a cluster, and a node without --peer-addr does not use the cluster's keys and users; \
+             start it with its earlier settings, and move them with 'carillon backup' and 'carillon restore'"
+        );
+    }
     KeyLog::open(disk, &node.keys, rand::random()).map_err(|error| match error {
         error @ DiskError::Corrupt { .. } => {
             RunError::Corrupt { error, path: settings.data_dir.display().to_string() }

@@ -12,8 +12,12 @@ use carillon_acl::{
     Change, Changed, DEFAULT, FileError, Known, User, UserTable, Users, parse_file, write_file,
 };
 use carillon_config::{Settings, TlsClientAuth};
+use carillon_keys::{KeysCopy, NodeKeys};
 use carillon_proto::text;
-use carillon_raft::store::Disk;
+use carillon_raft::{
+    store::{Disk, USERS_KEY},
+    users_after_restore,
+};
 use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::{Contents, lock::lock};
 use tokio::sync::Mutex;
@@ -22,9 +26,6 @@ use super::{
     cluster_users::{ClusterUserStore, ClusterUsers},
     ports::client_addrs,
 };
-
-/// The key of the table in the data folder of a single node. Without it there are no users.
-const USERS_KEY: &[u8] = b"users";
 
 /// Why users are invalid or unsafe.
 #[derive(Debug, thiserror::Error)]
@@ -164,6 +165,41 @@ impl NodeUsers {
             && let Err(error) = local.load().await
         {
             tracing::error!(%error, "cannot load the changed ACL file; all users stay as they are");
+        }
+    }
+
+    /// The keys and the stored users at the same moment. The users of an ACL file are not the node's to store.
+    pub(super) async fn with_keys(&self, keys: &NodeKeys) -> (KeysCopy, Option<UserTable>) {
+        let (keys, table) = match self {
+            Self::OwnUsers(local) => {
+                let table = local.table.lock().await;
+                (keys.hold(), matches!(local.storage, UserStorage::Folder(_)).then(|| table.clone()))
+            }
+            Self::Cluster(users) => {
+                let (keys, table) = users.with_keys(keys);
+                (keys, Some(table))
+            }
+        };
+        let table = table.map(|table| users_after_restore(Some(&table), &keys).unwrap_or(table));
+        (keys, table)
+    }
+
+    /// Returns when the connections of this node have the users of the last restore.
+    pub(super) async fn follow_restore(&self, keys: &NodeKeys) {
+        match self {
+            Self::OwnUsers(local) if matches!(local.storage, UserStorage::Folder(_)) => {
+                let mut table = local.table.lock().await;
+                // They are on disk with the keys, so each start comes to the same table.
+                if let Some(restored) = keys.read(|keys| users_after_restore(Some(&table), keys)) {
+                    *table = restored;
+                    local.install(&table).await;
+                }
+            }
+            Self::OwnUsers(_) => {}
+            Self::Cluster(users) => {
+                let (_, table) = self.with_keys(keys).await;
+                users.wait_until_installed(table.unwrap_or_default().revision).await;
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use peak_alloc::PeakAlloc;
 
 pub mod acl;
 pub mod admin;
+pub mod backup;
 pub mod configuration;
 pub mod glob;
 pub mod hub;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::missing_panics_doc, reason = "a failed expectation is a failed test")]
 
+mod backups;
 mod certificates;
 mod clients;
 mod clocks;
@@ -16,6 +17,7 @@ mod full_disks;
 mod full_store;
 mod full_volumes;
 mod gathering;
+mod growth;
 mod hosts;
 mod joint_configurations;
 mod key_limits;
@@ -34,6 +36,7 @@ mod pipelines;
 mod positions;
 mod real_clients;
 mod released;
+mod rescues;
 mod scripts;
 mod secrets;
 mod service;

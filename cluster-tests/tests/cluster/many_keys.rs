@@ -5,7 +5,7 @@ use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Wire};
 use crate::ms;
 
 /// Runs a command a thousand times in each script, with a number as `n`.
-fn repeat(wire: &mut Wire, thousands: u32, command: &str) {
+pub(crate) fn repeat(wire: &mut Wire, thousands: u32, command: &str) {
     let script = format!("for n = ARGV[1] * 1000 + 1, ARGV[1] * 1000 + 1000 do redis.call({command}) end");
     for thousand in 0..thousands {
         wire.ask(&["eval", &script, "0", &thousand.to_string()]);

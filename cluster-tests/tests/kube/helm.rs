@@ -8,7 +8,7 @@ use crate::{
     overlays::Certifier,
     pod::Pod,
     program::{ours, run},
-    stage::{CPU_REQUEST, Stage, find, ok},
+    stage::{CPU_REQUEST, PORT, Stage, claim, find, ok},
     unchanged::{PAUSE_OF_AN_UPDATE, Unchanged},
 };
 
@@ -108,4 +108,46 @@ fn the_secret_outlasts_an_uninstall_and_secret_existing() {
         assert_eq!(secrets(&stage), before);
     }
     stage.finish(0);
+}
+
+/// "From one node to three", "Backups" and "Lost majority".
+#[test]
+fn data_survives_growth_a_restore_and_the_loss_of_two_volumes() {
+    let stage = Stage::with_volumes(3);
+    let say = |ordinal, requests| stage.connect(stage.pod(ordinal).addr(PORT)).say(requests);
+    let all_have_it =
+        || (0..3).for_each(|ordinal| assert_eq!(say(ordinal, "get n;acl users"), "1;ann default"));
+    let first = deploy(&stage, "install --set replicas=1,expect=1");
+    say(0, "incr n;acl setuser ann");
+    // The new pods must form no cluster of their own while the first one does not answer.
+    first[0].filter("udp dport 7379 drop");
+    try_deploy(&stage, "upgrade --reuse-values --set replicas=3").expect("helm succeeds");
+    stage.wait_for_log(1, &["2 of 3 expected nodes are reachable"]);
+    stage.kube.kubectl("delete pod carillon-0 --wait=false");
+    stage.wait_for_rollout();
+    all_have_it();
+
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let open = || file.reopen().expect("it exists");
+    let saved = stage.kube.command("kubectl", "exec carillon-1 -- carillon backup -").stdout(open()).status();
+    say(0, "incr n;acl deluser ann");
+    let restored = stage
+        .kube
+        .command("kubectl", "exec -i carillon-0 -- carillon restore --force -")
+        .stdin(open())
+        .status();
+    assert!([saved, restored].into_iter().all(|status| status.expect("kubectl runs").success()));
+    all_have_it();
+
+    stage.kube.without_new_pods(|| {
+        stage.kube.kubectl("delete pvc data-carillon-0 data-carillon-1 --wait=false");
+        stage.kube.kill(&stage.pods()[..2]);
+        wait_until("the claims are gone", || (0..2).all(|ordinal| stage.kube.get(&format!("persistentvolumeclaims/{}", claim(ordinal)))["metadata"]["deletionTimestamp"].is_null()));
+        stage.provide(0..2);
+    });
+    stage.wait_for_log(2, &["carillon rescue"]);
+    stage.kube.kubectl("exec carillon-2 -- carillon rescue --force");
+    stage.wait_for_rollout();
+    all_have_it();
+    stage.assert_probes_killed_nothing();
 }

@@ -1,5 +1,5 @@
-# Number of nodes. Three survive the loss of one; five or more survive the loss of two at once. One node is a broker without a
-# cluster, and needs expect: 1.
+# Number of nodes. Three survive the loss of one; five or more survive the loss of two at once. A single node needs expect: 1,
+# and keeps its keys and users when you raise this number.
 replicas: 3
 
 # The number of nodes that form the cluster at the first install. Do not change it when you scale.

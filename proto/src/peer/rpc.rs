@@ -241,6 +241,9 @@ pub struct WhoReply {
     /// A number that is equal on nodes with the same cluster secret; 0 without a secret.
     #[prost(uint64, tag = "7")]
     pub fingerprint: u64,
+    /// A digest of the keys and users that it had before it was in a cluster, if it had any.
+    #[prost(uint64, optional, tag = "8")]
+    pub own_data: Option<u64>,
 }
 
 /// Asks to become a member, or to form a cluster.

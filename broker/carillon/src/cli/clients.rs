@@ -6,7 +6,10 @@ use std::{fmt::Write as _, process::ExitCode};
 use clap::Args;
 use serde_json::Value;
 
-use super::status::{AdminSettings, ask, fail, show, text};
+use super::{
+    AdminSettings, ask,
+    status::{fail, show, text},
+};
 
 /// Settings of `carillon clients`.
 #[derive(Args, Clone, Debug)]

@@ -6,9 +6,9 @@ use carillon_bench::BenchSettings;
 use clap::{Parser, Subcommand};
 
 use super::{
-    AdminSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings, LogLevelSettings,
-    PublishSettings, RedisCliArgs, SettingFlags, SidecarFlags, SubscribeSettings, SubscribersSettings,
-    overview,
+    AdminSettings, BackupSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings,
+    LogLevelSettings, PublishSettings, RedisCliArgs, RescueSettings, RestoreSettings, SettingFlags,
+    SidecarFlags, SubscribeSettings, SubscribersSettings, overview,
 };
 use crate::demo::DemoSettings;
 
@@ -33,7 +33,7 @@ pub enum Command {
     Check(Box<SettingFlags>),
     /// Run beside an application, as a Redis that keeps its connections when a node fails.
     Sidecar(Box<SidecarFlags>),
-    /// Rename a corrupt data folder, so that the node can start with an empty one.
+    /// Rename a corrupt or unwanted data folder, so that the node can start with an empty one.
     SetAside {
         /// The folder.
         #[arg(long, env = "CARILLON_DATA_DIR", default_value = "carillon-data")]
@@ -58,6 +58,12 @@ pub enum Command {
     LogLevel(LogLevelSettings),
     /// Drain a node: disconnect its clients in order, leave the cluster's view and stop.
     Drain(AdminSettings),
+    /// Save the keys, users and limits of a cluster in a file, while it serves.
+    Backup(BackupSettings),
+    /// Replace the keys, users and limits of a cluster by those of a backup.
+    Restore(RestoreSettings),
+    /// Form a new cluster from a running node whose majority is lost for good.
+    Rescue(RescueSettings),
     /// Publish to a channel and print the number of receivers.
     Pub(Box<PublishSettings>),
     /// Subscribe to channels and print one message a line, until Ctrl-C.

@@ -3,9 +3,12 @@
 //!
 //! Results are on standard output, one on each line; everything else is on standard error.
 
+mod admin;
+mod backup;
 mod bridge;
 mod clients;
 mod command_line;
+mod confirm;
 mod dev;
 mod flags;
 mod line;
@@ -13,9 +16,12 @@ mod manual;
 mod overview;
 mod publish;
 mod redis_cli;
+mod rescue;
+mod restore;
 mod set_aside;
 mod status;
 mod subscribe;
+mod transfer;
 
 use std::{
     fmt,
@@ -32,6 +38,9 @@ use carillon_client_options::{ClientOptionsError, LoginSettings, TrustSettings};
 use clap::Args;
 use tokio::sync::oneshot;
 
+pub use admin::AdminSettings;
+pub(crate) use admin::ask;
+pub use backup::{BackupSettings, backup};
 pub use bridge::{BridgeArgs, bridge};
 pub use clients::{ClientsSettings, LogLevelSettings, SubscribersSettings, clients, log_level, subscribers};
 pub use command_line::{Command, CommandLine};
@@ -40,9 +49,10 @@ pub use flags::{SettingFlags, SidecarFlags};
 pub use manual::{CompletionShell, completions, man};
 pub use publish::{PublishSettings, publish};
 pub use redis_cli::{RedisCliArgs, redis_cli};
+pub use rescue::{RescueSettings, rescue};
+pub use restore::{RestoreSettings, restore};
 pub use set_aside::set_aside;
-pub(crate) use status::ask;
-pub use status::{AdminSettings, drain, nodes, status};
+pub use status::{drain, nodes, status};
 pub use subscribe::{SubscribeSettings, subscribe};
 
 /// `EX_USAGE` of sysexits.h: invalid arguments.

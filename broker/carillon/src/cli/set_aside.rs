@@ -8,7 +8,7 @@ use std::{
 
 use carillon_raft::store;
 
-use super::status::fail;
+use super::{confirm::is_confirmed, status::fail};
 
 /// Renames a data folder. Asks first if a person can answer, unless `is_forced`.
 ///
@@ -16,7 +16,11 @@ use super::status::fail;
 pub fn set_aside(data_dir: &Path, is_forced: bool) -> ExitCode {
     let folder = data_dir.display();
     let has_person = io::stdin().is_terminal() && io::stdout().is_terminal() && io::stderr().is_terminal();
-    if has_person && !is_forced && !is_confirmed(data_dir) {
+    let question = format!(
+        "The node will start without the users, streams and strings in {folder}.\n\
+         This is only needed if its log advises it. Rename the folder?"
+    );
+    if has_person && !is_forced && !is_confirmed(&question) {
         return fail(&format!("{folder} is unchanged; --force renames it without the question"));
     }
     if store::is_in_use(data_dir) {
@@ -29,14 +33,4 @@ pub fn set_aside(data_dir: &Path, is_forced: bool) -> ExitCode {
         }
         Err(error) => fail(&format!("cannot set {folder} aside: {error}")),
     }
-}
-
-fn is_confirmed(data_dir: &Path) -> bool {
-    eprint!(
-        "The node will start without the users, streams and strings in {}.\n\
-         This is only needed if it has reported a corrupt folder. Rename the folder? [y/N] ",
-        data_dir.display()
-    );
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -1,34 +1,10 @@
 //! `carillon status`, `carillon nodes` and `carillon drain`. They use the admin port of a running node.
 
-use std::{
-    fmt::Write as _,
-    net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{fmt::Write as _, process::ExitCode};
 
-use clap::Args;
 use serde_json::Value;
 
-use super::line;
-
-/// Timeout for an answer.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// The node.
-#[derive(Args, Clone, Debug)]
-pub struct AdminSettings {
-    /// Admin address of the node.
-    #[arg(long, env = "CARILLON_ADMIN_ADDR", default_value = "127.0.0.1:9379")]
-    pub admin_addr: SocketAddr,
-    /// File with the node's admin token, if it requires one. The variable `CARILLON_ADMIN_TOKEN` can hold the token instead.
-    #[arg(long, env = "CARILLON_ADMIN_TOKEN_FILE")]
-    pub admin_token_file: Option<PathBuf>,
-    /// Print the node's JSON.
-    #[arg(long)]
-    pub json: bool,
-}
+use super::{AdminSettings, ask, line};
 
 /// Prints the status of a node and its cluster.
 pub fn status(settings: &AdminSettings) -> ExitCode {
@@ -130,44 +106,6 @@ pub(super) fn show(settings: &AdminSettings, path: &str, form: impl Fn(&Value) -
 pub(super) fn fail(text: &str) -> ExitCode {
     eprintln!("carillon: {text}");
     ExitCode::FAILURE
-}
-
-/// Requests `path`, or posts `body` to it.
-pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> Result<String, String> {
-    let mut addr = settings.admin_addr;
-    if addr.ip().is_unspecified() {
-        // In a container, the variable has the address on which the program listens. `[::]` includes IPv4, and may have no IPv6.
-        addr.set_ip(Ipv4Addr::LOCALHOST.into());
-    }
-    let agent: ureq::Agent = ureq::Agent::config_builder()
-        .timeout_global(Some(ANSWER_TIME_MAX))
-        .http_status_as_error(false)
-        // The variables for proxies are meant for the web, and a proxy would see the token.
-        .proxy(None)
-        .build()
-        .into();
-    let url = format!("http://{addr}{path}");
-    let token = settings.admin_token_file.as_deref().map(|file| {
-        let file = carillon_broker::Contents::from(file);
-        file.text().map_err(|error| format!("--admin-token-file {file}: {error}"))
-    });
-    let bearer = token
-        .transpose()?
-        .or_else(|| Some(std::env::var("CARILLON_ADMIN_TOKEN").ok()?.trim_ascii().into()))
-        .map(|token| format!("Bearer {}", String::from_utf8_lossy(&token)))
-        .unwrap_or_default();
-    let response = match body {
-        Some(body) => agent.post(&url).header("Authorization", &bearer).send(body),
-        None => agent.get(&url).header("Authorization", &bearer).call(),
-    };
-    let mut response =
-        response.map_err(|error| format!("no node answers at {addr}: {error}; is --admin-addr right?"))?;
-    let text = response.body_mut().read_to_string().map_err(|error| format!("{addr}: {error}"))?;
-    if response.status().is_success() {
-        Ok(text)
-    } else {
-        Err(format!("{addr}: {}", line::printable(text.trim_end())))
-    }
 }
 
 /// Formats a value on one line, without control characters.

@@ -1,5 +1,5 @@
 //! How a new node finds its cluster. It joins an existing one. It takes part in forming one only if all
-//! expected nodes answer and are new, too.
+//! expected nodes answer and are new, too. A node that has stored data while it ran alone is only in a cluster that begins with that data.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,8 @@ pub(crate) struct Own {
     pub(crate) run: u64,
     /// Number of nodes that form a cluster.
     pub(crate) expect: u32,
+    /// See [`WhoReply::own_data`].
+    pub(crate) data: Option<u64>,
 }
 
 /// The answer of an address.
@@ -50,16 +52,20 @@ impl Round {
         let mut silent: Vec<String> =
             unresolved.into_iter().map(|(name, error)| format!("{name} ({error})")).collect();
         let (mut refused, mut other_expectation) = (None, None);
-        let mut clusters = BTreeMap::new();
+        let (mut clusters, mut may_join) = (BTreeMap::new(), own.data.is_none());
+        let mut with_data: BTreeMap<_, _> =
+            own.data.map(|data| (own.name.clone(), data)).into_iter().collect();
         for (addr, answer) in answers {
             match answer {
                 Sighting::Who(who) if !who.cluster_id.is_empty() => {
+                    may_join |= who.own_data == own.data;
                     clusters.entry(who.cluster_id).or_insert(addr);
                 }
                 Sighting::Who(who) => {
                     if who.expect != own.expect {
                         other_expectation = Some((who.name.clone(), who.expect));
                     }
+                    with_data.extend(who.own_data.map(|data| (who.name.clone(), data)));
                     blank.insert(who.run, who.name);
                 }
                 Sighting::Refused(text) => refused = Some(format!("{addr} refuses: {text}")),
@@ -69,7 +75,14 @@ impl Round {
         // A node of an existing cluster decides, but not between two clusters.
         let mut clusters = clusters.into_iter();
         match (clusters.next(), clusters.next()) {
-            (Some((_, addr)), None) => return Self::Join(addr),
+            (Some((_, addr)), None) if may_join => return Self::Join(addr),
+            (Some((_, addr)), None) => {
+                return Self::Wait(format!(
+                    "this node has keys or users from running alone, and the cluster at {addr} has not begun with them; \
+                     to join without them, stop this node and run 'carillon set-aside' on its data folder; \
+                     to keep them, first run it alone again for 'carillon backup', and restore that in the cluster"
+                ));
+            }
             (Some((one, at)), Some((other, there))) => {
                 return Self::Wait(format!(
                     "there are two clusters: {one} at {at}, and {other} at \
@@ -87,6 +100,15 @@ impl Round {
                 own.expect
             ));
         }
+        let first = with_data.first_key_value();
+        if let Some((one, data)) = first
+            && let Some((other, _)) = with_data.iter().find(|(_, other)| *other != data)
+        {
+            return Self::Wait(format!(
+                "nodes '{one}' and '{other}' have different keys or users from running alone, and a cluster can begin with only one \
+                 of them; stop the node whose data you do not need, run 'carillon set-aside' on its data folder, and start it again"
+            ));
+        }
         let present = blank.len() as u32;
         if present < own.expect {
             let silent = if silent.is_empty() {
@@ -101,10 +123,11 @@ impl Round {
         if let Some((same, _)) = names.iter().zip(&names[1..]).find(|(name, next)| name == next) {
             return Self::Wait(format!("two nodes are called '{same}'; give each node its own --name"));
         }
-        if *names[0] == own.name {
+        let founder = first.map_or(names[0], |(name, _)| name);
+        if *founder == own.name {
             return Self::Form;
         }
-        Self::Wait(format!("waiting for node '{}' to form the cluster", names[0]))
+        Self::Wait(format!("waiting for node '{founder}' to form the cluster"))
     }
 }
 
@@ -113,7 +136,7 @@ mod tests {
     use super::*;
 
     fn own() -> Own {
-        Own { name: "a".to_owned(), run: 1, expect: 3 }
+        Own { name: "a".to_owned(), run: 1, expect: 3, data: None }
     }
 
     fn blank(name: &str, run: u64) -> (String, Sighting) {

@@ -26,11 +26,10 @@ pub(crate) fn report(me: u64, own_name: &str, facts: &Facts<'_>) -> Option<Strin
     let names: Vec<String> = missing.iter().map(name).collect();
     Some(format!(
         "the majority of the voters is lost: {} of {} cannot be reached from \
-         '{}': {}; start them with their old disks, or form a new cluster if \
+         '{own_name}': {}; start them with their old disks, or run 'carillon rescue' at '{own_name}' if \
          most of these disks are lost for good (runbook \"Lost majority\")",
         missing.len(),
         role.voters.all().len(),
-        own_name,
         names.join(", ")
     ))
 }

@@ -45,6 +45,11 @@ fn blank_runs(answers: &[(String, Sighting)]) -> BTreeMap<u64, String> {
 }
 
 impl ClusterNode {
+    /// See [`Identity::own_data`].
+    pub(super) fn own_data(&self) -> Option<u64> {
+        *self.own_data.get()?
+    }
+
     /// Finds a cluster and joins it, or decides to form one. Returns the new identity: node 1 must form the cluster.
     pub(super) async fn find_cluster(&self) -> Identity {
         let mut logged = String::new();
@@ -58,10 +63,7 @@ impl ClusterNode {
                     }
                     JoinResult::Wait(why) => why,
                 },
-                Round::Form => {
-                    let cluster_id = format!("{:016x}{:016x}", rand::random::<u64>(), rand::random::<u64>());
-                    return Identity { cluster_id, node: 1 };
-                }
+                Round::Form => return Identity::first(self.own_data()),
                 Round::Wait(why) => why,
             };
             self.wait_for_next_round(why, &mut logged).await;
@@ -90,7 +92,12 @@ impl ClusterNode {
     /// The decision of a round. This node forms a cluster only with the consent of the others.
     async fn conclude(&self, answers: Vec<(String, Sighting)>, unresolved: Vec<(String, String)>) -> Round {
         let blank = blank_runs(&answers);
-        let own = Own { name: self.settings.name.clone(), run: self.run, expect: self.settings.expect };
+        let own = Own {
+            name: self.settings.name.clone(),
+            run: self.run,
+            expect: self.settings.expect,
+            data: self.own_data(),
+        };
         match Round::decide(&own, answers, unresolved) {
             Round::Form => self.agree_with(blank).await.map_or_else(Round::Wait, |()| Round::Form),
             round => round,
@@ -189,7 +196,11 @@ impl ClusterNode {
             };
             match answer.await {
                 Ok(reply::Kind::Join(joined)) => {
-                    let identity = Identity { cluster_id: joined.cluster_id, node: joined.node };
+                    let identity = Identity {
+                        cluster_id: joined.cluster_id,
+                        node: joined.node,
+                        own_data: self.own_data(),
+                    };
                     return JoinResult::Granted(identity, joined.addrs);
                 }
                 Ok(_) => {

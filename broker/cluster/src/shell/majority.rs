@@ -52,6 +52,40 @@ impl ClusterNode {
         }
     }
 
+    /// Fails unless the majority is lost, and no reachable member has a newer log. Returns the names of the other members.
+    pub async fn check_rescue(&self) -> Result<Vec<String>, String> {
+        let (Some(state), Some(raft)) =
+            (self.state().filter(|state| !state.members.is_empty()), self.raft.get())
+        else {
+            return Err(
+                "this node has no data of a cluster; run the command at a node that has kept its data folder"
+                    .to_owned(),
+            );
+        };
+        let mut others = state.members.clone();
+        others.remove(&self.node());
+        let mut newest = (raft.last_entry(), None);
+        for (node, member) in &others {
+            let last =
+                serde_json::from_value(self.status_of(*node).await["last_entry"].take()).unwrap_or_default();
+            if last > newest.0 {
+                newest = (last, Some(&member.name));
+            }
+        }
+        if self.majority.report().and(self.lost_majority()).is_none() {
+            return Err("this node reaches a majority of its cluster, or has missed it for only a few seconds; see 'carillon nodes'".to_owned());
+        }
+        match newest {
+            (_, Some(name)) => Err(format!("node '{name}' has newer data; run the command there")),
+            (_, None) => Ok(others.into_values().map(|member| member.name).collect()),
+        }
+    }
+
+    /// Ends the membership, as if the cluster had removed this node.
+    pub fn give_up(&self) {
+        self.input(Input::Removed);
+    }
+
     /// Logs that no majority of the voters is reachable, after the eviction time. Elections and short
     /// interruptions are not reported.
     pub(super) async fn watch_majority(self: Arc<Self>) {
@@ -79,8 +113,7 @@ impl ClusterNode {
                 tracing::warn!(
                     "new nodes have replaced the majority of the voters, and disks are ephemeral: starting over as a new node"
                 );
-                self.input(Input::Removed);
-                return;
+                return self.give_up();
             }
         }
     }

@@ -37,7 +37,7 @@ use carillon_mesh::{
     quic::{Link, PeerEndpoint, PeerError},
 };
 use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
-use carillon_raft::{ClusterState, RaftNode, Role};
+use carillon_raft::{ClusterState, Member, RaftNode, Role};
 use carillon_system::{Tasks, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -79,6 +79,13 @@ pub struct ClusterSettings {
     pub is_ephemeral: bool,
 }
 
+impl ClusterSettings {
+    /// This node, for the replicated state.
+    pub fn member(&self) -> Member {
+        Member { name: self.name.clone(), addr: self.advertise.clone() }
+    }
+}
+
 /// Counters since the start of the process.
 #[derive(Debug, Default)]
 pub struct Counters {
@@ -114,6 +121,8 @@ pub struct ClusterNode {
     pub lags: watch::Receiver<BTreeMap<u64, Lag>>,
     /// Set once the node belongs to a cluster.
     membership: OnceLock<Membership>,
+    /// Set before it answers other nodes.
+    own_data: OnceLock<Option<u64>>,
     /// Set once Raft runs, which can be earlier.
     raft: OnceLock<RaftNode>,
     /// The way to the core. Each sender waits for an answer, or answers the core, so there are as few inputs as streams and tasks.
@@ -179,6 +188,7 @@ impl ClusterNode {
             view: Mutex::default(),
             lags: inlet.lags.clone(),
             membership: OnceLock::new(),
+            own_data: OnceLock::new(),
             raft: OnceLock::new(),
             inputs,
             inbox: Mutex::new(Some(inbox)),

@@ -100,6 +100,7 @@ impl ClusterNode {
             run: self.run,
             now_ms: unix_ms(),
             fingerprint: self.checks.fingerprint(),
+            own_data: self.own_data(),
             addr: self.settings.advertise.clone(),
         }
     }

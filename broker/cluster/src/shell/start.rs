@@ -10,9 +10,8 @@ use carillon_keys::Keyspace;
 use carillon_mesh::{Links, PlaneEvent, Voters};
 use carillon_proto::peer::{RaftRequest, reply, request};
 use carillon_raft::{
-    APPEND_TIME_MAX, Command, Member, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered,
-    WriteError,
-    store::{Disk, DiskError},
+    APPEND_TIME_MAX, Command, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered, WriteError,
+    store::{Disk, DiskError, OwnData},
 };
 use carillon_system::lock::lock;
 use futures_util::future::BoxFuture;
@@ -111,14 +110,16 @@ impl ClusterNode {
             // They end with this future, even if it is dropped.
             let mut running = Running(Vec::new());
             let tasks = self.tasks();
-            running.0.push(tasks.spawn_endless("links from peers", Arc::clone(self).accept()));
+            // Until it has its membership, a node answers like a new one. Others would form an empty cluster while a member starts.
+            let accept = || tasks.spawn_endless("links from peers", Arc::clone(self).accept());
             let (identity, is_restart) = if let Some(identity) = Identity::load(disk)? {
+                let _ = self.own_data.set(identity.own_data);
                 (identity, true)
             } else {
-                store_name(disk, &self.settings.name).await?;
-                let identity = self.find_cluster().await;
-                identity.store(disk).await?;
-                (identity, false)
+                let data = OwnData::of_single_node(disk)?;
+                let _ = self.own_data.set(data.digest());
+                running.0.push(accept());
+                (self.get_identity(disk, data).await?, false)
             };
             // The first node may have been killed before it wrote its first entry.
             let forms = identity.node == 1;
@@ -129,11 +130,9 @@ impl ClusterNode {
             let raft = RaftNode::start(identity.node, disk, network, times, keys, tasks).await?;
             let _ = self.raft.set(raft.clone());
             let role = raft.watch_role();
-            if forms
-                && is_restart
-                && self.was_forming(&raft).await
-                && !self.may_go_on_forming(&identity.cluster_id).await
-            {
+            let was_forming = forms && is_restart && self.was_forming(&raft).await;
+            running.0.extend(is_restart.then(accept));
+            if was_forming && !self.may_go_on_forming(&identity.cluster_id).await {
                 tracing::warn!("the other nodes have formed a cluster without this one");
                 return Ok(Ended::Removed);
             }
@@ -157,6 +156,20 @@ impl ClusterNode {
             ]);
             Ok(self.run_core(membership, inbox, events).await)
         })
+    }
+
+    /// Finds the cluster of a new node, and stores its identity.
+    async fn get_identity(&self, disk: &Disk, data: OwnData) -> Result<Identity, DiskError> {
+        store_name(disk, &self.settings.name).await?;
+        let identity = self.find_cluster().await;
+        let brings_data = identity.node == 1 && identity.own_data.is_some();
+        if brings_data {
+            tracing::info!(
+                "the cluster begins with the keys and users that this node has stored while it ran alone"
+            );
+        }
+        identity.store(disk, data, brings_data.then(|| self.settings.member())).await?;
+        Ok(identity)
     }
 
     fn core_settings(&self, identity: &Identity) -> CoreSettings {
@@ -210,8 +223,7 @@ impl ClusterNode {
         let has_only_vote = is_new || is_only_voter(raft);
         if raft.state().borrow().cluster_id.is_empty() && has_only_vote {
             raft.wait_until_leader().await;
-            let member = Member { name: self.settings.name.clone(), addr: self.settings.advertise.clone() };
-            match raft.write(Command::Found { cluster_id, member }).await {
+            match raft.write(Command::Found { cluster_id, member: self.settings.member() }).await {
                 Ok(_) | Err(WriteError::Refused(_)) => {}
                 Err(error) => return Err(error),
             }

@@ -108,7 +108,7 @@ impl ClusterNode {
         (status, of_clients)
     }
 
-    async fn status_of(&self, node: u64) -> Value {
+    pub(super) async fn status_of(&self, node: u64) -> Value {
         let status = self.ask_for_json(node, request::Kind::Status(())).await;
         status.map(|OwnPart { rest, .. }| rest).into()
     }
@@ -194,6 +194,7 @@ impl ClusterNode {
                 role: role_label,
                 leader: role.leader,
                 term: role.term,
+                last_entry: self.raft.get().map(RaftNode::last_entry),
                 // Until a change is complete, the cluster still needs the majority of the earlier voters.
                 voters: role.voters.configurations().first().cloned().unwrap_or_default(),
                 delays: self.delays_for_status(),

@@ -227,7 +227,10 @@ impl<'a> View<'a> {
     /// The number of a key's last change, or one that stands for its absence. It never repeats, so that
     /// [WATCH](https://redis.io/docs/latest/commands/watch/) recognises any change.
     pub fn revision_of(&self, key: &[u8]) -> u64 {
-        self.item(key).map_or_else(|| self.keys.creation_of(self.database, key), |item| item.revision)
+        self.item(key).map_or_else(
+            || self.keys.creation_of(self.database, key),
+            |item| item.revision.max(self.keys.restores.revision),
+        )
     }
 
     /// The state of a key for WATCH.

@@ -78,7 +78,7 @@ impl Keyspace {
         {
             let until = longest.peek().map_or(StreamId::MAX, |Reverse((id, ..))| *id);
             let excess = self.sizes.stream_bytes - bytes_max;
-            let shortened = self.shorten_stream(handle, |stream| {
+            let shortened = self.edit_stream(handle, |stream| {
                 let (bytes, len) = (stream.bytes(), stream.len());
                 while bytes - stream.bytes() < excess && oldest(stream).is_some_and(|id| id <= until) {
                     stream.drop_oldest();

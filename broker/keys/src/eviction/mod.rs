@@ -37,7 +37,7 @@ impl Keyspace {
                 continue;
             }
             let Some((next, lead)) = streams.next_to_shorten() else { return };
-            let removed = self.shorten_stream(next, |stream| {
+            let removed = self.edit_stream(next, |stream| {
                 let (bytes, len) = (stream.bytes(), stream.len());
                 while bytes - stream.bytes() < lead.clamp(1, excess) {
                     stream.drop_oldest();
@@ -52,7 +52,7 @@ impl Keyspace {
     /// An entry that exceeds what the capacity leaves to the streams would remove all of them, and then itself.
     fn evict_new_entry_above(&mut self, bytes_max: usize) {
         let Some(&changed) = self.orders().streams.all.last() else { return };
-        let is_evicted = self.shorten_stream(changed, |stream| {
+        let is_evicted = self.edit_stream(changed, |stream| {
             let too_long = stream.last_entry().filter(|(_, fields)| fields.len() > bytes_max);
             too_long.map(|(id, _)| id).is_some_and(|id| stream.delete(id))
         });
@@ -73,7 +73,7 @@ impl Keyspace {
             let delete_newest = |stream: &mut Stream| {
                 stream.last_entry().map(|(id, _)| id).is_some_and(|id| stream.delete(id))
             };
-            if self.shorten_stream(next, delete_newest) == Some(true) {
+            if self.edit_stream(next, delete_newest) == Some(true) {
                 self.evicted.entries += 1;
             } else {
                 self.evicted.streams += self.remove_all(&[next]);

@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    journal::{JOURNAL_BYTES, Journal},
+    journal::{Change, JOURNAL_BYTES, Journal},
     layout::{
         ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_NEWEST, FORMAT_WITHOUT_JOURNAL, JOURNAL_FILE,
         LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, write_format,
@@ -166,12 +166,7 @@ impl Disk {
         let mut store_writer =
             StoreWriter { tree, blobs, file: store_file, mark, segments, in_tree, space: space.clone() };
         if !missed.is_empty() {
-            for (key, value) in &missed {
-                match value {
-                    Some(value) if !Segments::takes(key) => drop(found.insert(key.clone(), value.clone())),
-                    _ => drop(found.remove(key)),
-                }
-            }
+            update(&mut found, &missed);
             space.expect(Load::of(&missed));
             // When the store has all batches, the next record may overwrite any part of the journal.
             store_writer.checkpoint(missed, last_batch).map_err(io_error)?;
@@ -288,6 +283,13 @@ impl Disk {
         wait.recv().map_err(|_| io::Error::other("the writer of the data folder has stopped"))?
     }
 
+    /// The same, as if the folder had contained the batch when it was opened.
+    pub(super) fn write_as_found(&self, mut batch: Batch) -> io::Result<()> {
+        update(&mut lock(&self.found), &batch.changes);
+        batch.is_direct = true;
+        self.write_now(batch)
+    }
+
     /// Writes a value and waits until it is on disk.
     pub async fn put<T: Serialize>(&self, key: &[u8], value: &T) -> io::Result<()> {
         let mut batch = Batch::default();
@@ -323,6 +325,16 @@ impl Disk {
             let _ = done.send(result);
         });
         wait.await.map_err(|_| io::Error::other("the writer of the data folder has stopped"))?
+    }
+}
+
+/// Applies changes to the values that were found in sled.
+fn update(found: &mut Found, changes: &[Change]) {
+    for (key, value) in changes {
+        match value {
+            Some(value) if !Segments::takes(key) => drop(found.insert(key.clone(), value.clone())),
+            _ => drop(found.remove(key)),
+        }
     }
 }
 

@@ -19,6 +19,11 @@ use super::{
 };
 use crate::{EncodedBatch, long_work};
 
+/// The users of a node without a cluster. Without this value there are none.
+pub const USERS_KEY: &[u8] = b"users";
+
+/// Its other values start like this.
+pub(super) const PREFIX: &[u8] = b"keys/";
 const SNAPSHOT_KEY: &[u8] = b"keys/snapshot";
 const SNAPSHOT_PREFIX: &[u8] = b"keys/snapshot/";
 const ENTRY_PREFIX: &[u8] = b"keys/log/";
@@ -70,8 +75,19 @@ struct Shortening {
 impl KeyLog {
     /// Restores `keys` from a data folder. `incarnation` identifies this run.
     pub fn open(disk: &Disk, keys: &NodeKeys, incarnation: u64) -> Result<Self, DiskError> {
+        let (log, stored) = Self::load(disk, keys)?;
+        keys.forget(|proposer| proposer.incarnation == incarnation);
+        disk.space().follow(keys);
+        lock(&log.snapshots).keep_only(stored)?;
+        keys.begin(1, incarnation);
+        keys.serve(0);
+        Ok(log)
+    }
+
+    /// Only reads. Also returns the snapshot that it has used.
+    pub(super) fn load(disk: &Disk, keys: &NodeKeys) -> Result<(Self, Option<StoredKeys>), DiskError> {
         let corrupt = |what: String| DiskError::Corrupt { path: disk.path().to_owned(), what };
-        let mut snapshots = KeySnapshots::open(disk, SNAPSHOT_PREFIX);
+        let snapshots = KeySnapshots::open(disk, SNAPSHOT_PREFIX);
         let snapshot: Option<KeyLogSnapshot> = disk.take(SNAPSHOT_KEY)?;
         let first = snapshot.as_ref().map_or(0, |snapshot| snapshot.next);
         let stored = snapshot.and_then(|snapshot| snapshot.keys);
@@ -84,13 +100,11 @@ impl KeyLog {
             keys.apply(&batch, |_| true);
             next += 1;
         }
-        disk.space().follow(keys);
-        snapshots.keep_only(stored)?;
-        keys.begin(1, incarnation);
-        keys.serve(0);
-        keys.forget(|proposer| proposer.incarnation == incarnation);
         let snapshots = Arc::new(Mutex::new(snapshots));
-        Ok(Self { disk: disk.clone(), keys: keys.clone(), snapshots, first, next, bytes, shortening: None })
+        Ok((
+            Self { disk: disk.clone(), keys: keys.clone(), snapshots, first, next, bytes, shortening: None },
+            stored,
+        ))
     }
 
     /// Writes and applies changes until the disk fails.
@@ -141,8 +155,10 @@ impl KeyLog {
         if let Some(written) = self.shortening.take_if(|shortening| shortening.task.is_finished()) {
             return self.shorten(written).await;
         }
-        let (space, is_long) =
-            (self.disk.space(), self.bytes > LOG_BYTES_MAX.max(self.keys.read(Keyspace::bytes) / 2));
+        let (space, is_long) = (
+            self.disk.space(),
+            self.bytes > LOG_BYTES_MAX.max(self.keys.read(Keyspace::snapshot_bytes) as usize / 2),
+        );
         let budget = space.budget();
         let frees_needed_space = budget.is_short() && budget.would_snapshot_help();
         if self.shortening.is_none() && (is_long || frees_needed_space) {

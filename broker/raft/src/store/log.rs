@@ -36,7 +36,7 @@ use crate::{
 const VOTE_KEY: &[u8] = b"raft/vote";
 const COMMITTED_KEY: &[u8] = b"raft/committed";
 const PURGED_KEY: &[u8] = b"raft/purged";
-const ENTRY_PREFIX: &[u8] = b"raft/log/";
+pub(super) const ENTRY_PREFIX: &[u8] = b"raft/log/";
 
 /// Size of the changes of keys that are sent to another node at once. A longer one is sent alone.
 const REPLICATED_BYTES_MAX: usize = 1024 * 1024;
@@ -109,6 +109,13 @@ impl LogStore {
         })
     }
 
+    /// Adds the changes for a log that begins after a snapshot with this entry.
+    pub(super) fn begin_after(last: LogId, vote: Vote, batch: &mut Batch) -> io::Result<()> {
+        batch.put(VOTE_KEY, &vote)?;
+        batch.put(COMMITTED_KEY, &last)?;
+        batch.put(PURGED_KEY, &last)
+    }
+
     /// Reports to `ballot` when votes are on disk.
     pub(crate) fn with_ballot(self, ballot: Ballot) -> Self {
         Self { ballot, ..self }
@@ -160,6 +167,11 @@ impl LogReach {
     /// Index of the last entry, on disk or not; 0 if there is none.
     pub fn end(&self) -> u64 {
         lock(&self.memory).end()
+    }
+
+    /// Term and index of the last entry.
+    pub(crate) fn last(&self) -> (u64, u64) {
+        lock(&self.memory).last().map_or((0, 0), |last| (last.committed_leader_id().term, last.index()))
     }
 
     /// Index of the last entry that is known to be committed.

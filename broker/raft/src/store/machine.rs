@@ -31,16 +31,17 @@ use crate::{
     ClusterState, Command, Outcome,
     long_work::{self, LongEntries},
     types::{LogId, StoredMembership, TypeConfig},
+    users_after_restore,
 };
 
 /// How long entries are applied before the other tasks of the thread have their turn. They extend leases.
 const TURN_TIME_MAX: Duration = Duration::from_millis(5);
 
 /// How much of a snapshot is written at a time while the node waits for it. With small parts, a slow disk needs a minute for the syncs.
-const INSTALLED_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const INSTALLED_BYTES: usize = 4 * 1024 * 1024;
 
-const SNAPSHOT_KEY: &[u8] = b"raft/snapshot";
-const KEYS_PREFIX: &[u8] = b"raft/snapshot/keys/";
+pub(super) const SNAPSHOT_KEY: &[u8] = b"raft/snapshot";
+pub(super) const KEYS_PREFIX: &[u8] = b"raft/snapshot/keys/";
 
 /// The cluster's state, for all parts of this node.
 pub type StateWatch = watch::Receiver<Arc<ClusterState>>;
@@ -50,12 +51,12 @@ pub type Views = mpsc::UnboundedReceiver<View>;
 
 /// A snapshot on the disk.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Snapshot {
-    meta: SnapshotMetaOf<TypeConfig>,
-    state: ClusterState,
+pub(super) struct Snapshot {
+    pub(super) meta: SnapshotMetaOf<TypeConfig>,
+    pub(super) state: ClusterState,
     /// Omitted without keys, so that older versions can read the rest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    keys: Option<StoredKeys>,
+    pub(super) keys: Option<StoredKeys>,
 }
 
 /// The replicated state at one time, for other nodes. It shares the keys with the current state.
@@ -175,9 +176,13 @@ impl StateMachine {
             long_work::run(move || lock(&snapshots).disk.exclude_older_versions(rules)).await?;
         }
         let state = Arc::clone(&self.state.borrow());
-        self.long_entries.begin(Instant::now(), self.keys.read(Keyspace::bytes));
+        self.long_entries.begin(Instant::now(), self.keys.read(Keyspace::snapshot_bytes) as usize);
         long_work::apply(&self.keys, batch, move |proposer| is_in(&state.view)(proposer)).await?;
         self.long_entries.end(Instant::now());
+        let users = self.keys.read(|keys| users_after_restore(self.state.borrow().users.as_ref(), keys));
+        if users.is_some() {
+            self.state.send_modify(|state| Arc::make_mut(state).users = users);
+        }
         Ok(())
     }
 

@@ -15,6 +15,7 @@ mod layout;
 mod log;
 mod log_entries;
 mod machine;
+mod own_data;
 mod private;
 mod segments;
 mod space;
@@ -24,10 +25,11 @@ mod writer;
 
 pub use aside::{is_in_use, replace_folder, set_aside};
 pub use disk::{Disk, DiskError};
-pub use key_log::KeyLog;
+pub use key_log::{KeyLog, USERS_KEY};
 pub use log::{LogReach, LogStore};
 #[cfg(test)]
 pub(crate) use log_entries::LogEntries;
 pub use machine::{MachineBuilder, StateCopy, StateMachine, StateWatch, Views};
+pub use own_data::OwnData;
 pub(crate) use space::{SPACE_PAUSE, Space};
 pub use sync_times::SyncTimes;

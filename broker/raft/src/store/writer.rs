@@ -56,7 +56,9 @@ const MEASURE_AFTER: Duration = Duration::from_secs(2);
 /// Changes that are written together.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    changes: Vec<Change>,
+    pub(super) changes: Vec<Change>,
+    /// It goes to the store at once, so that it can be read when it is acknowledged.
+    pub(super) is_direct: bool,
     /// It only measures the disk.
     is_probe: bool,
 }
@@ -196,7 +198,7 @@ impl Writer {
 
     /// Syncs a few bytes, to measure the disk.
     pub(super) fn probe(&self) {
-        self.send(Batch { changes: Vec::new(), is_probe: true }, None);
+        self.send(Batch { is_probe: true, ..Batch::default() }, None);
     }
 
     /// Never blocks.
@@ -260,6 +262,7 @@ struct Writing {
 impl Writing {
     fn run(mut self, waiting: &Receiver<(Batch, Option<Done>)>) {
         while let Some(group) = self.next_group(waiting) {
+            let is_direct = group.iter().any(|(batch, _)| batch.is_direct);
             let (mut changes, mut done, mut is_probe) = (Vec::new(), Vec::new(), false);
             for (batch, tell) in group {
                 is_probe |= batch.is_probe;
@@ -268,7 +271,7 @@ impl Writing {
             }
             let times = self.times.clone();
             if !changes.is_empty() {
-                times.watch(|| self.try_to(|writing| writing.commit(changes)));
+                times.watch(|| self.try_to(|writing| writing.commit(changes, is_direct)));
             } else if is_probe {
                 times.watch(|| self.probe());
             }
@@ -321,10 +324,10 @@ impl Writing {
         }
     }
 
-    fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
+    fn commit(&mut self, changes: Vec<Change>, is_direct: bool) -> io::Result<()> {
         let (number, payload) = (self.last_batch + 1, encode(&changes));
         let frees_needed_space = Load::of(&changes).removals > 0 && self.space.budget().is_short();
-        if frees_needed_space || !Journal::can_take(&payload) {
+        if is_direct || frees_needed_space || !Journal::can_take(&payload) {
             return self.commit_to_store(number, changes);
         }
         if !self.journal.has_room(&payload) {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use carillon_config::{Settings, StringsWhenFull};
-use carillon_keys::{Applied, ChosenLimits, Evicted, Keyspace, Proposal};
+use carillon_keys::{ChosenLimits, Evicted, Keyspace, Proposal};
 use carillon_system::{chores, os};
 
 use crate::Node;
@@ -90,13 +90,7 @@ pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = 
     let applied = (limits != ChosenLimits::default()).then(|| node.keys.run(node.gate.fences(), proposal));
     async move {
         let Some(applied) = applied else { return Ok(()) };
-        match applied.await {
-            None => Err("this node does not serve; try again".to_owned()),
-            Some(Applied { reply, .. }) => match reply.strip_prefix(b"-ERR ") {
-                Some(error) => Err(String::from_utf8_lossy(error).trim_end().to_owned()),
-                None => Ok(()),
-            },
-        }
+        applied.await.ok_or("this node does not serve; try again")?.into_result()
     }
 }
 

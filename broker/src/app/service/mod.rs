@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     tasks.spawn("signals", stop_on_signal(Arc::clone(&prepared.node))?);
     if let Some(watched) = watched {
         let (node, member) = (Arc::clone(&prepared.node), prepared.admin_api.member.clone());
-        tasks.spawn("configuration", watched.follow(node, prepared.users.clone(), member)?);
+        tasks.spawn("configuration", watched.follow(node, prepared.admin_api.users.clone(), member)?);
     }
     if is_service {
         tell_systemd(sd_notify::NotifyState::Ready);

@@ -19,7 +19,8 @@ const NETLINK_SOCK_DIAG: i32 = 4;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
 const IPPROTO_TCP: u8 = 6;
-/// `idiag_state` of a listening socket.
+/// `idiag_state` of a connected socket, and of a listening one.
+const TCP_ESTABLISHED: u8 = 1;
 const TCP_LISTEN: u8 = 10;
 /// The attribute with `tcp_info`.
 const INET_DIAG_INFO: u16 = 2;
@@ -80,6 +81,25 @@ impl SockDiag {
         }
         Ok(states)
     }
+}
+
+/// Whether the client of a connection is a process of this machine, of root or of this process's user. Other systems than Linux only tell
+/// the machine.
+pub fn is_own_user(local: SocketAddr, client: SocketAddr) -> bool {
+    let [local, client] = [local, client].map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()));
+    if !super::REPORTS_SILENT_HOSTS {
+        return client.ip().is_loopback();
+    }
+    let owner = || {
+        let (mut socket, mut question, mut answer) = (SockDiag::open().ok()?.0, Vec::new(), [0; 4096]);
+        write_question(&mut question, 0, client, local);
+        let len = socket.send(&question).and_then(|_| socket.read(&mut answer)).ok()?;
+        // `idiag_uid`. A closed socket can appear as one of root.
+        let is_open =
+            u16_at(&answer, 4)? == SOCK_DIAG_BY_FAMILY && answer[HEADER_BYTES + 1] == TCP_ESTABLISHED;
+        u32_at(&answer[..len], HEADER_BYTES + 64).filter(|_| is_open)
+    };
+    owner().is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
 }
 
 fn write_question(to: &mut Vec<u8>, number: u32, local: SocketAddr, peer: SocketAddr) {

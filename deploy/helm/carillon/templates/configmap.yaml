@@ -15,7 +15,8 @@ data:
     peer-addr = "{{ .Values.listen }}:7379"
     peers = ["{{ include "carillon.name" . }}-peers:7379"]
     cluster-secret-file = "/etc/carillon/secrets/cluster-secret"
-    expect = {{ .Values.expect }}
+    {{- /* With 1, a new pod that cannot reach the first one would form an empty cluster of its own. */}}
+    expect = {{ if eq (int .Values.expect) 1 }}{{ .Values.replicas }}{{ else }}{{ .Values.expect }}{{ end }}
     data-dir = "/var/lib/carillon/data"
     drain-ms = {{ int .Values.drainMs }}
     {{- range $name, $value := merge (dict) .Values.settings (dict "log-format" "json") }}

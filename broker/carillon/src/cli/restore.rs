@@ -1,0 +1,92 @@
+//! `carillon restore`.
+
+use std::{
+    fs::File,
+    io::{self, Read as _, Seek as _},
+    os::fd::AsFd as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::Args;
+use serde_json::Value;
+use ureq::SendBody;
+
+use super::{
+    AdminSettings, admin,
+    backup::counts,
+    confirm::{self, amounts, date},
+    status::fail,
+    transfer::{Checked, while_moving},
+};
+
+/// The settings of `carillon restore`.
+#[derive(Args, Clone, Debug)]
+pub struct RestoreSettings {
+    /// The backup, or `-` for standard input.
+    pub file: PathBuf,
+    /// Replace present keys and users without a question.
+    #[arg(long)]
+    pub force: bool,
+    /// The node.
+    #[command(flatten)]
+    pub admin: AdminSettings,
+}
+
+/// Restores a backup.
+pub fn restore(settings: &RestoreSettings) -> ExitCode {
+    match run(settings) {
+        Ok(restored) if settings.admin.json => super::print_line(&restored.to_string()),
+        Ok(restored) => super::print_line(&format!("Restored {}.", amounts(&restored))),
+        Err(text) => return fail(&text),
+    }
+    ExitCode::SUCCESS
+}
+
+fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result<Value, String> {
+    let unreadable = |error| format!("cannot restore {}: {error}", path.display());
+    let mut file = Checked::new(open(path).map_err(unreadable)?);
+    let (head, start) = file.read_head().map_err(unreadable)?;
+    let mut present = admin::plan(admin, "/restore")?;
+    eprintln!("The backup has {}, as of {}.", amounts(&counts(&head)), date(head.now_ms));
+    eprintln!(
+        "Counters go back to that time, so ids and fencing tokens from INCR can repeat. Locks that were taken since then are lost."
+    );
+    if head.users.is_none() || present["users"].is_null() {
+        eprintln!("The users stay as they are, because this node or that of the backup has an --acl-file.");
+        present["users"].take();
+    }
+    if ["keys", "users"].iter().any(|count| present[count].as_u64() > Some(0)) {
+        eprintln!("It replaces the present {} on all nodes.", amounts(&present));
+        confirm::require(*force, "Restore it?")?;
+    }
+    let admin = admin.clone();
+    let unchanged = |why| format!("{why}. Nothing has changed");
+    let unknown = |why| {
+        format!("{why}\nThe backup was restored completely or not at all. Run the command again to be sure.")
+    };
+    let sent = while_moving(move |progress| {
+        file.progress = Some(progress);
+        let answer =
+            admin::send(&admin, "/restore", Some(SendBody::from_reader(&mut start.chain(&mut file))), None);
+        answer.and_then(admin::json).map_err(|failure| match file.problem {
+            Some(problem) => unchanged(problem),
+            None if failure.is_refusal => unchanged(failure.into()),
+            None => unknown(failure.into()),
+        })
+    });
+    sent.map_err(unknown)?
+}
+
+/// Checks a regular file completely, before it causes a question or any work for the nodes.
+fn open(path: &Path) -> io::Result<File> {
+    if path == Path::new("-") {
+        return Ok(io::stdin().as_fd().try_clone_to_owned()?.into());
+    }
+    let mut file = File::open(path)?;
+    if file.metadata()?.is_file() {
+        io::copy(&mut Checked::new(&file), &mut io::sink())?;
+        file.rewind()?;
+    }
+    Ok(file)
+}

@@ -1,0 +1,121 @@
+//! The routes that read or replace all keys and users.
+
+use std::{convert::Infallible, sync::Arc};
+
+use axum::{
+    Json, Router,
+    body::{Body, BodyDataStream},
+    extract::{ConnectInfo, Request, State},
+    http::{StatusCode, header::CONTENT_TYPE},
+    middleware::{self, Next},
+    response::{IntoResponse, Response},
+};
+use futures_util::stream;
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use super::{connections::Caller, route::Route};
+
+/// Why a request about the data has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DataError {
+    /// It has had no effect.
+    #[error("{0}")]
+    Refused(String),
+    /// It may have had its effect.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl From<String> for DataError {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+impl IntoResponse for DataError {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Self::Refused(_) => StatusCode::CONFLICT,
+            Self::Unknown(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        (status, format!("{self}\n")).into_response()
+    }
+}
+
+/// Provides the answers of these routes.
+pub(crate) trait Data: Send + Sync + 'static {
+    /// The bytes of a backup.
+    fn backup(&self) -> impl Future<Output = Result<mpsc::Receiver<Vec<u8>>, DataError>> + Send;
+
+    /// What a restore would replace.
+    fn plan_restore(&self) -> impl Future<Output = Result<Value, DataError>> + Send;
+
+    /// Restores a backup.
+    fn restore(
+        self: Arc<Self>,
+        file: BodyDataStream,
+    ) -> impl Future<Output = Result<Value, DataError>> + Send;
+
+    /// What a rescue would keep.
+    fn plan_rescue(&self) -> impl Future<Output = Result<Value, DataError>> + Send;
+
+    /// Forms a new cluster from this node's data folder.
+    fn rescue(&self) -> impl Future<Output = Result<Value, DataError>> + Send;
+}
+
+pub(super) fn router<S: Data>(has_token: bool) -> Router<Arc<S>> {
+    Route::router(routes()).route_layer(middleware::from_fn_with_state(has_token, admit))
+}
+
+pub(super) fn routes<S: Data>() -> [Route<S>; 5] {
+    [
+        // Not GET: an application beside the node may fetch URLs for strangers.
+        Route::post("/backup", backup::<S>, "returns a backup"),
+        Route::get(
+            "/restore",
+            async |State(data): State<Arc<S>>| data.plan_restore().await.map(Json),
+            "what a restore would replace",
+        ),
+        Route::post(
+            "/restore",
+            async |State(data): State<Arc<S>>, file: Body| {
+                data.restore(file.into_data_stream()).await.map(Json)
+            },
+            "restores the backup in the request's body; 409 if nothing has changed",
+        ),
+        Route::get(
+            "/rescue",
+            async |State(data): State<Arc<S>>| data.plan_rescue().await.map(Json),
+            "what a rescue would keep, or 409 with the reason against it",
+        ),
+        Route::post(
+            "/rescue",
+            async |State(data): State<Arc<S>>| data.rescue().await.map(Json),
+            "forms a new cluster with the data of this node",
+        ),
+    ]
+}
+
+/// A port without a token must not be a way around the passwords of clients.
+async fn admit(
+    State(has_token): State<bool>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if !has_token && !caller.is_own_user() {
+        let text =
+            "the node has no --admin-token-file, so only root and its own user may do this, on its machine\n";
+        return (StatusCode::FORBIDDEN, text).into_response();
+    }
+    caller.begin_transfer();
+    next.run(request).await
+}
+
+async fn backup<S: Data>(State(data): State<Arc<S>>) -> Result<Response, DataError> {
+    let mut records = data.backup().await?;
+    let file =
+        stream::poll_fn(move |context| records.poll_recv(context).map(|next| next.map(Ok::<_, Infallible>)));
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(file)).into_response())
+}

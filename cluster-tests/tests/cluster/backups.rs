@@ -1,0 +1,228 @@
+//! `carillon backup` and `carillon restore`.
+
+use std::{
+    fs,
+    io::Write as _,
+    net::{SocketAddr, TcpStream},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
+    thread,
+};
+
+use carillon_cluster_tests::{
+    Canary, Cluster, ClusterSettings, Ended, EntryLoad, Server, SmallDisk, Wire, run,
+};
+
+use crate::{many_keys::repeat, ms};
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// Runs a command for the admin port.
+pub(crate) fn operate(admin: SocketAddr, args: &[&str], input: &[u8]) -> Ended {
+    run(&[args, &["--admin-addr", &admin.to_string()]].concat(), &[], input)
+}
+
+#[track_caller]
+pub(crate) fn assert_ends(ended: &Ended, code: i32, words: &str) {
+    assert!(ended.code == Some(code) && ended.errors.contains(words), "{ended:?}");
+}
+
+/// Stores something of each kind.
+pub(crate) fn store_sample(addr: SocketAddr) {
+    let requests = "config set maxmemory 40mb;acl setuser ann on >pw +@all ~*;incrby n 7;xadd s 5 f v;select 3;set k v pxat 9000000000000";
+    assert_eq!(Wire::connect(addr).say(requests), "OK;OK;7;5-0;OK;OK");
+}
+
+#[track_caller]
+pub(crate) fn assert_has_sample(addr: SocketAddr) {
+    let found =
+        Wire::connect(addr).say("get n;auth ann pw;config get maxmemory;xrange s - +;select 3;pexpiretime k");
+    assert_eq!(found, "7;OK;maxmemory 41943040;5-0 f v;OK;9000000000000");
+}
+
+fn save(admin: SocketAddr, folder: &Path) -> String {
+    let path = folder.join("backup").display().to_string();
+    assert_ends(&operate(admin, &["backup", &path], b""), 0, "The backup has");
+    path
+}
+
+/// A backup of the sample and of about so many megabytes.
+fn sample_backup(megabytes: u32) -> Vec<u8> {
+    let (source, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
+    store_sample(source.addr);
+    repeat(&mut Wire::connect(source.addr), megabytes, "'setrange', n, 1000, 'v'");
+    fs::read(save(source.admin, folder.path())).expect("it is written")
+}
+
+/// Sends the first bytes of a file without the checks of the command.
+fn upload(admin: SocketAddr, start: &[u8], len: usize) -> Wire {
+    let mut socket = TcpStream::connect(admin).expect("it listens");
+    write!(socket, "POST /restore HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len}\r\n\r\n")
+        .expect("it reads");
+    socket.write_all(start).expect("it reads");
+    Wire::on(socket).expect("it is open")
+}
+
+fn answer(mut upload: Wire) -> String {
+    String::from_utf8_lossy(&upload.bytes_until_end()).into_owned()
+}
+
+#[test]
+fn a_restore_replaces_keys_users_and_limits_on_all_nodes_after_a_confirmation() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    store_sample(cluster.nodes[0].client);
+    let path = save(cluster.nodes[1].admin, cluster.folder());
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o77, 0);
+    let (mut wire, admin) = (Wire::connect(cluster.nodes[0].client), cluster.nodes[2].admin);
+    wire.say("incr n;set later v;acl deluser ann;acl setuser bob;config set maxmemory 9mb;watch n");
+    assert_ends(&operate(admin, &["restore", &path], b"yes\n"), 1, "replaces the present 4 keys and 1 user");
+    assert_eq!(wire.say("get n"), "8");
+    assert_ends(&operate(admin, &["restore", &path, "--force"], b""), 0, "Counters go back");
+    wire.say("multi;incr n;exec");
+    assert_has_sample(cluster.nodes[2].client);
+    assert_eq!(wire.say("exists later;acl setuser eve"), "0;OK");
+    cluster.nodes.iter_mut().for_each(carillon_cluster_tests::Node::kill);
+    cluster.start();
+    for node in &cluster.nodes {
+        assert_has_sample(node.client);
+        assert_eq!(Wire::connect(node.client).say("acl users"), "ann default eve");
+    }
+}
+
+#[test]
+fn a_single_node_restores_a_backup_of_the_first_format_for_good() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Server::carillon(&["--data-dir", folder.path().to_str().unwrap()]);
+    let file = include_bytes!("../../../fuzz/seeds/backup/format-1");
+    assert_ends(&operate(node.admin, &["restore", "-"], file), 0, "3 keys and 1 user");
+    for users in ["ann default", "ann bob default"] {
+        node.kill();
+        node.start_again();
+        assert_has_sample(node.addr);
+        assert_eq!(Wire::connect(node.addr).say("acl users;acl setuser bob"), format!("{users};OK"));
+    }
+}
+
+#[test]
+fn a_truncated_or_altered_backup_changes_nothing() {
+    let (file, node) = (sample_backup(2), Server::carillon(&[]));
+    let mut altered = file.clone();
+    altered[file.len() / 2] ^= 1;
+    Wire::connect(node.addr).say("set old v");
+    for (bytes, reason) in
+        [(&file[..file.len() - 8], "incomplete"), (&altered, "damaged"), (b"REDIS0011", "not a file of")]
+    {
+        assert_ends(&operate(node.admin, &["restore", "-", "--force"], bytes), 1, reason);
+        let answer = answer(upload(node.admin, bytes, bytes.len()));
+        assert!(answer.contains("409") && answer.contains(reason), "{answer}");
+        assert_eq!(Wire::connect(node.addr).say("keys *;acl users"), "old;default");
+    }
+}
+
+#[test]
+fn a_restore_is_all_or_nothing_when_nodes_die() {
+    let (file, mut cluster) = (sample_backup(30), Cluster::form(ClusterSettings::with_default_times(3)));
+    let (start, end) = file.split_at(file.len() - 1_000_000);
+    Wire::connect(cluster.nodes[0].client).say("set old v");
+    let _interrupted = upload(cluster.nodes[0].admin, start, file.len());
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start();
+    cluster.wait_until_serving(&ALL);
+
+    let leader = cluster.wait_for_leader(&ALL);
+    let mut continued = upload(cluster.nodes[(leader + 1) % 3].admin, start, file.len());
+    // It gets the first parts in a snapshot.
+    cluster.nodes[leader].kill();
+    cluster.nodes[leader].wipe();
+    cluster.nodes[leader].start();
+    cluster.wait_until_serving(&ALL);
+    assert_eq!(Wire::connect(cluster.nodes[leader].client).say("keys *;acl users"), "old;default");
+    continued.send(end);
+    assert!(answer(continued).contains("200 OK"));
+    for node in &cluster.nodes {
+        assert_eq!(Wire::connect(node.client).say("dbsize;exists old"), "30002;0");
+    }
+}
+
+#[test]
+fn a_backup_that_does_not_fit_on_the_volume_is_refused() {
+    let Some(disk) = SmallDisk::mount(32) else { return };
+    let node = Server::carillon(&["--data-dir", disk.data().to_str().unwrap()]);
+    assert_ends(
+        &operate(node.admin, &["restore", "-"], &sample_backup(10)),
+        1,
+        "need 12 MiB together, and the volumes can hold",
+    );
+    assert_ends(&operate(node.admin, &["restore", "-"], &sample_backup(5)), 0, "5003 keys");
+}
+
+#[test]
+fn a_failed_backup_leaves_the_earlier_file() {
+    let (mut node, folder) = (Server::carillon(&[]), tempfile::tempdir().unwrap());
+    let (path, other) = (save(node.admin, folder.path()), folder.path().join("notes"));
+    let before = fs::read(&path).unwrap();
+    fs::write(&other, "text").unwrap();
+    assert_ends(&operate(node.admin, &["backup", other.to_str().unwrap()], b""), 1, "is no backup");
+    node.kill();
+    assert_ends(&operate(node.admin, &["backup", &path], b""), 1, "no node answers");
+    assert_eq!((fs::read(&path).unwrap(), fs::read_dir(folder.path()).unwrap().count()), (before, 2));
+}
+
+#[test]
+fn without_a_token_other_users_of_the_machine_get_no_data() {
+    use std::os::unix::process::CommandExt as _;
+    let node = Server::carillon(&[]);
+    for (request, status) in
+        [("GET /status", "200"), ("POST /backup", "403"), ("POST /restore", "403"), ("POST /rescue", "403")]
+    {
+        let script = format!(
+            "exec 3<>/dev/tcp/{}/{}; printf '{request} HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n' >&3; head -1 <&3",
+            node.admin.ip(),
+            node.admin.port()
+        );
+        let Ok(answer) = std::process::Command::new("bash").args(["-c", &script]).uid(65533).output() else {
+            return carillon_cluster_tests::not_checked("other-user", "a process of another user needs root");
+        };
+        assert!(String::from_utf8_lossy(&answer.stdout).contains(status), "{request}: {answer:?}");
+    }
+}
+
+/// Clients change a hundred keys together all the time. The backup has one moment of them, and delays no message.
+fn back_up_under_load(megabytes: u32, delay_ms_max: u64) {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (node, folder) = (&cluster.nodes[0], cluster.folder());
+    let (mut wire, admin) = (Wire::connect(node.client), node.admin);
+    assert_eq!(wire.say("config set maxmemory 1gb"), "OK");
+    repeat(&mut wire, megabytes, "'setrange', n, 1000, 'v'");
+    let mut count = || wire.ask(&["eval", "for n = 1, 100 do redis.call('incr', 'c' .. n) end", "0"]);
+    count();
+    let _load = EntryLoad::start(&cluster.client_addrs(), 200_000);
+    let view = || cluster.status(0).map(|status| status.epoch);
+    let (before, canary) = (view(), || Canary::at(node.client, node.pid().expect("it runs"), "canary"));
+    let during_backup = canary();
+    let path = thread::scope(|scope| {
+        let saving = scope.spawn(|| save(admin, folder));
+        while !saving.is_finished() {
+            count();
+        }
+        saving.join().expect("it is written")
+    });
+    let (seen, during_restore) = (during_backup.end(), canary());
+    assert_ends(&operate(admin, &["restore", "--force", &path], b""), 0, "It replaces");
+    eprintln!("backup: {seen:?}, restore: {:?}", during_restore.end());
+    assert!(seen.longest < ms(delay_ms_max), "{seen:?}");
+    let first = wire.say("get c1");
+    assert!(first.parse::<u32>().is_ok() && (2..=100).all(|n| wire.say(&format!("get c{n}")) == first));
+    assert_eq!(view(), before);
+}
+
+#[test]
+fn a_backup_under_load_has_one_moment() {
+    back_up_under_load(50, 100);
+}
+
+#[test]
+#[ignore = "needs minutes and 8 GiB"]
+fn a_backup_of_a_gigabyte_delays_no_message() {
+    back_up_under_load(915, 50);
+}
