@@ -182,6 +182,21 @@ fn a_leader_with_3_percent_of_a_core_harms_only_itself() {
     with_3_percent_of_a_core(Slow::Leader);
 }
 
+/// Each leader took the slow changes for its own fault, and stepped aside.
+#[test]
+fn equally_busy_hosts_keep_their_leader() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let load = EntryLoad::start(&cluster.client_addrs(), BYTES_PER_S / 4);
+    for node in &mut cluster.nodes {
+        node.set_throttle(Some(10));
+        // They never run at the same time.
+        std::thread::sleep(ms(33));
+    }
+    std::thread::sleep(duration(15));
+    assert!(load.take().count > 0);
+    assert!(cluster.nodes.iter().all(|node| !node.log().contains("should not lead")));
+}
+
 /// The node continued without the task, and said that it was ready.
 #[test]
 fn a_panic_in_any_task_ends_only_that_node() {

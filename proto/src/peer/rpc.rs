@@ -350,6 +350,9 @@ pub struct LeaseRequest {
     /// The size of keys that its volume can hold.
     #[prost(uint64, optional, tag = "21")]
     pub capacity: Option<u64>,
+    /// How late its timers are on average, because it waits for a processor.
+    #[prost(uint64, tag = "22")]
+    pub lateness_ns: u64,
 }
 
 /// The leader's answer.

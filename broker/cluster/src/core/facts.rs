@@ -31,6 +31,8 @@ pub struct Facts<'a> {
     pub holdings: &'a Holdings,
     /// How long a write to its disk takes now.
     pub write_time: Nanos,
+    /// How late its timers are on average, because it waits for a processor.
+    pub lateness: Nanos,
     /// This node's log.
     pub log: LogPositions,
     /// What the other nodes have reported about theirs.

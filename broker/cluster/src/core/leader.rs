@@ -15,6 +15,7 @@ use super::{
     leavers::Leavers,
     questions,
     reports::Reports,
+    slow_leader::may_be_faster,
     successors,
     views::to_wire,
 };
@@ -241,10 +242,14 @@ impl Leader {
         let (Facts { role, state, now, .. }, me) = (*cx.facts, cx.settings.node);
         let is_far = !role.voters.have_majority(|voter| !evidence.is_poor(me, voter));
         let is_nearer = |successor: u64| evidence.poor_links_of(successor) < evidence.poor_links_of(me);
+        // Busy hosts make changes slow and links poor, whichever node leads.
+        let successor = self
+            .successor(evidence, cx.facts)
+            .filter(|successor| may_be_faster(self.reports.lateness_of(*successor), cx.facts.lateness));
         self.leases.own_until(&role.voters, now) <= now
             || !state.view.members.contains_key(&me)
-            || self.reports.are_changes_slow(now)
-            || is_far && self.successor(evidence, cx.facts).is_some_and(is_nearer)
+            || successor
+                .is_some_and(|successor| self.reports.are_changes_slow(now) || is_far && is_nearer(successor))
     }
 
     /// Transfers leadership, unless the next leader's disk would make the election slow.
@@ -279,6 +284,7 @@ impl Leader {
                 has_quick_disk,
                 !self.reports.has_small_volume(*voter, facts),
                 Reverse(evidence.poor_links_of(*voter)),
+                may_be_faster(self.reports.lateness_of(*voter), facts.lateness),
                 role.matched.get(voter),
                 *voter,
             )

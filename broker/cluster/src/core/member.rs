@@ -285,6 +285,7 @@ impl Core {
             has_resuming_clients: cx.facts.has_resuming_clients,
             poor_links: self.links.poor(eviction, now),
             write_ns: cx.facts.write_time,
+            lateness_ns: cx.facts.lateness,
             can_ask_voters: has_lease,
             epoch: view.epoch,
             is_closed: !is_open,

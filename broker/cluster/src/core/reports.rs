@@ -213,6 +213,14 @@ impl Reports {
         are_most_slow(self.fresh(now).filter_map(|request| request.are_changes_slow))
     }
 
+    /// The [lateness](Facts::lateness) in the last report of a member.
+    pub(super) fn lateness_of(&self, node: u64) -> Nanos {
+        self.requests
+            .values()
+            .find(|(_, request)| request.node == node)
+            .map_or(0, |(_, request)| request.lateness_ns)
+    }
+
     fn capacity_of(&self, node: u64, facts: &Facts<'_>) -> Option<u64> {
         if node == self.leader {
             return facts.keys.capacity();

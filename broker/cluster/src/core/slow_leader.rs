@@ -1,8 +1,8 @@
 //! Notices that the leader slows down all changes of the log. Pure.
 //!
 //! The leader receives each change and sends it to all voters. If it has little processor time, or a network that is too slow for the log,
-//! every change takes long, although the other nodes are fast. It cannot know whether another one would be faster, so it tries: if all nodes
-//! are slow, each of them tries again after longer and longer pauses.
+//! every change takes long, although the other nodes are fast. It stays if its successor waits as long for a processor. The networks of
+//! the others are unknown: if all are slow, each node tries again after longer and longer pauses.
 
 use carillon_mesh::Nanos;
 
@@ -14,6 +14,14 @@ const BYTES_IN_MS: u64 = 12_500;
 
 /// The longest pause between two attempts, in eviction times: an hour with the default.
 const PAUSE_MAX: u64 = 1024;
+
+/// A node is busy if its timers are this late. On an idle machine, they are late by a millisecond.
+const BUSY_LATENESS: Nanos = 4_000_000;
+
+/// Whether a successor with this lateness could be faster than the leader: it is not busy, or much less so.
+pub(super) fn may_be_faster(successor: Nanos, leader: Nanos) -> bool {
+    successor < BUSY_LATENESS.max(leader / 3)
+}
 
 /// How long a good network needs for so many bytes.
 pub(super) fn transfer_time(bytes: usize) -> Nanos {

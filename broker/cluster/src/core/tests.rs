@@ -82,6 +82,7 @@ impl TestLeader {
             slow_links: &[],
             holdings: &Holdings::default(),
             write_time: 0,
+            lateness: 0,
             log,
             logs,
         };

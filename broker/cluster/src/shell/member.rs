@@ -24,6 +24,9 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
 /// Without a deadline, an input wakes the core.
 const FAR: Duration = Duration::from_secs(3600);
 
+/// The lateness is an average of about this many timers.
+const LATENESS_TIMERS: u64 = 8;
+
 /// Waits for the core's reply.
 pub(super) type Asker = oneshot::Sender<reply::Kind>;
 
@@ -41,11 +44,11 @@ impl ClusterNode {
         let (mut timer, mut timer_at) = (pin!(tokio::time::sleep(FAR)), None);
         role.mark_changed();
         loop {
-            let (wake, wants_keys) = self.with_facts(membership, |facts| {
+            let (now, wake, wants_keys) = self.with_facts(membership, |facts| {
                 let mut core = lock(&membership.core);
                 core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
                 facts.keys.set_authority(core.read_authority(facts));
-                (core.next_wake(facts), core.wants_keys())
+                (facts.now, core.next_wake(facts), core.wants_keys())
             });
             if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
                 return ended;
@@ -64,6 +67,11 @@ impl ClusterNode {
                 () = self.clients.keys().asked(), if wants_keys => Input::Wake,
                 () = &mut timer => Input::Wake,
             };
+            if let Some(late) = wake.and_then(|at| clock::now_ns().checked_sub(at.max(now))) {
+                let before = self.lateness.load(Ordering::Relaxed);
+                self.lateness
+                    .store(((LATENESS_TIMERS - 1) * before + late) / LATENESS_TIMERS, Ordering::Relaxed);
+            }
         }
     }
 
@@ -91,6 +99,7 @@ impl ClusterNode {
             slow_links: &slow_links,
             holdings: &holdings,
             write_time: raft.sync_times().write_time().as_nanos() as u64,
+            lateness: self.lateness.load(Ordering::Relaxed),
             log,
             logs: raft.logs(),
         })

@@ -141,6 +141,8 @@ pub struct ClusterNode {
     majority: LostMajority,
     /// The latest [`Facts::renewal_slack`](crate::Facts::renewal_slack).
     renewal_slack: AtomicU64,
+    /// The latest [`Facts::lateness`](crate::Facts::lateness).
+    lateness: AtomicU64,
     /// The latest [`Facts::slow_links`](crate::Facts::slow_links).
     slow_links: Mutex<Vec<u64>>,
     foreign: ForeignClusters,
@@ -200,6 +202,7 @@ impl ClusterNode {
             consent: Consent::default(),
             majority: LostMajority::default(),
             renewal_slack: AtomicU64::default(),
+            lateness: AtomicU64::default(),
             slow_links: Mutex::default(),
             foreign: ForeignClusters::default(),
             listing: tokio::sync::Mutex::default(),

@@ -49,6 +49,7 @@ impl World {
             slow_links: &process.slow_links,
             holdings: &process.holdings,
             write_time,
+            lateness: 0,
             log,
             logs: &process.logs,
         };
