@@ -109,7 +109,9 @@ impl UserTable {
         self.with_rules(users.into_iter().map(|user| (to_text(&user.name), to_text(&user.describe()))))
     }
 
-    fn with_rules(&self, rules: impl IntoIterator<Item = (String, String)>) -> Self {
+    /// The same with the [rules](Self::rules) of each user.
+    #[must_use]
+    pub fn with_rules(&self, rules: impl IntoIterator<Item = (String, String)>) -> Self {
         let revision = self.revision + 1;
         let kept = rules.into_iter().map(|(name, rules)| {
             let created = self.users.get(&name).map_or(revision, |kept| kept.created);

@@ -385,7 +385,15 @@ impl NodeKeys {
 
     /// Forgets the runs that have left the view.
     pub fn forget(&self, is_present: impl Fn(Proposer) -> bool) {
-        self.change(|replica| replica.forget(is_present));
+        if let Some(staged) = self.change(|replica| replica.forget(is_present)) {
+            self.retire(staged.into());
+        }
+    }
+
+    /// Frees keys that share nothing with the present ones.
+    fn retire(&self, replica: Replica) {
+        let bytes = replica.keys().snapshot_bytes() as usize;
+        lock(&self.0.writer).retired.add(Arc::new(replica), bytes);
     }
 
     /// Whether there was never a key.
@@ -412,10 +420,7 @@ impl NodeKeys {
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
         replica.keys_mut().evicted = self.readable().keys().evicted;
-        let replaced = self.change(|present| std::mem::replace(present, replica));
-        // The new keys share nothing with the old ones, whatever their size.
-        let bytes = replaced.keys().snapshot_bytes() as usize;
-        lock(&self.0.writer).retired.add(Arc::new(replaced), bytes);
+        self.retire(self.change(|present| std::mem::replace(present, replica)));
         let mut clients = lock(&self.0.clients);
         if clients.served.is_some() {
             (self.0.on_event)(LogEvent::Snapshot(self.readable().last_message));

@@ -303,10 +303,10 @@ impl Replica {
     }
 
     /// Forgets the runs that can propose nothing more. Their later proposals are ignored from the first number on, if `is_present`
-    /// also excludes them from [`apply`](Self::apply).
-    pub fn forget(&mut self, is_present: impl Fn(Proposer) -> bool) {
+    /// also excludes them from [`apply`](Self::apply). Returns the keys of a restore that has ended with its run.
+    pub fn forget(&mut self, is_present: impl Fn(Proposer) -> bool) -> Option<Keyspace> {
         self.applied.retain(|proposer, _| is_present(*proposer));
-        self.keys.restores.forget(is_present);
+        self.keys.restores.forget(is_present)
     }
 
     /// The same keys as the beginning of another log. That numbers its messages anew, because subscribers may have seen later ones.

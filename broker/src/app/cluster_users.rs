@@ -99,7 +99,7 @@ impl ClusterUsers {
         }
     }
 
-    /// The keys and the users at the same entry of the log, unless that is a restore.
+    /// The keys and the users at the same entry of the log. If that entry is a restore, the users may not have followed it yet.
     pub(super) fn with_keys(&self, keys: &NodeKeys) -> (KeysCopy, UserTable) {
         let state = lock(&self.cluster).as_ref().and_then(|cluster| cluster.follow_state());
         // While the state is borrowed, the log cannot pass a change of users.

@@ -48,10 +48,6 @@ impl AdminApi {
     }
 }
 
-fn counts(head: &BackupHead) -> Value {
-    json!({"keys": head.keys, "users": head.user_count()})
-}
-
 impl Data for AdminApi {
     async fn backup(&self) -> Result<mpsc::Receiver<Vec<u8>>, DataError> {
         let turn = Arc::clone(&self.backups).try_acquire_owned();
@@ -74,7 +70,10 @@ impl Data for AdminApi {
     }
 
     async fn plan_restore(&self) -> Result<Value, DataError> {
-        Ok(counts(&self.newest_data().await?.1))
+        let (_, head) = self.newest_data().await?;
+        Ok(
+            json!({"keys": head.keys, "users": head.user_count(), "has_default_user": head.rules_of("default").is_some()}),
+        )
     }
 
     async fn restore(self: Arc<Self>, mut file: BodyDataStream) -> Result<Value, DataError> {
@@ -85,7 +84,9 @@ impl Data for AdminApi {
                 () = self.node.stopped() => Err(restore::unknown()),
             };
             match &result {
-                Ok(head) => tracing::warn!(keys = head.keys, users = head.user_count(), "restored a backup"),
+                Ok((head, notes)) => {
+                    tracing::warn!(keys = head.keys, users = head.user_count(), ?notes, "restored a backup");
+                }
                 Err(error) => tracing::warn!(%error, "a restore has failed"),
             }
             (result, file)
@@ -93,7 +94,7 @@ impl Data for AdminApi {
         let (result, mut rest) = restoring.await.map_err(|_| restore::unknown())?;
         // Most HTTP clients read no answer before they have sent everything.
         while result.is_err() && matches!(rest.next().await, Some(Ok(_))) {}
-        Ok(counts(&result?))
+        result.map(|(head, notes)| json!({"keys": head.keys, "users": head.user_count(), "notes": notes}))
     }
 
     async fn plan_rescue(&self) -> Result<Value, DataError> {

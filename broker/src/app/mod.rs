@@ -15,6 +15,7 @@ mod node_builder;
 mod ports;
 mod recorder;
 mod restore;
+mod restore_settings;
 #[cfg(feature = "service")]
 mod service;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]

@@ -8,11 +8,14 @@ use carillon_keys::{
 use carillon_system::os;
 use futures_util::StreamExt as _;
 
-use super::admin_api::AdminApi;
+use super::{admin_api::AdminApi, restore_settings};
 use crate::admin::DataError;
 
-/// Returns what was restored.
-pub(super) async fn run(api: &AdminApi, file: &mut BodyDataStream) -> Result<BackupHead, DataError> {
+/// Returns what was restored, and notes for the operator.
+pub(super) async fn run(
+    api: &AdminApi,
+    file: &mut BodyDataStream,
+) -> Result<(BackupHead, Vec<String>), DataError> {
     let (node, mut decoder) = (&api.node, BackupDecoder::default());
     let (_, present) = api.newest_data().await?;
     if !node.keys.allows_sessions() {
@@ -23,8 +26,7 @@ pub(super) async fn run(api: &AdminApi, file: &mut BodyDataStream) -> Result<Bac
     let Some(Record::Head(mut head)) = next_record(&mut decoder, file).await? else {
         return Err(BackupError::Foreign.to_string().into());
     };
-    // An ACL file keeps its users.
-    head.users = present.users.and(head.users);
+    let notes = restore_settings::adapt(&mut head, &present, node)?;
     check_memory(present.bytes.saturating_add(head.bytes))?;
     let (id, bytes, generation) = (rand::random(), head.bytes, node.gate.fences());
     let propose = |action| {
@@ -47,7 +49,7 @@ pub(super) async fn run(api: &AdminApi, file: &mut BodyDataStream) -> Result<Bac
     staged.inspect_err(|_| drop(propose(None)))?;
     propose(Some(RestoreAction::Commit(head.clone()))).await.ok_or_else(unknown)?.into_result()?;
     api.users.follow_restore(&node.keys).await;
-    Ok(head)
+    Ok((head, notes))
 }
 
 pub(super) fn unknown() -> DataError {

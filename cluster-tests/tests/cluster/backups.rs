@@ -156,6 +156,23 @@ fn a_backup_that_does_not_fit_on_the_volume_is_refused() {
     assert_ends(&operate(node.admin, &["restore", "-"], &sample_backup(5)), 0, "5003 keys");
 }
 
+/// A backup from a developer's machine opened the node to everybody, and its limits held until the next start evicted the keys.
+#[test]
+fn a_restore_respects_the_password_and_the_limits_of_the_settings() {
+    let (source, folder) = (Server::carillon(&[]), tempfile::tempdir().unwrap());
+    Wire::connect(source.addr).say("acl setuser default -flushall;set k v");
+    let (path, password) = (save(source.admin, folder.path()), folder.path().join("password"));
+    fs::write(&password, "pw").unwrap();
+    let node =
+        Server::carillon(&["--password-file", password.to_str().unwrap(), "--strings-bytes-max", "1MiB"]);
+    assert_ends(&operate(node.admin, &["restore", "-"], &sample_backup(2)), 1, "--strings-bytes-max 1048576");
+    assert_ends(&operate(node.admin, &["restore", &path], b""), 1, "password of the default user");
+    assert_ends(&operate(node.admin, &["restore", &path, "--force"], b""), 0, "default user stays");
+    let mut wire = Wire::connect(node.addr);
+    assert!(wire.say("get k").starts_with("NOAUTH"));
+    assert_eq!(wire.say("auth pw;get k;config get maxmemory"), "OK;v;maxmemory 1048576");
+}
+
 #[test]
 fn a_failed_backup_leaves_the_earlier_file() {
     let (mut node, folder) = (Server::carillon(&[]), tempfile::tempdir().unwrap());

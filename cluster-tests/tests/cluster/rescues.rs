@@ -66,6 +66,7 @@ fn of_two_survivors_only_the_one_with_the_newer_log_is_rescued() {
     wait_for_refusal(&cluster, older, &format!("'{}' has newer data", cluster.nodes[newer].name));
     rescue(&cluster, newer);
     cluster.wait_until_serving(&[newer]);
+    wait_for_refusal(&cluster, older, "is in another cluster");
     assert_has_sample(cluster.nodes[newer].client);
     assert_eq!(Wire::connect(cluster.nodes[newer].client).say("incr n"), "8");
 }

@@ -19,10 +19,13 @@ pub(super) fn is_confirmed(question: &str) -> bool {
 
 /// Fails unless `--force` is given, or a person agrees.
 pub(super) fn require(is_forced: bool, question: &str) -> Result<(), String> {
-    if is_forced || io::stdin().is_terminal() && io::stderr().is_terminal() && is_confirmed(question) {
+    if is_forced {
         Ok(())
+    } else if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        is_confirmed(question).then_some(()).ok_or_else(|| "nothing has changed".to_owned())
     } else {
-        Err("nothing has changed; confirm at a terminal, or add --force".to_owned())
+        Err("nothing has changed; add --force, because a question needs a terminal for input and output"
+            .to_owned())
     }
 }
 

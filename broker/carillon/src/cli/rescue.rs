@@ -30,7 +30,7 @@ pub fn rescue(settings: &RescueSettings) -> ExitCode {
     match run(settings) {
         Ok(formed) if settings.admin.json => super::print_line(&formed.to_string()),
         Ok(formed) => super::print_line(&format!(
-            "Formed cluster {}. Nodes with empty data folders now join it.",
+            "Formed cluster {}. Stop the other old members. Nodes with empty data folders then join it.",
             text(&formed["cluster_id"])
         )),
         Err(text) => return fail(&text),

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Read as _, Seek as _},
+    io::{self, IsTerminal as _, Read as _, Seek as _},
     os::fd::AsFd as _,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -16,7 +16,7 @@ use super::{
     AdminSettings, admin,
     backup::counts,
     confirm::{self, amounts, date},
-    status::fail,
+    status::{fail, text},
     transfer::{Checked, while_moving},
 };
 
@@ -37,8 +37,11 @@ pub struct RestoreSettings {
 pub fn restore(settings: &RestoreSettings) -> ExitCode {
     match run(settings) {
         Ok(restored) if settings.admin.json => super::print_line(&restored.to_string()),
-        Ok(restored) => super::print_line(&format!("Restored {}.", amounts(&restored))),
-        Err(text) => return fail(&text),
+        Ok(restored) => {
+            super::print_line(&format!("Restored {}.", amounts(&restored)));
+            restored["notes"].as_array().into_iter().flatten().for_each(|note| eprintln!("{}", text(note)));
+        }
+        Err(reason) => return fail(&reason),
     }
     ExitCode::SUCCESS
 }
@@ -53,10 +56,19 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
         "Counters go back to that time, so ids and fencing tokens from INCR can repeat. Locks that were taken since then are lost."
     );
     if head.users.is_none() || present["users"].is_null() {
-        eprintln!("The users stay as they are, because this node or that of the backup has an --acl-file.");
+        eprintln!(
+            "The users stay as they are, because an --acl-file is in use, here or where the backup was made."
+        );
         present["users"].take();
     }
-    if ["keys", "users"].iter().any(|count| present[count].as_u64() > Some(0)) {
+    let sets_password = !present["users"].is_null()
+        && (head.rules_of("default").is_some() || present["has_default_user"] == true);
+    if sets_password {
+        eprintln!(
+            "The password of the default user can change: one that was set with ACL or CONFIG SET overrides --password-file."
+        );
+    }
+    if sets_password || ["keys", "users"].iter().any(|count| present[count].as_u64() > Some(0)) {
         eprintln!("It replaces the present {} on all nodes.", amounts(&present));
         confirm::require(*force, "Restore it?")?;
     }
@@ -81,6 +93,9 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
 /// Checks a regular file completely, before it causes a question or any work for the nodes.
 fn open(path: &Path) -> io::Result<File> {
     if path == Path::new("-") {
+        if io::stdin().is_terminal() {
+            return Err(io::Error::other("standard input is a terminal; redirect it from the backup"));
+        }
         return Ok(io::stdin().as_fd().try_clone_to_owned()?.into());
     }
     let mut file = File::open(path)?;

@@ -107,14 +107,18 @@ impl ClusterNode {
         loop {
             tokio::time::sleep(pause.mul_f64(rand::random_range(0.75..1.25))).await;
             pause = ROUND;
-            let found = discovery::resolve(&self.settings.peers);
-            let found = tokio::time::timeout(ANSWER_TIME_MAX, found).await.unwrap_or_default();
-            let linked: Vec<_> = self.links.all().iter().map(Link::addr).collect();
-            let unknown = found.addrs.into_iter().filter(|addr| !linked.contains(addr)).take(ADDRS_MAX);
-            join_all(unknown.map(|addr| self.look_at(addr))).await;
-            for cluster_id in self.foreign.forget(Instant::now()) {
-                tracing::info!(foreign = cluster_id, "the other cluster is gone");
-            }
+            self.look_at_peers().await;
+        }
+    }
+
+    pub(super) async fn look_at_peers(&self) {
+        let found = discovery::resolve(&self.settings.peers);
+        let found = tokio::time::timeout(ANSWER_TIME_MAX, found).await.unwrap_or_default();
+        let linked: Vec<_> = self.links.all().iter().map(Link::addr).collect();
+        let unknown = found.addrs.into_iter().filter(|addr| !linked.contains(addr)).take(ADDRS_MAX);
+        join_all(unknown.map(|addr| self.look_at(addr))).await;
+        for cluster_id in self.foreign.forget(Instant::now()) {
+            tracing::info!(foreign = cluster_id, "the other cluster is gone");
         }
     }
 

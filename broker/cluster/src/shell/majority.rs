@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use carillon_raft::Member;
 use carillon_system::{chores, lock::lock};
 
 use super::ClusterNode;
@@ -62,23 +63,30 @@ impl ClusterNode {
                     .to_owned(),
             );
         };
-        let mut others = state.members.clone();
-        others.remove(&self.node());
-        let mut newest = (raft.last_entry(), None);
-        for (node, member) in &others {
-            let last =
-                serde_json::from_value(self.status_of(*node).await["last_entry"].take()).unwrap_or_default();
-            if last > newest.0 {
-                newest = (last, Some(&member.name));
-            }
-        }
         if self.majority.report().and(self.lost_majority()).is_none() {
             return Err("this node reaches a majority of its cluster, or has missed it for only a few seconds; see 'carillon nodes'".to_owned());
         }
-        match newest {
-            (_, Some(name)) => Err(format!("node '{name}' has newer data; run the command there")),
-            (_, None) => Ok(others.into_values().map(|member| member.name).collect()),
+        self.look_at_peers().await;
+        if let Some(other) = self.foreign().values().next() {
+            return Err(format!(
+                "node '{}' is in another cluster; if that was rescued, stop this node and run 'carillon set-aside' to let it join; \
+                 otherwise stop that cluster first",
+                other.name
+            ));
         }
+        let mut others = state.members.clone();
+        others.remove(&self.node());
+        for (node, Member { name, .. }) in others.iter().filter(|(node, _)| self.links.get(**node).is_some())
+        {
+            let last = serde_json::from_value(self.status_of(*node).await["last_entry"].take());
+            let last = last.map_err(|_| {
+                format!("node '{name}' does not say how new its data is; try again, or upgrade it")
+            })?;
+            if raft.last_entry() < last {
+                return Err(format!("node '{name}' has newer data; run the command there"));
+            }
+        }
+        Ok(others.into_values().map(|member| member.name).collect())
     }
 
     /// Ends the membership, as if the cluster had removed this node.

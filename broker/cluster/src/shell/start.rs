@@ -161,13 +161,13 @@ impl ClusterNode {
     /// Finds the cluster of a new node, and stores its identity.
     async fn get_identity(&self, disk: &Disk, data: OwnData) -> Result<Identity, DiskError> {
         store_name(disk, &self.settings.name).await?;
-        let identity = self.find_cluster().await;
-        let brings_data = identity.node == 1 && identity.own_data.is_some();
-        if brings_data {
+        if self.own_data().is_some() {
             tracing::info!(
-                "the cluster begins with the keys and users that this node has stored while it ran alone"
+                "this node has keys or users from running alone; they appear when its cluster has begun with them"
             );
         }
+        let identity = self.find_cluster().await;
+        let brings_data = identity.node == 1 && identity.own_data.is_some();
         identity.store(disk, data, brings_data.then(|| self.settings.member())).await?;
         Ok(identity)
     }

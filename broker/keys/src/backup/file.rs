@@ -17,8 +17,8 @@ pub const SIGNATURE: &[u8; 16] = b"CARILLON BACKUP\n";
 /// It must grow with anything that an older version would restore wrongly, also with a new field.
 const VERSION: u32 = 1;
 
-/// Enough for the longest name with the longest value, after other keys.
-const RECORD_BYTES_MAX: usize = 3 * CHANGE_BYTES_MAX;
+/// Enough for the longest name with the longest value that a script can write, and less than a frame between nodes.
+const RECORD_BYTES_MAX: usize = 6 * CHANGE_BYTES_MAX;
 
 /// Size of a version, a length or a checksum.
 const NUMBER_BYTES: usize = 4;

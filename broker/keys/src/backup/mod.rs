@@ -41,6 +41,9 @@ pub struct BackupHead {
     /// Missing if the users are in an ACL file.
     #[prost(message, optional, tag = "5")]
     pub users: Option<UserRules>,
+    /// The part of `bytes` that streams need.
+    #[prost(uint64, tag = "6")]
+    pub stream_bytes: u64,
 }
 
 /// The stored users.
@@ -65,6 +68,7 @@ impl BackupHead {
             now_ms,
             keys: keys.databases(now_ms).values().map(|(count, _)| *count as u64).sum(),
             bytes: keys.bytes() as u64,
+            stream_bytes: keys.sizes.stream_bytes as u64,
             limits: ChosenLimits {
                 string_bytes_max: Some(keys.limits.string_bytes_max as u64),
                 stream_bytes_max: Some(keys.limits.stream_bytes_max as u64),
@@ -72,6 +76,11 @@ impl BackupHead {
             },
             users: users.map(|by_name| UserRules { by_name }),
         }
+    }
+
+    /// The rules of a user, if they are stored.
+    pub fn rules_of(&self, name: &str) -> Option<&String> {
+        self.users.as_ref()?.by_name.get(name)
     }
 
     /// The number of stored users, unless they are in an ACL file.

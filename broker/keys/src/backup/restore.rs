@@ -63,9 +63,9 @@ impl Restores {
         self.staging.as_ref().map_or(0, |staging| staging.keys.bytes())
     }
 
-    /// Ends a restore whose node has gone.
-    pub(crate) fn forget(&mut self, is_present: impl Fn(Proposer) -> bool) {
-        self.staging.take_if(|staging| !is_present(staging.state.proposer));
+    /// Ends a restore whose node has gone, and returns its keys.
+    pub(crate) fn forget(&mut self, is_present: impl Fn(Proposer) -> bool) -> Option<Keyspace> {
+        self.staging.take_if(|staging| !is_present(staging.state.proposer)).map(|staging| staging.keys)
     }
 }
 
@@ -125,6 +125,8 @@ impl Keyspace {
         (self.restores.revision, self.revision) = (revision, revision + 1);
         self.replace_items(keys);
         self.choose(state.limits);
+        // They are missing after a snapshot, and the next entry may run on the thread that extends leases.
+        self.orders();
         self.keep_limits();
         if let Some(rules) = users {
             self.restores.users = Some(Arc::new(RestoredUsers { revision, rules }));

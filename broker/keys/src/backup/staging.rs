@@ -23,7 +23,7 @@ pub enum RestoreError {
     /// Only the latest restore continues.
     #[error("another restore has begun")]
     Replaced,
-    /// No node has written this backup.
+    /// The checksums are right, but the content breaks a rule.
     #[error("the backup has an invalid {0}")]
     Invalid(&'static str),
     /// The old and the new keys exceed the capacity.
@@ -67,7 +67,7 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// Without keys. The limits of the backup replace these.
+    /// Without keys. `limits` hold where the backup names none.
     pub(crate) fn new(state: StagingState, limits: KeyLimits) -> Self {
         let mut keys = Keyspace::new(limits);
         keys.choose(state.limits);

@@ -86,7 +86,7 @@ fn a_restore_aborts_a_watch_although_the_revisions_are_equal() {
 fn an_unfinished_restore_leaves_nothing() {
     let (own, other) = (steps(&keys_of("set k V"), 1), steps(&keys_of("set k v"), 2));
     let ends: [&dyn Fn(&mut Replica); 4] = [
-        &|replica| replica.forget(|_| false),
+        &|replica| drop(replica.forget(|_| false)),
         &|replica| drop(apply(replica, &other[0])),
         &|replica| drop(apply(replica, &RestoreStep { id: 1, ..RestoreStep::default() })),
         &|replica| assert!(apply(replica, &own[1]).contains("invalid key")),

@@ -83,8 +83,8 @@ impl SockDiag {
     }
 }
 
-/// Whether the client of a connection is a process of this machine, of root or of this process's user. Other systems than Linux only tell
-/// the machine.
+/// Whether the client of a connection is a process of this machine, of root or of this process's user. Only Linux reports the user;
+/// elsewhere, any client on loopback counts.
 pub fn is_own_user(local: SocketAddr, client: SocketAddr) -> bool {
     let [local, client] = [local, client].map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()));
     if !super::REPORTS_SILENT_HOSTS {
