@@ -387,6 +387,7 @@ release() {
   packages
   step 'long tests'
   nextest -E "$long_tests"
+  need socat iperf3
   # Every test with #[ignore], but those that upgrade.sh and compat/run.sh prepare and run.
   nextest --run-ignored only --test-threads num-cpus \
     -E 'not (test(rolling_upgrade) | test(ioredis_clients))'

@@ -1,23 +1,25 @@
 //! Links with distance and loss.
 
 use std::{
+    net::UdpSocket,
+    os::fd::OwnedFd,
+    process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Wire};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Process, Wire};
 
 use crate::ms;
 
-fn form(round_trip_ms: u64, loss: f64, mbit: u64) -> Cluster {
+fn link(round_trip_ms: u64, loss: f64, mbit: u64) -> Path {
+    Path { delay: ms(round_trip_ms) / 2, loss, bits_per_s: mbit * 1_000_000, ..Path::default() }
+}
+
+fn form(link: Path) -> Cluster {
     let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
-    cluster.network.set_all(Path {
-        delay: ms(round_trip_ms) / 2,
-        loss,
-        bits_per_s: mbit * 1_000_000,
-        ..Path::default()
-    });
+    cluster.network.set_all(link);
     cluster.start();
     cluster
 }
@@ -54,7 +56,7 @@ fn flood(cluster: &Cluster, time: Duration) -> (u64, Vec<Duration>) {
 /// The small publisher waited for seconds, behind a megabyte of the other one.
 #[test]
 fn a_flood_on_a_lossy_link_waits_at_its_own_connection() {
-    let cluster = form(55, 0.01, 6);
+    let cluster = form(link(55, 0.01, 6));
     let (_, waits) = flood(&cluster, ms(10_000));
     assert!(waits[waits.len() / 2] < 10 * ms(55), "{waits:?}");
     for node in &cluster.nodes {
@@ -65,7 +67,7 @@ fn a_flood_on_a_lossy_link_waits_at_its_own_connection() {
 
 #[test]
 fn too_much_distance_and_loss_are_reported() {
-    let cluster = form(70, 0.05, 0);
+    let cluster = form(link(70, 0.05, 0));
     let (node, request) = (&cluster.nodes[0], format!("publish a {}", "x".repeat(50_000)));
     let mut wire = Wire::connect(node.client);
     cluster.wait("two warnings", || {
@@ -76,18 +78,45 @@ fn too_much_distance_and_loss_are_reported() {
     assert_eq!(node.metric("carillon_links_unsupported"), Some(2.0));
 }
 
-/// Prints the rate of a flood, and the waits of another publisher.
+/// The KiB a second of the kernel's TCP with CUBIC. Its two ends have their own network namespaces, and a tunnel through the link.
+fn tcp_rate(link: Path, time: Duration) -> u64 {
+    let cluster = Cluster::prepare(ClusterSettings::of(2));
+    cluster.network.set_all(link);
+    let end = |node: usize, program: &str| {
+        cluster.network.switch(node).set_open(true);
+        let socket = UdpSocket::bind(cluster.nodes[node].peer).expect("the node does not run");
+        socket.connect(cluster.network.gate(1 - node)).expect("a gate");
+        let script = format!(
+            "exec 3<&0; socat FD:3 TUN:10.0.0.1{node}/24,up,iff-no-pi & sleep {}; {program}",
+            node + 1
+        );
+        let mut command = Command::new("unshare");
+        command.args(["--net", "--pid", "--kill-child", "sh", "-c", &script]).stdin(OwnedFd::from(socket));
+        command
+    };
+    let _server = Process::spawn(&mut end(0, "iperf3 --server > /dev/null"));
+    let client =
+        end(1, &format!("iperf3 --client 10.0.0.10 --congestion cubic --json --time {}", time.as_secs()))
+            .output()
+            .expect("unshare runs");
+    let report: serde_json::Value = serde_json::from_slice(&client.stdout).unwrap_or_default();
+    let bits = report["end"]["sum_received"]["bits_per_second"].as_f64();
+    bits.unwrap_or_else(|| panic!("this needs root, socat and iperf3: {client:?}")) as u64 / 8 / 1024
+}
+
+/// Prints the rate of a flood beside that of TCP, and the waits of another publisher.
 #[test]
 #[ignore = "a benchmark"]
 fn rates_of_lossy_links() {
     for (round_trip_ms, loss, mbit) in
         [(2, 0.0, 100), (2, 0.01, 100), (30, 0.0, 100), (30, 0.01, 100), (30, 0.01, 10), (60, 0.01, 100)]
     {
-        let cluster = form(round_trip_ms, loss, mbit);
+        let link = link(round_trip_ms, loss, mbit);
+        let (tcp, cluster) = (tcp_rate(link, ms(12_000)), form(link));
         let (rate, waits) = flood(&cluster, ms(12_000));
         let (median, longest) = (waits[waits.len() / 2], waits[waits.len() - 1]);
         eprintln!(
-            "{round_trip_ms} ms, loss {loss}, {mbit} Mbit/s: {rate} messages a second; others wait {median:.0?}, at most {longest:.0?}"
+            "{round_trip_ms} ms, loss {loss}, {mbit} Mbit/s: {rate} messages a second, TCP {tcp} KiB; others wait {median:.0?}, at most {longest:.0?}"
         );
         assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
     }
