@@ -211,3 +211,27 @@ fn a_missing_link_replaces_no_other_one() {
     std::thread::sleep(ms(3500));
     assert_eq!(links_made(&cluster.nodes[0]), before);
 }
+
+/// Two healthy nodes served nobody for 10 s, because one of them sat out its pause.
+#[test]
+fn a_node_whose_link_has_flapped_returns_at_once_when_another_one_dies() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (leader, mut flaps) = (cluster.wait_for_leader(&[0, 1, 2]), [0; 3]);
+    let (pausing, other) = loop {
+        let [one, other] = cut_followers(&cluster);
+        let is_out = |node: usize| cluster.nodes[node].readiness().is_err();
+        let (out, stays) = cluster
+            .wait("one leaves", || [(one, other), (other, one)].into_iter().find(|(node, _)| is_out(*node)));
+        cluster.network.heal();
+        flaps[out] += 1;
+        if flaps[out] == 5 {
+            break (out, stays);
+        }
+        cluster.wait_until_serving(&[0, 1, 2]);
+    };
+    cluster.nodes[other].kill();
+    let killed = Instant::now();
+    cluster.wait_until_serving(&[leader, pausing]);
+    // The pause has four eviction times.
+    assert!(killed.elapsed() < 3 * cluster.settings.eviction, "{:?}", killed.elapsed());
+}

@@ -168,3 +168,30 @@ fn an_older_member_does_not_take_the_name_of_its_host() {
     cluster.nodes[0].start();
     assert_eq!(cluster.wait("it answers", || cluster.status(0)).name, "carillon");
 }
+
+#[test]
+fn data_of_a_single_node_of_each_release_begins_a_cluster() {
+    for release in [FIRST, SECOND, V0_1_0, V0_2_0] {
+        let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+        let folder = cluster.folder().join("released");
+        std::fs::create_dir(&folder).unwrap();
+        unpack(&release, &folder);
+        cluster.nodes[2].set_data(folder.join("single"));
+        cluster.start();
+        assert_whole(&release, cluster.nodes[0].client);
+    }
+}
+
+#[test]
+fn the_last_folder_of_a_cluster_of_each_release_is_rescued_whole() {
+    let clusters = [FIRST, SECOND, V0_1_0, V0_2_0].map(|release| {
+        let mut cluster = prepare(&release);
+        cluster.nodes[1].start();
+        (release, cluster)
+    });
+    for (release, cluster) in clusters {
+        crate::rescues::rescue(&cluster, 1);
+        cluster.wait_until_serving(&[1]);
+        assert_whole(&release, cluster.nodes[1].client);
+    }
+}

@@ -12,7 +12,7 @@ fn wait_for_refusal(cluster: &Cluster, node: usize, words: &str) {
     assert_eq!(cluster.wait(words, || attempt().filter(|ended| ended.errors.contains(words))).code, Some(1));
 }
 
-fn rescue(cluster: &Cluster, node: usize) {
+pub(crate) fn rescue(cluster: &Cluster, node: usize) {
     wait_for_refusal(cluster, node, "add --force");
     assert_ends(&operate(cluster.nodes[node].admin, &["rescue", "--force"], b""), 0, "will be missing");
 }

@@ -182,6 +182,31 @@ fn a_leader_with_3_percent_of_a_core_harms_only_itself() {
     with_3_percent_of_a_core(Slow::Leader);
 }
 
+/// A node that stored entries faster than it applied them had all of them in memory.
+#[test]
+fn a_long_backlog_of_entries_needs_little_memory() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let (mut wire, late) = (Wire::connect(cluster.nodes[leader].client), (leader + 1) % 3);
+    // With 400 MB of keys, no snapshot replaces 150 MB of entries.
+    wire.say("config set maxmemory 1gb");
+    (0..400).for_each(|key| assert_eq!(wire.say(&format!("setrange {key} 999999 v")), "1000000"));
+    assert_eq!(Wire::connect(cluster.nodes[late].client).say("dbsize"), "400");
+    let pid = cluster.nodes[late].pid().expect("it runs");
+    let (before, mut peak, ballast) = (memory_of(pid), 0, "x".repeat(250_000));
+    cluster.network.part(&[late]);
+    let slow = "for n = 1, 20 do redis.call('setrange', 0, n, 'w') end return 1";
+    (0..600).for_each(|_| assert_eq!(wire.ask(&["eval", slow, "0", &ballast]), Value::Integer(1)));
+    cluster.wait_until_serving(&[leader, (leader + 2) % 3]);
+    cluster.network.heal();
+    cluster.wait("it catches up", || {
+        peak = peak.max(memory_of(pid));
+        cluster.nodes[late].readiness().ok()
+    });
+    eprintln!("from {before} to {peak} bytes");
+    assert!(peak < before + 70_000_000);
+}
+
 /// Each leader took the slow changes for its own fault, and stepped aside.
 #[test]
 fn equally_busy_hosts_keep_their_leader() {

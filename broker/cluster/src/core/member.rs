@@ -285,11 +285,11 @@ impl Core {
             has_resuming_clients: cx.facts.has_resuming_clients,
             poor_links: self.links.poor(eviction, now),
             write_ns: cx.facts.write_time,
-            lateness_ns: cx.facts.lateness,
             can_ask_voters: has_lease,
             epoch: view.epoch,
             is_closed: !is_open,
             capacity: cx.facts.keys.capacity(),
+            lateness_ns: cx.facts.lateness,
             oldest_voters: self.life.is_open().then_some(holdings.oldest_voters),
             is_completing: holdings
                 .present

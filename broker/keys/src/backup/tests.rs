@@ -63,11 +63,11 @@ fn a_restore_continues_after_a_snapshot_and_shows_only_at_its_end() {
     for step in steps(&source, 1) {
         assert_eq!((copied.keys().len(), copied.keys().restored_users()), (1, None));
         assert_eq!([&mut direct, &mut copied].map(|replica| apply(replica, &step)), ["+OK"; 2]);
-        copied = Replica::restore(copied.parts(), LIMITS).unwrap();
+        copied = Replica::restore(copied.parts(), LIMITS).expect("it is a snapshot");
         assert!(copied.parts().eq(direct.parts()));
     }
     assert!(copied.keys().backup_parts(0).eq(source.backup_parts(0)));
-    assert_eq!(copied.keys().restored_users().unwrap().rules.by_name["ann"], "on");
+    assert_eq!(copied.keys().restored_users().expect("the backup has users").rules.by_name["ann"], "on");
 }
 
 #[test]
