@@ -13,6 +13,13 @@ const BLOCK_BYTES: usize = 8 * 1024;
 /// An entry: its id, and its fields and values as an encoded array, which is the same in RESP2 and RESP3.
 pub(crate) type Entry<'a> = (StreamId, &'a [u8]);
 
+/// Appends the fields of an [`Entry`] to a buffer.
+pub(crate) fn encode_fields<'a>(fields: impl ExactSizeIterator<Item = &'a [u8]>, buffer: &mut Vec<u8>) {
+    let mut encoder = Encoder::new(buffer, Protocol::Resp2);
+    encoder.array(fields.len());
+    fields.for_each(|field| encoder.bulk(field));
+}
+
 /// Consecutive entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Block {
@@ -141,12 +148,7 @@ impl Stream {
     /// Appends an entry, whose id must be above the last one.
     pub(crate) fn push<'a>(&mut self, id: StreamId, fields: impl ExactSizeIterator<Item = &'a [u8]> + Clone) {
         let len = fields.clone().map(<[u8]>::len).sum();
-        self.append(id, len, |buffer| {
-            // Both versions of the protocol encode arrays and bulk strings in the same way.
-            let mut encoder = Encoder::new(buffer, Protocol::Resp2);
-            encoder.array(fields.len());
-            fields.for_each(|field| encoder.bulk(field));
-        });
+        self.append(id, len, |buffer| encode_fields(fields, buffer));
     }
 
     /// Appends an entry with encoded fields.

@@ -91,7 +91,7 @@ impl MemberNode {
             is_again = true;
             let rescue = lock(&self.rescue).take();
             if let Some(done) = rescue {
-                // The folder has them, and two copies may not fit into the memory.
+                // The folder has the keys, and two copies may not fit into the memory.
                 self.node.keys.replace(None);
                 disk = open_again(path).await?;
                 let identity =

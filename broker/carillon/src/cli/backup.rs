@@ -43,7 +43,7 @@ pub fn backup(BackupSettings { file, admin }: &BackupSettings) -> ExitCode {
         Ok(head) => head,
         Err(error) => return fail(&format!("cannot write a backup to {}: {error}", file.display())),
     };
-    eprintln!("The backup has {}, as of {}.", amounts(&counts(&head)), date(head.now_ms));
+    describe(&head);
     if head.users.is_none() {
         eprintln!("It lacks the users, because they are in the node's --acl-file: keep that file, too.");
     }
@@ -53,7 +53,12 @@ pub fn backup(BackupSettings { file, admin }: &BackupSettings) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-pub(super) fn counts(head: &BackupHead) -> Value {
+/// Says on standard error what a backup contains.
+pub(super) fn describe(head: &BackupHead) {
+    eprintln!("The backup has {}, as of {}.", amounts(&counts(head)), date(head.now_ms));
+}
+
+fn counts(head: &BackupHead) -> Value {
     json!({"keys": head.keys, "users": head.user_count()})
 }
 

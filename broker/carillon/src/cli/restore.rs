@@ -14,8 +14,8 @@ use ureq::SendBody;
 
 use super::{
     AdminSettings, admin,
-    backup::counts,
-    confirm::{self, amounts, date},
+    backup::describe,
+    confirm::{self, amounts},
     status::{fail, text},
     transfer::{Checked, while_moving},
 };
@@ -51,7 +51,7 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
     let mut file = Checked::new(open(path).map_err(unreadable)?);
     let (head, start) = file.read_head().map_err(unreadable)?;
     let mut present = admin::plan(admin, "/restore")?;
-    eprintln!("The backup has {}, as of {}.", amounts(&counts(&head)), date(head.now_ms));
+    describe(&head);
     eprintln!(
         "Counters go back to that time, so ids and fencing tokens from INCR can repeat. Locks that were taken since then are lost."
     );

@@ -213,19 +213,20 @@ impl Reports {
         are_most_slow(self.fresh(now).filter_map(|request| request.are_changes_slow))
     }
 
+    fn last_request_of(&self, node: u64) -> Option<&LeaseRequest> {
+        self.requests.values().map(|(_, request)| request).find(|request| request.node == node)
+    }
+
     /// The [lateness](Facts::lateness) in the last report of a member.
     pub(super) fn lateness_of(&self, node: u64) -> Nanos {
-        self.requests
-            .values()
-            .find(|(_, request)| request.node == node)
-            .map_or(0, |(_, request)| request.lateness_ns)
+        self.last_request_of(node).map_or(0, |request| request.lateness_ns)
     }
 
     fn capacity_of(&self, node: u64, facts: &Facts<'_>) -> Option<u64> {
         if node == self.leader {
             return facts.keys.capacity();
         }
-        self.requests.values().find(|(_, request)| request.node == node)?.1.capacity
+        self.last_request_of(node)?.capacity
     }
 
     /// The size of keys that a majority of the voters can hold. A single full volume does not restrict the others, while they can do

@@ -125,7 +125,7 @@ impl Keyspace {
         (self.restores.revision, self.revision) = (revision, revision + 1);
         self.replace_items(keys);
         self.choose(state.limits);
-        // They are missing after a snapshot, and the next entry may run on the thread that extends leases.
+        // The orders are missing after a snapshot, and the next entry may run on the thread that extends leases.
         self.orders();
         self.keep_limits();
         if let Some(rules) = users {

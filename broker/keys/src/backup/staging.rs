@@ -3,7 +3,7 @@
 //! Anybody can give a file valid checksums. Keys that break an invariant would end every node at every start, so they are checked here.
 
 use bytes::Bytes;
-use carillon_proto::resp::{Encoder, Protocol, RequestDecoder};
+use carillon_proto::resp::RequestDecoder;
 use prost::Message as _;
 
 use super::BackupPart;
@@ -11,7 +11,7 @@ use crate::{
     ChosenLimits, KeyLimits, Keyspace, Proposer, StreamId,
     item::{Handle, Item},
     snapshot::{StoredEntry, StoredKey},
-    stream::Stream,
+    stream::{Stream, encode_fields},
 };
 
 /// A counter up to this value has room to grow. XSETID allows 2^63.
@@ -134,8 +134,6 @@ fn are_fields(encoded: &[u8]) -> bool {
     let (mut decoder, mut again) = (RequestDecoder::new(encoded.len()), Vec::with_capacity(encoded.len()));
     let Ok(Some((fields, _))) = decoder.decode(encoded) else { return false };
     // The decoder is as lenient as Redis.
-    let mut encoder = Encoder::new(&mut again, Protocol::Resp2);
-    encoder.array(fields.len());
-    fields.args(0).for_each(|field| encoder.bulk(field));
+    encode_fields(fields.args(0), &mut again);
     again == encoded && !fields.is_empty() && fields.len().is_multiple_of(2)
 }
