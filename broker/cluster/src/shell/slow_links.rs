@@ -13,8 +13,8 @@ const LONG_QUEUE: Duration = Duration::from_millis(10);
 
 /// On links that lose packets, one connection may have the messages of this many round trips on their way, or those of this time. Other
 /// publishers wait behind them.
-const FLOOD_ROUND_TRIPS: f64 = 3.0;
-const FLOOD_TIME: Duration = Duration::from_millis(5);
+const FLOOD_ROUND_TRIPS: f64 = 2.0;
+const FLOOD_TIME: Duration = Duration::from_millis(4);
 
 /// The losses of a link in about the last ten measurements.
 #[derive(Clone, Copy, Debug, Default)]
