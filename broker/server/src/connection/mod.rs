@@ -99,7 +99,7 @@ pub(crate) struct Connection {
     pub(crate) is_listening: Cell<bool>,
     /// Its user has all rights, so that commands need no checks. False before authentication.
     pub(crate) is_unchecked: Cell<bool>,
-    /// The socket accepts no more data: the connection's task waits for it.
+    /// The socket accepts no more data, or a long reply pauses: the connection's task writes the rest.
     pub(crate) is_write_blocked: Cell<bool>,
     /// It ends as soon as all its commands have their replies.
     pub(crate) is_leaving: Cell<bool>,

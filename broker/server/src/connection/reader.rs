@@ -24,7 +24,7 @@ use crate::{
     },
     connection::{Connection, Deferred, DeferredReply, entries, error_loop::ErrorLoop},
     resume::replay::{self, Replay},
-    shard::{large_requests::Admission, pause::Paused, turn::READ_BYTES},
+    shard::{large_requests::Admission, pause::Paused, turn::READ_BYTES, write::Written},
 };
 
 /// An incomplete request up to this size is copied to the front of the shard's buffer. A longer one continues
@@ -679,7 +679,11 @@ impl<'a> Reader<'a> {
             while connection.is_write_blocked.get() && connection.stream.poll_write_ready(context).is_ready()
             {
                 connection.is_write_blocked.set(false);
-                shard.write(connection);
+                if shard.write(connection) == Written::Part {
+                    // This wakes the task after the runtime has checked the sockets.
+                    let _ = std::pin::pin!(tokio::task::yield_now()).poll(context);
+                    break;
+                }
             }
             if wanted != For::Room {
                 // A closing connection reads no more, but still waits for room for its last replies.

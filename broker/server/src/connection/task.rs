@@ -7,6 +7,7 @@ use crate::{
     connection::{Connection, reader::Reader},
     observe::monitor,
     resume::relay,
+    shard::write::Written,
     subscriptions::change,
 };
 
@@ -93,7 +94,9 @@ async fn finish(reader: &Reader<'_>, reason: CloseReason) {
         }
         relay::tell_closed(shard, connection, reason);
         loop {
-            shard.write(connection);
+            if shard.write(connection) == Written::Part {
+                tokio::task::yield_now().await;
+            }
             let is_sent =
                 shard.hub.borrow().outbox(connection.seat).is_empty() && !connection.stream.has_unsent();
             if is_sent || connection.is_cut_off.get() {

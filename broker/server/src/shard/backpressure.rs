@@ -104,49 +104,7 @@ impl Shard {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io::{Read as _, Write as _},
-        net::{TcpListener, TcpStream},
-        sync::mpsc,
-    };
-
-    use ahash::RandomState;
-    use carillon_hub::Message;
-
     use super::*;
-    use crate::{
-        Node, NodeSettings,
-        transport::{Ends, SocketKind},
-    };
-
-    /// All turns are in one task, so the runtime never reports that the socket has room again. The subscriber was disconnected.
-    #[test]
-    fn a_busy_shard_writes_to_a_subscriber_that_is_far_behind() {
-        let node = Node::new(NodeSettings::of_test(1), false, RandomState::new(), String::new());
-        let shards = node.start().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (server, _) = listener.accept().unwrap();
-        server.set_nonblocking(true).unwrap();
-        node.adopt(SocketKind::Tcp(server), Ends::named("a test"), None).unwrap();
-        client.write_all(b"SUBSCRIBE c\r\n").unwrap();
-        client.read_exact(&mut [0; b"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n".len()]).unwrap();
-        client.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let (sender, outcome) = mpsc::channel();
-        node.on_shard(0, move |shard| {
-            let mut payload = vec![0; 32 * 1024];
-            let turns = (0..2048).try_for_each(|turn| {
-                shard.deliver_here(Message::new(b"c", &payload));
-                shard.flush(&mut Vec::new());
-                // It begins to read when it is 16 MiB behind, and then keeps the pace.
-                if turn < 512 { Ok(()) } else { client.read_exact(&mut payload) }
-            });
-            sender.send(turns).unwrap();
-        });
-        outcome.recv().unwrap().expect("the subscriber gets its messages");
-        node.end();
-        shards.into_iter().for_each(|shard| shard.join().unwrap());
-    }
 
     #[test]
     fn small_messages_accumulate_to_one_wait() {

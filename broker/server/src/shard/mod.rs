@@ -16,10 +16,10 @@ pub(crate) mod publish;
 mod rest;
 pub(crate) mod turn;
 pub(crate) mod waking;
+pub(crate) mod write;
 
 use std::{
     cell::{Cell, RefCell},
-    io::{self, IoSlice},
     pin::pin,
     rc::Rc,
     sync::Arc,
@@ -49,13 +49,11 @@ use crate::{
         memory_account::MemoryAccount,
         rest::Pace,
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
+        write::Written,
     },
     subscriptions::counts::Moving,
     transport::{Socket, Stream},
 };
-
-/// Highest number of pieces in one write.
-const SLICES: usize = 64;
 
 /// The state of a shard, used only on its thread.
 #[derive(Debug)]
@@ -255,65 +253,6 @@ impl Shard {
         false
     }
 
-    /// Writes the outbox of a connection, as far as its socket and the lease allow.
-    ///
-    /// It checks the lease before each write, not once for all connections: a process that is paused during a
-    /// fan-out must not continue it afterwards.
-    pub(crate) fn write(&self, connection: &Connection) {
-        if connection.is_cut_off.get() {
-            return;
-        }
-        let seat = connection.seat;
-        loop {
-            let is_empty = self.hub.borrow().outbox(seat).pending_bytes() == 0;
-            if is_empty && !connection.stream.has_unsent() {
-                if connection.waits_for_room.get() {
-                    connection.wake();
-                }
-                return;
-            }
-            if !self.check_gate() {
-                return;
-            }
-            let result = if is_empty {
-                connection.stream.send_unsent().map(|()| 0)
-            } else {
-                self.write_once(connection)
-            };
-            match result {
-                Ok(written) => {
-                    connection.may_be_unacknowledged.set(true);
-                    self.stats().writes.add(1);
-                    self.stats().output_bytes.add(written as u64);
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return self.wait_until_writable(connection);
-                }
-                Err(error) => return self.cut_off(connection, CloseReason::from_io(&error)),
-            }
-        }
-    }
-
-    /// Writes once, and removes the written bytes from the outbox.
-    fn write_once(&self, connection: &Connection) -> io::Result<usize> {
-        let seat = connection.seat;
-        let mut hub = self.hub.borrow_mut();
-        if let Stream::Pipe(pipe) = &connection.stream {
-            return pipe.try_send(|room, pieces| hub.take_pieces(seat, room, pieces));
-        }
-        let mut slices = [IoSlice::new(&[]); SLICES];
-        let filled = hub.outbox(seat).slices(&mut slices);
-        let written = connection.stream.try_write(&slices[..filled])?;
-        hub.advance(seat, written);
-        Ok(written)
-    }
-
-    fn wait_until_writable(&self, connection: &Connection) {
-        connection.is_write_blocked.set(true);
-        connection.wake();
-        self.close_if_outbox_is_full(connection);
-    }
-
     /// Ends a turn.
     fn flush(&self, seats: &mut Vec<Seat>) {
         let turn = self.turn.take();
@@ -347,7 +286,9 @@ impl Shard {
                 // The task of a blocked connection waits for the socket. A subscriber that is far behind has no time for that.
                 if !connection.is_write_blocked.get() || self.is_far_behind(seat) {
                     connection.is_write_blocked.set(false);
-                    self.write(&connection);
+                    if self.write(&connection) == Written::Part {
+                        connection.wake();
+                    }
                 }
             }
         }
