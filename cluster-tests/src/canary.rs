@@ -14,8 +14,9 @@ use carillon_proto::resp::Value;
 
 use crate::{ProcessorWait, Server, Wire};
 
-/// Time between two messages: far shorter than the limit on their latency, far too long to load the server.
-const PACE: Duration = Duration::from_millis(2);
+/// Time between two messages. A node holds a few replies of a faster publisher back, to find out whether it waits for them, and the canary
+/// would take that for a stall.
+const PACE: Duration = Duration::from_millis(4);
 
 /// With fewer messages, the test would show nothing about a server that was misused for a moment only.
 const MESSAGES_MIN: u64 = 20;
@@ -33,7 +34,7 @@ pub struct Seen {
     /// Messages published; each was answered and received, in order.
     pub messages: u64,
     /// The longest time from sending a message to receiving it and its reply, without the time in which the
-    /// server or the canary waited for a processor.
+    /// servers or the canary waited for a processor.
     pub longest: Duration,
 }
 
@@ -45,8 +46,14 @@ impl Canary {
 
     /// Connects both clients to the process `pid` and starts. Nobody else may use the channel.
     pub fn at(addr: SocketAddr, pid: u32, channel: &str) -> Self {
+        Self::through(addr, &[pid], channel)
+    }
+
+    /// The same, with all processes that a message passes.
+    pub fn through(addr: SocketAddr, pids: &[u32], channel: &str) -> Self {
         let (mut publisher, mut subscriber) = (Wire::connect(addr), Wire::connect(addr));
-        let waits = [ProcessorWait::of_shard(pid), ProcessorWait::of_this_thread()];
+        let shards = pids.iter().copied().map(ProcessorWait::of_shard);
+        let waits: Vec<_> = shards.chain([ProcessorWait::of_this_thread()]).collect();
         subscriber.ask(&["subscribe", channel]);
         let is_over = Arc::new(AtomicBool::new(false));
         let (until, channel) = (Arc::clone(&is_over), channel.to_owned());
@@ -54,7 +61,7 @@ impl Canary {
             let mut seen = Seen { messages: 0, longest: Duration::ZERO };
             while seen.messages < MESSAGES_MIN || !until.load(Ordering::SeqCst) {
                 let waited = || waits.iter().map(ProcessorWait::total).sum::<Duration>();
-                let (start, waited_before, number) = (Instant::now(), waited(), seen.messages.to_string());
+                let (waited_before, start, number) = (waited(), Instant::now(), seen.messages.to_string());
                 let answer = publisher.ask(&["publish", &channel, &number]);
                 let Value::Integer(1) = answer else { panic!("{answer:?} in answer to message {number}") };
                 let message = subscriber.receive();

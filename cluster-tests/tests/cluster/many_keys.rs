@@ -14,7 +14,9 @@ pub(crate) fn repeat(wire: &mut Wire, thousands: u32, command: &str) {
 
 /// KEYS stopped a node's messages for a second and cost it its links. During FLUSHDB, one leader after the other stepped aside.
 fn nothing_stops_with(thousands: u32) {
-    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let cluster =
+        Cluster::form(ClusterSettings { is_direct: true, ..ClusterSettings::with_default_times(3) });
+    let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid().expect("it runs")).collect();
     let node = &cluster.nodes[cluster.wait_for_leader(&[0, 1, 2])];
     let (mut wire, count) = (Wire::connect(node.client), thousands * 1000);
     wire.socket.set_read_timeout(Some(ms(120_000))).expect("a timeout");
@@ -34,7 +36,7 @@ fn nothing_stops_with(thousands: u32) {
         ("multi;keys s*;exec", "*1 *1 $1 s"),
         ("select 0;dbsize;flushdb async;dbsize;set k v", &format!(":{count} +OK :0 +OK")),
     ] {
-        let canary = Canary::at(node.client, node.pid().expect("it runs"), "canary");
+        let canary = Canary::through(node.client, &pids, "canary");
         // Decoding the long replies would delay the canary in this process.
         let end = format!("{end} ").replace(' ', "\r\n");
         wire.tell(requests);
