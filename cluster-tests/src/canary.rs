@@ -14,8 +14,7 @@ use carillon_proto::resp::Value;
 
 use crate::{ProcessorWait, Server, Wire};
 
-/// Time between two messages. A node holds a few replies of a faster publisher back, to find out whether it waits for them, and the canary
-/// would take that for a stall.
+/// Time between two messages. A node probes a faster publisher by delaying a few replies, which would look like a stall.
 const PACE: Duration = Duration::from_millis(4);
 
 /// With fewer messages, the test would show nothing about a server that was misused for a moment only.

@@ -680,7 +680,7 @@ impl<'a> Reader<'a> {
             {
                 connection.is_write_blocked.set(false);
                 if shard.write(connection) == Written::Part {
-                    // This wakes the task after the runtime has checked the sockets.
+                    // The first poll hands the waker to the runtime, which calls it after it has checked the sockets.
                     let _ = std::pin::pin!(tokio::task::yield_now()).poll(context);
                     break;
                 }

@@ -7,7 +7,6 @@ use crate::{
     connection::{Connection, reader::Reader},
     observe::monitor,
     resume::relay,
-    shard::write::Written,
     subscriptions::change,
 };
 
@@ -94,9 +93,8 @@ async fn finish(reader: &Reader<'_>, reason: CloseReason) {
         }
         relay::tell_closed(shard, connection, reason);
         loop {
-            if shard.write(connection) == Written::Part {
-                tokio::task::yield_now().await;
-            }
+            // No pause follows a part, because it would use up the client's time.
+            shard.write(connection);
             let is_sent =
                 shard.hub.borrow().outbox(connection.seat).is_empty() && !connection.stream.has_unsent();
             if is_sent || connection.is_cut_off.get() {

@@ -2,28 +2,33 @@
 
 use std::io::{self, IoSlice};
 
+use carillon_hub::Outbox;
+
 use crate::{CloseReason, Shard, connection::Connection, transport::Stream};
 
 /// Highest number of pieces in one write.
 const SLICES: usize = 64;
 
-/// A longer reply is written in parts. The socket of a fast reader never blocks, so all other clients would wait for the whole reply.
-const AT_ONCE_BYTES_MAX: usize = 2 * 1024 * 1024;
-const PART_BYTES: usize = 512 * 1024;
+/// A long reply or message is written in parts, because the socket of a fast reader never blocks, and all other clients would wait. A
+/// part is about as large as a socket's buffer: smaller ones would slow the reader down on a busy shard.
+const PART_BYTES: usize = 2 * 1024 * 1024;
 
 /// How far a write got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
 pub(crate) enum Written {
     /// All that the socket and the lease allow.
     AllPossible,
-    /// A part of a long reply. The connection's task must continue, after the shard has checked the other sockets.
+    /// One part. The connection counts as blocked, and its task must continue.
     Part,
 }
 
 impl Shard {
     /// Writes the outbox of a connection.
+    ///
+    /// It checks the lease before each write, not once for all connections: a process that is paused during a
+    /// fan-out must not continue it afterwards.
     pub(crate) fn write(&self, connection: &Connection) -> Written {
+        let mut bytes_left = bytes_at_once(self.hub.borrow().outbox(connection.seat));
         while !connection.is_cut_off.get() {
             let is_empty = self.hub.borrow().outbox(connection.seat).is_empty();
             if is_empty && !connection.stream.has_unsent() {
@@ -32,23 +37,24 @@ impl Shard {
                 }
                 break;
             }
+            if bytes_left == 0 {
+                connection.is_write_blocked.set(true);
+                return Written::Part;
+            }
             if !self.check_gate() {
                 break;
             }
             let result = if is_empty {
-                connection.stream.send_unsent().map(|()| (0, Written::AllPossible))
+                connection.stream.send_unsent().map(|()| 0)
             } else {
-                self.write_once(connection)
+                self.write_once(connection, bytes_left)
             };
             match result {
-                Ok((bytes, written)) => {
+                Ok(written) => {
                     connection.may_be_unacknowledged.set(true);
                     self.stats().writes.add(1);
-                    self.stats().output_bytes.add(bytes as u64);
-                    if written == Written::Part {
-                        connection.is_write_blocked.set(true);
-                        return written;
-                    }
+                    self.stats().output_bytes.add(written as u64);
+                    bytes_left = bytes_left.saturating_sub(written);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     connection.is_write_blocked.set(true);
@@ -62,40 +68,31 @@ impl Shard {
         Written::AllPossible
     }
 
-    /// Writes once, and removes the written bytes from the outbox.
-    fn write_once(&self, connection: &Connection) -> io::Result<(usize, Written)> {
+    /// Writes once, and removes the written bytes from the outbox. A pipe copies nothing, and takes whole pieces of any size.
+    fn write_once(&self, connection: &Connection, bytes_max: usize) -> io::Result<usize> {
         let seat = connection.seat;
         let mut hub = self.hub.borrow_mut();
         if let Stream::Pipe(pipe) = &connection.stream {
-            return Ok((
-                pipe.try_send(|room, pieces| hub.take_pieces(seat, room, pieces))?,
-                Written::AllPossible,
-            ));
+            return pipe.try_send(|room, pieces| hub.take_pieces(seat, room, pieces));
         }
         let (outbox, mut slices) = (hub.outbox(seat), [IoSlice::new(&[]); SLICES]);
         let filled = outbox.slices(&mut slices);
-        let slices = &slices[..filled];
-        let (bytes, written) = match long_reply(slices, outbox.pending_bytes()) {
-            None => (connection.stream.try_write(slices)?, Written::AllPossible),
-            Some(0) => {
-                (connection.stream.try_write(&[IoSlice::new(&slices[0][..PART_BYTES])])?, Written::Part)
-            }
-            Some(index) => (connection.stream.try_write(&slices[..index])?, Written::AllPossible),
+        let written = if outbox.pending_bytes() <= bytes_max {
+            connection.stream.try_write(&slices[..filled])?
+        } else {
+            let first = &slices[0];
+            connection.stream.try_write(&[IoSlice::new(&first[..first.len().min(bytes_max)])])?
         };
-        hub.advance(seat, bytes);
-        Ok((bytes, written))
+        hub.advance(seat, written);
+        Ok(written)
     }
 }
 
-/// The index of a long piece that is nearly the whole output. A subscriber with a backlog of messages has none, because it must catch up
-/// as fast as it can.
-fn long_reply(slices: &[IoSlice<'_>], pending_bytes: usize) -> Option<usize> {
-    if pending_bytes <= AT_ONCE_BYTES_MAX {
-        return None;
-    }
-    slices
-        .iter()
-        .position(|slice| slice.len() > AT_ONCE_BYTES_MAX && pending_bytes - slice.len() < AT_ONCE_BYTES_MAX)
+/// Only a single long piece is written in parts. A subscriber with a backlog of messages must catch up as fast as it can.
+fn bytes_at_once(outbox: &Outbox) -> usize {
+    let is_one_piece =
+        outbox.pending_bytes() > 2 * PART_BYTES && outbox.pending_bytes_beside_largest() < PART_BYTES;
+    if is_one_piece { PART_BYTES } else { usize::MAX }
 }
 
 #[cfg(test)]
@@ -154,7 +151,7 @@ mod tests {
     #[test]
     fn long_output_does_not_hold_the_shard() {
         with_subscriber(|node, mut client| {
-            let payload: Vec<u8> = (0..=250).cycle().take(4 * AT_ONCE_BYTES_MAX).collect();
+            let payload: Vec<u8> = (0..=250).cycle().take(8 * PART_BYTES).collect();
             let head = format!("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n${}\r\n", payload.len());
             let expected = [head.as_bytes(), &payload, b"\r\n"].concat();
             let (sender, in_one_turn) = mpsc::channel();
@@ -167,7 +164,7 @@ mod tests {
             let mut received = vec![0; expected.len()];
             client.read_exact(&mut received).unwrap();
             assert!(received == expected, "the parts make up the message");
-            assert!(in_one_turn.recv().unwrap() <= (head.len() + PART_BYTES) as u64);
+            assert!(in_one_turn.recv().unwrap() <= PART_BYTES as u64);
         });
     }
 }
