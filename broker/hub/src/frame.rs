@@ -164,6 +164,7 @@ impl MessageFrame {
         Delivery { label: *label, is_shard, by, channel: Bytes::copy_from_slice(channel), payload }
     }
 
+    #[inline]
     pub(super) fn append_to(&self, outbox: &mut Outbox, protocol: Protocol, pool: &mut BufferPool) {
         outbox.append(pool, |buffer| {
             let start = buffer.len();

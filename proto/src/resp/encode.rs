@@ -53,6 +53,11 @@ impl<'a> Encoder<'a> {
         self.line(b':', itoa::Buffer::new().format(value).as_bytes());
     }
 
+    /// The same, but faster for a small number.
+    pub fn count(&mut self, value: u64) {
+        self.header(b':', value as usize);
+    }
+
     /// A bulk string: any bytes.
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
@@ -109,6 +114,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// A value that is already encoded, in a form that both versions of the protocol have.
+    #[inline]
     pub fn encoded(&mut self, value: &[u8]) {
         self.buffer.extend_from_slice(value);
     }
@@ -146,8 +152,28 @@ impl<'a> Encoder<'a> {
         self.header(if self.protocol == Protocol::Resp2 { b'*' } else { b'>' }, len);
     }
 
-    fn header(&mut self, kind: u8, len: usize) {
-        self.line(kind, itoa::Buffer::new().format(len).as_bytes());
+    /// A line with a number. Each PUBLISH needs three, and nearly all are short: a copy of a fixed length takes fewer instructions.
+    fn header(&mut self, kind: u8, number: usize) {
+        let digit = |place: u16| b'0' + (number as u16 / place % 10) as u8;
+        match number {
+            0..10 => self.buffer.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+            10..100 => self.buffer.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+            100..1000 => {
+                self.buffer.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']);
+            }
+            1000..10_000 => {
+                self.buffer.extend_from_slice(&[
+                    kind,
+                    digit(1000),
+                    digit(100),
+                    digit(10),
+                    digit(1),
+                    b'\r',
+                    b'\n',
+                ]);
+            }
+            _ => self.line(kind, itoa::Buffer::new().format(number).as_bytes()),
+        }
     }
 
     fn line(&mut self, kind: u8, text: &[u8]) {
@@ -165,6 +191,13 @@ mod tests {
         let mut buffer = Vec::new();
         write(&mut Encoder::new(&mut buffer, protocol));
         String::from_utf8(buffer).expect("tests write text")
+    }
+
+    #[test]
+    fn short_numbers_are_encoded_like_long_ones() {
+        for number in (0..11_000).chain([65_536, 65_545]) {
+            assert_eq!(encoded(Protocol::Resp2, |reply| reply.count(number)), format!(":{number}\r\n"));
+        }
     }
 
     #[test]

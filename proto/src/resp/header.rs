@@ -9,6 +9,7 @@ pub(super) const SHORT_DIGITS_MAX: usize = 6;
 /// Parses a number of a few digits at the end of its line. Returns the number and its digits, or `None` if
 /// the slower general code must parse it. Nearly every header is short: this saves a third of the
 /// instructions for a PUBLISH.
+#[inline]
 pub(super) fn short_number(rest: &[u8]) -> Option<(usize, usize)> {
     let mut number = 0;
     for (digits, &byte) in rest.iter().take(SHORT_DIGITS_MAX + 1).enumerate() {

@@ -45,6 +45,7 @@ impl<'a> Request<'a> {
     ///
     /// # Panics
     /// When `index` is not below [`len`](Self::len).
+    #[inline]
     pub fn arg(&self, index: usize) -> &'a [u8] {
         let (start, len) = self.spans[index];
         &self.source[start as usize..start as usize + len as usize]

@@ -178,6 +178,7 @@ impl Shard {
 
     /// Counts a message that was appended to outboxes, and schedules their writing: if the publisher wants no
     /// reply, nothing else does.
+    #[inline]
     pub(crate) fn note_delivered(&self, receivers: u64, payload: &[u8]) {
         if receivers == 0 {
             return;
