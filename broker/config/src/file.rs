@@ -133,24 +133,11 @@ pub(super) fn nearest(key: &str) -> Option<&'static Row> {
     let spelled = spelled.trim_start_matches("carillon-").trim_start_matches('-');
     let spelled: String = spelled.chars().take(KEY_CHARS_MAX).collect();
     // A secret is often set directly, instead of its file.
-    let from =
-        |row: &Row| distance(&spelled, row.name).min(distance(&spelled, row.name.trim_end_matches("-file")));
+    let from = |row: &Row| {
+        strsim::levenshtein(&spelled, row.name)
+            .min(strsim::levenshtein(&spelled, row.name.trim_end_matches("-file")))
+    };
     TABLE.iter().min_by_key(|row| (from(row), row.name)).filter(|row| from(row) <= 1 + row.name.len() / 4)
-}
-
-/// The number of insertions, deletions and replacements of letters
-/// ([Levenshtein distance](https://en.wikipedia.org/wiki/Levenshtein_distance)).
-fn distance(from: &str, to: &str) -> usize {
-    let mut row: Vec<usize> = (0..=to.chars().count()).collect();
-    for (index, own) in from.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], index + 1);
-        for (at, other) in to.chars().enumerate() {
-            let changed = diagonal + usize::from(own != other);
-            diagonal = row[at + 1];
-            row[at + 1] = changed.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[to.chars().count()]
 }
 
 /// The path in errors of tests and fuzzing.
@@ -216,12 +203,5 @@ mod tests {
              --election-ms plus a renewal of at most 150"
         );
         assert!(error("[lease-ms]\na = 1").contains("a TOML table"));
-    }
-
-    #[test]
-    fn edit_distances_are_correct() {
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("lease-ms", "lease-ms"), 0);
     }
 }

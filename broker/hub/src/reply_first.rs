@@ -30,6 +30,11 @@ impl Hub {
         self.clients[seat].is_silenced = true;
     }
 
+    /// Whether [`silence`](Self::silence) has been called for `seat`.
+    pub fn is_silenced(&self, seat: Seat) -> bool {
+        self.clients[seat].is_silenced
+    }
+
     /// Appends the messages after the reply.
     pub fn release_messages(&mut self, seat: Seat) {
         let client = &mut self.clients[seat];

@@ -9,6 +9,9 @@ const SUBSCRIPTION_BYTES: usize = 160;
 /// Number of copies of a name for all its subscribers together: in the hub and in the node's directory.
 const NAME_COPIES: usize = 2;
 
+/// A list passes this many unused ids in the time in which it shows one subscription.
+const IDS_FOR_A_SUBSCRIPTION: usize = 16;
+
 /// The subscriptions of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
@@ -137,6 +140,30 @@ impl Hub {
             };
             ids.iter().map(move |id| tables.name(kind, id))
         })
+    }
+
+    /// Shows about `count` subscriptions, and returns where to continue. A list that begins at 0 has each subscription that lasts until its end.
+    pub fn list(
+        &self,
+        from: usize,
+        count: usize,
+        mut show: impl FnMut(SubscriptionKind, &[u8], Seat),
+    ) -> Option<usize> {
+        let all = [&self.tables, &self.numbered]
+            .map(|tables| SubscriptionKind::ALL.map(|kind| (kind, tables.names(kind))));
+        let (all, mut work) = (all.as_flattened(), 0);
+        for id in from..all.iter().map(|(_, names)| names.ids_end()).max()? {
+            if work >= count * IDS_FOR_A_SUBSCRIPTION {
+                return Some(id);
+            }
+            work += 1;
+            for (kind, (name, seats)) in all.iter().filter_map(|(kind, names)| Some((*kind, names.get(id)?)))
+            {
+                seats.iter().for_each(|seat| show(kind, name, seat));
+                work += seats.len() * IDS_FOR_A_SUBSCRIPTION;
+            }
+        }
+        None
     }
 
     /// Stops counting the memory of the subscriptions of `seat`, which will be removed one by one.

@@ -85,6 +85,16 @@ impl Topics {
         &self.topics[id].name
     }
 
+    /// The name and the subscribers of a topic, if this id is in use.
+    pub(super) fn get(&self, id: TopicId) -> Option<(&[u8], &IdSet)> {
+        self.topics.get(id).map(|topic| (&*topic.name, &topic.seats))
+    }
+
+    /// All ids are below this one.
+    pub(super) fn ids_end(&self) -> TopicId {
+        self.topics.capacity()
+    }
+
     pub(super) fn subscribers(&self, id: TopicId) -> &IdSet {
         &self.topics[id].seats
     }

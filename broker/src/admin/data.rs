@@ -1,15 +1,16 @@
-//! The routes that read or replace all keys and users.
+//! The routes that read all messages, or read or replace all keys and users.
 
 use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     Json, Router,
     body::{Body, BodyDataStream},
-    extract::{ConnectInfo, Request, State},
+    extract::{ConnectInfo, Query, Request, State},
     http::{StatusCode, header::CONTENT_TYPE},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use carillon_trace::Wanted;
 use futures_util::stream;
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -45,6 +46,9 @@ impl IntoResponse for DataError {
 
 /// Provides the answers of these routes.
 pub(crate) trait Data: Send + Sync + 'static {
+    /// The lines of a trace.
+    fn trace(self: Arc<Self>, wanted: Wanted) -> Result<mpsc::Receiver<Vec<u8>>, DataError>;
+
     /// The bytes of a backup.
     fn backup(&self) -> impl Future<Output = Result<mpsc::Receiver<Vec<u8>>, DataError>> + Send;
 
@@ -68,10 +72,15 @@ pub(super) fn router<S: Data>(has_token: bool) -> Router<Arc<S>> {
     Route::router(routes()).route_layer(middleware::from_fn_with_state(has_token, admit))
 }
 
-pub(super) fn routes<S: Data>() -> [Route<S>; 5] {
+pub(super) fn routes<S: Data>() -> [Route<S>; 6] {
     [
         // Not GET: an application beside the node may fetch URLs for strangers.
         Route::post("/backup", backup::<S>, "returns a backup"),
+        Route::post(
+            "/trace",
+            trace::<S>,
+            "the lines of `carillon trace`, and empty ones in pauses; `?name=ROOM&event=…&sender=…&payloads=true&json=true`",
+        ),
         Route::get(
             "/restore",
             async |State(data): State<Arc<S>>| data.plan_restore().await.map(Json),
@@ -114,8 +123,19 @@ async fn admit(
 }
 
 async fn backup<S: Data>(State(data): State<Arc<S>>) -> Result<Response, DataError> {
-    let mut records = data.backup().await?;
-    let file =
-        stream::poll_fn(move |context| records.poll_recv(context).map(|next| next.map(Ok::<_, Infallible>)));
-    Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(file)).into_response())
+    Ok(streamed("application/octet-stream", data.backup().await?))
+}
+
+async fn trace<S: Data>(
+    State(data): State<Arc<S>>,
+    Query(wanted): Query<Wanted>,
+) -> Result<Response, DataError> {
+    let content_type = if wanted.json { "application/x-ndjson" } else { "text/plain; charset=utf-8" };
+    Ok(streamed(content_type, data.trace(wanted)?))
+}
+
+fn streamed(content_type: &'static str, mut parts: mpsc::Receiver<Vec<u8>>) -> Response {
+    let body =
+        stream::poll_fn(move |context| parts.poll_recv(context).map(|next| next.map(Ok::<_, Infallible>)));
+    ([(CONTENT_TYPE, content_type)], Body::from_stream(body)).into_response()
 }

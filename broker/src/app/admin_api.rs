@@ -21,6 +21,8 @@ pub(super) struct AdminApi {
     pub(super) users: NodeUsers,
     /// A permit for each backup that may run.
     pub(super) backups: Arc<Semaphore>,
+    /// The same for traces.
+    pub(super) traces: Arc<Semaphore>,
 }
 
 impl AdminApi {

@@ -7,7 +7,7 @@ use carillon_cluster::{ClientPort, LocalNode, Subscriptions};
 use carillon_hub::{ChannelKind, SubscriptionKind};
 use carillon_keys::NodeKeys;
 use carillon_proto::{
-    peer::Counts,
+    peer::{Counts, TracePage, TraceRequest},
     pipe::{ClientEnd, Form},
 };
 use carillon_server::{FutureAnswer, Node};
@@ -121,6 +121,10 @@ impl LocalNode for NodeClients {
 
     fn script(&self, digest: &str) -> Option<Bytes> {
         self.node.script(digest)
+    }
+
+    fn trace(&self, request: TraceRequest) -> FutureAnswer<Option<TracePage>> {
+        self.node.trace(request)
     }
 
     fn overview(&self) -> FutureAnswer<Value> {

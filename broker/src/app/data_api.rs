@@ -1,4 +1,4 @@
-//! The admin port's answers about backups, restores and rescues.
+//! The admin port's answers about traces, backups, restores and rescues.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,11 +9,12 @@ use carillon_keys::{
     backup::{self, BackupHead},
 };
 use carillon_system::clock::unix_ms;
+use carillon_trace::Wanted;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{admin_api::AdminApi, restore};
+use super::{admin_api::AdminApi, restore, trace};
 use crate::admin::{Data, DataError, Observed as _};
 
 /// Each backup takes a core, and keeps the values that change meanwhile in memory.
@@ -49,6 +50,10 @@ impl AdminApi {
 }
 
 impl Data for AdminApi {
+    fn trace(self: Arc<Self>, wanted: Wanted) -> Result<mpsc::Receiver<Vec<u8>>, DataError> {
+        Ok(trace::start(self, wanted)?)
+    }
+
     async fn backup(&self) -> Result<mpsc::Receiver<Vec<u8>>, DataError> {
         let turn = Arc::clone(&self.backups).try_acquire_owned();
         let turn = turn.map_err(|_| {

@@ -19,6 +19,7 @@ mod restore_settings;
 #[cfg(feature = "service")]
 mod service;
 #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
+mod trace;
 mod users;
 
 use std::io;

@@ -22,6 +22,7 @@ use crate::{
         member::{self, MemberNode},
         ports,
         recorder::Recorder,
+        trace::TRACES_MAX,
         users,
     },
 };
@@ -129,8 +130,16 @@ impl Prepared {
                 Arc::new(MemberNode::new(node, grace, credentials, users.cluster(), recorder))
             });
             let (name, backups) = (settings.name.clone(), Arc::new(Semaphore::new(BACKUPS_MAX)));
-            let admin_api =
-                Arc::new(AdminApi { name, node: Arc::clone(&node), member, recorder, users, backups });
+            let traces = Arc::new(Semaphore::new(TRACES_MAX));
+            let admin_api = Arc::new(AdminApi {
+                name,
+                node: Arc::clone(&node),
+                member,
+                recorder,
+                users,
+                backups,
+                traces,
+            });
             Ok(Self {
                 node,
                 admin_api,

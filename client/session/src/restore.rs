@@ -127,6 +127,7 @@ impl Restore {
         let mut words = [secret, generation, first, first_new].map(|number| number.to_string()).to_vec();
         words.extend(session.has_moved.then(|| "MOVED".to_owned()));
         self.extension("SESSION", &words, true, to_node);
+        session.host.iter().for_each(|host| self.extension("HOST", &[host], false, to_node));
         session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
     }
 

@@ -85,6 +85,8 @@ pub struct Session {
     pub needs_login: Option<bool>,
     /// The client has sent a command that only the Redis can run, and shares its failures.
     pub uses_redis: bool,
+    /// Its pod or machine, for traces.
+    pub host: Option<String>,
     /// Only its pub/sub goes to the nodes.
     pub has_redis: bool,
     node_database: NodeDatabase,
@@ -126,6 +128,7 @@ impl Session {
             needs_node: false,
             needs_login: None,
             uses_redis: false,
+            host: None,
             has_redis,
             node_database: NodeDatabase::default(),
             is_at_old_node: false,

@@ -43,6 +43,8 @@ pub use crate::{
 pub struct SidecarSettings {
     /// The nodes.
     pub to: Vec<Endpoint>,
+    /// The name of its pod or machine, by which traces show its clients.
+    pub host: Option<String>,
     /// The Redis for everything but pub/sub.
     pub keys_at: Option<KeysAt>,
     /// How long an outage of the Redis lasts before commands get an error; `None` for ever.

@@ -17,6 +17,7 @@ pub mod hub;
 pub mod keys;
 pub mod requests;
 pub mod scripts;
+pub mod trace;
 pub mod values;
 
 /// Records the peak: memory allocated for a declared length is visible there, used or not.

@@ -45,6 +45,7 @@ mod slow_disks;
 mod slow_members;
 mod slow_nodes;
 mod starts_and_stops;
+mod trace;
 mod upgrades;
 mod users;
 

@@ -31,6 +31,7 @@ mod secrets;
 mod settings;
 mod sidecar;
 mod tls;
+mod trace;
 mod transcripts;
 mod valkey_users;
 mod workload;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const PURE: [&str; 4] = ["proto", "broker/acl", "broker/hub", "broker/script"];
+const PURE: [&str; 5] = ["proto", "broker/acl", "broker/hub", "broker/script", "broker/trace"];
 
 const FORBIDDEN: [&str; 6] = ["tokio", "std::net", "std::thread", "Instant", "SystemTime", "carillon_system"];
 

@@ -128,7 +128,7 @@ fn names_are_descriptive() {
 }
 
 /// The crates of the product, by their folders.
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 18] = [
     "broker/acl/",
     "broker/carillon/",
     "broker/cluster/",
@@ -140,6 +140,7 @@ const CRATES: [&str; 17] = [
     "broker/server/",
     "broker/src/",
     "broker/system/",
+    "broker/trace/",
     "client/bench/",
     "client/bridge/",
     "client/options/",

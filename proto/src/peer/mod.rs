@@ -12,6 +12,7 @@ mod leases;
 mod rpc;
 #[cfg(test)]
 mod schema;
+mod trace;
 mod users;
 
 pub use data::{Ack, DataOpen, DataPosition, DataStart, Publish, PublishRef, encode_publish};
@@ -26,6 +27,7 @@ pub use rpc::{
     Refusal, Reply, StreamHead, SubscribedSessions, ViewChangeRequest, WhoReply, query_request, reply,
     request, stream_head,
 };
+pub use trace::{TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.

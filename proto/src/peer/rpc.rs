@@ -120,7 +120,7 @@ pub mod request {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Reply {
     /// The content.
-    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
     pub kind: Option<reply::Kind>,
 }
 
@@ -177,6 +177,9 @@ pub mod reply {
         /// When it has last done so.
         #[prost(message, tag = "16")]
         LastVouch(crate::peer::LastVouchReply),
+        /// Records for a trace.
+        #[prost(message, boxed, tag = "17")]
+        Trace(Box<crate::peer::TracePage>),
     }
 }
 
@@ -471,7 +474,7 @@ pub struct QueryRequest {
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The question.
-    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7")]
     pub what: Option<query_request::What>,
     /// Always set: version 0.2.0 sends names in parts, each a [`Reply`], only then.
     #[prost(bool, tag = "10")]
@@ -508,6 +511,9 @@ pub mod query_request {
         /// The text of the script with this digest. The answer has one name, or none.
         #[prost(string, tag = "6")]
         Script(String),
+        /// The next records of a shard.
+        #[prost(message, tag = "7")]
+        Trace(crate::peer::TraceRequest),
     }
 }
 

@@ -20,13 +20,14 @@ package carillon.peer;
 import \"google/protobuf/empty.proto\";
 ";
 
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     include_str!("hello.rs"),
     include_str!("rpc.rs"),
     include_str!("leases.rs"),
     include_str!("data.rs"),
     include_str!("users.rs"),
     include_str!("keys.rs"),
+    include_str!("trace.rs"),
 ];
 
 /// The text of `name = "text"`.

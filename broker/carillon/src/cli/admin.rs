@@ -1,6 +1,7 @@
 //! Requests to the admin port of a running node.
 
 use std::{
+    fmt::Write as _,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
@@ -53,6 +54,14 @@ pub(crate) fn ask(settings: &AdminSettings, path: &str, body: Option<&str>) -> R
     answer.read_to_string().map_err(|error| format!("{}: {error}", settings.admin_addr))
 }
 
+/// Encodes a value for the query of a path.
+pub(super) fn in_query(value: &str) -> String {
+    value.bytes().fold(String::new(), |mut encoded, byte| {
+        let _ = write!(encoded, "%{byte:02X}");
+        encoded
+    })
+}
+
 /// What a POST to `path` would do.
 pub(super) fn plan(settings: &AdminSettings, path: &str) -> Result<Value, Failure> {
     json(send(settings, path, None::<()>, Some(PLAN_TIME_MAX))?)
@@ -96,6 +105,7 @@ pub(super) fn send(
     let text = match head.status {
         status if status.is_success() => return Ok(answer),
         ureq::http::StatusCode::NOT_FOUND => {
+            let path = path.split_once('?').map_or(path, |(route, _)| route);
             format!("{addr} does not know {path}: it is a sidecar, or an older version")
         }
         _ => format!("{addr}: {}", line::printable(answer.read_to_string().map_err(unanswered)?.trim_end())),

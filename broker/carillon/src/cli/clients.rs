@@ -7,7 +7,9 @@ use clap::Args;
 use serde_json::Value;
 
 use super::{
-    AdminSettings, ask,
+    AdminSettings,
+    admin::in_query,
+    ask,
     status::{fail, show, text},
 };
 
@@ -55,10 +57,7 @@ pub fn clients(settings: &ClientsSettings) -> ExitCode {
 
 /// Prints the clients in the whole cluster that get messages of a channel.
 pub fn subscribers(settings: &SubscribersSettings) -> ExitCode {
-    let channel = settings.channel.bytes().fold(String::new(), |mut escaped, byte| {
-        let _ = write!(escaped, "%{byte:02X}");
-        escaped
-    });
+    let channel = in_query(&settings.channel);
     let path = format!("/subscribers?channel={channel}&shard={}", settings.shard);
     show(&settings.admin, &path, |answer| {
         let nodes = answer["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();

@@ -8,7 +8,7 @@ use clap::{Parser, Subcommand};
 use super::{
     AdminSettings, BackupSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings,
     LogLevelSettings, PublishSettings, RedisCliArgs, RescueSettings, RestoreSettings, SettingFlags,
-    SidecarFlags, SubscribeSettings, SubscribersSettings, overview,
+    SidecarFlags, SubscribeSettings, SubscribersSettings, TraceSettings, overview,
 };
 use crate::demo::DemoSettings;
 
@@ -54,6 +54,8 @@ pub enum Command {
     Clients(ClientsSettings),
     /// List the subscribers of a channel in the whole cluster.
     Subscribers(SubscribersSettings),
+    /// Show the messages of the whole cluster, and who got them: those of the last 15 seconds, then new ones.
+    Trace(TraceSettings),
     /// Change the log level of a running node.
     LogLevel(LogLevelSettings),
     /// Drain a node: disconnect its clients in order, leave the cluster's view and stop.

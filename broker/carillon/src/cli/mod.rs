@@ -21,6 +21,7 @@ mod restore;
 mod set_aside;
 mod status;
 mod subscribe;
+mod trace;
 mod transfer;
 
 use std::{
@@ -54,6 +55,7 @@ pub use restore::{RestoreSettings, restore};
 pub use set_aside::set_aside;
 pub use status::{drain, nodes, status};
 pub use subscribe::{SubscribeSettings, subscribe};
+pub use trace::{TraceSettings, trace};
 
 /// `EX_USAGE` of sysexits.h: invalid arguments.
 pub const EXIT_USAGE: u8 = 64;

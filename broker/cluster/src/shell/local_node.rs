@@ -5,7 +5,10 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_keys::NodeKeys;
-use carillon_proto::{peer::Counts, pipe::ClientEnd};
+use carillon_proto::{
+    peer::{Counts, TracePage, TraceRequest},
+    pipe::ClientEnd,
+};
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -61,6 +64,8 @@ pub trait LocalNode: ClientPort + Subscriptions + 'static {
     fn tasks(&self) -> &Tasks;
     /// The text of a script that this node has.
     fn script(&self, digest: &str) -> Option<Bytes>;
+    /// The next records of a shard; `None` if it does not run.
+    fn trace(&self, request: TraceRequest) -> BoxFuture<'static, Option<TracePage>>;
     /// The console's data about this node, as JSON.
     fn overview(&self) -> BoxFuture<'static, Value>;
 }

@@ -21,6 +21,7 @@ mod rpc_server;
 mod slow_links;
 mod start;
 mod status;
+mod trace;
 mod users;
 
 use std::{

@@ -138,6 +138,10 @@ impl ClusterNode {
             Some(query_request::What::Script(digest)) => {
                 reply::Kind::Names(Names { names: self.clients.script(&digest).into_iter().collect() })
             }
+            Some(query_request::What::Trace(request)) => match self.clients.trace(request).await {
+                Some(page) => reply::Kind::Trace(Box::new(page)),
+                None => refuse(Refusal::temporary("that shard does not run")),
+            },
             None => refuse(Refusal::lasting("this version does not know the request")),
         }
     }

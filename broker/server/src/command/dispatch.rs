@@ -354,8 +354,8 @@ fn execute(call: &Call<'_>) -> Flow {
     if call.shard.node.monitors.load(Ordering::Relaxed) > 0
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
-        // They contain secrets, and each idle sidecar probes the nodes with them.
-        && !matches!(spec.id, CommandId::CarillonCluster | CommandId::CarillonRelay | CommandId::CarillonSession)
+        // Sidecars send them, also while they are idle, and some contain secrets.
+        && !matches!(spec.id, CommandId::CarillonCluster | CommandId::CarillonHost | CommandId::CarillonRelay | CommandId::CarillonSession)
     {
         monitor::show(call);
     }

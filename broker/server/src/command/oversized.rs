@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use carillon_hub::Message;
+use carillon_hub::{ChannelKind, Message};
 use carillon_proto::{
     command::CommandSpec,
     resp::{OwnedRequest, ProtocolError, Request, RequestDecoder},
@@ -49,7 +49,8 @@ fn answer<'a>(shard: &'a Rc<Shard>, connection: &'a Rc<Connection>, begun: Reque
     let is_plain =
         !access::needs_auth(shard, connection) && connection.session.borrow().transaction.is_none();
     if is_plain && command.is_some_and(CommandSpec::publishes) {
-        report_dropped(shard, Some(connection), begun.get(1).unwrap_or_default(), len);
+        let kind = if begun.is(0, "SPUBLISH") { ChannelKind::Shard } else { ChannelKind::Channel };
+        report_dropped(shard, Some(connection), kind, begun.get(1).unwrap_or_default(), len);
         call.reply(|reply| reply.integer(0));
     } else if is_plain && command.is_some_and(|spec| spec.writes_value && objection(&call.of(spec)).is_none())
     {
@@ -68,12 +69,21 @@ pub(crate) fn admits(shard: &Shard, connection: Option<&Connection>, message: Me
     let bytes = message.channel.len().max(message.payload.len());
     let fits = bytes <= shard.node.settings.argument_bytes_max;
     if !fits {
-        report_dropped(shard, connection, message.channel, bytes);
+        report_dropped(shard, connection, message.kind, message.channel, bytes);
     }
     fits
 }
 
-fn report_dropped(shard: &Shard, connection: Option<&Connection>, channel: &[u8], bytes: usize) {
+fn report_dropped(
+    shard: &Shard,
+    connection: Option<&Connection>,
+    kind: ChannelKind,
+    channel: &[u8],
+    bytes: usize,
+) {
+    if let Some(connection) = connection {
+        shard.trails.borrow_mut().too_long(connection, kind.into(), channel, bytes);
+    }
     tracing::warn!(
         client = connection.map(|connection| connection.id),
         addr = connection.map(|connection| &connection.peer),

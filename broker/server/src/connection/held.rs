@@ -1,7 +1,7 @@
 //! Publishes that wait for earlier requests about keys: a subscriber that gets a message must find the keys that were changed before it.
 //! The connection reads on meanwhile.
 
-use std::{collections::VecDeque, sync::atomic::Ordering};
+use std::{collections::VecDeque, sync::atomic::Ordering, time::Instant};
 
 use carillon_hub::{Message, OwnedMessage};
 use carillon_mesh::PublishOptions;
@@ -11,7 +11,7 @@ use super::{
     Connection,
     in_flight::{Kind, Pending, PendingResult},
 };
-use crate::{Shard, shard::memory_account::AccountedBytes};
+use crate::{Shard, observe::trail::Fact, shard::memory_account::AccountedBytes};
 
 /// In the order of their numbers. The limits for requests in flight include them.
 pub(super) type HeldPublishes = VecDeque<HeldPublish>;
@@ -42,6 +42,7 @@ impl Connection {
             wants_reply: self.session.borrow().wants_reply(),
             bytes: bytes.get(),
             began: None,
+            record: None,
         });
         let options = PublishOptions {
             publication,
@@ -70,7 +71,10 @@ impl Connection {
             let is_subscriber = shard.hub.borrow_mut().hold_messages_of_subscriber(self.seat);
             let (receivers, parts) = shard.publish(message.as_message(), options, ticket);
             self.wait_for_subscribers(shard.backpressure.take());
+            let when = (Instant::now(), options.repeated_by > 0);
+            let record = shard.trails.borrow_mut().published(self, message.as_message(), when, Fact::Sent);
             self.complete(shard, number, |request| {
+                request.record = Some(record);
                 (request.result, request.parts_left) = (PendingResult::Receivers(receivers), parts);
             });
             if is_subscriber {

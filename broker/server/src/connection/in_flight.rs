@@ -21,6 +21,8 @@ pub(super) struct Pending {
     pub(super) bytes: usize,
     /// Its start, if its time is measured.
     pub(super) began: Option<Instant>,
+    /// The number of its message in the shard's trail.
+    pub(super) record: Option<u64>,
 }
 
 /// What a request in flight does.
@@ -151,6 +153,11 @@ impl InFlight {
         }
     }
 
+    /// The request with this number, if it is the last one and waits for the log.
+    pub(super) fn just_proposed(&mut self, number: u64) -> Option<&mut Pending> {
+        self.requests.back_mut().filter(|_| self.in_log.back() == Some(&number))
+    }
+
     /// Removes the oldest request, if it is complete.
     pub(super) fn pop_complete(&mut self) -> Option<Pending> {
         self.bytes -= self.requests.front().filter(|request| request.parts_left == 0)?.bytes;
@@ -171,6 +178,7 @@ mod tests {
             wants_reply: true,
             bytes,
             began: None,
+            record: None,
         }
     }
 

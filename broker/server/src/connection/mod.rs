@@ -27,7 +27,7 @@ use carillon_mesh::PublishOptions;
 use carillon_proto::{
     limits::CHANGE_BYTES_MAX,
     position::{Publication, Stamp},
-    resp::Encoder,
+    resp::{Encoder, Request},
 };
 use tokio::sync::oneshot;
 
@@ -40,7 +40,7 @@ use crate::{
         session::{Queued, Session},
     },
     listen::per_address::AddressSlot,
-    observe::stats::CALLS_PER_TIMED,
+    observe::{label::Label, stats::CALLS_PER_TIMED, trail::Fact},
     resume::relay::{self, Relay},
     shard::{
         inbox::Ticket,
@@ -89,6 +89,7 @@ pub(crate) struct Connection {
     pub(crate) is_sentinel: bool,
     _address_slot: Option<AddressSlot>,
     pub(crate) session: RefCell<Session>,
+    pub(crate) label: Label,
     /// Set by CARILLON RELAY. RESET comes from the relay's client, and does not end it.
     pub(crate) relay: Cell<Option<Relay>>,
     /// With a session: its publisher and its generation.
@@ -167,6 +168,7 @@ impl Connection {
             _address_slot: address_slot,
             session: RefCell::new(Session::new(now, default)),
             is_unchecked: Cell::new(default.is_open() && default.is_unrestricted()),
+            label: Label::default(),
             relay: Cell::new(None),
             publisher: Cell::new(None),
             input_bytes: Cell::new(0),
@@ -237,6 +239,7 @@ impl Connection {
             wants_reply: true,
             bytes: 0,
             began: None,
+            record: None,
         });
     }
 
@@ -333,11 +336,14 @@ impl Connection {
             parts_left += 1;
             shard.complete_part_after(ticket, PROBE_TIME);
         }
+        let fact = if parts_left == 0 { Fact::Received(receivers as u32) } else { Fact::Sent };
+        let at = if is_command { came } else { Instant::now() };
+        let record = shard.trails.borrow_mut().published(self, message, (at, repeated_by > 0), fact);
         if parts_left == 0 && in_flight.len() == 0 {
             drop(in_flight);
             self.last_receivers.set(receivers);
             if wants_reply {
-                self.push(shard, |reply| reply.integer(receivers));
+                self.push(shard, |reply| reply.count(receivers));
             }
             return;
         }
@@ -350,6 +356,7 @@ impl Connection {
             wants_reply,
             bytes: message.payload.len(),
             began,
+            record: Some(record),
         });
     }
 
@@ -395,6 +402,7 @@ impl Connection {
             wants_reply: session.wants_reply(),
             bytes: bytes + result_bytes,
             began: (kind == Kind::Change).then_some(session.last_active),
+            record: None,
         });
         self.changes.set(self.changes.get() + bytes);
         let ticket = self.ticket(shard, number);
@@ -404,6 +412,17 @@ impl Connection {
         let proposal = |me, number| Proposal { database, session: command, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, session.protocol, Box::new(answer), proposal);
         shard.submit_soon();
+    }
+
+    /// Runs `propose` for an XADD, and records the entry for traces.
+    pub(crate) fn add_entry(&self, shard: &Shard, request: Request<'_>, propose: impl FnOnce()) {
+        let number = self.in_flight.borrow().next_number();
+        propose();
+        let mut trails = shard.trails.borrow_mut();
+        match self.in_flight.borrow_mut().just_proposed(number) {
+            Some(pending) => pending.record = Some(trails.added(self, request, Fact::Sent)),
+            None => _ = trails.added(self, request, Fact::Rejected),
+        }
     }
 
     /// Replies to a count of this size when it ends. It can wait seconds for a hung node, so later publishes start meanwhile.
@@ -422,6 +441,7 @@ impl Connection {
             wants_reply: self.session.borrow().wants_reply(),
             bytes,
             began: None,
+            record: None,
         });
         self.changes.set(self.changes.get() + bytes);
         shard.node.tasks.spawn_local("count of subscribers", async move {
@@ -477,12 +497,23 @@ impl Connection {
                     if request.kind == Kind::Change { &stats.change_time } else { &stats.publish_time };
                 time.record(began.elapsed(), 1);
             }
+            if let Some(record) = request.record {
+                let fact = match &request.result {
+                    PendingResult::Receivers(receivers) => Fact::Received(*receivers as u32),
+                    // The reply to XADD is an id, unless it is an error or null.
+                    PendingResult::Reply(reply) if matches!(reply[..], [b'$', b'1'..=b'9', ..]) => {
+                        Fact::Stored
+                    }
+                    _ => Fact::Rejected,
+                };
+                shard.trails.borrow_mut().settle(record, fact);
+            }
             match request.result {
                 PendingResult::Receivers(receivers) => {
                     self.last_receivers.set(receivers);
                     self.lacked_publish.set(shard.node.lacked.get());
                     if request.wants_reply {
-                        self.push(shard, |reply| reply.integer(receivers));
+                        self.push(shard, |reply| reply.count(receivers));
                     }
                 }
                 PendingResult::Proposed(_) | PendingResult::Counting { .. } => {}

@@ -67,6 +67,7 @@ impl Drop for Departure<'_> {
 
 pub(crate) fn end_subscriptions(shard: &Shard, connection: &Connection) {
     change::unsubscribe_from_everything(shard, connection);
+    shard.trails.borrow_mut().left(connection);
     if std::mem::take(&mut connection.session.borrow_mut().is_monitor) {
         monitor::stop(shard, connection.seat);
     }

@@ -1,8 +1,12 @@
-//! What operators see: counters, clients, MONITOR.
+//! What operators see: counters, clients, MONITOR, traces.
 
 pub(crate) mod error_counts;
 pub(crate) mod histogram;
 pub(crate) mod inspect;
+pub(crate) mod label;
 pub(crate) mod monitor;
 pub(crate) mod shown;
 pub(crate) mod stats;
+mod trace_page;
+pub(crate) mod trail;
+pub(crate) mod trails;

@@ -187,6 +187,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
         shard.check_gate();
         let now = Instant::now();
         shard.moving.borrow_mut().expire(now);
+        shard.trails.borrow_mut().expire(now);
         let (mut blocked, mut largest, mut subscriptions) = (0, 0, 0);
         for connection in shard.connections.all() {
             shard.close_if_slow(&connection, now);

@@ -1,6 +1,6 @@
 //! What the log has for clients: replies, and the messages of scripts. All such messages pass the first shard, which keeps their order.
 
-use std::{rc::Rc, sync::Arc};
+use std::{rc::Rc, sync::Arc, time::Instant};
 
 use carillon_keys::{Applied, Keyspace, LogEvent, ScriptMessage};
 use carillon_mesh::PublishOptions;
@@ -8,6 +8,7 @@ use carillon_mesh::PublishOptions;
 use crate::{
     CloseReason, Node, Shard,
     command::{oversized, script},
+    observe::trail::Fact,
     settings::key_limits,
     shard::inbox::{Envelope, Ticket},
 };
@@ -54,7 +55,15 @@ impl Shard {
                 CloseReason::ReplyLost
             });
         };
-        published.iter().for_each(|message| script::note_published(self, &connection, &message.publish));
+        for ScriptMessage { publish, .. } in &published {
+            script::note_published(self, &connection, publish);
+            self.trails.borrow_mut().published(
+                &connection,
+                publish.as_message(),
+                (Instant::now(), false),
+                Fact::Stored,
+            );
+        }
         connection.changed(self, number, reply, parts);
     }
 

@@ -37,7 +37,10 @@ use tokio::{runtime::LocalOptions, time::Instant};
 use crate::{
     CloseReason, Node, ShardStats, access,
     connection::{self, Connection},
-    observe::monitor::{self, Monitors},
+    observe::{
+        monitor::{self, Monitors},
+        trails::Trails,
+    },
     resume::relay,
     shard::{
         backpressure::Backpressure,
@@ -74,6 +77,7 @@ pub struct Shard {
     pub(crate) connections: Connections,
     pub(crate) moving: RefCell<Moving>,
     pub(crate) monitors: Monitors,
+    pub(crate) trails: RefCell<Trails>,
     /// Memory of connections outside of the hub.
     pub(crate) memory_account: MemoryAccount,
     pub(crate) large_requests: LargeRequests,
@@ -135,6 +139,7 @@ impl Shard {
             connections: Connections::default(),
             moving: RefCell::default(),
             monitors: Monitors::default(),
+            trails: RefCell::new(Trails::new(&node.settings)),
             memory_account: MemoryAccount::default(),
             large_requests: LargeRequests::default(),
             outgoing: RefCell::new((0..node.settings.shards).map(|_| Vec::new()).collect()),

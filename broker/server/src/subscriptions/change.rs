@@ -3,14 +3,16 @@
 use std::time::{Duration, Instant};
 
 use carillon_hub::{Seat, SubscriptionKind};
+use carillon_trace::Space;
 
-use crate::{Shard, connection::Connection};
+use crate::{Shard, connection::Connection, observe::trail::Fact};
 
 /// Subscribes a connection and updates the node's directory. It never fails, whatever the length or number of
 /// the names: an error would end Socket.IO's adapters, and after a disconnect they would subscribe again.
 pub(crate) fn subscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
     if shard.hub.borrow_mut().subscribe(seat, kind, name) {
         shard.node.directory.add(kind, name, shard.index);
+        record(shard, seat, (kind.into(), name), Fact::Subscribed);
     }
 }
 
@@ -18,7 +20,16 @@ pub(crate) fn subscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name:
 pub(crate) fn unsubscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
     if shard.hub.borrow_mut().unsubscribe(seat, kind, name) {
         shard.node.directory.remove(kind, name, shard.index);
+        record(shard, seat, (kind.into(), name), Fact::Unsubscribed);
     }
+}
+
+/// Tells traces of a change. A session that has lost its connection gets the missed messages at its next node.
+fn record(shard: &Shard, seat: Seat, name: (Space, &[u8]), fact: Fact) {
+    let Some(connection) = shard.connections.get(seat) else { return };
+    let hub = shard.hub.borrow();
+    let is_move = hub.is_replaying(seat) || hub.is_silenced(seat) && connection.publisher.get().is_some();
+    shard.trails.borrow_mut().changed(&connection, name, fact, is_move);
 }
 
 /// Removes any subscription of a kind and returns its name.

@@ -84,6 +84,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
         sidecar: Arc::clone(sidecar),
         seat: Arc::clone(&seat),
     };
+    connection.session.host.clone_from(&sidecar.settings.host);
     tokio::spawn(async move {
         let _ = seat.waker.set(poll_fn(|context| Poll::Ready(context.waker().clone())).await);
         let mut timer = pin!(sleep_until(Instant::now()));

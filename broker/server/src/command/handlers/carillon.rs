@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use crate::{
     access,
     command::dispatch::{Call, Flow, Received},
+    observe::label::LABEL_BYTES_MAX,
     resume::{
         relay::{self, Relay},
         replay::Replay,
@@ -155,6 +156,18 @@ pub(crate) fn confirm_replies(call: &Received<'_>) -> bool {
 /// Lets a sidecar check that its nodes belong together.
 pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
+}
+
+/// Names the client's pod or machine.
+pub(super) fn host(call: &Call<'_>) -> Flow {
+    let name = call.arg(2);
+    if name.len() > LABEL_BYTES_MAX || !name.iter().all(u8::is_ascii_graphic) {
+        return call.error(format!(
+            "ERR CARILLON HOST needs a name of up to {LABEL_BYTES_MAX} printable characters without spaces"
+        ));
+    }
+    call.connection.label.set_host(name);
+    call.ok()
 }
 
 /// Loads a script that the client has used at another node.

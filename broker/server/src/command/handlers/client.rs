@@ -42,6 +42,7 @@ pub(super) fn setname(call: &Call<'_>) -> Flow {
         return call.error(error);
     }
     call.connection.session.borrow_mut().name = call.arg(2).to_vec();
+    call.connection.label.outdate();
     call.ok()
 }
 

@@ -14,6 +14,7 @@ use carillon_proto::{
 };
 use carillon_script::Script;
 use carillon_system::clock::unix_ms;
+use carillon_trace::Space;
 
 use super::client::encoded;
 use crate::{
@@ -39,6 +40,10 @@ const WATCHED_BYTES_MAX: usize = 128 * 1024;
 /// Runs a command that is about keys.
 pub(super) fn run(call: &Call<'_>) -> Flow {
     let Call { spec, request, .. } = *call;
+    let reading = (spec.id == CommandId::Xread).then(|| Reading::parse(request).ok()).flatten();
+    if let Some(reading) = &reading {
+        call.shard.trails.borrow_mut().reads(call.connection, reading);
+    }
     // A read among requests in flight must see the earlier changes, and none of the later ones.
     if spec.changes_keys() || call.connection.requests_in_flight() > 0 {
         let kind = if spec.changes_keys() { Kind::Change } else { Kind::Read };
@@ -47,14 +52,20 @@ pub(super) fn run(call: &Call<'_>) -> Flow {
             run_without_value(call.shard, call.connection, request, bytes);
             return Flow::Continue;
         }
-        call.connection.propose(call.shard, kind, (bytes, reply_bytes(call)), |me, number| {
-            Proposal::of_command(me, number, spec, request)
-        });
+        let propose = || {
+            call.connection.propose(call.shard, kind, (bytes, reply_bytes(call)), |me, number| {
+                Proposal::of_command(me, number, spec, request)
+            });
+        };
+        if spec.id == CommandId::Xadd {
+            call.connection.add_entry(call.shard, request, propose);
+        } else {
+            propose();
+        }
         return Flow::Continue;
     }
-    if spec.id == CommandId::Xread
-        && !call.is_queued
-        && let Ok(reading @ Reading { block_ms: Some(_), .. }) = Reading::parse(call.request)
+    if !call.is_queued
+        && let Some(reading @ Reading { block_ms: Some(_), .. }) = reading
     {
         return Flow::Entries(reading);
     }
@@ -73,6 +84,10 @@ pub(crate) fn run_without_value(shard: &Shard, connection: &Connection, request:
         bytes_max = CHANGE_BYTES_MAX,
         "evicted a value that is too long at once"
     );
+    if request.is(0, "XADD") {
+        let space = Space::Stream(connection.session.borrow().database);
+        shard.trails.borrow_mut().too_long(connection, space, request.arg(1), bytes);
+    }
     let proposal = Proposal::without_value(request);
     connection.propose(shard, Kind::Change, (proposal.requests.len(), 0), |proposer, number| Proposal {
         proposer,

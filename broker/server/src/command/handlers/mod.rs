@@ -61,6 +61,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::CarillonConfirm => call.error("ERR CARILLON CONFIRM needs a session, a number and a period"),
         Id::CarillonPublisher => carillon::publisher(call),
         Id::CarillonCluster => carillon::cluster(call),
+        Id::CarillonHost => carillon::host(call),
         Id::CarillonRelay => carillon::relay(call),
         Id::CarillonScript => carillon::script(call),
         Id::CarillonSession => carillon::session(call),

@@ -99,6 +99,7 @@ pub(super) fn hello(call: &Call<'_>) -> Flow {
     }
     if let Some(name) = name {
         call.connection.session.borrow_mut().name = name.to_vec();
+        call.connection.label.outdate();
     }
     let protocol = call.connection.session.borrow().protocol;
     let is_sentinel = call.connection.is_sentinel;
@@ -178,6 +179,7 @@ pub(super) fn reset(call: &Call<'_>) -> Flow {
             movable: session.movable.take(),
             ..new
         };
+        connection.label.outdate();
         session.last_command = "reset";
         session.replies = Replies::On;
         drop(session);

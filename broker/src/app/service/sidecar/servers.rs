@@ -67,6 +67,7 @@ impl Servers {
         let network = |tls: &Option<Tls>| tls.clone().map_or_else(Network::default, Network::with_tls);
         SidecarSettings {
             to: self.to.clone(),
+            host: carillon_system::host::name(),
             keys_at: self.keys_at.clone(),
             keys_wait: settings.keys_wait_ms.map(Duration::from_millis),
             node_streams: settings.node_streams.clone(),
