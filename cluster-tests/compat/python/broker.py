@@ -23,7 +23,7 @@ class Broker:
         with ExitStack() as stack:
             ports = stack.enter_context(reserved_ports())
             self._folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="carillon-compat-"))
-            self.port = ports[0]
+            self.port, self.admin_addr = ports[0], f"127.0.0.1:{ports[2]}"
             self._launch(stack, self._command())
             if THROUGH_SIDECAR:
                 node = f"127.0.0.1:{self.port}"
@@ -65,7 +65,7 @@ class Broker:
                 *self._flags,
             ]
         data = str(pathlib.Path(self._folder) / "data")
-        own = ["--admin-addr", "127.0.0.1:0", "--data-dir", data, "--log-level", "warn"]
+        own = ["--admin-addr", self.admin_addr, "--data-dir", data, "--log-level", "warn"]
         return [self.binary, "serve", "--client-addr", address, *own, *self._flags]
 
     def _answers_ping(self):

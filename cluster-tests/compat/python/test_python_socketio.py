@@ -1,7 +1,9 @@
 """python-socketio's Redis managers, asyncio and threaded: two server processes with a client on each."""
 
 import itertools
+import json
 import queue
+import subprocess
 
 import pytest
 import redis
@@ -88,3 +90,17 @@ def test_two_servers(stage):
 
     A.ask(order="disconnect", sid=b.sid)
     assert b.next() == ("disconnected",)
+
+
+def test_a_trace_decodes_its_events(broker):
+    if broker.is_redis():
+        pytest.skip("trace: Redis has none")
+    emitter = socketio.RedisManager(broker.url, channel="traced", write_only=True)
+    for data in ("short", [{"room": "forged"}] * 500):
+        emitter.emit("order", data, namespace="/shop", room="staff", skip_sid="ann")
+    command = [broker.binary, "trace", "staff", "--json", "--admin-addr", broker.admin_addr]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as trace:
+        lines = list(itertools.takewhile(lambda line: line.get("notice") != "following", map(json.loads, trace.stdout)))
+        trace.kill()
+    fields = [[line[key] for key in ("namespace", "rooms", "except", "event", "nobody")] for line in lines if "event" in line]
+    assert fields == [["/shop", ["staff"], ["ann"], "order", True]] * 2
