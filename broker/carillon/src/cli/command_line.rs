@@ -54,7 +54,7 @@ pub enum Command {
     Clients(ClientsSettings),
     /// List the subscribers of a channel in the whole cluster.
     Subscribers(SubscribersSettings),
-    /// Show the messages of the whole cluster, and who got them: those of the last 15 seconds, then new ones.
+    /// Show recent and new messages of the whole cluster, and who got them.
     Trace(TraceSettings),
     /// Change the log level of a running node.
     LogLevel(LogLevelSettings),
