@@ -18,8 +18,8 @@ mod restore;
 mod restore_settings;
 #[cfg(feature = "service")]
 mod service;
-#[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
 mod trace;
+#[cfg_attr(not(feature = "service"), expect(dead_code, reason = "a service reads passwords again"))]
 mod users;
 
 use std::io;
