@@ -79,7 +79,7 @@ struct Listing {
 pub(crate) enum Contact {
     Answers,
     Silent,
-    /// Its node has restarted, or is no member any more. Only its waiting messages remain.
+    /// The node has restarted or left the cluster. The trace still prints the queued messages.
     Ended,
 }
 

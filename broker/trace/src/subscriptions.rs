@@ -1,4 +1,4 @@
-//! Who had subscribed to what, and when: a trace's copy of the subscriptions of all nodes.
+//! A trace's copy of the subscriptions of all nodes, each with its start and its end.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -63,7 +63,7 @@ pub fn trace(settings: TraceSettings) -> ExitCode {
     }
 }
 
-/// Passes on the complete lines that are not empty. Returns why there are no more.
+/// Forwards the node's lines, and skips empty ones. Returns the reason for the end of the trace.
 fn receive(settings: &TraceSettings, next: &mpsc::SyncSender<Result<Vec<u8>, String>>) -> String {
     let TraceSettings { name, event, sender, payloads, admin } = settings;
     let filters = [("name", name), ("event", event), ("sender", sender)].map(|(key, value)| {

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::{
     label::Label,
-    trail::{Fact, NAME_BYTES_MAX, Trail},
+    trail::{Fact, Trail, kept_name},
 };
 use crate::{FutureAnswer, Node, Shard};
 
@@ -114,7 +114,7 @@ impl Writer<'_> {
 
     fn subscription(&mut self, space: Space, name: &[u8], seat: Seat) -> Option<TraceRecord> {
         let client = self.index(&Label::of(&*self.shard.connections.get(seat)?, drop));
-        let name = name[..name.len().min(NAME_BYTES_MAX)].to_vec();
+        let name = kept_name(name).to_vec();
         Some(TraceRecord { client, space: space.number(), name, ..TraceRecord::default() })
     }
 }

@@ -11,7 +11,13 @@ use carillon_trace::Space;
 const CHUNK_BYTES: usize = 32 * 1024;
 
 /// A trace knows longer names by their start.
-pub(super) const NAME_BYTES_MAX: usize = 1024;
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The part of a name by which a trace matches messages with subscriptions.
+#[inline]
+pub(super) fn kept_name(name: &[u8]) -> &[u8] {
+    &name[..name.len().min(NAME_BYTES_MAX)]
+}
 
 /// What has happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +106,7 @@ impl Trail {
             self.open_next();
         }
         let (number, text) = (self.open.end(), &mut self.open.text);
-        text.extend_from_slice(&name[..name.len().min(NAME_BYTES_MAX)]);
+        text.extend_from_slice(kept_name(name));
         let name_end = text.len() as u32;
         if payload.len() <= kept_bytes {
             text.extend_from_slice(payload);

@@ -12,7 +12,7 @@ use carillon_trace::{HISTORY, Space, entry_payload};
 
 use super::{
     label::Label,
-    trail::{Fact, Head, NAME_BYTES_MAX, Trail},
+    trail::{Fact, Head, Trail, kept_name},
 };
 use crate::{NodeSettings, connection::Connection};
 
@@ -98,7 +98,7 @@ impl Trails {
     pub(crate) fn reads(&mut self, connection: &Connection, reading: &Reading) {
         let space = Space::Stream(connection.session.borrow().database);
         for (index, name) in reading.streams().take(STREAMS_MAX).enumerate() {
-            let name = &name[..name.len().min(NAME_BYTES_MAX)];
+            let name = kept_name(name);
             let known = self.readers.entry(connection.seat).or_default();
             if known.iter().any(|other| other.0 == space && *other.1 == *name) {
                 continue;

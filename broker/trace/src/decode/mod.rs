@@ -32,7 +32,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Whether the adapter sends it by itself.
+    /// Whether this is an internal message of the adapter.
     pub(crate) fn is_between_servers(&self) -> bool {
         matches!(self.method, "response" | "heartbeat" | "goodbye" | "recovery")
     }
