@@ -213,6 +213,7 @@ impl Hub {
     }
 
     /// Unread bytes of the slowest subscriber of the last message.
+    #[inline]
     pub fn largest_backlog(&self) -> usize {
         self.largest_backlog
     }
@@ -279,6 +280,7 @@ impl Hub {
     }
 
     /// The unwritten output of `seat`.
+    #[inline]
     pub fn outbox(&self, seat: Seat) -> &Outbox {
         let client = &self.clients[seat];
         client.replies.as_deref().unwrap_or(&client.outbox)
@@ -332,6 +334,8 @@ impl Client {
     }
 }
 
+#[expect(clippy::inline_always, reason = "as for `append_to`")]
+#[inline(always)]
 fn deliver_one(
     client: &mut Client,
     seat: Seat,

@@ -187,6 +187,7 @@ impl Outbox {
     }
 
     /// Fills `slices` with the next output, and returns their number.
+    #[inline]
     pub fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
         let front = &self.front.bytes()[self.written..];
         let pieces = std::iter::once(front).chain(self.rest.iter().map(Piece::bytes));
