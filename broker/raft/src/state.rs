@@ -230,6 +230,24 @@ impl ClusterState {
         self.members.get(&node).map_or("", |member| &member.name)
     }
 
+    /// The names of several members, for the log.
+    pub fn names_of<'a>(&self, nodes: impl IntoIterator<Item = &'a u64>) -> String {
+        nodes.into_iter().map(|node| self.name_of(*node)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Replaces each `node 4` in a text by that member's name. The lower layers know only ids.
+    pub fn with_names(&self, text: &str) -> String {
+        let mut parts = text.split("node ");
+        let start = parts.next().unwrap_or_default().to_owned();
+        parts.fold(start, |named, part| {
+            let rest = part.trim_start_matches(|symbol: char| symbol.is_ascii_digit());
+            match part[..part.len() - rest.len()].parse().ok().and_then(|node| self.members.get(&node)) {
+                Some(member) => format!("{named}node '{}'{rest}", member.name),
+                None => format!("{named}node {part}"),
+            }
+        })
+    }
+
     /// The newest member with this name.
     pub fn named(&self, name: &str) -> Option<u64> {
         self.members.iter().rev().find(|(_, member)| member.name == name).map(|(node, _)| *node)
@@ -244,6 +262,14 @@ mod tests {
 
     fn member(name: &str) -> Member {
         Member { name: name.into(), addr: format!("{name}:7379") }
+    }
+
+    #[test]
+    fn ids_in_a_text_become_names() {
+        let members = [(4, Member { name: "b".into(), addr: String::new() })].into();
+        let text = ClusterState { members, ..ClusterState::default() }
+            .with_names("this node lacks node 4, and node 41");
+        assert_eq!(text, "this node lacks node 'b', and node 41");
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl RaftNode {
         }
         // The others vote only for a log that is as long as their own. If several nodes do this at once, they choose the same one.
         let (log, successor) = confirmed.into_iter().fold((own_log, self.id()), Ord::max);
-        tracing::info!(leader = leader.leader_id.node_id, successor, "the leader's process has ended");
+        tracing::info!(is_successor = successor == self.id(), "the leader's process has ended");
         let transfer = TransferLeaderRequest::new(leader, successor, log);
         if successor == self.id() {
             let elected = self.raft().handle_transfer_leader(transfer).await;

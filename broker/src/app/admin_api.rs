@@ -51,7 +51,7 @@ impl Observed for AdminApi {
             // A shard can notice the end of the lease before the thread `cluster` does.
             Condition::Serving if !self.node.gate.is_open() => Err("fenced: the lease expired".to_owned()),
             Condition::Serving => Ok(()),
-            Condition::Joining(why) | Condition::Entering(why) => Err(cluster.explain(why)),
+            Condition::Joining(why) | Condition::Entering(why) => Err(cluster.explain(&why)),
             Condition::Draining => Err("the node is draining".to_owned()),
         }
     }

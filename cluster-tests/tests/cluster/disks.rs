@@ -142,9 +142,8 @@ fn two_wiped_disks_of_three_are_reported_as_a_lost_majority() {
     let lost = format!("2 of 3 cannot be reached from '{}'", cluster.nodes[left].name);
     for index in [left, wiped[0], wiped[1]] {
         let says = |text: &str| {
-            let names =
-                wiped.iter().all(|index| text.contains(&format!("'{}' (node ", cluster.nodes[*index].name)));
-            text.contains("the majority of the voters is lost") && text.contains(&lost) && names
+            let names = wiped.iter().all(|index| text.contains(&format!("'{}'", cluster.nodes[*index].name)));
+            text.contains("no majority of the voters is reachable") && text.contains(&lost) && names
         };
         cluster.wait("each says in /status and on /readyz that the majority is lost", || {
             let reason = cluster.status(index)?.reason?;
@@ -153,7 +152,7 @@ fn two_wiped_disks_of_three_are_reported_as_a_lost_majority() {
         });
         cluster.wait("each has it in its log", || says(&cluster.nodes[index].log()).then_some(()));
         let log = cluster.nodes[index].log();
-        let told = log.lines().filter(|line| line.contains("majority of the voters is lost")).count();
+        let told = log.lines().filter(|line| line.contains("no majority of the voters is reachable")).count();
         assert!(told <= 3, "it is told once and not again and again: {told} times");
     }
     for index in wiped {

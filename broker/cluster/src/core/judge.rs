@@ -103,7 +103,7 @@ impl Suspect {
             return "the node does not keep up with the log".to_owned();
         }
         let others: Vec<String> = self.against.iter().map(u64::to_string).collect();
-        format!("messages between the node and node {} do not arrive", others.join(", "))
+        format!("messages between the node and node {} do not arrive", others.join(" or node "))
     }
 }
 

@@ -98,13 +98,17 @@ impl Leader {
         slowness: &mut SlowLeader,
         cx: &mut Context<'_, A>,
     ) {
-        let Facts { role, now, .. } = *cx.facts;
+        let Facts { role, now, state, .. } = *cx.facts;
         if !role.is_leader {
             if leader.take().is_some() {
-                tracing::info!(leader = role.leader, "no longer the leader");
+                tracing::info!(leader = role.leader.map(|node| state.name_of(node)), "no longer the leader");
             }
         } else if leader.as_ref().is_none_or(|leader| leader.leases.term() != role.term) {
-            tracing::info!(term = role.term, voters = ?role.voters.all(), "this node leads");
+            tracing::info!(
+                term = role.term,
+                voters = state.names_of(role.voters.all().iter()),
+                "this node leads"
+            );
             let (node, times) = (cx.settings.node, cx.settings.times);
             *leader = Some(Self {
                 leases: LeaderLeases::new(node, role.term, times, now),
@@ -174,7 +178,9 @@ impl Leader {
         if self.duty.is_some() {
             return;
         }
-        let next = expired.map(|key| self.evict(key)).or_else(|| self.run_autopilot(cx));
+        let next = expired
+            .map(|key| self.evict(key, cx.facts.state.name_of(key.0)))
+            .or_else(|| self.run_autopilot(cx));
         self.is_calm =
             next.is_none() && evidence.complaints.is_empty() && self.leases.are_fresh(&state.view, now);
         if let Some((duty, change)) = next {
@@ -225,7 +231,12 @@ impl Leader {
                     .push(Output::Write(LogChange::State(Command::NOTHING), PendingWrite(Purpose::Probe)));
             }
             Some(Decision::Condemn(node, reason)) => {
-                tracing::warn!(node, reason, "removing a node from the view: its lease is not extended");
+                let reason = state.with_names(&reason);
+                tracing::warn!(
+                    node = state.name_of(node),
+                    reason,
+                    "removing a node from the view: its lease is not extended"
+                );
                 self.leases.condemn((node, state.view.members[&node]), &reason);
             }
             Some(Decision::HandOver(reason)) => self.step_down(evidence, &reason, cx),
@@ -260,7 +271,7 @@ impl Leader {
         };
         if now >= self.next_transfer && self.successor(evidence, cx.facts).is_some_and(is_fit) {
             self.next_transfer = now + cx.settings.times.eviction;
-            tracing::warn!(reason, "this node should not lead");
+            tracing::warn!(reason = cx.facts.state.with_names(reason), "this node should not lead");
             self.hand_over(cx);
         }
     }
@@ -268,7 +279,7 @@ impl Leader {
     /// Transfers leadership, if another node can take it.
     pub(super) fn hand_over<A>(&self, cx: &mut Context<'_, A>) {
         if let Some(successor) = self.successor(&self.reports.evidence(cx.facts), cx.facts) {
-            tracing::info!(to = successor, "transferring leadership");
+            tracing::info!(to = cx.facts.state.name_of(successor), "transferring leadership");
             cx.outputs.push(Output::Transfer(successor));
         }
     }
@@ -291,10 +302,10 @@ impl Leader {
         })
     }
 
-    fn evict(&mut self, (node, incarnation): NodeIncarnation) -> (Duty, LogChange) {
+    fn evict(&mut self, (node, incarnation): NodeIncarnation, name: &str) -> (Duty, LogChange) {
         let is_new = self.announced.insert((node, incarnation));
         if is_new {
-            tracing::warn!(node, "removing a node from the view: its lease has expired");
+            tracing::warn!(node = name, "removing a node from the view: its lease has expired");
         }
         (
             Duty::Evict { node, is_new },
@@ -317,7 +328,14 @@ impl Leader {
         if is_early {
             return None;
         }
-        tracing::info!(?step, "autopilot");
+        let nodes = match &step {
+            LogChange::Voters(voters) => cx.facts.state.names_of(voters),
+            LogChange::AddLearner(node)
+            | LogChange::RemoveLearner(node)
+            | LogChange::State(Command::Remove { node }) => cx.facts.state.names_of([node]),
+            _ => String::new(),
+        };
+        tracing::info!(nodes, ?step, "autopilot");
         Some((Duty::Autopilot, step))
     }
 
@@ -330,7 +348,7 @@ impl Leader {
         match (duty, result) {
             (Duty::Evict { .. }, Ok(_)) => cx.outputs.push(Output::Evicted),
             (Duty::Evict { node, is_new: true }, Err(error)) => {
-                tracing::warn!(node, %error, "the removal of a node failed; retrying");
+                tracing::warn!(node = cx.facts.state.name_of(node), %error, "the removal of a node failed; retrying");
             }
             (Duty::Evict { .. }, Err(_))
             | (Duty::Autopilot, Ok(_) | Err(WriteError::InProgress | WriteError::NotLeader(_))) => {}

@@ -20,14 +20,14 @@ pub(crate) fn report(me: u64, own_name: &str, facts: &Facts<'_>) -> Option<Strin
         return None;
     }
     let name = |node: &u64| match state.members.get(node) {
-        Some(member) => format!("'{}' (node {node})", member.name),
+        Some(member) => format!("'{}'", member.name),
         None => format!("node {node}"),
     };
     let names: Vec<String> = missing.iter().map(name).collect();
     Some(format!(
-        "the majority of the voters is lost: {} of {} cannot be reached from \
-         '{own_name}': {}; start them with their old disks, or run 'carillon rescue' at '{own_name}' if \
-         most of these disks are lost for good (runbook \"Lost majority\")",
+        "no majority of the voters is reachable: {} of {} cannot be reached from '{own_name}': {}; \
+         if they run, check the network, because they may serve without '{own_name}'; otherwise start them, \
+         or see the runbook \"Lost majority\"",
         missing.len(),
         role.voters.all().len(),
         names.join(", ")

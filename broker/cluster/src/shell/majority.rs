@@ -1,5 +1,5 @@
-//! Reports when a node reaches no majority of the voters. The cluster then does nothing, and only an operator
-//! knows whether the missing nodes will return or have lost their disks.
+//! Reports when a node reaches no majority of the voters. Only an operator knows whether the missing nodes
+//! serve without it, will return, or have lost their disks.
 
 use std::{
     sync::{Arc, Mutex},
@@ -46,7 +46,8 @@ impl ClusterNode {
     }
 
     /// Adds peers that are too old, or a lost majority, to the reason why the node does not serve.
-    pub fn explain(&self, why: String) -> String {
+    pub fn explain(&self, why: &str) -> String {
+        let why = self.state().unwrap_or_default().with_names(why);
         match self.peers.too_old().or_else(|| self.majority.report()) {
             Some(lost) => format!("{why}; {lost}"),
             None => why,
@@ -110,7 +111,7 @@ impl ClusterNode {
             };
             let lost_for = since.get_or_insert_with(Instant::now).elapsed();
             if lost_for >= patience && self.majority.set(Some(why.clone())) {
-                tracing::error!(why, "this cluster serves no clients");
+                tracing::error!(why, "this node serves no clients");
             }
             // Silent voters may still have the cluster's data. If most are gone, new nodes have taken their places.
             if lost_for >= ORPHANED_AFTER

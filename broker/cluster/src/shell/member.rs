@@ -116,7 +116,8 @@ impl ClusterNode {
                 lock(&self.census).follow_view(&view, clock::now_ns());
                 if std::mem::replace(&mut *lock(&self.view), view.clone()) != view {
                     Self::count(&self.counters.views);
-                    tracing::info!(epoch = view.epoch, members = ?view.members.keys().collect::<Vec<_>>(), "view");
+                    let members = self.state().unwrap_or_default().names_of(view.members.keys());
+                    tracing::info!(epoch = view.epoch, members, "view");
                 }
                 let _ = self.plane.send(PlaneCommand::Install { view, voters, voters_at_entry });
             }
@@ -135,7 +136,7 @@ impl ClusterNode {
                     "in the view: ready for clients"
                 );
             }
-            Output::Fence(why) => self.fence(&why),
+            Output::Fence(why) => self.fence(&self.state().unwrap_or_default().with_names(&why)),
             Output::Show(condition) => self.set_condition(condition),
             Output::Ask { to, request, time_max, pending } => {
                 let node = Arc::clone(self);

@@ -131,8 +131,8 @@ impl ClusterNode {
             };
             let condition = self.condition();
             let (label, why) = match condition.clone() {
-                Condition::Joining(why) => ("joining", Some(self.explain(why))),
-                Condition::Entering(why) => ("entering", Some(self.explain(why))),
+                Condition::Joining(why) => ("joining", Some(self.explain(&why))),
+                Condition::Entering(why) => ("entering", Some(self.explain(&why))),
                 Condition::Serving => ("serving", None),
                 Condition::Draining => ("draining", None),
             };

@@ -155,6 +155,8 @@ pub struct Exchange<T> {
     unreported_bytes: usize,
     /// Bytes stored since recent messages were last dropped.
     untrimmed_bytes: usize,
+    /// The same for all earlier messages.
+    earlier_bytes: u64,
     /// Until this time, another message of this node is likely to follow soon.
     sends_until: Nanos,
     /// Events were urgent since the last tick.
@@ -194,6 +196,7 @@ impl<T> Exchange<T> {
             voters_reported: 0,
             unreported_bytes: 0,
             untrimmed_bytes: 0,
+            earlier_bytes: 0,
             sends_until: 0,
             has_hurried: false,
             frames: Frames::default(),

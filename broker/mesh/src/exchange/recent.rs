@@ -128,7 +128,7 @@ impl<T> Exchange<T> {
     /// Drops the oldest messages that are stored only for resuming clients, until those of all origins together are within their
     /// limit.
     pub(super) fn trim(&mut self) {
-        self.untrimmed_bytes = 0;
+        self.earlier_bytes += std::mem::take(&mut self.untrimmed_bytes) as u64;
         let bytes: usize = self.rings_mut().map(|ring| ring.recent_bytes()).sum();
         let mut excess = bytes.saturating_sub(self.settings.recent.bytes_max);
         while excess > 0 {
@@ -136,6 +136,11 @@ impl<T> Exchange<T> {
             let Some((_, oldest)) = dated.min_by_key(|(arrival, _)| *arrival) else { return };
             excess = excess.saturating_sub(oldest.forget_one().unwrap_or_default());
         }
+    }
+
+    /// The memory that all messages so far have needed; `None` while no client resumes.
+    pub fn total_bytes(&self, now: Nanos) -> Option<u64> {
+        (now < self.recent_until).then_some(self.earlier_bytes + self.untrimmed_bytes as u64)
     }
 
     /// A client may have got a position: recent messages stay for their whole time.

@@ -288,6 +288,11 @@ impl<S: FirstShard> Plane<S> {
         state.streams.note_unacknowledged(key);
     }
 
+    /// See [`Exchange::total_bytes`].
+    pub fn total_bytes(&self) -> Option<u64> {
+        self.state.borrow().exchange.total_bytes(clock::now_ns())
+    }
+
     /// The node's position.
     pub fn position(&self) -> Position {
         self.state.borrow().exchange.position()
@@ -339,12 +344,20 @@ impl<S: FirstShard> Plane<S> {
         *self.answered.borrow_mut() = answered;
     }
 
+    /// For the log: the name of a peer, or its id without a link.
+    fn name_of(&self, node: u64) -> String {
+        self.links.get(node).map_or_else(|| node.to_string(), |link| link.peer.name.clone())
+    }
+
     /// Stops writing to the peers that are given up. Publishers no longer wait for them.
     fn end_streams_to_given_up(&self) {
         {
             let State { exchange, streams, .. } = &mut *self.state.borrow_mut();
             for (peer, _) in exchange.given_up().filter(|key| streams.stop_writing(*key)) {
-                tracing::warn!(peer, "gave up a peer: it gets no more messages, and must leave the view");
+                tracing::warn!(
+                    peer = self.name_of(peer),
+                    "gave up a peer: it gets no more messages, and must leave the view"
+                );
             }
         }
         self.complete();

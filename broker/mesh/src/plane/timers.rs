@@ -103,7 +103,7 @@ impl<S: FirstShard> Plane<S> {
                 let (messages, ms) = (lag.messages, lag.time / 1_000_000);
                 let limit_ms = self.settings.eviction / 1_000_000;
                 tracing::warn!(
-                    peer = node,
+                    peer = self.name_of(*node),
                     messages,
                     ms,
                     limit_ms,
