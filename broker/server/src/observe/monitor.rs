@@ -24,7 +24,15 @@ pub(crate) fn start(shard: &Shard, seat: Seat) {
     shard.node.monitors.fetch_add(1, Ordering::SeqCst);
 }
 
-/// Ends this.
+/// Says that the commands of other nodes are missing. Libraries accept only lines that look like a command.
+pub(crate) fn tell_extent(shard: &Shard, connection: &Connection) {
+    let words =
+        ["echo", "MONITOR shows only this node; 'carillon trace' shows the messages of the whole cluster"];
+    let line = line(connection, &connection.peer, words.into_iter().map(|word| Some(word.as_bytes())));
+    shard.hub.borrow_mut().append_message(connection.seat, &line);
+}
+
+/// Ends the mode.
 pub(crate) fn stop(shard: &Shard, seat: Seat) {
     shard.monitors.0.borrow_mut().retain(|other| *other != seat);
     shard.node.monitors.fetch_sub(1, Ordering::SeqCst);
@@ -42,23 +50,18 @@ pub(crate) fn append(shard: &Shard, line: &[u8]) {
 pub(crate) fn show(call: &Call<'_>) {
     let args = call.request.args(0).enumerate();
     let args = args.map(|(index, arg)| (!is_secret(call, index)).then_some(arg));
-    show_line(call.shard, call.connection, &call.connection.peer, args);
+    show_line(call.shard, &line(call.connection, &call.connection.peer, args));
 }
 
 /// Shows a command that a script has called, as Redis does.
 pub(crate) fn show_from_script(shard: &Shard, connection: &Connection, args: [&[u8]; 3]) {
     if shard.node.monitors.load(Ordering::Relaxed) > 0 {
-        show_line(shard, connection, "lua", args.into_iter().map(Some));
+        show_line(shard, &line(connection, "lua", args.into_iter().map(Some)));
     }
 }
 
 /// `None` is a hidden argument.
-fn show_line<'a>(
-    shard: &Shard,
-    connection: &Connection,
-    from: &str,
-    args: impl Iterator<Item = Option<&'a [u8]>>,
-) {
+fn line<'a>(connection: &Connection, from: &str, args: impl Iterator<Item = Option<&'a [u8]>>) -> Vec<u8> {
     let now = unix_time();
     let database = connection.session.borrow().database;
     let (seconds, micros) = (now.as_secs(), now.subsec_micros());
@@ -71,10 +74,14 @@ fn show_line<'a>(
         }
     }
     line.extend_from_slice(b"\r\n");
-    append(shard, &line);
+    line
+}
+
+fn show_line(shard: &Shard, line: &[u8]) {
+    append(shard, line);
     for (other, inbox) in shard.node.inboxes.iter().enumerate() {
         if other != shard.index {
-            inbox.push(Envelope::Monitor(Bytes::copy_from_slice(&line)));
+            inbox.push(Envelope::Monitor(Bytes::copy_from_slice(line)));
         }
     }
 }

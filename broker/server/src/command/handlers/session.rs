@@ -201,7 +201,11 @@ pub(super) fn monitor(call: &Call<'_>) -> Flow {
         call.connection.session.borrow_mut().is_monitor = true;
         monitor::start(call.shard, call.connection.seat);
     }
-    call.ok()
+    let flow = call.ok();
+    if call.shard.node.is_member {
+        monitor::tell_extent(call.shard, call.connection);
+    }
+    flow
 }
 
 /// [SHUTDOWN](https://redis.io/docs/latest/commands/shutdown/): there is nothing to save, so the options are
