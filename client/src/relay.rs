@@ -8,8 +8,7 @@ pub use crate::{
     tls::{Trust, speaks_tls},
 };
 
-/// The channel to which every bridge subscribes, and on which it announces itself.
-pub const BRIDGE_CHANNEL: &[u8] = b"carillon:bridge";
+pub use carillon_proto::message::BRIDGE_CHANNEL;
 
 /// A bridge subscribes to this channel before it stops. Sidecars then subscribe at the Redis themselves.
 pub const BRIDGE_LEAVING_CHANNEL: &[u8] = b"carillon:bridge:leaving";

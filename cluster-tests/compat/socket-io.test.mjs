@@ -3,14 +3,16 @@
 //
 //   COMPAT_ONLY='redis6 classic'   runs the combinations whose name contains all of these words
 
+import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { features } from './features/all.mjs';
 import { sameNames } from './features/check.mjs';
 import { delivery } from './features/delivery.mjs';
 import { membership } from './features/membership.mjs';
 import { adapters } from './lib/adapters.mjs';
-import { Broker } from './lib/broker.mjs';
+import { Broker, brokerName } from './lib/broker.mjs';
 import { selectedClients } from './lib/clients.mjs';
+import { doctor } from './lib/doctor.mjs';
 import { Row } from './lib/results.mjs';
 import { TwoServers } from './lib/two-servers.mjs';
 
@@ -42,6 +44,7 @@ for (const combination of combinations) {
     });
     for (const [feature, run] of Object.entries(features)) counted(feature, () => run(combination.stage));
     counted('all server processes are still running', () => combination.stage.assertUnharmed());
+    if (brokerName !== 'redis') test('the doctor finds nothing', async () => assert.deepEqual((await doctor(broker)).findings, []));
   });
 }
 

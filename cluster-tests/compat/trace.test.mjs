@@ -1,17 +1,12 @@
 // `carillon trace` beside real Socket.IO servers: on one node, on three, and behind sidecars.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { hostname, tmpdir } from 'node:os';
+import { hostname } from 'node:os';
 import { after, before, describe, test } from 'node:test';
 import { brokerName } from './lib/broker.mjs';
 import { clientById } from './lib/clients.mjs';
-import { Cluster } from './lib/cluster.mjs';
-import { Node } from './lib/node.mjs';
-import { takePorts } from './lib/ports.mjs';
-import { RespConnection } from './lib/resp.mjs';
-import { Sidecar } from './lib/sidecar.mjs';
+import { settings } from './lib/settings.mjs';
 import { Stage, unique } from './lib/stage.mjs';
 import { Trace } from './lib/trace.mjs';
 import { eventually } from './lib/wait.mjs';
@@ -24,31 +19,6 @@ const skip = brokerName === 'redis' && 'Redis has no trace';
 /** Longer than what a node keeps, with fields like the adapter's own at both ends. */
 const LONG = [{ rooms: ['forged'] }, 'x'.repeat(5_000), { rooms: ['forged'], nsp: '/forged' }];
 const BINARY = Buffer.from([0, 255]);
-
-async function oneNode() {
-  const { ports, release } = await takePorts(2);
-  const folder = mkdtempSync(`${tmpdir()}/carillon-trace-`);
-  const node = new Node({ name: 'alone', clientPort: ports[0], adminPort: ports[1], args: ['--shards', '2', '--data-dir', folder] });
-  node.start();
-  await node.ready();
-  return { nodes: [node], stop: () => node.kill().then(release).then(() => rmSync(folder, { recursive: true })) };
-}
-
-/** The last node is asked. With three, it has no clients of its own. */
-async function startBroker(start, hasSidecars) {
-  const broker = await start();
-  const ports = broker.nodes.slice(0, 2).map(({ clientPort }) => clientPort);
-  const sidecars = hasSidecars ? await Promise.all([0, 1].map(() => Sidecar.start(ports))) : [];
-  const asked = broker.nodes.at(-1);
-  const control = await RespConnection.open(asked.clientPort);
-  return {
-    asked,
-    nodes: broker.nodes,
-    portOf: (index) => sidecars[index]?.port ?? ports[index % ports.length],
-    command: (...words) => control.command(...words),
-    stop: () => Promise.all([control.close(), broker.stop(), ...sidecars.map((sidecar) => sidecar.stop())]),
-  };
-}
 
 /** Two servers, and a user in the room `lobby` at the second one. */
 async function startApplication(context, broker, mode) {
@@ -93,14 +63,10 @@ const mistakes = {
   },
 };
 
-for (const [setting, start, hasSidecars] of [
-  ['one node', oneNode, false],
-  ['three nodes', () => Cluster.start(), false],
-  ['sidecars', () => Cluster.start(), true],
-]) {
+for (const { setting, start, hasSidecars } of settings) {
   describe(`a trace with ${setting}`, { skip }, () => {
     let broker;
-    before(async () => (broker = await startBroker(start, hasSidecars)));
+    before(async () => (broker = await start()));
     after(() => broker?.stop());
 
     for (const mode of ['classic', 'sharded dynamic', 'streams', ...(hasSidecars ? [] : ['carillon'])]) {

@@ -8,6 +8,7 @@
 
 pub mod certificate;
 pub mod command;
+pub mod incident;
 pub mod limits;
 pub mod message;
 pub mod peer;

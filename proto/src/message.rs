@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 
+/// The channel to which every bridge subscribes, and on which it announces itself.
+pub const BRIDGE_CHANNEL: &[u8] = b"carillon:bridge";
+
 /// The two name spaces of channels. They are separate: SPUBLISH does not reach SUBSCRIBE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ChannelKind {

@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Some(Command::Demo(settings)) => run_demo(settings, &command_line.serve.sources),
         Some(Command::Status(settings)) => cli::status(&settings),
         Some(Command::Clients(settings)) => cli::clients(&settings),
+        Some(Command::Doctor(settings)) => cli::doctor(&settings),
         Some(Command::Trace(settings)) => cli::trace(settings),
         Some(Command::Subscribers(settings)) => cli::subscribers(&settings),
         Some(Command::LogLevel(settings)) => cli::log_level(&settings),

@@ -19,8 +19,8 @@ use crate::{
     ScriptMessage, copies::Retired,
 };
 
-/// The limits until an operator chooses others. All nodes must remove the same, so other defaults need new [`Rules`].
-const LIMITS: KeyLimits =
+/// The limits until an operator chooses others. All nodes must remove the same, so other defaults need new `Rules`.
+pub const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 32 * 1024 * 1024, string_bytes_max: 32 * 1024 * 1024, streams_max: 10_000 };
 
 /// Each long read takes a core, and memory for its reply. With two, a client that lists all keys does not hold up the others.

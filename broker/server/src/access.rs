@@ -16,6 +16,7 @@ use carillon_acl::{
 };
 use carillon_hub::SubscriptionKind;
 use carillon_proto::command::CommandSpec;
+use carillon_proto::incident::Incident;
 use carillon_system::lock::lock;
 
 use crate::{
@@ -250,8 +251,21 @@ pub(crate) fn log_in(call: &Call<'_>, user: &[u8], password: &[u8]) -> bool {
         let (client, addr) = (connection.id, &connection.peer);
         tracing::warn!(client, addr, user = %Shown(user), count, "wrong password or unknown user");
     }
+    shard.node.incidents.note(Incident::Login, connection, "wrong password or unknown user");
     note(shard, connection, context(is_in_transaction), Reason::Auth, call.arg(0), user);
     false
+}
+
+/// Notes a client that wants to work without a login. Health checks send PING or HELLO without one, and accept the error.
+pub(crate) fn note_missing_login(call: &Call<'_>) {
+    let spec = call.spec;
+    if is_for_messages(spec) || spec.name == "info" {
+        call.shard.node.incidents.note(Incident::Login, call.connection, "no password");
+    }
+}
+
+fn is_for_messages(spec: &CommandSpec) -> bool {
+    matches!(spec.group, "pubsub" | "stream") && !spec.name.starts_with("carillon")
 }
 
 /// Adds a denied command to ACL LOG.
@@ -263,6 +277,10 @@ pub(crate) fn note_denied(call: &Call<'_>, denied: Denied) {
         Denied::Channel(at) => (Reason::Channel, call.arg(at)),
     };
     let connection = call.connection;
+    // Libraries try other commands, such as INFO, and do without them.
+    if is_for_messages(spec) {
+        call.shard.node.incidents.note(Incident::Denied, connection, spec.name);
+    }
     connection.session.borrow_mut().last_command = spec.name;
     let user = Arc::clone(&connection.session.borrow().user);
     let is_in_transaction = call.is_queued || connection.session.borrow().transaction.is_some();

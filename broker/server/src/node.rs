@@ -15,6 +15,7 @@ use std::{
 use ahash::RandomState;
 use carillon_keys::NodeKeys;
 use carillon_mesh::ExchangeSettings;
+use carillon_proto::peer::TraceClient;
 use carillon_proto::pipe::{ClientEnd, Form, pipe};
 use carillon_system::Tasks;
 use tokio::sync::{Notify, oneshot, watch};
@@ -25,6 +26,7 @@ use crate::{
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
+    observe::{incidents::Incidents, resumable::Resumable},
     resume::{demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
     shard::{
@@ -127,6 +129,8 @@ pub struct Node {
     pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
     pub(crate) monitors: AtomicUsize,
+    pub(crate) incidents: Incidents,
+    pub(crate) resumable: Mutex<Resumable>,
     clients: AtomicUsize,
     /// Signals that a connection has ended.
     left: Notify,
@@ -170,6 +174,8 @@ impl Node {
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),
+            incidents: Incidents::default(),
+            resumable: Mutex::new(Resumable::new(&settings.live.current())),
             clients: AtomicUsize::new(0),
             left: Notify::new(),
             accepted: AtomicUsize::new(0),
@@ -342,6 +348,7 @@ impl Node {
 
     /// Counts a rejected connection. Strangers can cause this at will, so the log gets only some of them.
     fn refuse(&self, peer: &str, reason: CloseReason) -> CloseReason {
+        self.incidents.note_end(reason, || TraceClient { addr: peer.to_owned(), ..TraceClient::default() });
         let count = self.count_refused(reason);
         if count.is_power_of_two() {
             let (limit, reason) = (&self.settings.live, reason.label());

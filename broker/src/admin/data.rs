@@ -10,7 +10,7 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
-use carillon_trace::Wanted;
+use carillon_trace::{Wanted, doctor::Report};
 use futures_util::stream;
 use serde_json::Value;
 use tokio::sync::mpsc;
@@ -49,6 +49,9 @@ pub(crate) trait Data: Send + Sync + 'static {
     /// The lines of a trace.
     fn trace(self: Arc<Self>, wanted: Wanted) -> Result<mpsc::Receiver<Vec<u8>>, DataError>;
 
+    /// The findings of the doctor.
+    fn doctor(self: Arc<Self>) -> impl Future<Output = Result<Report, DataError>> + Send;
+
     /// The bytes of a backup.
     fn backup(&self) -> impl Future<Output = Result<mpsc::Receiver<Vec<u8>>, DataError>> + Send;
 
@@ -72,7 +75,7 @@ pub(super) fn router<S: Data>(has_token: bool) -> Router<Arc<S>> {
     Route::router(routes()).route_layer(middleware::from_fn_with_state(has_token, admit))
 }
 
-pub(super) fn routes<S: Data>() -> [Route<S>; 6] {
+pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
     [
         // Not GET: an application beside the node may fetch URLs for strangers.
         Route::post("/backup", backup::<S>, "returns a backup"),
@@ -80,6 +83,11 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 6] {
             "/trace",
             trace::<S>,
             "the lines of `carillon trace`, and empty ones in pauses; `?name=ROOM&event=…&sender=…&payloads=true&json=true`",
+        ),
+        Route::post(
+            "/doctor",
+            async |State(data): State<Arc<S>>| data.doctor().await.map(Json),
+            "the findings of `carillon doctor`, within 10 s",
         ),
         Route::get(
             "/restore",

@@ -9,7 +9,7 @@ use carillon_keys::{
     backup::{self, BackupHead},
 };
 use carillon_system::clock::unix_ms;
-use carillon_trace::Wanted;
+use carillon_trace::{Wanted, doctor::Report};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -51,7 +51,11 @@ impl AdminApi {
 
 impl Data for AdminApi {
     fn trace(self: Arc<Self>, wanted: Wanted) -> Result<mpsc::Receiver<Vec<u8>>, DataError> {
-        Ok(trace::start(self, wanted)?)
+        Ok(trace::start(&self, wanted)?)
+    }
+
+    async fn doctor(self: Arc<Self>) -> Result<Report, DataError> {
+        Ok(trace::examine(&self).await?)
     }
 
     async fn backup(&self) -> Result<mpsc::Receiver<Vec<u8>>, DataError> {

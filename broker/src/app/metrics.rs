@@ -16,6 +16,7 @@ impl AdminApi {
     /// All metrics.
     pub(super) fn numbers(&self) -> Vec<Metric> {
         let mut metrics = of_node(&self.node);
+        metrics.extend(of_resuming(&self.node));
         metrics.extend(of_keys(&self.node));
         metrics.extend(of_process());
         let cluster = self.member.as_ref().and_then(|member| member.cluster.borrow().clone());
@@ -157,6 +158,18 @@ fn of_node(node: &Node) -> Vec<Metric> {
             "Bytes written to clients",
             node.total(|stats| stats.output_bytes.get()),
         ),
+    ]
+}
+
+fn of_resuming(node: &Node) -> [Metric; 2] {
+    let [seconds, seconds_max] = node.resumable().map(|time| time.as_secs_f64());
+    [
+        Metric::gauge(
+            "resumable_seconds",
+            "How long a client can be away without a gap, at the present traffic",
+            seconds,
+        ),
+        Metric::gauge("resumable_seconds_max", "The same with little traffic: `--recent-ms`", seconds_max),
     ]
 }
 

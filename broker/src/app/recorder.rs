@@ -4,7 +4,7 @@
 //! single channels and patterns only while a console is open, because that iterates over all names.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -49,6 +49,8 @@ struct Recent {
     closes: VecDeque<Event>,
     links: Vec<Link>,
     names: Vec<Name>,
+    /// The members outside of the view, each with the time at which this was first seen.
+    absent: BTreeMap<u64, Instant>,
     /// When a console last got data.
     requested: Option<Instant>,
 }
@@ -136,7 +138,17 @@ impl Recorder {
             recent.names = names;
             recent.add(totals, seen, unix_ms());
             recent.links = cluster.as_deref().map(links).unwrap_or_default();
+            let state = cluster.and_then(|cluster| cluster.state()).unwrap_or_default();
+            let absent = state.members.keys().filter(|node| !state.view.members.contains_key(node));
+            recent.absent = absent
+                .map(|node| (*node, recent.absent.get(node).copied().unwrap_or_else(Instant::now)))
+                .collect();
         }
+    }
+
+    /// For how long a member has been outside of the view, at least.
+    pub(super) fn absence(&self, node: u64) -> Duration {
+        lock(&self.recent).absent.get(&node).map(Instant::elapsed).unwrap_or_default()
     }
 
     fn totals(&self) -> Totals {

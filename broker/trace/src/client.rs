@@ -11,6 +11,11 @@ pub(crate) struct Client {
     node: String,
     id: u64,
     #[serde(skip)]
+    pub(crate) name: String,
+    /// Its pod, or its IP address.
+    #[serde(skip)]
+    pub(crate) place: String,
+    #[serde(skip)]
     pub(crate) source: SourceId,
     #[serde(skip)]
     session: Option<u64>,
@@ -27,19 +32,23 @@ pub(crate) enum Identity {
 }
 
 impl Client {
-    pub(crate) fn new(
-        TraceClient { id, addr, name, host, session }: TraceClient,
-        node: &str,
-        source: SourceId,
-    ) -> Self {
-        let host = if host.is_empty() && addr.starts_with("in-process") { node } else { &host };
-        let label = match (&*name, host) {
+    pub(crate) fn new(mut client: TraceClient, node: &str, source: SourceId) -> Self {
+        if client.host.is_empty() && client.addr.starts_with("in-process") {
+            node.clone_into(&mut client.host);
+        }
+        let place = client.place().to_owned();
+        let TraceClient { id, addr, name, host, session } = client;
+        let label = match (&*name, &*host) {
             ("", "") => addr.clone(),
             ("", host) => format!("{host}/{addr}"),
-            (name, "") => format!("{name}@{}", addr.rsplit_once(':').map_or(&*addr, |(ip, _)| ip)),
-            (name, host) => format!("{name}@{host}"),
+            (name, _) => format!("{name}@{place}"),
         };
-        Self { label, addr, node: node.to_owned(), id, source, session }
+        Self { label, addr, node: node.to_owned(), id, name, place, source, session }
+    }
+
+    /// Its label, always with the address.
+    pub(crate) fn full_label(&self) -> String {
+        if self.name.is_empty() { self.label.clone() } else { format!("{} ({})", self.label, self.addr) }
     }
 
     pub(crate) fn connection(&self) -> (SourceId, u64) {

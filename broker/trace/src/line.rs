@@ -19,20 +19,26 @@ use crate::{
 /// A line of text names this many clients of a list. JSON has all.
 const NAMED_MAX: usize = 6;
 
-/// Appends a line. What users have typed is inside strings of JSON in both forms. Characters that JSON allows there, but that could
-/// control a terminal or hide text, become escapes, too.
+/// Appends a line. What users have typed is inside strings of JSON in both forms.
 pub(crate) fn write(line: &(impl Display + Serialize), as_json: bool, lines: &mut String) {
     let text =
         if as_json { serde_json::to_string(line).expect("all keys are strings") } else { line.to_string() };
-    for part in text.split_inclusive(is_hidden) {
+    lines.push_str(&escaped(&text));
+    lines.push('\n');
+}
+
+/// Replaces the characters that could control a terminal or hide text by the escapes of JSON, which allows some of them in strings.
+pub fn escaped(line: &str) -> String {
+    let mut text = String::with_capacity(line.len());
+    for part in line.split_inclusive(is_hidden) {
         let plain = part.trim_end_matches(is_hidden);
-        lines.push_str(plain);
+        text.push_str(plain);
         for unit in part[plain.len()..].encode_utf16() {
             // Writing to a string cannot fail.
-            let _ = write!(lines, "\\u{unit:04x}");
+            let _ = write!(text, "\\u{unit:04x}");
         }
     }
-    lines.push('\n');
+    text
 }
 
 fn is_hidden(symbol: char) -> bool {

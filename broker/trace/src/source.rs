@@ -99,6 +99,8 @@ pub(crate) struct Source {
     listing: Option<Listing>,
     /// Its subscriptions are known from this time on.
     horizon: Micros,
+    /// None of its later messages is missing.
+    pub(crate) complete_since: Micros,
     clients: HashSet<Arc<Client>>,
     queue: VecDeque<Message>,
     queue_bytes: usize,
@@ -118,6 +120,7 @@ impl Source {
             changes: None,
             listing: Some(Listing { from: 0, began: now }),
             horizon: Micros::MIN,
+            complete_since: Micros::MIN,
             clients: HashSet::default(),
             queue: VecDeque::new(),
             queue_bytes: 0,
@@ -133,6 +136,7 @@ impl Source {
             changes_from: next(self.changes),
             list_from: self.listing.map(|listing| listing.from),
             wants_payloads,
+            wants_checkup: false,
         };
         Some(Question { node: self.node.clone(), request, source: self.id })
     }
@@ -213,6 +217,9 @@ impl Source {
 
     fn take_messages(&mut self, part: TrailPart, now_us: u64, clients: &[Arc<Client>]) -> Option<Notice> {
         let before = self.messages.replace(self.progress(&part, now_us));
+        if before.is_none_or(|before| part.first > before.next) {
+            self.complete_since = self.time(part.dropped_us.unwrap_or(0));
+        }
         for record in part.records {
             let at = self.time(record.at_us);
             if let Some(sender) = clients.get(record.client as usize).filter(|_| at >= -micros(HISTORY)) {

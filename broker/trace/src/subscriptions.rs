@@ -120,6 +120,10 @@ impl Subscriptions {
         });
     }
 
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Name, &Vec<Span>)> {
+        self.spans.iter()
+    }
+
     /// The spans of a name, and those of the patterns that match it.
     pub(crate) fn matching(&self, name: &Name) -> Vec<&Span> {
         let patterns = (name.space == Space::Channel)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carillon_proto::peer::{TraceClient, TracePage, TraceRecord, TrailPart};
 
-use crate::{Answer, Space, Trace, Wanted};
+use crate::{Answer, Observer as _, Space, Trace, Wanted};
 
 /// The time of all messages, which is 5 s before the trace starts.
 const SENT_MS: u64 = 95_000;

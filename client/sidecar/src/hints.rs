@@ -34,10 +34,11 @@ impl Hints {
         }
     }
 
-    /// An XADD that goes to the Redis.
-    pub(crate) fn note_entry(&self, request: Request<'_>) {
+    /// An XADD that goes to the Redis. Returns whether it is an event.
+    pub(crate) fn note_entry(&self, request: Request<'_>) -> bool {
         let is_field = |at| request.is(at, "uid") && request.is(at + 2, "nsp") && request.is(at + 4, "type");
-        if (3..request.len()).any(is_field) {
+        let is_event = (3..request.len()).any(is_field);
+        if is_event {
             self.streams_adapter.call_once(|| {
                 tracing::warn!(
                     stream = shown(request.arg(1)),
@@ -46,11 +47,12 @@ impl Hints {
                 );
             });
         }
+        is_event
     }
 
     /// A message from the Redis, which no bridge has carried.
     pub(crate) fn note_message(&self, channel: &[u8]) {
-        if channel.ends_with(b"#") && channel.windows(2).any(|pair| pair == b"#/") {
+        if is_of_socket_io(channel) {
             self.missing_bridge.call_once(|| {
                 tracing::warn!(
                     channel = shown(channel),
@@ -60,4 +62,8 @@ impl Hints {
             });
         }
     }
+}
+
+pub(crate) fn is_of_socket_io(channel: &[u8]) -> bool {
+    channel.ends_with(b"#") && channel.windows(2).any(|pair| pair == b"#/")
 }

@@ -13,6 +13,7 @@ mod nodes;
 mod redis;
 mod stats;
 mod tcp;
+mod troubles;
 
 use std::{
     sync::Arc,
@@ -27,6 +28,7 @@ use crate::{
     node_keys::NodeKeys,
     nodes::{Nodes, Survey},
     redis::Redis,
+    troubles::Troubles,
 };
 
 pub use carillon_session::{CloseReason, MoveCause};
@@ -79,6 +81,7 @@ pub struct Sidecar {
     survey: Survey,
     node_keys: Option<NodeKeys>,
     hints: Hints,
+    troubles: Troubles,
     started: Instant,
     clients: Clients,
     stats: Stats,
@@ -96,6 +99,7 @@ impl Sidecar {
             survey: Survey::default(),
             node_keys: NodeKeys::new(&settings.node_streams),
             hints: Hints::new(),
+            troubles: Troubles::default(),
             started: Instant::now(),
             clients: Clients::new(settings.clients_bytes_max),
             stats: Stats::default(),
@@ -113,7 +117,8 @@ impl Sidecar {
         let of_redis = async { Some(redis::watch(self.redis.as_ref()?, &self.clients).await) };
         tokio::select! {
             Some(error) = of_redis => error,
-            never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => match never {},
+            never = self.survey.repeat(&self.nodes, &self.stats.unreachable, &self.troubles) => match never {},
+            never = self.troubles.report(self) => match never {},
             never = self.nodes.watch() => match never {},
         }
     }

@@ -38,7 +38,7 @@ export class Broker {
     broker.#node =
       name === 'redis'
         ? new LoneRedis({ name: 'redis', clientPort, args: ['--dir', folder, ...flags] })
-        : new Node({ name: 'carillon', clientPort, args: ['--data-dir', join(folder, 'data'), '--log-level', 'warn', ...flags] });
+        : new Node({ name: 'carillon', clientPort, adminPort: await freePort(), args: ['--data-dir', join(folder, 'data'), '--log-level', 'warn', ...flags] });
     await broker.launch();
     if (throughSidecar) {
       broker.#sidecar = await Sidecar.start([clientPort]).catch(async (error) => {
@@ -73,6 +73,10 @@ export class Broker {
       await this.#sidecar?.stop();
     }
     rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  get adminPort() {
+    return this.#node.adminPort;
   }
 
   get pid() {

@@ -95,7 +95,7 @@ fn a_snapshot_continues_after_breaks_and_shows_its_progress() {
     let (admin, mut received) = (cluster.nodes[3].admin.to_string(), 0);
     for _ in 0..2 {
         received = cluster.wait("2 MiB more arrive", || {
-            let warnings = run(&["nodes", "--admin-addr", &admin], &[], b"").errors;
+            let warnings = run(&["nodes", "--admin-addr", &admin], &[], b"").output;
             let mib: u32 =
                 warnings.split_once("a snapshot of the keys: ")?.1.split_once(" of 9 MiB")?.0.parse().ok()?;
             assert!(mib >= received, "the transfer has begun anew");

@@ -12,7 +12,7 @@ fn operators_see_the_cluster_from_any_node() {
     client.ask(&["subscribe", "news"]);
     for node in &cluster.nodes {
         let admin = node.admin.to_string();
-        let nodes = run(&["nodes", "--admin-addr", &admin], &[], b"");
+        let nodes = run(&["nodes", "--wide", "--admin-addr", &admin], &[], b"");
         assert_eq!(nodes.output.lines().count(), 4, "a line for each and one above them: {}", nodes.output);
         let of_leader = nodes.output.lines().find(|line| line.contains(&cluster.nodes[leader].name));
         let words: Vec<&str> = of_leader.expect("the leader is listed").split_whitespace().collect();
@@ -77,4 +77,42 @@ fn the_subscribers_of_a_channel_are_named_from_any_node() {
             assert!(line.contains("127.0.0.1:") && line.ends_with("socket.io#/#*"), "{line}");
         }
     }
+}
+
+#[test]
+fn a_killed_node_is_named_at_once_and_in_plain_words() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let (admin, victim) = (cluster.nodes[leader].admin.to_string(), (leader + 1) % 3);
+    let (ask, name) =
+        (|command| run(&[command, "--admin-addr", &admin], &[], b""), cluster.nodes[victim].name.clone());
+    cluster.nodes[victim].kill();
+    for output in ["nodes", "status"].map(|command| ask(command).output) {
+        assert!(
+            output.starts_with(&format!("Not healthy: {name} does not answer."))
+                && !output.to_lowercase().contains("epoch"),
+            "{output}"
+        );
+    }
+    let doctor = ask("doctor");
+    let has = |words: &str| doctor.output.contains(&format!("FOUND  {words}"));
+    assert!(doctor.code == Some(1) && has(&name) && has("One more lost node"), "{doctor:?}");
+    cluster.wait("the log names it", || {
+        cluster.nodes[leader]
+            .log()
+            .lines()
+            .any(|line| line.contains("removing a node") && line.contains(&name))
+            .then_some(())
+    });
+}
+
+#[test]
+fn commands_that_show_one_node_say_so() {
+    let cluster = Cluster::form(ClusterSettings::of(3));
+    let node = &cluster.nodes[0];
+    let clients = run(&["clients", "--admin-addr", &node.admin.to_string()], &[], b"");
+    assert!(clients.errors.starts_with(&format!("Only the clients of {}.", node.name)), "{clients:?}");
+    let mut monitor = Wire::connect(node.client);
+    assert_eq!(monitor.say("publish a b;monitor"), "0;OK");
+    assert!(monitor.hear(1).contains("MONITOR shows only this node"));
 }

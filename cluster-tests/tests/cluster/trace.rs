@@ -1,4 +1,4 @@
-//! A trace of a large application.
+//! A trace and the doctor beside a large application.
 
 use std::{
     fs::{self, File},
@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Process, Wire, carillon_binary};
+use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Process, Wire, carillon_binary, run};
 
 use crate::ms;
 
@@ -26,6 +26,7 @@ fn trace_of(servers: usize, events_a_second: usize, seconds: usize) {
             (0..1000).map(|room| format!("ssubscribe socket.io#/#{}#", server * 1000 + room)).collect();
         let mut wire = connect(server);
         wire.say(&format!("client setname server-{server};{}", rooms.join(";")));
+        wire.say(&format!("ssubscribe socket.io#/#;ssubscribe socket.io#/#{server:016x}#"));
         wire.socket.set_read_timeout(None).expect("no timeout");
         thread::spawn(move || io::copy(&mut wire.socket, &mut io::sink()));
     }
@@ -53,6 +54,17 @@ fn trace_of(servers: usize, events_a_second: usize, seconds: usize) {
         eprintln!("{event}: {:?} in {:?}", canary.end(), start.elapsed());
     };
     emit("untraced");
+
+    connect(1).say(r#"client setname worker;publish wrong#/# ["emitter",{"type":2,"data":["order"]},{}]"#);
+    let admin = cluster.nodes[0].admin.to_string();
+    let doctor = thread::spawn(move || {
+        let start = Instant::now();
+        (run(&["doctor", "--admin-addr", &admin], &[], b"").output, start.elapsed())
+    });
+    emit("examined");
+    let (report, time) = doctor.join().expect("it ends");
+    eprintln!("{report}in {time:?}");
+    assert!(report.contains(&format!("The broker has {servers} servers")) && report.contains("at  worker@"));
 
     let path = cluster.folder().join("trace");
     let mut command = Command::new(carillon_binary());

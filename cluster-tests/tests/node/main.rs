@@ -14,6 +14,7 @@ mod configuration;
 mod containers;
 mod differential;
 mod discovery;
+mod doctor;
 mod end_users;
 mod first_start;
 mod info;

@@ -76,10 +76,10 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Lets the cluster forget the replies that a session has received.",
     ),
-    row(CommandId::CarillonHost, "carillon|host", 3, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
+    row(CommandId::CarillonHost, "carillon|host", -3, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
         "pubsub",
         "7.2.0",
-        "Names the pod or the machine of this connection, for traces.",
+        "Names the pod or the machine of this connection, and reports the troubles of its sidecar.",
     ),
     row(CommandId::CarillonPublisher, "carillon|publisher", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",

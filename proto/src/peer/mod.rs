@@ -27,7 +27,7 @@ pub use rpc::{
     Refusal, Reply, StreamHead, SubscribedSessions, ViewChangeRequest, WhoReply, query_request, reply,
     request, stream_head,
 };
-pub use trace::{TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
+pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.

@@ -18,6 +18,9 @@ pub struct TraceRequest {
     /// Whether the shard should keep long payloads in the next seconds.
     #[prost(bool, tag = "5")]
     pub wants_payloads: bool,
+    /// Whether the page should have the checkup of its node.
+    #[prost(bool, tag = "6")]
+    pub wants_checkup: bool,
 }
 
 /// The answer to a [`TraceRequest`].
@@ -47,6 +50,43 @@ pub struct TracePage {
     /// Where that list continues, unless it is complete.
     #[prost(uint64, optional, tag = "8")]
     pub list_from: Option<u64>,
+    /// If it is wanted.
+    #[prost(message, optional, tag = "9")]
+    pub checkup: Option<Checkup>,
+}
+
+/// What a node tells `carillon doctor` beyond messages and subscriptions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Checkup {
+    /// The troubles of its clients.
+    #[prost(message, repeated, tag = "1")]
+    pub incidents: Vec<IncidentRecord>,
+    /// How long a client can be away without a gap, at the present traffic.
+    #[prost(uint64, tag = "2")]
+    pub resumable_ms: u64,
+    /// The same according to `--recent-ms`.
+    #[prost(uint64, tag = "3")]
+    pub resumable_ms_max: u64,
+}
+
+/// A series of equal incidents of the clients with one host and name.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct IncidentRecord {
+    /// The label of their kind.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// The command, the name or the reason, if the kind has one.
+    #[prost(string, tag = "2")]
+    pub detail: String,
+    /// The connection of the last one.
+    #[prost(message, required, tag = "3")]
+    pub client: TraceClient,
+    /// Their number.
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+    /// The age of the last one.
+    #[prost(uint64, tag = "5")]
+    pub age_ms: u64,
 }
 
 /// Consecutive records.
@@ -122,4 +162,15 @@ pub struct TraceClient {
     /// With a session, its number as a publisher, which is the same at each node.
     #[prost(uint64, optional, tag = "5")]
     pub session: Option<u64>,
+}
+
+impl TraceClient {
+    /// Its pod or machine: the name, or else the address without the port.
+    pub fn place(&self) -> &str {
+        if self.host.is_empty() {
+            self.addr.rsplit_once(':').map_or(&self.addr, |(ip, _)| ip)
+        } else {
+            &self.host
+        }
+    }
 }

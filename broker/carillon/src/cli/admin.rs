@@ -14,7 +14,7 @@ use ureq::{AsSendBody, Body};
 use super::line;
 
 /// Timeout for an answer for which the node waits for others.
-const PLAN_TIME_MAX: Duration = Duration::from_secs(15);
+pub(super) const PLAN_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Timeout for an answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);

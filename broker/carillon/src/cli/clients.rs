@@ -51,6 +51,11 @@ pub struct LogLevelSettings {
 pub fn clients(settings: &ClientsSettings) -> ExitCode {
     show(&settings.admin, &format!("/clients?count={}", settings.count), |answer| {
         let rows = answer["clients"].as_array().map(Vec::as_slice).unwrap_or_default();
+        // Scripts read the table.
+        eprintln!(
+            "Only the clients of {}. 'carillon doctor' looks at the whole cluster.",
+            text(&answer["name"])
+        );
         table(rows.iter().map(|client| (String::new(), client)))
     })
 }

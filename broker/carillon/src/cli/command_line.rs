@@ -6,9 +6,9 @@ use carillon_bench::BenchSettings;
 use clap::{Parser, Subcommand};
 
 use super::{
-    AdminSettings, BackupSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings,
+    AdminSettings, BackupSettings, BridgeArgs, ClientsSettings, CompletionShell, DevSettings, DoctorSettings,
     LogLevelSettings, PublishSettings, RedisCliArgs, RescueSettings, RestoreSettings, SettingFlags,
-    SidecarFlags, SubscribeSettings, SubscribersSettings, TraceSettings, overview,
+    SidecarFlags, StatusSettings, SubscribeSettings, SubscribersSettings, TraceSettings, overview,
 };
 use crate::demo::DemoSettings;
 
@@ -29,7 +29,7 @@ pub struct CommandLine {
 pub enum Command {
     /// Run a broker node.
     Serve(Box<SettingFlags>),
-    /// Check the settings, and print their effective values and sources. Starts nothing and writes nothing.
+    /// Check the settings, and print their values and sources, without starting a node.
     Check(Box<SettingFlags>),
     /// Run beside an application, as a Redis that keeps its connections when a node fails.
     Sidecar(Box<SidecarFlags>),
@@ -47,15 +47,17 @@ pub enum Command {
     /// Run three nodes under load, with a page on which you kill a node or cut a link.
     Demo(DemoSettings),
     /// Show the status of a node and its cluster, or of a sidecar.
-    Status(AdminSettings),
+    Status(StatusSettings),
     /// List the nodes of a cluster.
-    Nodes(AdminSettings),
+    Nodes(StatusSettings),
     /// List the clients of a node that are furthest behind or use the most memory.
     Clients(ClientsSettings),
     /// List the subscribers of a channel in the whole cluster.
     Subscribers(SubscribersSettings),
     /// Show recent and new messages of the whole cluster, and who got them.
     Trace(TraceSettings),
+    /// Find out why events do not arrive, or what your present Redis is used for.
+    Doctor(Box<DoctorSettings>),
     /// Change the log level of a running node.
     LogLevel(LogLevelSettings),
     /// Drain a node: disconnect its clients in order, leave the cluster's view and stop.

@@ -131,7 +131,7 @@ pub async fn redis_cli(args: RedisCliArgs) -> Result<(), CliError> {
 }
 
 /// A line for each element, without types and quotes.
-fn raw(value: Value) -> Vec<u8> {
+pub(super) fn raw(value: Value) -> Vec<u8> {
     match value {
         Value::Null => Vec::new(),
         Value::Bulk(bytes) => bytes,

@@ -2,20 +2,34 @@
 
 use std::{fmt::Write as _, process::ExitCode};
 
+use carillon_trace::{
+    doctor::{Finding, counted, of_cluster},
+    escaped,
+};
+use clap::Args;
 use serde_json::Value;
 
 use super::{AdminSettings, ask, line};
 
+/// Settings of `carillon status` and `carillon nodes`.
+#[derive(Args, Clone, Debug)]
+pub struct StatusSettings {
+    /// Show the internals, too: ids, epochs, leases and links.
+    #[arg(long)]
+    pub wide: bool,
+    /// The node.
+    #[command(flatten)]
+    pub admin: AdminSettings,
+}
+
 /// Prints the status of a node and its cluster.
-pub fn status(settings: &AdminSettings) -> ExitCode {
-    show(settings, "/nodes", |status| {
+pub fn status(settings: &StatusSettings) -> ExitCode {
+    show(&settings.admin, "/nodes", |status| {
         if status["role"] == "sidecar" {
-            sidecar_summary(status)
-        } else if is_single_node(status) {
-            summary(status)
-        } else {
-            format!("{}\n{}", summary(status), nodes_table(status))
+            return sidecar_summary(status);
         }
+        let table = if is_single_node(status) { String::new() } else { nodes_table(status, settings.wide) };
+        format!("{}\n{}\n{table}", verdict(status), summary(status, settings.wide))
     })
 }
 
@@ -24,56 +38,37 @@ fn is_single_node(status: &Value) -> bool {
     status["role"].is_null() && status["in_view"] == true
 }
 
-/// Prints the nodes of a cluster. Warnings go to standard error, because scripts read the table.
-pub fn nodes(settings: &AdminSettings) -> ExitCode {
-    show(settings, "/nodes", |status| {
-        for warning in warnings(status).into_iter().chain(troubles(status)) {
-            eprintln!("carillon: {warning}");
+/// Prints the nodes of a cluster. With `--wide`, the verdict goes to standard error, because scripts read that table.
+pub fn nodes(settings: &StatusSettings) -> ExitCode {
+    show(&settings.admin, "/nodes", |status| {
+        if status["role"] == "sidecar" {
+            return "This is a sidecar, which does not know the cluster; ask a node.".to_owned();
         }
-        nodes_table(status)
+        if settings.wide {
+            eprint!("{}", verdict(status));
+            return nodes_table(status, true);
+        }
+        format!("{}\n{}", verdict(status), nodes_table(status, false))
     })
 }
 
-/// What the table hides: a dead node stays in the view for some seconds, and without a majority the view cannot change.
-fn warnings(status: &Value) -> Vec<String> {
-    let members = status["members"].as_array().into_iter().flatten();
-    let silent = members.filter(|member| member["in_view"] == true && member["status"].is_null());
-    let own = status["reason"].as_str().map(|why| {
-        let (name, why) = (text(&status["name"]), line::printable(why));
-        format!("{name} does not serve, so its table can be outdated: {why}")
-    });
-    own.into_iter().chain(silent.map(|member| format!("{} does not answer", text(&member["name"])))).collect()
+fn members(status: &Value) -> impl Iterator<Item = &Value> {
+    status["members"].as_array().into_iter().flatten()
 }
 
-/// What the nodes report about themselves.
-fn troubles(status: &Value) -> Vec<String> {
-    let mib = |bytes: &Value| bytes.as_u64().unwrap_or_default() >> 20;
-    let mut all = Vec::new();
-    // A new node knows no members before it has the snapshot.
-    let others =
-        status["members"].as_array().into_iter().flatten().filter(|member| member["name"] != status["name"]);
-    for node in [status].into_iter().chain(others.map(|member| &member["status"])) {
-        let (name, keys) = (text(&node["name"]), &node["keys"]);
-        all.extend(node["warnings"].as_array().into_iter().flatten().map(text));
-        if let snapshot @ Value::Object(_) = &node["snapshot"] {
-            let total = snapshot["total_bytes"]
-                .as_u64()
-                .map(|bytes| format!(" of {}", bytes >> 20))
-                .unwrap_or_default();
-            all.push(format!(
-                "{name} receives a snapshot of the keys: {}{total} MiB",
-                mib(&snapshot["bytes"])
-            ));
-        }
-        if keys["volume_nearly_full"] == true {
-            let (bytes, capacity) = (mib(&keys["bytes"]), mib(&keys["capacity"]));
-            all.push(format!("the volume of {name} is nearly full: it has {bytes} MiB of keys, and can hold {capacity}; enlarge it"));
-        }
-    }
-    // Both ends of a link report it.
-    all.sort_unstable();
-    all.dedup();
-    all
+/// Healthy, or what is wrong; then a line for each further trouble.
+fn verdict(status: &Value) -> String {
+    let mut troubles = of_cluster(status, |_| false);
+    troubles.sort_by_key(|trouble| trouble.is_note);
+    let serving = members(status).filter(|member| member["status"]["condition"] == "serving").count();
+    let start = match troubles.first() {
+        Some(first) if !first.is_note || status["condition"] != "serving" => "Not healthy: ".to_owned(),
+        _ if is_single_node(status) => "Healthy: this node serves.\n".to_owned(),
+        _ => format!("Healthy: the cluster serves with {}.\n", counted(serving, "node")),
+    };
+    troubles.iter().fold(start, |lines, Finding { seen, advice, .. }| {
+        lines + &line::printable(&format!("{seen} {advice}")) + "\n"
+    })
 }
 
 /// Drains a node.
@@ -98,7 +93,7 @@ pub(super) fn show(settings: &AdminSettings, path: &str, form: impl Fn(&Value) -
         Ok(answer) => answer,
         Err(text) => return fail(&text),
     };
-    super::print_line(if settings.json { escape_json(&body) } else { form(&status) }.trim_end());
+    super::print_line(if settings.json { escaped(&body) } else { form(&status) }.trim_end());
     // Only a sidecar has this field.
     if status["mistake"].is_string() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
@@ -117,18 +112,6 @@ pub(super) fn text(value: &Value) -> String {
     }
 }
 
-/// JSON strings may contain control characters from U+007F to U+009F, which terminals execute: escape them.
-fn escape_json(body: &str) -> String {
-    body.chars().fold(String::with_capacity(body.len()), |mut escaped, symbol| {
-        if symbol.is_control() && !symbol.is_ascii_whitespace() {
-            let _ = write!(escaped, "\\u{:04x}", u32::from(symbol));
-        } else {
-            escaped.push(symbol);
-        }
-        escaped
-    })
-}
-
 fn sidecar_summary(status: &Value) -> String {
     let counts = |name: &str| {
         let seen = status[name].as_object().into_iter().flatten().filter(|(_, count)| **count != 0);
@@ -145,21 +128,29 @@ fn sidecar_summary(status: &Value) -> String {
         ("moves", counts("moves")),
         ("closed", counts("closed")),
     ];
-    lines.map(|(label, value)| format!("{label:<10} {value}\n")).concat()
+    let silent_redis = status["redis"]
+        .as_str()
+        .filter(|state| state.starts_with("silent"))
+        .map(|state| format!("the Redis is {state}"));
+    let verdict = match status["problem"].as_str().or(silent_redis.as_deref()) {
+        Some(problem) => format!("Not healthy: {}.", line::printable(problem)),
+        None => "Healthy: this sidecar reaches a node.".to_owned(),
+    };
+    format!("{verdict}\n\n{}", lines.map(|(label, value)| format!("{label:<10} {value}\n")).concat())
 }
 
-fn summary(status: &Value) -> String {
+fn summary(status: &Value, is_wide: bool) -> String {
     let mut lines = String::new();
     let mut line = |label: &str, value: String| {
         let _ = writeln!(lines, "{label:<10} {value}");
     };
-    let id = if is_single_node(status) { String::new() } else { format!(" (id {})", text(&status["node"])) };
-    line("node", format!("{}{id}, version {}", text(&status["name"]), text(&status["version"])));
+    line("node", format!("{}, version {}", text(&status["name"]), text(&status["version"])));
     let why = status["reason"].as_str().map(|why| format!(": {}", line::printable(why))).unwrap_or_default();
     line("condition", format!("{}{why}", text(&status["condition"])));
     if is_single_node(status) {
         line("cluster", "none: this node runs alone".to_owned());
-    } else {
+    } else if is_wide {
+        let leader = members(status).find(|member| member["id"] == status["leader"]);
         line("cluster", text(&status["cluster_id"]));
         line(
             "view",
@@ -171,22 +162,11 @@ fn summary(status: &Value) -> String {
                 "{}, term {}, leader {}",
                 text(&status["role"]),
                 text(&status["term"]),
-                text(&status["leader"])
+                text(leader.map_or(&Value::Null, |member| &member["name"]))
             ),
         );
     }
-    for foreign in status["foreign_clusters"].as_array().into_iter().flatten() {
-        let [name, addr, id] = ["name", "addr", "cluster_id"].map(|field| text(&foreign[field]));
-        line("WARNING", format!("{name} at {addr} belongs to another cluster: {id}"));
-    }
-    if let Some(host) = status["critical_host"].as_str().map(line::printable) {
-        let advice = "the cluster stops if it fails; move voters to other hosts, one at a time";
-        line("WARNING", format!("a majority depends on the host {host}: {advice}"));
-    }
-    for trouble in troubles(status) {
-        line("WARNING", trouble);
-    }
-    line("clients", text(&status["clients"]));
+    line("clients", format!("{} at this node", text(&status["clients"])));
     let keys = &status["keys"];
     line(
         "keys",
@@ -202,36 +182,15 @@ fn summary(status: &Value) -> String {
     lines
 }
 
-/// A line for each node. Round trip, unacknowledged messages and link are those of the asked node.
-fn nodes_table(status: &Value) -> String {
-    let header = [
-        "ID", "NAME", "ADDRESS", "VERSION", "IN VIEW", "EPOCH", "ROLE", "LEASE ms", "CLIENTS", "LINK",
-        "RTT µs", "UNACKED",
-    ];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
-    for member in status["members"].as_array().into_iter().flatten() {
-        let own = &member["status"];
-        let link = match member["link_up"].as_bool() {
-            None => "-",
-            Some(true) => "up",
-            Some(false) => "down",
-        };
-        rows.push(vec![
-            text(&member["id"]),
-            text(&member["name"]),
-            text(&member["addr"]),
-            text(&own["version"]),
-            if member["in_view"] == true { "yes" } else { "no" }.to_owned(),
-            text(&own["epoch"]),
-            role_of(member, &status["leader"]).to_owned(),
-            text(&own["lease_ms_left"]),
-            text(&own["clients"]),
-            link.to_owned(),
-            text(&member["rtt_us"]),
-            text(&member["lag"]),
-        ]);
-    }
-    let widths: Vec<usize> = (0..header.len())
+/// A line for each node.
+fn nodes_table(status: &Value, is_wide: bool) -> String {
+    let columns = |member| {
+        if is_wide { wide_columns(member, status).to_vec() } else { plain_columns(member, status).to_vec() }
+    };
+    let mut rows: Vec<Vec<_>> =
+        vec![columns(&Value::Null).into_iter().map(|(title, _)| title.to_owned()).collect()];
+    rows.extend(members(status).map(|member| columns(member).into_iter().map(|(_, cell)| cell).collect()));
+    let widths: Vec<usize> = (0..rows[0].len())
         .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default())
         .collect();
     let mut table = String::new();
@@ -241,6 +200,46 @@ fn nodes_table(status: &Value) -> String {
         let _ = writeln!(table, "{}", cells.join("  ").trim_end());
     }
     table
+}
+
+fn plain_columns(member: &Value, status: &Value) -> [(&'static str, String); 6] {
+    let own = &member["status"];
+    [
+        ("NAME", text(&member["name"])),
+        ("STATE", if own.is_null() { "unreachable".to_owned() } else { text(&own["condition"]) }),
+        (
+            "ROLE",
+            if own["condition"] == "serving" { role_of(member, &status["leader"]) } else { "-" }.to_owned(),
+        ),
+        ("CLIENTS", text(&own["clients"])),
+        ("VERSION", text(&own["version"])),
+        ("ADDRESS", text(&member["addr"])),
+    ]
+}
+
+/// Round trip, unacknowledged messages and link are those of the asked node.
+fn wide_columns(member: &Value, status: &Value) -> [(&'static str, String); 12] {
+    let own = &member["status"];
+    let link = match member["link_up"].as_bool() {
+        None => "-",
+        Some(true) if own.is_null() => "silent",
+        Some(true) => "up",
+        Some(false) => "down",
+    };
+    [
+        ("ID", text(&member["id"])),
+        ("NAME", text(&member["name"])),
+        ("ADDRESS", text(&member["addr"])),
+        ("VERSION", text(&own["version"])),
+        ("IN VIEW", if member["in_view"] == true { "yes" } else { "no" }.to_owned()),
+        ("EPOCH", text(&own["epoch"])),
+        ("ROLE", role_of(member, &status["leader"]).to_owned()),
+        ("LEASE ms", text(&own["lease_ms_left"])),
+        ("CLIENTS", text(&own["clients"])),
+        ("LINK", link.to_owned()),
+        ("RTT µs", text(&member["rtt_us"])),
+        ("UNACKED", text(&member["lag"])),
+    ]
 }
 
 /// A node's role in Raft, as seen by the asked node.
@@ -263,24 +262,31 @@ mod tests {
     fn names_from_the_network_are_escaped() {
         let name = "a\u{1b}]0;owned\u{7}\u{9b}2J\nb";
         let status = json!({"name": name, "critical_host": name, "members": [{"id": 1, "name": name}]});
-        let shown = format!("{}{}", summary(&status), nodes_table(&status));
+        let shown = [verdict(&status), summary(&status, true), nodes_table(&status, false)].concat();
         assert!(!shown.chars().any(|symbol| symbol.is_control() && symbol != '\n'), "{shown:?}");
         assert!(shown.contains("a\\u{1b}]0;owned"), "{shown}");
-        let body = escape_json(&status.to_string());
+        let body = escaped(&status.to_string());
         assert!(!body.contains(char::is_control), "{body:?}");
         assert_eq!(serde_json::from_str::<Value>(&body).expect("JSON as before"), status);
     }
 
     #[test]
     fn dead_nodes_and_a_lost_majority_do_not_look_healthy() {
-        let mut status = json!({"name": "a", "reason": null, "members": [
-            {"name": "a", "in_view": true, "status": {}},
-            {"name": "b", "in_view": true, "status": null},
-            {"name": "c", "in_view": false, "status": null},
-        ]});
-        assert_eq!(warnings(&status), ["b does not answer"]);
-        status["reason"] = json!("no lease");
-        assert_eq!(warnings(&status)[0], "a does not serve, so its table can be outdated: no lease");
+        let member = |name| json!({"name": name, "in_view": true, "voter": true, "link_up": true, "status": {"condition": "serving"}});
+        let members = ["a", "b", "c"].map(member);
+        let mut status = json!({"name": "a", "role": "leader", "condition": "serving", "members": members});
+        assert_eq!(verdict(&status), "Healthy: the cluster serves with 3 nodes.\n");
+        status["members"][1]["status"].take();
+        assert!(
+            verdict(&status).starts_with(
+                "Not healthy: b does not answer. Start it, or read its log.\nOne more lost node"
+            )
+        );
+        assert!(nodes_table(&status, false).contains("b     unreachable"));
+        (status["condition"], status["reason"]) = (json!("entering"), json!("no lease"));
+        assert!(verdict(&status).starts_with(
+            "Not healthy: a does not serve, so what it knows of other nodes can be outdated: no lease."
+        ));
     }
 
     #[test]
@@ -299,7 +305,7 @@ mod tests {
             ],
         });
         assert_eq!(
-            nodes_table(&status),
+            nodes_table(&status, true),
             "ID  NAME  ADDRESS  VERSION  IN VIEW  EPOCH  ROLE    LEASE ms  CLIENTS  LINK  RTT µs  UNACKED\n\
              1   a     a:1      0.1.0    yes      7      leader  2400      3        up    -       -\n\
              14  bee   bee:1    -        no       -      voter   -         -        down  80      3\n"

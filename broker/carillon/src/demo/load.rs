@@ -12,6 +12,7 @@ use carillon_system::lock::lock;
 use super::{
     DemoError, DemoTasks,
     ledger::{EventId, Ledger},
+    mistake::SERVER_CHANNELS,
 };
 
 const CHANNEL: &str = "demo";
@@ -28,7 +29,8 @@ pub(super) async fn start(
     let mut clients = Vec::new();
     for index in 0..addrs.len() {
         let client = Client::new(&addrs.join(","))?;
-        let subscription = client.subscribe([CHANNEL]).await.map_err(Box::new)?;
+        let subscription =
+            client.subscribe(SERVER_CHANNELS.into_iter().chain([CHANNEL])).await.map_err(Box::new)?;
         tasks.spawn(receive(index, subscription, Arc::clone(ledger)));
         clients.push(client);
     }

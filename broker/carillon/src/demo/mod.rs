@@ -5,6 +5,7 @@
 mod ledger;
 mod links;
 mod load;
+mod mistake;
 mod node;
 mod page;
 mod stage;

@@ -126,13 +126,17 @@ impl NodeProcess {
             NodeStatus { state: NodeState::Killed, connections: 0, is_leader: false, ..self.status };
     }
 
+    pub(super) fn admin(&self) -> AdminSettings {
+        AdminSettings { admin_addr: self.status.admin_addr, admin_token_file: None, json: true }
+    }
+
     /// Asks the node for its status.
     pub(super) async fn refresh(&mut self) -> Result<(), DemoError> {
         let Some(child) = &mut self.child else { return Ok(()) };
         if let Some(exit) = child.try_wait()? {
             return Err(DemoError::NodeEnded(self.status.name, exit));
         }
-        let admin = AdminSettings { admin_addr: self.status.admin_addr, admin_token_file: None, json: true };
+        let admin = self.admin();
         let answer = tokio::task::spawn_blocking(move || ask(&admin, "/status", None)).await?;
         let status: Value = answer.ok().and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default();
         // A new cluster survives a fault only when all three nodes vote.

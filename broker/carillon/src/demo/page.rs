@@ -1,4 +1,4 @@
-//! The demo's page, its data and its two buttons.
+//! The demo's page, its data and its buttons.
 
 use std::{
     sync::{Arc, Mutex},

@@ -10,11 +10,15 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinSet,
+};
 
 use super::{
     DemoError, DemoTasks, NODES,
     links::Links,
+    mistake,
     node::{NodeProcess, NodeState, NodeStatus, free_addrs},
 };
 
@@ -35,6 +39,7 @@ const STORY_LINES_MAX: usize = 8;
 pub(super) enum Fault {
     Kill,
     Cut,
+    Mistake,
 }
 
 /// A fault, and the answer whether it was caused.
@@ -46,6 +51,7 @@ pub(super) struct Scene {
     nodes: Vec<NodeStatus>,
     cut: Option<[usize; 2]>,
     is_whole: bool,
+    diagnosis: Option<String>,
     story: VecDeque<(f64, String)>,
 }
 
@@ -54,6 +60,9 @@ pub(super) struct Stage {
     links: Arc<Links>,
     started: Instant,
     repair_at: Option<Instant>,
+    /// The doctor while it runs, and what the page shows of it.
+    doctor: JoinSet<String>,
+    diagnosis: Option<String>,
     /// Seconds since the start, and what happened. The latest line is the first.
     story: VecDeque<(f64, String)>,
     /// Declared after the nodes, so that it is removed when they have ended.
@@ -70,8 +79,16 @@ impl Stage {
         let node = |index| NodeProcess::new(index, addrs[index], addrs[NODES + index], &gates, folder.path());
         let nodes = (0..NODES).map(node).collect::<Result<_, _>>()?;
         let started = Instant::now();
-        let mut stage =
-            Self { nodes, links, started, repair_at: None, story: VecDeque::new(), _folder: folder };
+        let mut stage = Self {
+            nodes,
+            links,
+            started,
+            repair_at: None,
+            doctor: JoinSet::new(),
+            diagnosis: None,
+            story: VecDeque::new(),
+            _folder: folder,
+        };
         stage.nodes.iter_mut().try_for_each(NodeProcess::start)?;
         while !stage.is_whole() {
             if started.elapsed() > START_TIME_MAX {
@@ -89,7 +106,13 @@ impl Stage {
 
     pub(super) fn scene(&self) -> Scene {
         let nodes = self.nodes.iter().map(|node| node.status).collect();
-        Scene { nodes, cut: self.links.cut(), is_whole: self.is_whole(), story: self.story.clone() }
+        Scene {
+            nodes,
+            cut: self.links.cut(),
+            is_whole: self.is_whole(),
+            diagnosis: self.diagnosis.clone(),
+            story: self.story.clone(),
+        }
     }
 
     pub(super) async fn run(
@@ -104,6 +127,7 @@ impl Stage {
                 Some((fault, answer)) = faults.recv() => {
                     let _ = answer.send(self.cause(fault));
                 }
+                Some(report) = self.doctor.join_next() => self.diagnosis = Some(report?),
                 _ = ticks.tick() => self.refresh().await?,
             }
             if self.repair_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -114,7 +138,9 @@ impl Stage {
     }
 
     fn is_whole(&self) -> bool {
-        self.repair_at.is_none() && self.nodes.iter().all(|node| node.status.state == NodeState::Serving)
+        self.repair_at.is_none()
+            && self.doctor.is_empty()
+            && self.nodes.iter().all(|node| node.status.state == NodeState::Serving)
     }
 
     /// Hits the nodes with the most clients. Rejects a second fault, which could cost the majority.
@@ -125,7 +151,16 @@ impl Stage {
         let mut busiest: [usize; NODES] = std::array::from_fn(|index| index);
         busiest.sort_by_key(|index| Reverse(self.nodes[*index].status.connections));
         let [one, other, _] = busiest.map(|index| self.nodes[index].status.name);
+        self.diagnosis = None;
         match fault {
+            Fault::Mistake => {
+                let report = mistake::make(self.nodes[0].addr, self.nodes[0].admin());
+                self.doctor
+                    .spawn(async { report.await.unwrap_or_else(|error| format!("It has failed: {error}")) });
+                self.diagnosis = Some("The worker got no error. The doctor needs five seconds …".to_owned());
+                self.tell("A worker emits an event with a wrong key".to_owned());
+                return true;
+            }
             Fault::Kill => {
                 self.nodes[busiest[0]].kill();
                 self.tell(format!("You killed node {one} with SIGKILL"));

@@ -172,8 +172,10 @@ fn admit(received: &Received<'_>) -> Flow {
     };
     let call = &received.of(spec);
     if let Some(objection) = objection(call) {
-        if let Objection::Denied(denied) = objection {
-            access::note_denied(call, denied);
+        match objection {
+            Objection::Denied(denied) => access::note_denied(call, denied),
+            Objection::NotAuthenticated => access::note_missing_login(call),
+            _ => {}
         }
         let text = objection.text(&call.connection.session.borrow().user.name, spec);
         return refuse(received, Some(spec), text.as_bytes());

@@ -5,6 +5,7 @@ use std::{
     sync::Mutex,
 };
 
+use carillon_proto::{command::is_absent, incident::Incident};
 use carillon_system::lock::lock;
 
 use crate::{
@@ -92,6 +93,15 @@ pub(crate) fn note_asked_for(call: &Received<'_>) {
 pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
     let (connection, session) = (call.connection, call.connection.session.borrow());
     let name = String::from_utf8_lossy(&session.name);
+    // Redis would reject a typing error, too. Commands of modules have a dot.
+    if is_absent(command.as_bytes())
+        || command.contains('.')
+        || command.starts_with("eval|")
+        || command.starts_with("client|tracking")
+    {
+        let detail = if command == "eval|other" { "a script with unsupported Lua" } else { command };
+        call.shard.node.incidents.note(Incident::UnknownCommand, connection, detail);
+    }
     if let Some(command) = call.shard.node.unknown.add(command, &identity(connection)) {
         let (client, addr, library) =
             (connection.id, &connection.peer, String::from_utf8_lossy(&session.lib_name));

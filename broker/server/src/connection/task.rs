@@ -5,7 +5,7 @@ use std::{io, rc::Rc, time::Duration};
 use crate::{
     CloseReason, Shard,
     connection::{Connection, reader::Reader},
-    observe::monitor,
+    observe::{label::describe, monitor},
     resume::relay,
     subscriptions::change,
 };
@@ -75,6 +75,7 @@ pub(crate) fn end_subscriptions(shard: &Shard, connection: &Connection) {
 
 fn report(shard: &Shard, connection: &Connection, reason: CloseReason) {
     shard.stats().closed[reason.index()].add(1);
+    shard.node.incidents.note_end(reason, || describe(connection));
     let session = connection.session.borrow();
     let name = String::from_utf8_lossy(&session.name);
     let (client, addr, reason_label) = (connection.id, &connection.peer, reason.label());

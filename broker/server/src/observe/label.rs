@@ -30,20 +30,24 @@ impl Label {
     /// The description of a connection. `account` gets the size of a new one.
     #[inline]
     pub(super) fn of(connection: &Connection, account: impl FnOnce(usize)) -> Rc<TraceClient> {
-        Rc::clone(connection.label.shared.borrow_mut().get_or_insert_with(|| describe(connection, account)))
+        Rc::clone(connection.label.shared.borrow_mut().get_or_insert_with(|| share(connection, account)))
     }
 }
 
 #[cold]
-fn describe(connection: &Connection, account: impl FnOnce(usize)) -> Rc<TraceClient> {
+fn share(connection: &Connection, account: impl FnOnce(usize)) -> Rc<TraceClient> {
+    let client = describe(connection);
+    account(size_of_val(&client) + client.addr.len() + client.name.len() + client.host.len());
+    Rc::new(client)
+}
+
+pub(crate) fn describe(connection: &Connection) -> TraceClient {
     let name = &connection.session.borrow().name;
-    let client = TraceClient {
+    TraceClient {
         id: connection.id,
         addr: connection.peer.clone(),
         name: String::from_utf8_lossy(&name[..name.len().min(LABEL_BYTES_MAX)]).into_owned(),
         host: connection.label.host.borrow().to_string(),
         session: connection.publisher.get().map(|(publisher, _)| publisher),
-    };
-    account(size_of_val(&client) + client.addr.len() + client.name.len() + client.host.len());
-    Rc::new(client)
+    }
 }

@@ -2,9 +2,11 @@
 
 pub(crate) mod error_counts;
 pub(crate) mod histogram;
+pub(crate) mod incidents;
 pub(crate) mod inspect;
 pub(crate) mod label;
 pub(crate) mod monitor;
+pub(crate) mod resumable;
 pub(crate) mod shown;
 pub(crate) mod stats;
 mod trace_page;

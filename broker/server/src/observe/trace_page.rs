@@ -7,7 +7,8 @@ use std::{
 
 use ahash::HashMap;
 use carillon_hub::Seat;
-use carillon_proto::peer::{TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
+use carillon_proto::peer::{Checkup, TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
+use carillon_system::lock::lock;
 use carillon_trace::Space;
 use tokio::sync::oneshot;
 
@@ -32,6 +33,17 @@ impl Node {
             self.on_shard(request.shard as usize, move |shard| drop(answer.send(page(shard, request))));
         }
         Box::pin(async { answered.await.ok() })
+    }
+
+    /// How long a client can be away without a gap: at the present traffic, and at most.
+    pub fn resumable(&self) -> [Duration; 2] {
+        let resumable = lock(&self.resumable);
+        [resumable.time(), resumable.time_max]
+    }
+
+    fn checkup(&self, now: Instant) -> Checkup {
+        let [resumable_ms, resumable_ms_max] = self.resumable().map(|time| time.as_millis() as u64);
+        Checkup { incidents: self.incidents.records(now), resumable_ms, resumable_ms_max }
     }
 }
 
@@ -61,6 +73,7 @@ fn page(shard: &Shard, request: TraceRequest) -> TracePage {
         changes,
         listed,
         list_from,
+        checkup: request.wants_checkup.then(|| shard.node.checkup(writer.now)),
         clients: writer.clients,
     }
 }

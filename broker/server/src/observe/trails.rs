@@ -8,7 +8,7 @@ use std::{
 use carillon_hub::{Message, Seat};
 use carillon_keys::Reading;
 use carillon_proto::resp::Request;
-use carillon_trace::{HISTORY, Space, entry_payload};
+use carillon_trace::{CHANGES_HISTORY, HISTORY, Space, entry_payload};
 
 use super::{
     label::Label,
@@ -130,6 +130,8 @@ impl Trails {
         // A trace needs a moment to read the oldest records.
         if let Some(time) = now.checked_sub(HISTORY + HISTORY / 3) {
             self.messages.forget_before(time);
+        }
+        if let Some(time) = now.checked_sub(CHANGES_HISTORY) {
             self.changes.forget_before(time);
         }
     }

@@ -12,6 +12,7 @@ use std::{
 
 use carillon_hub::{Message, Seat};
 use carillon_proto::{
+    incident::Incident,
     peer::PublishRef,
     position::{Cursor, Gap, Label, Recent},
 };
@@ -131,6 +132,7 @@ impl Shard {
             return Some(ReplayProgress::Missing(recent.gaps.len()));
         }
         if let Some(gap) = recent.gaps.first() {
+            self.node.incidents.note(Incident::Gap, &connection, "");
             self.log_gap(connection.id, gap, recent.gaps.len() as u64);
         }
         let mut hub = self.hub.borrow_mut();

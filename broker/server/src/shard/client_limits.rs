@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::chores;
+use carillon_proto::incident::Incident;
+use carillon_system::{chores, lock::lock};
 
 use crate::{
     CloseReason, Shard, access,
@@ -188,6 +189,9 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
         let now = Instant::now();
         shard.moving.borrow_mut().expire(now);
         shard.trails.borrow_mut().expire(now);
+        if let Some(plane) = shard.plane.borrow().as_ref() {
+            lock(&shard.node.resumable).sample(now, plane.total_bytes());
+        }
         let (mut blocked, mut largest, mut subscriptions) = (0, 0, 0);
         for connection in shard.connections.all() {
             shard.close_if_slow(&connection, now);
@@ -198,6 +202,9 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             relay::tell_alive(&shard, &connection);
             session::tick(&shard, &connection, now);
             let hub = shard.hub.borrow();
+            if connection.is_write_blocked.get() && hub.counts(connection.seat).any() {
+                shard.node.incidents.note(Incident::Blocked, &connection, &connection.peer);
+            }
             blocked += u64::from(connection.is_write_blocked.get());
             largest = largest.max(hub.outbox(connection.seat).pending_bytes() as u64);
             subscriptions += hub.counts(connection.seat).all() as u64;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Call, tree::Format};
+use super::{Call, Dialect, Envelope, Role, tree::Format};
 
 /// A message, as far as it could be read.
 pub(super) struct Document<'a> {
@@ -22,14 +22,18 @@ impl<'a> Document<'a> {
     /// `@socket.io/redis-adapter`: `[uid, packet, opts]`.
     pub(super) fn of_classic_event(&self) -> Option<Call> {
         let packet = &self.root[1];
-        (self.root[0].is_string() && packet["type"].is_u64() && packet["data"].is_array())
-            .then(|| Call { namespace: text(&packet["nsp"]), ..self.emit(packet, &self.root[2]) })
+        (self.root[0].is_string() && packet["type"].is_u64() && packet["data"].is_array()).then(|| Call {
+            namespace: text(&packet["nsp"]),
+            envelope: classic(&self.root[0], Role::OneWay),
+            ..self.emit(packet, &self.root[2])
+        })
     }
 
     /// Its other calls, by `RequestType`.
     pub(super) fn of_classic_request(&self) -> Option<Call> {
         let request = &self.root;
-        Some(match request["type"].as_u64()? {
+        let kind = request["type"].as_u64()?;
+        let call = match kind {
             0 => Call { rooms: Some(list(&request["rooms"])), ..plain("allSockets") },
             1 => plain("allRooms"),
             2 => self.for_users("socketsJoin", request),
@@ -39,11 +43,17 @@ impl<'a> Document<'a> {
             6 => self.with_event("serverSideEmit", &request["data"]),
             7 => self.emit(&request["packet"], &request["opts"]),
             _ => return None,
-        })
+        };
+        // In socket.io-redis, only the server of a user answers a command for them.
+        let id = text(&request["requestId"]).filter(|_| !matches!(kind, 2..=4));
+        Some(Call { envelope: classic(&request["uid"], id.map_or(Role::OneWay, Role::Request)), ..call })
     }
 
     pub(super) fn of_classic_response(&self) -> Option<Call> {
-        self.root["requestId"].is_string().then(|| plain("response"))
+        let id = text(&self.root["requestId"])?;
+        // Type 9 is the acknowledgement of one user.
+        let role = if self.root["type"] == 9 { Role::OneWay } else { Role::Response(Some(id)) };
+        Some(Call { envelope: classic(&Value::Null, role), ..plain("response") })
     }
 
     /// The sharded adapter, the Streams adapter and ours, by `MessageType` of `socket.io-adapter`.
@@ -52,7 +62,8 @@ impl<'a> Document<'a> {
             return None;
         }
         let data = &self.root["data"];
-        let call = match self.root["type"].as_u64()? {
+        let kind = self.root["type"].as_u64()?;
+        let call = match kind {
             1 | 2 => plain("heartbeat"),
             3 => self.emit(&data["packet"], &data["opts"]),
             4 => self.for_users("socketsJoin", data),
@@ -65,7 +76,16 @@ impl<'a> Document<'a> {
             101..=107 => plain("recovery"),
             _ => return None,
         };
-        Some(Call { namespace: text(&self.root["nsp"]), ..call })
+        // Arguments can have a field `requestId`, too, so it counts only in its place.
+        let role = match (kind, text(&data["requestId"])) {
+            (3 | 7 | 9, Some(id)) => Role::Request(id),
+            (8 | 10 | 11, id) => Role::Response(id),
+            _ => Role::OneWay,
+        };
+        let uid = self.root.get("uid").cloned().or_else(|| self.late(&self.root, "uid"));
+        let uid = uid.filter(|_| self.late(&self.root, "emitter") != Some(true.into()));
+        let envelope = Envelope { dialect: Dialect::Cluster, uid: uid.as_ref().and_then(server_id), role };
+        Some(Call { namespace: text(&self.root["nsp"]), envelope, ..call })
     }
 
     /// python-socketio, by `method`.
@@ -134,6 +154,14 @@ impl<'a> Document<'a> {
             },
         }
     }
+}
+
+fn classic(uid: &Value, role: Role) -> Envelope {
+    Envelope { dialect: Dialect::Classic, uid: server_id(uid), role }
+}
+
+fn server_id(uid: &Value) -> Option<String> {
+    text(uid).filter(|uid| uid != "emitter")
 }
 
 fn plain(method: &'static str) -> Call {

@@ -7,7 +7,8 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use self::{adapters::Document, tree::Format};
+use self::adapters::Document;
+pub(crate) use self::tree::Format;
 use crate::name::{Name, Space};
 
 /// What a server or an emitter has done.
@@ -29,6 +30,36 @@ pub(crate) struct Call {
     /// `None` if the node has not kept them.
     #[serde(skip)]
     pub(crate) arguments: Option<Vec<Value>>,
+    #[serde(skip)]
+    pub(crate) envelope: Envelope,
+}
+
+/// What an adapter adds to a call.
+#[derive(Debug, Default)]
+pub(crate) struct Envelope {
+    pub(crate) dialect: Dialect,
+    /// The id of the sending server. Emitters and classic responses have none.
+    pub(crate) uid: Option<String>,
+    pub(crate) role: Role,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Classic,
+    /// Of the sharded adapter, the Streams adapter and ours.
+    Cluster,
+    #[default]
+    Python,
+}
+
+#[derive(Debug, Default)]
+pub(crate) enum Role {
+    #[default]
+    OneWay,
+    /// Each other server must send one response with this id.
+    Request(String),
+    /// Its id is `None` if the node has not kept it.
+    Response(Option<String>),
 }
 
 impl Call {

@@ -8,15 +8,15 @@ use serde_json::{Map, Value};
 /// Limit for the nesting, and therefore for the stack. The memory is proportional to the input, whatever lengths that declares.
 const DEPTH_MAX: usize = 48;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Format {
     Json,
     MessagePack,
 }
 
 impl Format {
     /// The format of an object or an array.
-    pub(super) fn of(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn of(bytes: &[u8]) -> Option<Self> {
         match bytes.first()? {
             b'{' | b'[' => Some(Self::Json),
             0x81..=0x9f => Some(Self::MessagePack),

@@ -21,6 +21,7 @@ use carillon_client::{
     Socket,
     relay::{Link, NodeSocket, READ_BYTES},
 };
+use carillon_proto::incident::Incident;
 use carillon_session::{Failover, Greeted, Place, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -46,6 +47,9 @@ const BLOCKED_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A client that has much output, and reads none for this long, may be blocked in a write.
 const UNREAD_TIME: Duration = Duration::from_millis(200);
+
+/// After this long, such a subscriber is a case for the doctor.
+const STALLED_TIME: Duration = Duration::from_secs(4);
 
 struct Connection {
     sidecar: Arc<Sidecar>,
@@ -160,6 +164,10 @@ impl Connection {
         if let Some(since) = stalled_since {
             // The pass at that time begins to read ahead.
             turn.is_due(since + UNREAD_TIME);
+            if !turn.session.subscriptions.is_empty() && turn.is_due(since + STALLED_TIME) {
+                self.sidecar.troubles.note(Incident::Stalled);
+                turn.is_due(now + STALLED_TIME);
+            }
         }
         let Turn { wake_at, has_progress, .. } = turn;
 
@@ -232,7 +240,10 @@ impl Connection {
             tracing::warn!(addr, name, reason = reason.label(), "connection closed: {}", reason.meaning());
         }
         if matches!(reason, CloseReason::MemoryBudget | CloseReason::SlowClient) {
-            return;
+            return self.sidecar.troubles.note(Incident::TooSlow);
+        }
+        if reason == CloseReason::Gap {
+            self.sidecar.troubles.note(Incident::Gap);
         }
         if matches!(reason, CloseReason::NoNode | CloseReason::Gap | CloseReason::NotRestored) {
             self.session.give_up(&mut self.client.output);

@@ -2,13 +2,14 @@
 
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
+    incident::Incident,
     limits::CHANGE_BYTES_MAX,
     resp::{Encoder, Fields, Protocol, ProtocolError, Request, RequestDecoder},
 };
 use carillon_session::{CloseReason, Command, Kind, Place, Session, encode, shown};
 
 use super::router::{Route, objection};
-use crate::{Sidecar, node_keys::NodeKeys};
+use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys};
 
 /// Carillon's own clients then work as with a Redis.
 pub(crate) const UNKNOWN_CARILLON: &[u8] =
@@ -55,7 +56,7 @@ impl Requests {
             if self.end.is_some() {
                 return input.len();
             }
-            match self.decode(&input[used..], sidecar) {
+            match self.decode(&input[used..], sidecar, session.uses_redis) {
                 Ok(0) if self.next.is_none() => break,
                 Ok(len) => used += len,
                 Err(error) => {
@@ -67,7 +68,7 @@ impl Requests {
         used
     }
 
-    fn decode(&mut self, input: &[u8], sidecar: &Sidecar) -> Result<usize, ProtocolError> {
+    fn decode(&mut self, input: &[u8], sidecar: &Sidecar, uses_redis: bool) -> Result<usize, ProtocolError> {
         let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, sidecar) };
         if request.is_empty() {
             return Ok(len);
@@ -94,8 +95,15 @@ impl Requests {
         };
         match spec {
             None if !has_redis => sidecar.hints.note_unknown(request.arg(0)),
-            Some(spec) if route == Route::Redis && spec.id == CommandId::Xadd => {
-                sidecar.hints.note_entry(request);
+            Some(spec)
+                if route == Route::Redis
+                    && spec.id == CommandId::Xadd
+                    && sidecar.hints.note_entry(request) =>
+            {
+                sidecar.troubles.note(Incident::StreamsAtRedis);
+            }
+            Some(spec) if uses_redis && spec.publishes() && request.get(1).is_some_and(is_of_socket_io) => {
+                sidecar.troubles.note(Incident::SharedPublisher);
             }
             _ => {}
         }

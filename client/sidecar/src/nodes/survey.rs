@@ -3,11 +3,14 @@
 use std::{
     convert::Infallible,
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use carillon_client::{ConnectError, Endpoint, relay::NodeSocket};
-use carillon_proto::resp::Fields;
+use carillon_proto::{
+    incident::{Incident, RESTART_TIME_MAX},
+    resp::Fields,
+};
 use carillon_session::{encode, shown};
 use carillon_system::lock::lock;
 use tokio::{task::JoinSet, time::sleep};
@@ -16,6 +19,7 @@ use super::{Nodes, greet};
 use crate::{
     Count,
     attempt::{CONNECT_TIME_MAX, Failure, ask, back_off, within},
+    troubles::Troubles,
 };
 
 /// The interval of the surveys after a node has answered.
@@ -58,8 +62,9 @@ impl Survey {
     }
 
     /// Greets every address now and then.
-    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count) -> Infallible {
+    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count, troubles: &Troubles) -> Infallible {
         let (mut known, mut rounds, mut was_alone) = (Finding::Nothing, 0_u32, false);
+        let mut had_choice: Option<Instant> = None;
         loop {
             let (addresses, unresolved) = nodes.dialer.candidates().await;
             let is_new = !matches!(known, Finding::Cluster(_));
@@ -78,6 +83,15 @@ impl Survey {
                     was_alone = false;
                 }
                 _ => {}
+            }
+            if living.len() > 1 {
+                had_choice = Some(Instant::now());
+            } else if was_alone
+                && living.len() == 1
+                && !failures.is_empty()
+                && had_choice.is_none_or(|at| at.elapsed() > RESTART_TIME_MAX)
+            {
+                troubles.note(Incident::Lonely);
             }
             let found =
                 if living.is_empty() { refusal(&failures) } else { compare(nodes, living, &known).await };

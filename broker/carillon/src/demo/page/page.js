@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{ name: string, state: string, connections: number, is_leader: boolean, admin_addr: string }} NodeStatus
- * @typedef {{ nodes: NodeStatus[], cut: number[] | null, is_whole: boolean, story: [number, string][] }} Scene
+ * @typedef {{ nodes: NodeStatus[], cut: number[] | null, is_whole: boolean, diagnosis: string | null, story: [number, string][] }} Scene
  * @typedef {Record<"sent" | "received" | "lost" | "late" | "duplicated" | "reordered" | "delay_ms_max", number>} Counts
  */
 
@@ -21,7 +21,9 @@ function showCounts(counts) {
 }
 
 /** @param {Scene} scene */
-function showCluster({ nodes, cut, story }) {
+function showCluster({ nodes, cut, diagnosis, story }) {
+  $("#doctor").toggleAttribute("hidden", diagnosis === null);
+  if ($("#diagnosis").textContent !== diagnosis) $("#diagnosis").textContent = diagnosis;
   document.querySelectorAll(".node").forEach((shape, index) => {
     const { name, state, connections, is_leader, admin_addr } = nodes[index];
     shape.setAttribute("data-state", state);
@@ -61,7 +63,8 @@ for (;;) {
   if (state) {
     showCounts(state.counts);
     showCluster(state.cluster);
-    showStatus(state.cluster.is_whole ? "All nodes serve." : "The demo repairs each fault after six seconds.", state.cluster.is_whole);
+    const wait = state.cluster.diagnosis ? "The doctor looks for the cause." : "The demo repairs each fault after six seconds.";
+    showStatus(state.cluster.is_whole ? "All nodes serve." : wait, state.cluster.is_whole);
   } else {
     showStatus("The demo does not answer. Start it again with: carillon demo", false);
   }

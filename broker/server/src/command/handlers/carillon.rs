@@ -9,6 +9,7 @@ use carillon_hub::{SubscriptionKind, digest};
 use carillon_keys::Watched;
 use carillon_proto::{
     command::{self, CommandId},
+    incident::Incident,
     position::{Cursor, Origin, Position, Publication, Stamp},
     resp::parse_integer,
     session::SessionStart,
@@ -158,7 +159,7 @@ pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
 }
 
-/// Names the client's pod or machine.
+/// Names the client's pod or machine, and takes the reports of a sidecar.
 pub(super) fn host(call: &Call<'_>) -> Flow {
     let name = call.arg(2);
     if name.len() > LABEL_BYTES_MAX || !name.iter().all(u8::is_ascii_graphic) {
@@ -167,6 +168,10 @@ pub(super) fn host(call: &Call<'_>) -> Flow {
         ));
     }
     call.connection.label.set_host(name);
+    let reports = call.request.args(3).take(Incident::ALL.len()).filter_map(Incident::of_label);
+    for kind in reports.filter(|kind| kind.is_for_sidecars()) {
+        call.shard.node.incidents.note(kind, call.connection, "");
+    }
     call.ok()
 }
 

@@ -36,6 +36,7 @@ impl Observed for Sidecar {
                 Kind::Gauge,
                 mistakes.to_vec(),
             ),
+            Metric::gauge("sidecar_keys_at", "Whether it has `--keys-at`", health.redis.is_some().into()),
             Metric::gauge(
                 "sidecar_redis_up",
                 "Whether there is a Redis of `--keys-at` that answers",

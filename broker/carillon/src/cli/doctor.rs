@@ -1,0 +1,93 @@
+//! `carillon doctor`: prints what a node has found in its cluster.
+
+use std::{fmt, process::ExitCode};
+
+use carillon_client_options::{LoginSettings, TrustSettings};
+use carillon_trace::{
+    doctor::{Finding, Report},
+    escaped,
+};
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::{
+    AdminSettings, ServerSettings,
+    admin::{self, PLAN_TIME_MAX},
+    present_redis, print_line, run,
+};
+
+/// The exit code without a report. Scripts must tell that from findings, which have 1.
+const EXIT_NO_REPORT: u8 = 2;
+
+/// Settings of `carillon doctor`.
+#[derive(Args, Clone)]
+pub struct DoctorSettings {
+    /// The node.
+    #[command(flatten)]
+    pub admin: AdminSettings,
+    /// Examine your present Redis instead, and say how Carillon fits. It only reads statistics.
+    #[arg(long, value_name = "URL", help_heading = "For a Redis")]
+    pub redis: Option<String>,
+    /// Trusted authorities.
+    #[command(flatten, next_help_heading = "For a Redis")]
+    pub trust: TrustSettings,
+    /// Credentials.
+    #[command(flatten)]
+    pub login: LoginSettings,
+}
+
+/// Omits the URL, which can contain a password.
+impl fmt::Debug for DoctorSettings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("DoctorSettings").field("admin", &self.admin).finish_non_exhaustive()
+    }
+}
+
+/// Prints the findings. The exit code is 0 if there is none.
+pub fn doctor(settings: &DoctorSettings) -> ExitCode {
+    let DoctorSettings { admin, redis, trust, login } = settings.clone();
+    if let Some(server) = redis {
+        let code = run("doctor", present_redis::advise(ServerSettings { server, trust, login }, admin.json));
+        return if code == ExitCode::FAILURE { ExitCode::from(EXIT_NO_REPORT) } else { code };
+    }
+    let report = match examine(&admin) {
+        Ok(report) => report,
+        Err(text) => {
+            eprintln!("carillon: {text}");
+            return ExitCode::from(EXIT_NO_REPORT);
+        }
+    };
+    if admin.json {
+        print_line(&escaped(&json!(report).to_string()));
+    } else if report.findings.is_empty() {
+        print_line(&format!(
+            "{report}\nIf events are missing: are all your servers listed? Then cause the problem, and run this again at once. See docs/EVENTS.md."
+        ));
+    } else {
+        print_line(report.to_string().trim_end());
+    }
+    ExitCode::from(u8::from(!report.findings.is_empty()))
+}
+
+/// The report of a node, or of a sidecar.
+pub(crate) fn examine(settings: &AdminSettings) -> Result<Report, String> {
+    let status: Value = serde_json::from_str(&admin::ask(settings, "/status", None)?).unwrap_or_default();
+    if status["role"] == "sidecar" {
+        return of_sidecar(&status);
+    }
+    let answer = admin::json(admin::send(settings, "/doctor", Some(""), Some(PLAN_TIME_MAX))?)?;
+    serde_json::from_value(answer).map_err(|error| format!("the answer is no report: {error}"))
+}
+
+/// No node knows a sidecar that reaches none.
+fn of_sidecar(status: &Value) -> Result<Report, String> {
+    let problem = status["problem"]
+        .as_str()
+        .ok_or("this is a sidecar, and it is ready; run the doctor at a node, which sees all servers")?;
+    let finding = Finding::new(
+        "sidecar",
+        format!("This sidecar is not ready: {problem}."),
+        "Correct that, and then run the doctor at a node.",
+    );
+    Ok(Report::new(vec![finding], vec!["only this sidecar".to_owned()]))
+}

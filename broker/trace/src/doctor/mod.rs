@@ -1,0 +1,212 @@
+//! `carillon doctor`: finds the mistakes for which events do not arrive.
+//!
+//! A false alarm is a fault. Evidence must therefore be from before the start, and must still hold five seconds later. What can be either a
+//! mistake or a decision becomes a note.
+
+mod cluster;
+mod incidents;
+mod lost;
+mod report;
+mod requests;
+mod rooms;
+mod servers;
+mod setups;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod words;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use carillon_proto::{incident::RESTART_TIME_MAX, peer::Checkup};
+use serde_json::Value;
+
+pub use self::{
+    cluster::of_cluster,
+    report::{Finding, Report},
+    words::counted,
+};
+use self::{servers::Servers, traffic::Traffic};
+use crate::{Answer, Micros, Observer, Question, line::Notice, merge::Merge, micros};
+
+/// How long a suspicion must last. Adapters wait as long for a response.
+const WATCH_TIME: Micros = 5_000_000;
+
+/// The doctor reports after this time, even if it has not read everything.
+const TIME_MAX: Duration = Duration::from_secs(7);
+
+/// How often it gets checkups, and looks whether a suspicion is left.
+const ROUND: Micros = 1_000_000;
+
+/// Limit for one call of [`Doctor::step`].
+const STEP_MESSAGES_MAX: usize = 4096;
+
+/// What a node knows about its cluster at one time.
+#[derive(Debug, Default)]
+pub struct Members {
+    /// The content of `/nodes`.
+    pub nodes: Value,
+    /// The members outside of the view.
+    pub absent: Vec<Absence>,
+}
+
+/// A member outside of the view.
+#[derive(Debug)]
+pub struct Absence {
+    /// Its name.
+    pub name: String,
+    /// For how long, at least.
+    pub time: Duration,
+    /// Whether it has stopped in order.
+    pub has_left: bool,
+}
+
+impl Members {
+    fn findings(&self) -> Vec<Finding> {
+        let restarts = |name: &str| {
+            self.absent.iter().any(|one| one.name == name && one.has_left && one.time < RESTART_TIME_MAX)
+        };
+        of_cluster(&self.nodes, restarts)
+    }
+}
+
+/// One examination of a cluster.
+#[derive(Debug)]
+pub struct Doctor {
+    merge: Merge,
+    traffic: Traffic,
+    /// By node, with its time.
+    checkups: BTreeMap<String, (Micros, Checkup)>,
+    /// What was wrong with the nodes at the start.
+    of_nodes: Vec<Finding>,
+    /// When a node was last in the view whose records are missing.
+    departure: Micros,
+    next_round: Micros,
+}
+
+impl Observer for Doctor {
+    fn set_nodes(&mut self, nodes: &[(String, bool)], now: Duration) {
+        self.merge.set_nodes(nodes, now);
+    }
+
+    fn questions(&mut self, now: Duration) -> Vec<Question> {
+        let mut questions = self.merge.questions(now);
+        for Question { node, request, .. } in &mut questions {
+            request.wants_checkup =
+                request.shard == 0 && self.checkups.get(node).is_none_or(|(at, _)| at + ROUND <= micros(now));
+        }
+        questions
+    }
+
+    fn take(&mut self, mut answer: Answer) {
+        if let Some(checkup) = answer.page.as_mut().ok().and_then(|page| page.checkup.take()) {
+            self.checkups.insert(answer.question.node.clone(), (micros(answer.arrived), checkup));
+        }
+        self.merge.take(answer);
+    }
+
+    fn has_work(&self) -> bool {
+        self.merge.has_message()
+    }
+}
+
+impl Doctor {
+    /// Begins with the present state of the nodes.
+    pub fn new(members: &Members) -> Self {
+        Self {
+            merge: Merge::new(false),
+            traffic: Traffic::default(),
+            checkups: BTreeMap::new(),
+            of_nodes: members.findings(),
+            departure: last_departure(members, 0),
+            next_round: 0,
+        }
+    }
+
+    /// Reads some messages. Returns whether it is ready for its report.
+    pub fn step(&mut self, now: Duration) -> bool {
+        std::iter::from_fn(|| self.merge.pop())
+            .take(STEP_MESSAGES_MAX)
+            .for_each(|message| self.traffic.add(&message));
+        let until = self.merge.progress().min(micros(now));
+        if until >= WATCH_TIME || now >= TIME_MAX {
+            return true;
+        }
+        if until < self.next_round {
+            return false;
+        }
+        self.next_round = until + ROUND;
+        self.examine(until, None).0.iter().chain(&self.of_nodes).all(|finding| finding.is_note)
+    }
+
+    /// The result, with the state of the nodes at the end.
+    pub fn report(mut self, members: &Members, now: Duration) -> Report {
+        self.departure = last_departure(members, micros(now));
+        let until = self.merge.progress().min(micros(now));
+        let (of_clients, mut seen) = self.examine(until, Some(until));
+        let mut all = members.findings();
+        for finding in &mut all {
+            finding.is_note |= !self.of_nodes.iter().any(|first| !first.is_note && first.is_like(finding));
+        }
+        all.extend(of_clients);
+        all.extend(rooms::notes(&self.traffic.rooms, &self.merge.subscriptions));
+        let seconds = (-self.merge.complete_since()).max(0) / 1_000_000;
+        let (nodes, messages) = (self.merge.answering_nodes().len(), self.traffic.messages);
+        seen.insert(
+            0,
+            format!(
+                "{}, and {} of the last {seconds} s",
+                counted(nodes, "node"),
+                counted(messages, "message")
+            ),
+        );
+        Report::new(all, seen)
+    }
+
+    /// The findings about clients, and the applications. Without `watched`, it includes suspicions that have not lasted yet.
+    fn examine(&self, until: Micros, watched: Option<Micros>) -> (Vec<Finding>, Vec<String>) {
+        let servers = Servers::new(&self.merge.subscriptions);
+        let checkups = self.checkups.iter().map(|(node, (_, checkup))| (&**node, checkup));
+        let mut all = incidents::find(checkups, watched.is_some());
+        all.extend(lost::too_long(&self.traffic));
+        if let Some(obstacle) = self.obstacle(until) {
+            let seen = format!("The servers of Socket.IO were not checked, because {obstacle}.");
+            all.push(
+                Finding::new(
+                    "not_checked",
+                    seen,
+                    "Run the doctor again when that has ended; 'carillon trace' works meanwhile.",
+                )
+                .note(),
+            );
+        } else {
+            let is_known = |at| at > self.departure && self.merge.knows_subscriptions_at(at);
+            let complete_since = self.departure.max(self.merge.complete_since());
+            all.extend(setups::find(&servers, &self.traffic));
+            all.extend(rooms::other_modes(&self.traffic.rooms, &servers));
+            all.extend(lost::find(&servers, &self.traffic, is_known));
+            all.extend(self.traffic.requests.unanswered(&servers, complete_since, watched));
+        }
+        (all, servers.applications())
+    }
+
+    /// Why the records would lead to wrong findings.
+    fn obstacle(&self, until: Micros) -> Option<String> {
+        if self.traffic.has_bridge {
+            return Some("a bridge hides which of them are at the other broker".to_owned());
+        }
+        if until >= 0 && self.departure < 0 && self.merge.knows_subscriptions_at(0) {
+            return None;
+        }
+        let reason = self.merge.notices.iter().rev().find_map(|notice| match notice {
+            Notice::Missing { node, reason } => Some(format!("{node} {reason}")),
+            Notice::TooManySubscriptions => Some("the cluster has too many subscriptions".to_owned()),
+            _ => None,
+        });
+        reason.or_else(|| Some("nodes or subscriptions have changed faster than the doctor reads".to_owned()))
+    }
+}
+
+fn last_departure(members: &Members, now: Micros) -> Micros {
+    members.absent.iter().map(|one| now - micros(one.time)).max().unwrap_or(Micros::MIN)
+}
