@@ -161,3 +161,36 @@ test('the console asks for the token if there is one, and shows why clients were
   // Chromium logs each 401 itself.
   assert.deepEqual(complaints.filter((text) => !text.includes('401')), []);
 });
+
+test('the console shows findings, and the events that nobody gets', { skip }, async (t) => {
+  const cluster = await Cluster.start();
+  t.after(() => cluster.stop());
+  const browser = await launchBrowser();
+  t.after(() => browser.close());
+  const [server, worker] = await Promise.all([0, 1].map((index) => RespConnection.open(cluster.nodes[index].clientPort)));
+  t.after(() => [server, worker].forEach((connection) => connection.close()));
+  await worker.command('CLIENT', 'SETNAME', '<b>worker</b>');
+  for (const rest of ['', '0123456789abcdef#']) await server.command('SSUBSCRIBE', `shop#/#${rest}`);
+  const emit = (key, event) =>
+    worker.command('SPUBLISH', `${key}#/#`, JSON.stringify({ type: 3, data: { packet: { data: [event] }, opts: { rooms: [] } }, uid: 'emitter', nsp: '/' }));
+
+  const { page, complaints } = await openConsole(browser, cluster.nodes[2].adminPort);
+  await page.locator('#verdict', { hasText: '1 server with the sharded adapter' }).waitFor();
+  await emit('shop', '")  1 B  -> NOBODY <img src=x>');
+  await page.getByRole('button', { name: 'Follow' }).click();
+  await page.locator('#messages li', { hasText: '<img src=x>' }).waitFor();
+  await emit('wrong', 'order');
+  await page.getByRole('button', { name: 'Check again' }).click();
+  await page.locator('#messages li', { hasText: 'order' }).waitFor();
+  assert.match(await page.locator('#messages .nobody').textContent(), /<b>worker<\/b>@.*emit\("order"\).*NOBODY on .*nearest: shard channel "shop/);
+  await page.locator('#findings .found', { hasText: /key "wrong".*key "shop".*<b>worker/ }).waitFor();
+  await page.screenshot({ path: `${ARTIFACTS}console-findings.png` });
+
+  await page.getByRole('searchbox').fill('Worker ORDER');
+  await page.locator('#messages li', { hasText: '<img src=x>' }).waitFor({ state: 'detached' });
+  assert.equal(await page.locator('#messages li:not(.notice)').count(), 1);
+  await page.getByRole('button', { name: 'Pause' }).click();
+  await page.getByText('Paused.').waitFor();
+  await page.setViewportSize(PHONE);
+  assert.deepEqual([await page.evaluate(() => document.documentElement.scrollWidth), complaints], [PHONE.width, []]);
+});

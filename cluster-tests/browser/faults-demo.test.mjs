@@ -63,6 +63,9 @@ test('the demo loses no event when a node is killed and a link is cut', { skip }
   }, { timeoutMs });
   await page.locator('#story li', { hasText: 'The link is repaired' }).waitFor();
 
+  await page.getByRole('button', { name: 'Use a wrong key' }).click();
+  await page.locator('#diagnosis', { hasText: /FOUND +1 event \("order"\) for key "socket.io".* key "shop"\.\s+at +worker@/ }).waitFor();
+
   await page.getByText('All nodes serve.').waitFor();
   const counts = await eventually('no event is on its way', async () => {
     const now = (await state()).counts;

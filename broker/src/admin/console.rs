@@ -44,6 +44,10 @@ pub(super) fn page<S: Source>() -> Router<Arc<S>> {
         .route("/", get(|| async { Redirect::temporary("/console") }))
         .route("/console", get(move || async move { (policy, Html(include_str!("console/index.html"))) }))
         .route("/console/page.css", get(move || text("text/css", include_str!("console/page.css"))))
+        .route(
+            "/console/messages.js",
+            get(move || text("text/javascript", include_str!("console/messages.js"))),
+        )
         .route("/console/page.js", get(move || text("text/javascript", include_str!("console/page.js"))))
 }
 

@@ -23,7 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_TIME: Duration = Duration::from_millis(20);
 
 /// Paths that need no token. Their answers contain no data about the cluster.
-const OPEN: [&str; 5] = ["/livez", "/readyz", "/console", "/console/page.css", "/console/page.js"];
+const OPEN: [&str; 6] =
+    ["/livez", "/readyz", "/console", "/console/page.css", "/console/page.js", "/console/messages.js"];
 
 /// A node with a token that no input contains, and the answers of the open paths.
 struct Node {

@@ -1,5 +1,7 @@
 // The console: one stream of events, each with everything that is shown. It changes nothing.
 
+import { examine, withToken } from "./messages.js";
+
 const RECONNECT_MS = 1000;
 /** A node sends an event each second. A paused or unreachable one leaves the stream open. */
 const SILENCE_MS_MAX = 5000;
@@ -220,6 +222,7 @@ function show(told) {
   silence = setTimeout(showStale, SILENCE_MS_MAX, "it is silent");
   $("main").classList.remove("stale");
   const nodes = nodesOf(told);
+  if ($("main").hidden) examine();
   $("main").hidden = false;
   showSummary(told, nodes);
   showPicture(nodes);
@@ -254,7 +257,7 @@ function login(rejected) {
 /** Shows each event of the stream until it ends. EventSource cannot send a token, so its format is parsed here. */
 async function follow() {
   const token = sessionStorage.getItem("token");
-  const answer = await fetch("/console/stream", { headers: token ? { authorization: `Bearer ${token}` } : {}, cache: "no-store" });
+  const answer = await fetch("/console/stream", withToken({ cache: "no-store" }));
   if (answer.status === 401) return login(token);
   if (!answer.ok) throw new Error(await answer.text());
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
