@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks this folder. Needs no cluster and no Docker daemon; installs its tools into target/.
 #
-# Not checked, because there is no schema for them here: Certificate, ServiceMonitor, PrometheusRule.
+# Not checked, because there is no schema for them here: Certificate, ServiceMonitor, PodMonitor, PrometheusRule.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

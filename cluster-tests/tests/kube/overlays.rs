@@ -225,8 +225,9 @@ fn ask(path: &str) -> Option<Value> {
 #[ignore = "./test.sh release runs it"]
 fn the_monitoring_overlay_scrapes_all_nodes_and_its_alerts_work() {
     let stage = Stage::with_volumes(3);
-    let [monitor, rule] = stage
-        .apply("monitoring", |objects| ["ServiceMonitor", "PrometheusRule"].map(|kind| take(objects, kind)));
+    let [monitor, rule, _] = stage.apply("monitoring", |objects| {
+        ["ServiceMonitor", "PrometheusRule", "PodMonitor"].map(|kind| take(objects, kind))
+    });
     stage.wait_for_rollout();
     let _prometheus = Prometheus::start(&stage, &monitor, &rule);
     let count = |query: &str| {

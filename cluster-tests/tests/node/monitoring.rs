@@ -66,7 +66,10 @@ fn at_work() -> (Cluster, Workload) {
 #[test]
 fn dashboard_and_alerts_use_existing_metrics() {
     let (cluster, _workload) = at_work();
-    let (_, told) = cluster.nodes[0].get("/metrics").expect("answers");
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
+    let told = [cluster.nodes[0].admin, sidecar.admin]
+        .map(|admin| http::get(admin, "/metrics").expect("answers").1)
+        .concat();
     let names: BTreeSet<&str> =
         told.lines().filter_map(|line| line.split(['{', ' ']).next()).filter(|name| *name != "#").collect();
     assert!(names.len() > 20, "{names:?}");
@@ -99,6 +102,18 @@ fn what_is_written_about_metrics_matches_node_and_sidecar() {
     }
 }
 
+/// `deploy/check.sh` runs those tests.
+#[test]
+fn each_alert_fires_in_a_test() {
+    let tests = read("tests.yaml");
+    for name in read("prometheusrule.yaml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        assert!(
+            tests.contains(&format!("alertname: {name}\n        exp_alerts:\n")),
+            "add {name} to tests.yaml"
+        );
+    }
+}
+
 struct Prometheus(Child);
 
 impl Drop for Prometheus {
@@ -123,16 +138,16 @@ fn every_dashboard_query_returns_data_from_prometheus() {
         return;
     }
     let (cluster, _workload) = at_work();
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
     let mut ports = Ports::take();
     let (addr, folder) = (ports.next_addr(), tempfile::tempdir().expect("a temporary folder"));
     let targets: Vec<String> = cluster
         .nodes
         .iter()
-        .map(|node| {
-            format!(
-                "      - targets: ['{}']\n        labels: {{namespace: app, pod: '{}'}}\n",
-                node.admin, node.name
-            )
+        .map(|node| (node.admin, &*node.name))
+        .chain([(sidecar.admin, "web")])
+        .map(|(admin, pod)| {
+            format!("      - targets: ['{admin}']\n        labels: {{namespace: app, pod: '{pod}'}}\n")
         })
         .collect();
     let config = format!(
@@ -153,13 +168,13 @@ fn every_dashboard_query_returns_data_from_prometheus() {
         assert!(code < 400 || code == 503, "{query}: {body}");
         answer["data"]["result"].as_array().cloned()
     };
-    let up = eventually(PATIENCE, || (ask("sum(up)")?.first()?["value"][1] == "3").then_some(()));
+    let up = eventually(PATIENCE, || (ask("sum(up)")?.first()?["value"][1] == "4").then_some(()));
     assert!(up.is_some(), "Prometheus has not scraped all nodes: {:?}", ask("up"));
     for query in queries() {
         let query =
             query.replace("$namespace", "app").replace("$pod", ".*").replace("$__rate_interval", "5s");
         // No connection was closed, so this query may have no result.
-        let may_be_empty = query.contains("closed_total");
+        let may_be_empty = query.contains("connections_closed_total");
         let is_answered =
             eventually(PATIENCE, || ask(&query).filter(|found| may_be_empty || !found.is_empty()));
         assert!(is_answered.is_some(), "nothing answers {query}");

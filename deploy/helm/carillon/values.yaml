@@ -45,11 +45,12 @@ tls:
 discovery:
   enabled: false
 
-# A ServiceMonitor and alerts for the Prometheus operator, and a dashboard for Grafana's sidecar.
+# Monitors of nodes and sidecars, and alerts, for the Prometheus operator, and a dashboard for Grafana's sidecar.
 monitoring:
   enabled: false
   namespace: monitoring  # the namespace of Prometheus, which is admitted to the admin port
-  labels: {}  # for the ServiceMonitor and the alerts: the labels by which your Prometheus selects them, often "release"
+  labels: {}  # for the monitors and the alerts: the labels by which your Prometheus selects them, often "release"
+  sidecarNamespaces: []  # the namespaces of your applications; by default that of this release
   # The address of this repository, such as https://git.example/carillon/blob/main. Alerts then link to their section of
   # docs/OPERATION.md (runbook_url).
   runbooks: ""

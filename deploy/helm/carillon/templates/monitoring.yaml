@@ -24,6 +24,22 @@ spec:
           key: admin-token
 ---
 apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}-sidecars
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  {{- with .Values.monitoring.sidecarNamespaces }}
+  namespaceSelector:
+    matchNames: {{ toJson . }}
+  {{- end }}
+  selector: {}
+  podMetricsEndpoints:
+    - port: carillon-admin
+      interval: 15s
+---
+apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}

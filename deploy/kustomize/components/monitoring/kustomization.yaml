@@ -3,6 +3,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - servicemonitor.yaml
+  - podmonitor.yaml
   - prometheusrule.yaml
 configMapGenerator:
   - name: carillon-dashboard

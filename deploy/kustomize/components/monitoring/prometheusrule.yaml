@@ -231,3 +231,47 @@ spec:
           annotations:
             summary: "{{ $labels.persistentvolumeclaim }} is nearly full: its node will stop"
             runbook: docs/OPERATION.md#full-disk
+        - alert: CarillonEventsLost
+          expr: >-
+            increase(carillon_resume_gaps_total[15m]) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "Clients of {{ $labels.pod }} have missed events that no node had any more"
+            runbook: docs/OPERATION.md#events-were-lost
+        - alert: CarillonSidecarEventsLost
+          expr: >-
+            increase(carillon_sidecar_closed_total{reason=~"gap|no_node|not_restored|slow_client|memory_budget"}[15m])
+            > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} may have missed events: its sidecar closed a connection for {{ $labels.reason }}"
+            runbook: docs/OPERATION.md#events-were-lost
+        - alert: CarillonShortHistory
+          expr: >-
+            carillon_resumable_seconds < carillon_resumable_seconds_max / 2
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} keeps recent messages for less than half of recent-ms"
+            runbook: docs/OPERATION.md#the-history-is-too-short
+        - alert: CarillonSidecarNotReady
+          expr: >-
+            carillon_sidecar_ready == 0
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The sidecar of {{ $labels.pod }} reaches no node, or has a wrong setting"
+            runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis
+        - alert: CarillonSidecarNoRedis
+          expr: >-
+            carillon_sidecar_redis_up < carillon_sidecar_keys_at
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The sidecar of {{ $labels.pod }} cannot use the Redis of keys-at"
+            runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis

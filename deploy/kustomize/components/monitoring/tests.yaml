@@ -518,3 +518,90 @@ tests:
             exp_annotations:
               summary: "The loss of one host stops the cluster in app"
               runbook: docs/OPERATION.md#a-majority-depends-on-one-host
+  - name: one pod loses events, and another one has only a burst, a start and no Redis
+    interval: 1m
+    input_series:
+      - series: 'carillon_resume_gaps_total{namespace="app",pod="sick"}'
+        values: '0 0 1x20'
+      - series: 'carillon_resume_gaps_total{namespace="app",pod="well"}'
+        values: '0x22'
+      - series: 'carillon_sidecar_closed_total{namespace="app",pod="sick",reason="gap"}'
+        values: '0 0 1x20'
+      - series: 'carillon_sidecar_closed_total{namespace="app",pod="well",reason="gap"}'
+        values: '0x22'
+      - series: 'carillon_sidecar_closed_total{namespace="app",pod="sick",reason="client_closed"}'
+        values: '0+1x22'
+      - series: 'carillon_sidecar_closed_total{namespace="app",pod="well",reason="client_closed"}'
+        values: '0+1x22'
+      - series: 'carillon_resumable_seconds{namespace="app",pod="sick"}'
+        values: '15 6x20'
+      - series: 'carillon_resumable_seconds{namespace="app",pod="well"}'
+        values: '15x7 2 15x12'
+      - series: 'carillon_resumable_seconds_max{namespace="app",pod="sick"}'
+        values: '15x21'
+      - series: 'carillon_resumable_seconds_max{namespace="app",pod="well"}'
+        values: '15x21'
+      - series: 'carillon_sidecar_ready{namespace="app",pod="sick"}'
+        values: '1 0x20'
+      - series: 'carillon_sidecar_ready{namespace="app",pod="well"}'
+        values: '0 1x20'
+      - series: 'carillon_sidecar_redis_up{namespace="app",pod="sick"}'
+        values: '1 0x20'
+      - series: 'carillon_sidecar_redis_up{namespace="app",pod="well"}'
+        values: '0x21'
+      - series: 'carillon_sidecar_keys_at{namespace="app",pod="sick"}'
+        values: '1x21'
+      - series: 'carillon_sidecar_keys_at{namespace="app",pod="well"}'
+        values: '0x21'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: CarillonEventsLost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: sick
+            exp_annotations:
+              summary: "Clients of sick have missed events that no node had any more"
+              runbook: docs/OPERATION.md#events-were-lost
+      - eval_time: 8m
+        alertname: CarillonSidecarEventsLost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: sick
+              reason: gap
+            exp_annotations:
+              summary: "sick may have missed events: its sidecar closed a connection for gap"
+              runbook: docs/OPERATION.md#events-were-lost
+      - eval_time: 8m
+        alertname: CarillonShortHistory
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: sick
+            exp_annotations:
+              summary: "sick keeps recent messages for less than half of recent-ms"
+              runbook: docs/OPERATION.md#the-history-is-too-short
+      - eval_time: 8m
+        alertname: CarillonSidecarNotReady
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: app
+              pod: sick
+            exp_annotations:
+              summary: "The sidecar of sick reaches no node, or has a wrong setting"
+              runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis
+      - eval_time: 8m
+        alertname: CarillonSidecarNoRedis
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: app
+              pod: sick
+            exp_annotations:
+              summary: "The sidecar of sick cannot use the Redis of keys-at"
+              runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis
