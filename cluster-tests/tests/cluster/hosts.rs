@@ -6,7 +6,7 @@ const WARNING: &str = "a majority depends on the host";
 
 /// Waits until the metric and `carillon status` of these nodes report this host, or none.
 fn wait_for_report(cluster: &Cluster, nodes: &[usize], host: Option<&str>) {
-    let (gauge, words) = host.map_or((0.0, WARNING.to_owned()), |host| (1.0, format!("{WARNING} {host}:")));
+    let (gauge, words) = host.map_or((0.0, WARNING.to_owned()), |host| (1.0, format!("{WARNING} {host}.")));
     for node in nodes.iter().map(|index| &cluster.nodes[*index]) {
         cluster.wait(&format!("{} reports {host:?}", node.name), || {
             let status = run(&["status", "--admin-addr", &node.admin.to_string()], &[], b"");
