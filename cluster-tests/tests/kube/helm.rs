@@ -145,7 +145,7 @@ fn data_survives_growth_a_restore_and_the_loss_of_two_volumes() {
         wait_until("the claims are gone", || (0..2).all(|ordinal| stage.kube.get(&format!("persistentvolumeclaims/{}", claim(ordinal)))["metadata"]["deletionTimestamp"].is_null()));
         stage.provide(0..2);
     });
-    stage.wait_for_log(2, &["carillon rescue"]);
+    stage.wait_for_log(2, &["no majority of the voters is reachable"]);
     stage.kube.kubectl("exec carillon-2 -- carillon rescue --force");
     stage.wait_for_rollout();
     all_have_it();
