@@ -183,8 +183,8 @@ pub fn assert_closed(history: &History, expected: usize, start: Instant, why: &s
 }
 
 /// Data that arrives between a node's last read and its close of the connection has crossed the close as
-/// well, and cannot be distinguished from data that the node ignored. This takes some microseconds, or longer
-/// if another process gets the processor meanwhile.
+/// well, and cannot be distinguished from data that the node ignored. This takes some microseconds, without
+/// the time in which the node or the client waits for a processor.
 const CROSSING: Duration = Duration::from_millis(5);
 
 /// Panics when a PUBLISH was never answered, unless it has crossed the end of its connection.
@@ -198,7 +198,7 @@ pub fn assert_all_answered(history: &History, start: Instant, why: &str) {
         .filter(|(_, publication)| publication.answer == Answer::Never && !publication.has_crossed_end)
         .filter(|(publisher, publication)| {
             let ended = history.hangups.get(&(*publisher, publication.connection));
-            ended.is_none_or(|ended| *ended > publication.sent + CROSSING)
+            ended.is_none_or(|ended| history.without_stalls(publication.sent, *ended - publication.sent) > CROSSING)
         })
         .map(|(publisher, publication)| {
             let (node, connection, sent) = (publication.node, publication.connection, ms(publication.sent));

@@ -40,8 +40,8 @@ impl StallWatch {
                 let now = Instant::now();
                 let longest = threads.values_mut().map(Watched::waited).max().unwrap_or_default();
                 let late = (now - before).saturating_sub(SAMPLE);
-                let lost = longest.max(late).min(now - before);
-                stalls.push(Stall { from: before, to: now, lost });
+                stalls.push(Stall { from: before, to: now, lost: Duration::ZERO });
+                note_wait(&mut stalls, longest.max(late));
                 before = now;
                 if is_over {
                     break;
@@ -56,6 +56,18 @@ impl StallWatch {
     pub fn finish(self) -> Vec<Stall> {
         drop(self.end);
         self.thread.join().expect("the watch does not panic")
+    }
+}
+
+/// Linux counts a wait when it ends, so a long one also belongs to the samples before the last.
+fn note_wait(stalls: &mut [Stall], mut wait: Duration) {
+    for stall in stalls.iter_mut().rev() {
+        let part = wait.min(stall.to - stall.from);
+        stall.lost = stall.lost.max(part);
+        wait = wait.saturating_sub(part);
+        if wait.is_zero() {
+            break;
+        }
     }
 }
 
@@ -97,4 +109,21 @@ fn is_child(folder: &std::path::Path) -> bool {
     let status = fs::read_to_string(folder.join("status")).unwrap_or_default();
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"));
     parent.is_some_and(|parent| parent.trim().parse() == Ok(process::id()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_that_is_longer_than_a_sample_counts_in_full() {
+        let start = Instant::now();
+        let mut stalls = [0, 1, 2, 3].map(|index| Stall {
+            from: start + SAMPLE * index,
+            to: start + SAMPLE * (index + 1),
+            lost: Duration::ZERO,
+        });
+        note_wait(&mut stalls, SAMPLE * 5 / 2);
+        assert_eq!(stalls.map(|stall| stall.lost), [Duration::ZERO, SAMPLE / 2, SAMPLE, SAMPLE]);
+    }
 }

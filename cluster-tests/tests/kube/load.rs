@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use carillon_cluster_tests::{
-    NodeChoice, PublisherPlan, SubscriberPlan, Workload,
+    NodeChoice, PublisherPlan, StallWatch, SubscriberPlan, Workload,
     history::{Bounds, History},
     scenario::assert_all_answered,
 };
@@ -17,6 +17,7 @@ const QUIET: Duration = Duration::from_millis(800);
 pub(crate) struct Load {
     start: Instant,
     workload: Workload,
+    stalls: StallWatch,
 }
 
 impl Load {
@@ -35,7 +36,7 @@ impl Load {
         let workload =
             Workload::start_with_password(vec![stage.service()], password, publishers, subscribers);
         workload.wait_for_answers(200);
-        Self { start, workload }
+        Self { start, workload, stalls: StallWatch::start() }
     }
 
     /// Waits until all subscribers are connected again and some more messages have been answered.
@@ -47,7 +48,8 @@ impl Load {
     /// Stops the clients and checks: on connections that stayed open nothing was lost, duplicated or
     /// reordered.
     pub(crate) fn judge(self) -> (History, Instant) {
-        let history = self.workload.finish(QUIET);
+        let mut history = self.workload.finish(QUIET);
+        history.stalls = self.stalls.finish();
         let bounds = Bounds {
             settle: Duration::from_secs(6),
             answer_max: Duration::from_secs(5),

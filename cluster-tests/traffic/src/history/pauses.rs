@@ -45,7 +45,7 @@ impl History {
     }
 
     /// A pause without the time in which the nodes or their clients had no processor.
-    fn without_stalls(&self, from: Instant, pause: Duration) -> Duration {
+    pub fn without_stalls(&self, from: Instant, pause: Duration) -> Duration {
         let first = self.stalls.partition_point(|stall| stall.to <= from);
         let during = self.stalls[first..].iter().take_while(|stall| stall.from < from + pause);
         pause.saturating_sub(during.map(|stall| stall.lost).sum())
