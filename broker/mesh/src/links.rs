@@ -55,13 +55,18 @@ impl Links {
         self.links.borrow().values().filter(|link| !link.is_closed()).cloned().collect()
     }
 
-    /// Adds a link. Closes the previous one to the same node.
+    /// Adds a link. Of two links to the same node, one is closed.
     pub fn set(&self, link: Link) {
-        self.links.send_modify(|links| {
+        self.links.send_if_modified(|links| {
+            if links.get(&link.peer.node).is_some_and(|earlier| !link.replaces(earlier)) {
+                link.close("a simultaneous connection is used");
+                return false;
+            }
             lock(&self.lost).retain(|(node, ..)| *node != link.peer.node);
             if let Some(old) = links.insert(link.peer.node, link) {
                 old.close("replaced by a newer connection");
             }
+            true
         });
     }
 

@@ -36,6 +36,9 @@ pub const VERSION: u32 = 11;
 /// The first version that keeps the sessions of clients.
 pub const VERSION_WITH_SESSIONS: u32 = 11;
 
+/// The first version in which both nodes choose the same one of two simultaneous connections.
+pub const VERSION_WITH_LINK_RANKS: u32 = 11;
+
 /// The oldest protocol version that this build supports: that of the release before it.
 pub const VERSION_OLDEST: u32 = 10;
 

@@ -219,7 +219,6 @@ impl ClusterNode {
         self.state().is_some_and(|state| is_removed(node, &state, last_applied))
     }
 
-    /// Adds a link. It replaces the previous one to the same node: the peer does the same, so that both keep this one.
     fn add_link(&self, link: &Link) {
         tracing::info!(peer = link.peer.node, name = link.peer.name, addr = %link.addr(), "linked");
         self.note_run(&link.peer);

@@ -11,7 +11,8 @@ use carillon_proto::{
     limits::{HANDSHAKE_BYTES_MAX, PEER_FRAME_BYTES_MAX},
     peer::{
         FrameError, FrameReader, Hello, PeerRequest, RaftRequest, Refusal, Reply, StreamHead, VERSION,
-        VERSION_OLDEST, Verdict, Welcome, encode_frame, reply, request, stream_head, verdict,
+        VERSION_OLDEST, VERSION_WITH_LINK_RANKS, Verdict, Welcome, encode_frame, reply, request, stream_head,
+        verdict,
     },
 };
 use carillon_system::lock::lock;
@@ -26,6 +27,9 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(3);
 /// A failed handshake counts as in progress for this time. This also limits the number of handshakes a
 /// second.
 const FAILED_HANDSHAKE_TIME: Duration = Duration::from_millis(250);
+
+/// Two nodes can see the handshakes within this time in different orders.
+const SIMULTANEOUS_TIME: Duration = Duration::from_secs(1);
 
 /// Limit for the streams of a link that are open without a request.
 const IDLE_STREAMS_MAX: usize = 8;
@@ -224,6 +228,25 @@ impl Link {
             socket,
             since: Instant::now(),
         }
+    }
+
+    /// Whether this link takes the place of an earlier one to the same node, which is usually dead. Between simultaneous ones
+    /// the rank decides, because each node could otherwise close the one that the other keeps.
+    pub(crate) fn replaces(&self, earlier: &Self) -> bool {
+        let are_rivals = !earlier.is_closed()
+            && earlier.peer.run == self.peer.run
+            && self.since < earlier.since + SIMULTANEOUS_TIME
+            && self.peer.version >= VERSION_WITH_LINK_RANKS;
+        !are_rivals || self.rank() > earlier.rank()
+    }
+
+    /// A random value that both ends of the connection know (RFC 5705).
+    fn rank(&self) -> [u8; 8] {
+        let mut rank = [0; 8];
+        self.connection
+            .export_keying_material(&mut rank, b"carillon link rank", b"")
+            .expect("the handshake is complete, and the value is short");
+        rank
     }
 
     /// Sends a request and waits for its answer.

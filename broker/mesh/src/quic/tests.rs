@@ -5,7 +5,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_proto::peer::{
-    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, Welcome, WhoReply, reply, request,
+    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, VERSION_WITH_LINK_RANKS, Welcome, WhoReply, reply,
+    request,
 };
 use carillon_system::Contents;
 use carillon_system::Tasks;
@@ -13,9 +14,10 @@ use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use super::{
-    Credentials, CredentialsError, EndpointKeys, EndpointSettings, PeerEndpoint, PeerError,
+    Credentials, CredentialsError, EndpointKeys, EndpointSettings, Link, PeerEndpoint, PeerError,
     handshakes::HANDSHAKES_PER_ADDRESS_MAX,
 };
+use crate::Links;
 
 const ANY_PORT: ([u8; 4], u16) = ([127, 0, 0, 1], 0);
 
@@ -185,23 +187,57 @@ async fn the_number_of_concurrent_handshakes_is_limited() {
     tokio::time::timeout(Duration::from_secs(5), again).await.expect("there is room again");
 }
 
+/// Both ends of a new connection between processes with this run, the dialling one first.
+async fn connect(from: &PeerEndpoint, to: &PeerEndpoint, run: u64, version: u32) -> (Link, Link) {
+    let accepted = async {
+        loop {
+            // The first packet is answered with a request to prove the address.
+            if let Ok(incoming) = to.accept().await.expect("is open").await {
+                return incoming.welcome(Welcome { run, version, ..Welcome::default() }).await;
+            }
+        }
+    };
+    let hello = Hello { run, version, version_oldest: VERSION_OLDEST, ..Hello::default() };
+    tokio::try_join!(from.dial(to.addr().expect("bound"), &hello), accepted).expect("is welcome")
+}
+
+/// The link that a node keeps of these two.
+fn kept(first: &Link, second: &Link) -> Link {
+    let links = Links::default();
+    links.set(first.clone());
+    links.set(second.clone());
+    assert_ne!(first.is_closed(), second.is_closed());
+    links.get(first.peer.node).expect("one is open")
+}
+
+#[tokio::test]
+async fn nodes_that_dial_each_other_keep_the_same_link() {
+    let credentials = with_secret();
+    let (left, right) = (endpoint(&credentials), endpoint(&credentials));
+    let ((left_out, right_in), (right_out, left_in)) =
+        tokio::join!(connect(&left, &right, 1, VERSION), connect(&right, &left, 1, VERSION));
+    assert_eq!(kept(&left_in, &left_out).is(&left_out), kept(&right_in, &right_out).is(&right_in));
+}
+
+#[tokio::test]
+async fn a_restarted_or_older_peer_keeps_its_newest_link() {
+    let credentials = with_secret();
+    let (left, right) = (endpoint(&credentials), endpoint(&credentials));
+    for (run, version) in [(2, VERSION), (1, VERSION_WITH_LINK_RANKS - 1)] {
+        let (one, _other_end) = connect(&left, &right, 1, version).await;
+        let (other, _other_end) = connect(&left, &right, run, version).await;
+        assert!(one.replaces(&other) && other.replaces(&one), "the rank does not matter");
+    }
+}
+
 #[tokio::test]
 async fn requests_share_a_stream() {
     let credentials = with_secret();
     let (node, other) = (endpoint(&credentials), endpoint(&credentials));
-    let addr = node.addr().expect("bound");
+    let (link, served) = connect(&other, &node, 1, VERSION).await;
     let serving = tokio::spawn(async move {
-        let incoming = loop {
-            let handshake = node.accept().await.expect("is open");
-            // The first packet is answered with a request to prove the address.
-            if let Ok(incoming) = handshake.await {
-                break incoming;
-            }
-        };
-        let link =
-            incoming.welcome(Welcome { version: VERSION, ..Welcome::default() }).await.expect("is welcome");
         let mut streams = 0;
-        while let Ok(mut channel) = link.accept().await {
+        while let Ok(mut channel) = served.accept().await {
             streams += 1;
             tokio::spawn(async move {
                 while channel.receive::<StreamHead>().await.is_ok() {
@@ -212,8 +248,6 @@ async fn requests_share_a_stream() {
         }
         streams
     });
-    let hello = Hello { version: VERSION, version_oldest: VERSION_OLDEST, ..Hello::default() };
-    let link = other.dial(addr, &hello).await.expect("is welcome");
     for _ in 0..3 {
         let answer = link.call(request::Kind::Who(()), Duration::from_secs(10)).await;
         assert!(matches!(answer, Ok(reply::Kind::Who(_))), "{answer:?}");
