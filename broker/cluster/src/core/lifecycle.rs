@@ -197,6 +197,11 @@ impl Stay {
         }
     }
 
+    /// Whether the lease is good enough to accept clients. An old one whose extension is refused would soon disconnect them.
+    fn has_lasting_lease(&self, lease: Nanos, now: Nanos) -> bool {
+        self.until.is_some_and(|until| self.refusal.is_empty() || until >= now + lease / 2)
+    }
+
     /// Whether the leader refuses to extend the lease, or is several requests late. Only the voters can then say that the node must leave.
     fn needs_voters(&self, lease: Nanos, now: Nanos) -> bool {
         self.until.is_some() && (!self.refusal.is_empty() || self.from_leader < now + lease * 3 / 5)
@@ -550,7 +555,7 @@ impl Lifecycle {
                 if stay.is_open {
                     return;
                 }
-                let (has_lease, is_in) = (stay.until.is_some(), stay.was_in);
+                let (has_lease, is_in) = (stay.has_lasting_lease(self.times.lease, now), stay.was_in);
                 let is_complete = self.progress.incarnation == self.incarnation && self.progress.is_complete;
                 if is_in && has_lease && is_complete && !self.is_draining {
                     // The leader may be waiting for this, to give the node a vote.
@@ -745,6 +750,21 @@ mod tests {
         assert!(questions(&member.at(4, Event::Wake))[0].is_open, "the leader learns it at once");
         assert_eq!(member.life.next_wake(0), Some(104));
         assert_eq!(questions(&member.at(104, Event::Wake)).len(), 1, "the lease is renewed");
+    }
+
+    #[test]
+    fn it_does_not_open_with_the_rest_of_a_refused_lease() {
+        let mut member = Member::new();
+        member.view(2, Some(10));
+        member.lease(3, 2500, true);
+        let reply = VouchReply { refusal: "it may lack messages".into(), ..VouchReply::default() };
+        member.at(
+            2300,
+            Event::Vouch { incarnation: 10, voter: 3, voters: [1, 2, 3].into(), asked: 2300, reply },
+        );
+        member.at(2400, Event::Progress(PlaneProgress { incarnation: 10, epoch: 4, is_complete: true }));
+        assert!(!member.life.is_open());
+        assert!(member.lease(2450, 2500, true).contains(&Action::Open));
     }
 
     #[test]
