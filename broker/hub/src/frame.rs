@@ -164,7 +164,7 @@ impl MessageFrame {
         Delivery { label: *label, is_shard, by, channel: Bytes::copy_from_slice(channel), payload }
     }
 
-    #[expect(clippy::inline_always, reason = "the call would be a fifth of the instructions of a delivery")]
+    #[expect(clippy::inline_always, reason = "saves a call in each delivery")]
     #[inline(always)]
     pub(super) fn append_to(&self, outbox: &mut Outbox, protocol: Protocol, pool: &mut BufferPool) {
         outbox.append(pool, |buffer| {

@@ -10,7 +10,7 @@ use carillon_proto::{
 use super::{Finding, words::listed};
 use crate::client::Client;
 
-/// A program repeats a failed login or connection. A person who has mistyped does not.
+/// Fewer failed logins or connections are no finding, because a person may have mistyped.
 const ATTEMPTS_MIN: u64 = 3;
 
 /// A burst fills the socket of a healthy subscriber, too, but not for this many seconds.

@@ -92,7 +92,7 @@ fn unsubscribed(
     if has_old_server || !servers.is_static(scope) || group.is_none() && flow.receivers > servers.watchers {
         return None;
     }
-    let main = servers.groups.get(&Scope { namespace: "/".to_owned(), ..scope.clone() });
+    let main = servers.groups.get(&scope.main());
     let (mut deaf, mut closed) = (Vec::new(), Vec::new());
     for ((client, uid), at) in flow.senders.iter().filter(|(_, at)| is_known(**at)) {
         let Some(uid) = uid.as_deref().filter(|uid| scope.adapter.has_id(uid)) else { continue };
@@ -129,9 +129,9 @@ fn without_servers(servers: &Servers<'_>, scope: &Scope, flow: &Flow, present: &
     // A program that we do not know has subscribed.
     let is_heard = flow.receivers > servers.watchers;
     let has_key = servers.siblings(scope).next().is_some();
-    let other_adapter = Adapter::ALL.into_iter().find(|adapter| {
-        servers.count(&Scope { adapter: *adapter, namespace: "/".to_owned(), ..scope.clone() }) > 0
-    });
+    let other_adapter = Adapter::ALL
+        .into_iter()
+        .find(|adapter| servers.count(&Scope { adapter: *adapter, ..scope.main() }) > 0);
     let finding = match other_adapter.filter(|_| !has_key) {
         Some(adapter) => Finding::new(
             "other_adapter",

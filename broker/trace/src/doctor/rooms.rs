@@ -1,4 +1,4 @@
-//! What the rooms of events show. Only servers know who is in a room, so a suspicious name is a note.
+//! Finds mistakes in the rooms of events. A suspicious name is only a note, because the broker does not know who is in a room.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -54,6 +54,13 @@ pub(super) struct Scope {
     pub(super) namespace: String,
 }
 
+impl Scope {
+    /// The main namespace of the same application.
+    pub(super) fn main(&self) -> Self {
+        Self { namespace: "/".to_owned(), ..self.clone() }
+    }
+}
+
 impl fmt::Display for Scope {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "key {}, namespace {}", quoted(&self.key), quoted(&self.namespace))
@@ -199,7 +206,7 @@ impl<'a> Servers<'a> {
 
     /// Whether all servers of an application have this namespace. Dynamic ones exist only where they have users.
     pub(super) fn is_static(&self, scope: &Scope) -> bool {
-        let main = Scope { namespace: "/".to_owned(), ..scope.clone() };
+        let main = scope.main();
         *scope == main
             || self.count(scope) >= self.count(&main).max(1) && self.static_siblings(scope).is_some()
     }

@@ -237,7 +237,7 @@ spec:
           labels:
             severity: warning
           annotations:
-            summary: "Clients of {{ $labels.pod }} have missed events that no node had any more"
+            summary: "Clients of {{ $labels.pod }} have missed events, because the nodes no longer stored them"
             runbook: docs/OPERATION.md#events-were-lost
         - alert: CarillonSidecarEventsLost
           expr: >-

@@ -562,7 +562,7 @@ tests:
               namespace: app
               pod: sick
             exp_annotations:
-              summary: "Clients of sick have missed events that no node had any more"
+              summary: "Clients of sick have missed events, because the nodes no longer stored them"
               runbook: docs/OPERATION.md#events-were-lost
       - eval_time: 8m
         alertname: CarillonSidecarEventsLost
