@@ -2,53 +2,38 @@
 
 use std::time::Duration;
 
+use crate::labelled;
+
 /// A sidecar repeats a report this often while its cause lasts.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// For this long, the absence of a node can be a step of a rolling update.
 pub const RESTART_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Creates the enum and its words from one table.
-macro_rules! incidents {
-    ($($variant:ident $label:literal $meaning:literal)*) => {
-        /// A trouble of a client. Nodes and sidecars exchange its label, and ignore labels that they do not know.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Incident {
-            $(#[doc = $meaning] $variant,)*
-        }
-
-        impl Incident {
-            /// All kinds.
-            pub const ALL: &[Self] = &[$(Self::$variant),*];
-
-            /// The kind in one word.
-            pub fn label(self) -> &'static str {
-                match self { $(Self::$variant => $label,)* }
-            }
-        }
-    };
-}
-
-incidents! {
-    UnknownCommand "unknown_command" "It has sent a command of Redis that a node lacks."
-    Login "login" "Its password is wrong or missing."
-    Denied "denied" "Its user may not use a channel, a key or a command for messages."
-    Refused "refused" "A limit or TLS has kept it out."
-    Blocked "blocked" "It has subscriptions, and its socket is full."
-    Stalled "stalled" "The same at a sidecar, whose kernel can hide 32 MiB from the node."
-    TooSlow "too_slow" "It was disconnected for its unread data."
-    Gap "gap" "It has missed messages between two connections."
-    Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
-    WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
-    NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
-    SharedPublisher "shared_publisher" "A connection carries events of Socket.IO, and commands for that Redis."
-    StreamsAtRedis "streams_at_redis" "The Streams adapter uses that Redis."
+labelled! {
+    /// A trouble of a client. Nodes and sidecars exchange its label, and ignore labels that they do not know.
+    #[derive(PartialOrd, Ord)]
+    Incident {
+        UnknownCommand "unknown_command" "It has sent a command of Redis that a node lacks."
+        Login "login" "Its password is wrong or missing."
+        Denied "denied" "Its user may not use a channel, a key or a command for messages."
+        Refused "refused" "A limit or TLS has kept it out."
+        Blocked "blocked" "It has subscriptions, and its socket is full."
+        Stalled "stalled" "The same at a sidecar, whose kernel can hide 32 MiB from the node."
+        TooSlow "too_slow" "It was disconnected for its unread data."
+        Gap "gap" "It has missed messages between two connections."
+        Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
+        WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
+        NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
+        SharedPublisher "shared_publisher" "A connection carries events of Socket.IO, and commands for that Redis."
+        StreamsAtRedis "streams_at_redis" "The Streams adapter uses that Redis."
+    }
 }
 
 impl Incident {
     /// The kind with this label.
     pub fn of_label(label: &[u8]) -> Option<Self> {
-        Self::ALL.iter().copied().find(|kind| kind.label().as_bytes() == label)
+        Self::ALL.into_iter().find(|kind| kind.label().as_bytes() == label)
     }
 
     /// Whether a sidecar can report it.

@@ -9,6 +9,7 @@
 pub mod certificate;
 pub mod command;
 pub mod incident;
+mod labelled;
 pub mod limits;
 pub mod message;
 pub mod peer;
