@@ -225,6 +225,11 @@ impl ClusterState {
         }
     }
 
+    /// The members outside of the view.
+    pub fn absent(&self) -> impl Iterator<Item = (&u64, &Member)> {
+        self.members.iter().filter(|(node, _)| !self.view.members.contains_key(node))
+    }
+
     /// The name of a member; empty for other nodes.
     pub fn name_of(&self, node: u64) -> &str {
         self.members.get(&node).map_or("", |member| &member.name)

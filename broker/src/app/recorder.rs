@@ -139,9 +139,9 @@ impl Recorder {
             recent.add(totals, seen, unix_ms());
             recent.links = cluster.as_deref().map(links).unwrap_or_default();
             let state = cluster.and_then(|cluster| cluster.state()).unwrap_or_default();
-            let absent = state.members.keys().filter(|node| !state.view.members.contains_key(node));
-            recent.absent = absent
-                .map(|node| (*node, recent.absent.get(node).copied().unwrap_or_else(Instant::now)))
+            recent.absent = state
+                .absent()
+                .map(|(node, _)| (*node, recent.absent.get(node).copied().unwrap_or_else(Instant::now)))
                 .collect();
         }
     }

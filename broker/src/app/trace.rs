@@ -75,8 +75,7 @@ pub(super) async fn examine(api: &Arc<AdminApi>) -> Result<Report, String> {
 async fn members(api: &AdminApi) -> Members {
     let nodes = api.nodes().await;
     let state = api.cluster().and_then(|cluster| cluster.state()).unwrap_or_default();
-    let absent = state.members.iter().filter(|(node, _)| !state.view.members.contains_key(node));
-    let absent = absent.map(|(node, member)| Absence {
+    let absent = state.absent().map(|(node, member)| Absence {
         name: member.name.clone(),
         time: api.recorder.absence(*node),
         has_left: state.left.contains(node),
