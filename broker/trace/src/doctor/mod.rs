@@ -136,14 +136,14 @@ impl Doctor {
             return false;
         }
         self.next_round = until + ROUND;
-        self.examine(until, None).0.iter().chain(&self.of_nodes).all(|finding| finding.is_note)
+        self.examine(until, false).0.iter().chain(&self.of_nodes).all(|finding| finding.is_note)
     }
 
     /// The result, with the state of the nodes at the end.
     pub fn report(mut self, members: &Members, now: Duration) -> Report {
         self.departure = last_departure(members, micros(now));
         let until = self.merge.progress().min(micros(now));
-        let (of_clients, mut seen) = self.examine(until, Some(until));
+        let (of_clients, mut seen) = self.examine(until, true);
         let mut all = members.findings();
         for finding in &mut all {
             finding.is_note |= !self.of_nodes.iter().any(|first| !first.is_note && first.is_like(finding));
@@ -163,11 +163,11 @@ impl Doctor {
         Report::new(all, seen)
     }
 
-    /// The findings about clients, and the applications. Without `watched`, it includes suspicions that have not lasted yet.
-    fn examine(&self, until: Micros, watched: Option<Micros>) -> (Vec<Finding>, Vec<String>) {
+    /// The findings about clients, and the applications. Unless `is_final`, it includes suspicions that have not lasted yet.
+    fn examine(&self, until: Micros, is_final: bool) -> (Vec<Finding>, Vec<String>) {
         let servers = Servers::new(&self.merge.subscriptions);
         let checkups = self.checkups.iter().map(|(node, (_, checkup))| (&**node, checkup));
-        let mut all = incidents::find(checkups, watched.is_some());
+        let mut all = incidents::find(checkups, is_final);
         all.extend(lost::too_long(&self.traffic));
         if let Some(obstacle) = self.obstacle(until) {
             let seen = format!("The servers of Socket.IO were not checked, because {obstacle}.");
@@ -185,7 +185,7 @@ impl Doctor {
             all.extend(setups::find(&servers, &self.traffic));
             all.extend(rooms::other_modes(&self.traffic.rooms, &servers));
             all.extend(lost::find(&servers, &self.traffic, is_known));
-            all.extend(self.traffic.requests.unanswered(&servers, complete_since, watched));
+            all.extend(self.traffic.requests.unanswered(&servers, complete_since, is_final.then_some(until)));
         }
         (all, servers.applications())
     }

@@ -154,7 +154,6 @@ impl Requests {
     ) -> Option<Silence<'a>> {
         let asked = group.servers.iter().filter(|span| span.start.at <= request.at - DOUBT);
         let mut suspects: Vec<_> = asked.map(|span| &*span.client).collect();
-        let subscribers: HashSet<_> = group.counted.iter().map(|span| span.client.connection()).collect();
         let (asked, mut unmatched, mut cleared) = (suspects.len(), Vec::new(), HashSet::default());
         for part in [request].into_iter().chain(responses) {
             let shown = self.uids.get(&part.sender.identity()).filter(|_| part.uid.is_none());
@@ -163,7 +162,7 @@ impl Requests {
             let owners = owners
                 .flatten()
                 .map(|client| client.connection())
-                .filter(|owner| subscribers.contains(owner));
+                .filter(|owner| group.connections.contains(owner));
             let (before, owners) = (cleared.len(), owners.collect::<Vec<_>>());
             cleared.extend(owners.iter().copied());
             // Two servers in one process can share their publishing connection.

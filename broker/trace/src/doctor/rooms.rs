@@ -1,4 +1,4 @@
-//! Finds mistakes in the rooms of events. A suspicious name is only a note, because the broker does not know who is in a room.
+//! Checks the rooms to which events are sent. The broker cannot see the members of a room, so the doctor reports an odd name as a note.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -7,7 +7,7 @@ use ahash::HashSet;
 use super::words::{counted, listed, quoted};
 use crate::{
     Micros,
-    client::Client,
+    client::{Client, SourceId},
     name::{Name, Space},
     subscriptions::{Span, Subscriptions},
 };
@@ -109,6 +109,8 @@ impl<'a> Channel<'a> {
 pub(super) struct Group<'a> {
     /// To the channel whose subscribers the adapter counts as servers.
     pub(super) counted: Vec<&'a Span>,
+    /// The connections of `counted`.
+    pub(super) connections: HashSet<(SourceId, u64)>,
     /// To the channels for responses, by the id of their server. The classic adapter also has a common one, with an empty id.
     pub(super) inboxes: BTreeMap<&'a str, &'a [Span]>,
     /// To the pattern for classic events. Our adapter hears the classic emitter by that alone.
@@ -125,8 +127,8 @@ impl<'a> Group<'a> {
         let owners: HashSet<_> = inboxes.map(|span| span.client.connection()).collect();
         let lasting: Vec<_> = self.counted.iter().copied().filter(|span| has_lasted(span)).collect();
         // A client for Redis Cluster has a connection for each node, so a server's inbox can be on another one.
-        let counted: HashSet<_> = self.counted.iter().map(|span| span.client.connection()).collect();
-        let is_spread = !owners.is_subset(&counted);
+        self.connections = self.counted.iter().map(|span| span.client.connection()).collect();
+        let is_spread = !owners.is_subset(&self.connections);
         (self.servers, self.strays) =
             lasting.into_iter().partition(|span| is_spread || owners.contains(&span.client.connection()));
     }
