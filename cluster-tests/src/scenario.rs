@@ -198,7 +198,8 @@ pub fn assert_all_answered(history: &History, start: Instant, why: &str) {
         .filter(|(_, publication)| publication.answer == Answer::Never && !publication.has_crossed_end)
         .filter(|(publisher, publication)| {
             let ended = history.hangups.get(&(*publisher, publication.connection));
-            ended.is_none_or(|ended| history.without_stalls(publication.sent, *ended - publication.sent) > CROSSING)
+            let sent = publication.sent;
+            ended.is_none_or(|ended| history.without_stalls(sent, *ended - sent) > CROSSING)
         })
         .map(|(publisher, publication)| {
             let (node, connection, sent) = (publication.node, publication.connection, ms(publication.sent));
