@@ -14,7 +14,7 @@ export function senderOf({ fleet, users }, from) {
 /** Runs all actions in one turn of the event loop. */
 export async function send(world, { from, actions }) {
   const sender = await senderOf(world, from);
-  await finish(world, sender, actions, actions.map((action) => act(world, sender, action)));
+  await settle(world, sender, actions, actions.map((action) => act(world, sender, action)));
 }
 
 /** Runs one action in each turn while users move. It skips actions whose right result depends on where a user is at that moment. */
@@ -25,38 +25,44 @@ export async function flow(world, sender, actions) {
     const isClear = !action.local && !action.socket && (action.do === 'emit' || action.to);
     if (isClear) results.push(act(world, sender, action));
   }
-  await finish(world, sender, actions, results);
+  await settle(world, sender, actions, results);
 }
 
-async function finish({ fleet, patience }, sender, actions, results) {
+export async function settle({ fleet, patience }, sender, actions, results) {
   await patience.within('a join or an emitter', Promise.all(results));
   await fleet.barrier(sender);
   // Emitters lack `synchronize`, which waits for the subscriptions of new rooms.
   if (!sender.io && actions.some((action) => action.do === 'join')) await fleet.barriers();
 }
 
-function act(world, sender, action) {
+export function act(world, sender, action) {
   const { model, users, ids } = world;
   const { socket, session } = users.get(action.socket) ?? {};
   if (action.socket && (!socket?.connected || session.isEnded || session.server !== sender)) return;
   if (!sender.io && (action.local || action.ack)) return;
   if (action.local && model.sessions.some(({ server, isEnded }) => !server && !isEnded)) return;
+  if (action.do === 'leaveAll' && !socket) return;
   if (action.do === 'data') return socket && (socket.data.version = session.version += 1);
 
   const [to, except] = [action.to, action.except].map((names = []) => names.map((name) => ids.get(name) ?? name));
   const isDirect = socket && !action.broadcast;
   const selection = isDirect ? { to: [socket.id], except: [], local: false } : { to, except: socket ? [...except, socket.id] : except };
   const message = { ...action, ...selection, sender, number: (world.actions += 1) };
-  const changes = session?.changes;
   model[action.do](message);
-  if (session?.changes !== changes) session.sharedVersion = session.version;
 
   let target = isDirect ? socket : (socket ?? sender.open()).to(to).except(except);
   if (message.local) target = target.local;
   if (action.do === 'emit') return emit(target, message);
   if (action.do === 'join') return isDirect ? socket.join(action.room) : target.socketsJoin(action.room);
+  if (action.do === 'leaveAll') return changeRoom(socket, action.room);
   if (action.do === 'leave') return isDirect ? socket.leave(action.room) : target.socketsLeave(action.room);
   return isDirect ? socket.disconnect(action.close) : target.disconnectSockets(action.close);
+}
+
+function changeRoom(socket, room) {
+  socket.leaveAll();
+  socket.join(socket.id);
+  return socket.join(room);
 }
 
 function emit(target, event) {

@@ -11,6 +11,9 @@ export async function connect(world, step) {
   if (user.client.connected) user[step.hang ? 'hang' : 'break']();
   world.readInbox(user);
   if (step.lower !== undefined) user.lowerOffset(step.lower);
+  if (step.login) user.auth[step.login] += 1;
+  // Only the middleware can tell that a new token is of the same person.
+  if (user.session && (step.login === 'account' || (step.login && world.program.skipMiddlewares))) user.session.isEnded = true;
   const attempt = prepare(world, user, step);
   if (user.session) user.session.link = 'moving';
   user.socket = undefined;
@@ -36,9 +39,9 @@ export async function connect(world, step) {
   await fleet.barrier(server);
 }
 
-function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks }) {
+function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks, awaits }) {
   const isAlive = session && !session.isEnded;
-  const attempt = { number: attempts.length, oldSocket: socket, isAlive, isLowered, reject, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
+  const attempt = { number: attempts.length, oldSocket: socket, isAlive, isLowered, reject, awaits, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
   attempt.released = new Promise((resolve) => (attempt.release = resolve));
   attempts.push(attempt);
   return attempt;
@@ -51,9 +54,10 @@ function judge(world, user, server) {
   if (outcome === 'recovered') {
     if (!attempt.isAlive) throw new Fault('ended session recovered', name);
     if (attempt.reject && !world.program.skipMiddlewares) throw new Fault('middleware skipped', name);
+    if (session.handler?.isVisible) throw new Fault('recovered before the handler has finished', name);
     checkData(user);
     world.counts.recoveries += 1;
-    Object.assign(session, { server, excuse: undefined, wasKilled: false, version: socket.data.version });
+    Object.assign(session, { server, excuse: undefined, wasKilledWithoutRoom: false });
     user.socket = socket;
     return;
   }
@@ -61,14 +65,16 @@ function judge(world, user, server) {
     if (isKickedMeanwhile) return user.break();
     throw new Fault('connection failed', `${name}: ${outcome}`);
   }
-  if (attempt.isAlive && !isKickedMeanwhile && !socket.recovered) {
-    const excuse = excuseOf(world, user);
-    if (!excuse) throw new Fault(kindOfLoss(user), name);
+  const reason = world.fleet.reasons.get(socket.id);
+  if (session && !reason) throw new Fault('no reason', name);
+  if (attempt.isAlive && !isKickedMeanwhile && reason !== 'rejected') {
+    const excuse = excuseOf(world, user, reason);
+    if (!excuse) throw new Fault(kindOfLoss(user), `${name}, for the reason '${reason}'`);
     world.counts[`excused (${excuse})`] = (world.counts[`excused (${excuse})`] ?? 0) + 1;
   }
   if (session) session.isEnded = true;
   if (outcome === 'rejected') return;
-  user.session = Object.assign(world.model.open(attempt.id, server), { version: 0, sharedVersion: 0 });
+  user.session = Object.assign(world.model.open(attempt.id, server), { version: 0, firstServer: server, handler: attempt.handler });
   user.ledger = new Ledger(name, user.session);
   user.socket = socket;
   user.isLowered = false;
@@ -81,16 +87,18 @@ function kindOfLoss({ offsets, attempt }) {
 }
 
 /** The only reasons for which a user may lose a session. */
-function excuseOf({ broker, fleet }, { session, ledger, attempt }) {
+function excuseOf({ broker, fleet }, { session, ledger, attempt }, reason) {
+  if (reason === 'unfinished' && session.handler?.result) return 'unfinished handler';
+  if (reason === 'unfinished' && session.wasKilledWithoutRoom) return 'kill before the first room';
+  if (reason === 'gap' && session.firstServer.hadGap) return 'began just after a gap';
   if (attempt.isLowered) return 'lowered offset';
   if (ledger.isTooFarBehind) return 'many changes of rooms';
   if (broker.name === 'redis' && fleet.hasRedisEmitter) return 'redis-emitter at Redis';
   return session.excuse;
 }
 
-/** After a kill, `socket.data` may be as old as the last change of rooms. */
+/** Each step ends with `synchronize`, so `socket.data` is current even after a kill. */
 function checkData({ name, session, attempt: { id, socket } }) {
   const { owner, version } = socket.data;
-  const isCurrent = version <= session.version && version >= (session.wasKilled ? session.sharedVersion : session.version);
-  if (id !== session.id || owner !== id || !isCurrent) throw new Fault('wrong data', `${name} has ${JSON.stringify(socket.data)}, not version ${session.version} of ${session.id}`);
+  if (id !== session.id || owner !== id || version !== session.version) throw new Fault('wrong data', `${name} has ${JSON.stringify(socket.data)}, not version ${session.version} of ${session.id}`);
 }

@@ -13,6 +13,8 @@ const NEVER_MS = 3_600_000;
 const BARRIER_REPEAT_MS = 250;
 
 export class Fleet {
+  /** Why a socket has not recovered, by its id. */
+  reasons = new Map();
   #prefix = randomUUID();
   #running = new Map();
   #clients = new Set();
@@ -46,6 +48,32 @@ export class Fleet {
     return [...this.#running.values()].filter((server) => server.url && server.current());
   }
 
+  get keepers() {
+    return this.servers.filter((server) => {
+      const role = this.#keepers.get(server.current().adapter.uid);
+      return role?.isReady && !role.isRetired;
+    });
+  }
+
+  /** Whether no other server could take the sessions of this one, with or without the namespace. */
+  async isAlone(server) {
+    const others = [...this.#running.values()].filter((other) => other.url && other !== server);
+    for (const { io } of [...others, server]) await this.#patience.until('stuck', 'the servers meet', () => synchronize(io).then(() => true, () => false));
+    return others.length === 0;
+  }
+
+  /** Drops the messages to a client while `send` runs. A real gap would need an outage of 15 seconds. */
+  async withGap({ sub }, sender, send) {
+    const end = randomUUID();
+    await sub.subscribe(end);
+    const ended = new Promise((resolve) => (sub.deliver = (_kind, _pattern, channel) => String(channel) === end && resolve()));
+    const result = send();
+    await this.#patience.within('the end of a gap', Promise.all([ended, sender.carillon.pub.publish(end, '')]));
+    delete sub.deliver;
+    sub.emit('gap', { cause: 'forgotten' });
+    return result;
+  }
+
   find(name) {
     return this.#running.get(name);
   }
@@ -62,7 +90,7 @@ export class Fleet {
     const isGone = () => sender.current() !== namespace;
     if (sender.io) {
       // The adapter's own time limit is too short for a busy machine.
-      const ask = () => (synchronize?.(namespace) ?? namespace.fetchSockets()).then(() => true, isGone);
+      const ask = () => synchronize(namespace).then(() => true, isGone);
       await this.#patience.until('stuck', `server ${sender.name} gets no answer`, () => this.#patience.within(`a request of server ${sender.name}`, ask()));
       // A request does not wait for a server that has lost its broker node.
       if (!this.#broker.killNode) return;
@@ -86,10 +114,8 @@ export class Fleet {
   /** Waits until the end of one server loses no state. */
   async keepersComplete() {
     await this.barriers();
-    if (!synchronize) return;
-    const roles = () => this.servers.map((server) => this.#keepers.get(server.current().adapter.uid));
-    const isComplete = () => roles().filter((role) => role?.isReady && !role.isRetired).length >= Math.min(2, this.servers.length);
-    await this.#patience.until('too few keepers', () => JSON.stringify(roles()), isComplete);
+    const isComplete = () => this.keepers.length >= Math.min(2, this.servers.length);
+    await this.#patience.until('too few keepers', () => JSON.stringify([...this.#keepers]), isComplete);
   }
 
   /** `how` is `drain`, `close` or `kill`. A server that shares its client cannot die alone, so it closes. */
@@ -114,6 +140,7 @@ export class Fleet {
   #connect() {
     const carillon = connect(this.#broker.addresses);
     this.#clients.add(carillon);
+    carillon.on('unrecovered', ({ socketId, reason }) => this.reasons.set(socketId, reason));
     return carillon.on('error', (error) => this.#clients.has(carillon) && this.#patience.fail(new Fault('error event', error.stack)));
   }
 
@@ -127,7 +154,7 @@ export class Fleet {
     const [carillon, prefix] = [this.#connect(), this.#prefix];
     const emitter = name === 'emitter' ? createEmitter(carillon, { prefix }) : new Emitter(carillon.pub, { key: `redis-${prefix}` });
     const namespace = emitter.of(this.namespace);
-    return { name, current: () => namespace, open: () => namespace };
+    return { name, carillon, current: () => namespace, open: () => namespace };
   }
 
   async #server(name) {

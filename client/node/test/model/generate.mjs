@@ -7,10 +7,11 @@ const USERS = ['ann', 'bob', 'eve'];
 const WORKERS = ['worker', 'emitter', 'redisEmitter'];
 export const FEATURES = [
   ...WORKERS,
-  ...['child', 'twins', 'skipMiddlewares'],
-  ...['hang', 'quit', 'remount', 'drain', 'close', 'kill', 'killNode'],
+  ...['child', 'twins', 'skipMiddlewares', 'polling'],
+  ...['hang', 'quit', 'remount', 'drain', 'close', 'kill', 'killNode', 'gap'],
+  ...['awaits', 'finish', 'leaveAll', 'login'],
   ...['reject', 'slow', 'lower', 'breaks', 'during', 'burst', 'commands', 'kick', 'data'],
-  ...['except', 'volatile', 'local', 'ack', 'binary', 'mutate', 'text'],
+  ...['except', 'volatile', 'local', 'ack', 'binary', 'mutate', 'text', 'large'],
 ];
 
 export function generate(seed, mode, without = []) {
@@ -30,9 +31,9 @@ export function generate(seed, mode, without = []) {
     const socket = users.includes(from) && random(4) ? { socket: from } : undefined;
     if (random(2) || (!socket && absent.has('commands'))) {
       const target = socket && random(2) ? socket : { ...(socket && { ...socket, broadcast: true }), ...selection() };
-      return { do: 'emit', ...target, ...flags(6, 'volatile', 'ack'), ...flags(3, 'binary', 'mutate', 'text') };
+      return { do: 'emit', ...target, ...flags(6, 'volatile', 'ack', 'large'), ...flags(3, 'binary', 'mutate', 'text') };
     }
-    const name = choose(['join', 'join', 'join', 'leave', 'leave', 'kick', socket ? 'data' : 'leave']);
+    const name = choose(['join', 'join', 'join', 'leave', 'leave', 'kick', ...(socket ? ['data', 'leaveAll'] : ['leave'])]);
     const details = { kick: { close: random(2) === 0 }, data: {} }[name] ?? { room: pick(rooms) };
     return { do: name, ...(socket ?? selection()), ...details };
   }
@@ -42,18 +43,26 @@ export function generate(seed, mode, without = []) {
     return { from, actions: some(most, () => action(from)) };
   }
 
+  const handler = () => option('awaits', 2, () => pick(['promise', 'callback']));
+
   function step() {
     const [user, server, during] = [pick(users), random(servers), option('during', 2, () => burst(10))];
     if (random(2)) return { do: 'send', ...burst(absent.has('burst') ? 1 : 5) };
     if (random(5) === 0) {
-      const name = choose(['start', 'drain', 'close', 'kill', 'killNode']);
+      const name = choose(['start', 'drain', 'close', 'kill', 'killNode', 'gap']);
+      if (name === 'gap') return { do: name, server, ...burst(5) };
       return ['start', 'killNode'].includes(name) ? { do: name, server } : { do: name, server, ...option('moveTo', 2, () => random(servers)), ...during };
     }
-    if (random(2)) return { do: choose(['break', 'break', 'hang', 'hang', 'quit', 'remount']), user };
-    const trouble = pick([option('reject', 2), option('lower', 2, () => random(8)), option('breaks', 2, () => pick(['request', 'middleware', 'reply']))]);
-    return { do: 'connect', user, server, ...flags(2, 'hang', 'slow'), ...trouble, ...during };
+    if (random(2)) return { do: choose(['break', 'break', 'hang', 'hang', 'quit', 'remount', 'finish', 'finish']), user };
+    const trouble = pick([
+      option('reject', 2),
+      option('lower', 2, () => random(8)),
+      option('breaks', 2, () => pick(['request', 'middleware', 'reply'])),
+      option('login', 2, () => pick(['token', 'account'])),
+    ]);
+    return { do: 'connect', user, server, ...flags(2, 'hang', 'slow'), ...handler(), ...trouble, ...during };
   }
 
-  const arrivals = users.map((user) => ({ do: 'connect', user, server: random(servers) }));
-  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares'), steps: [...arrivals, ...some(50, step)] };
+  const arrivals = users.map((user) => ({ do: 'connect', user, server: random(servers), ...handler() }));
+  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares'), ...flags(2, 'polling'), steps: [...arrivals, ...some(50, step)] };
 }

@@ -29,6 +29,14 @@ export class Model {
     for (const session of this.#select(target)) if (session.rooms.delete(target.room)) session.changes += 1;
   }
 
+  /** Leaves all rooms but the session's own, and joins one. */
+  leaveAll(target) {
+    for (const session of this.#select(target)) {
+      session.rooms = new Set([session.id, target.room]);
+      session.changes += 1;
+    }
+  }
+
   kick(target) {
     for (const session of this.#select(target)) session.isEnded = true;
   }

@@ -21,6 +21,11 @@ export const REGRESSIONS = {
   'a return takes over a hanging connection': { steps: [connect(0), send(0, emit), connect(1, { hang: true })] },
   'a user without an event recovers': { steps: [connect(1), connect(0)] },
   'the only keeper drains to a new server': { steps: [connect(1), { do: 'drain', server: 1, moveTo: 0, during: { from: 0, actions: Array(6).fill(emit) } }] },
+  'an unfinished handler prevents a recovery': { steps: [connect(1, { awaits: 'promise' }), connect(0)] },
+  'a late join ends the session at another server': { steps: [connect(1, { awaits: 'callback' }), connect(0)] },
+  'leaveAll disconnects nobody': { steps: [connect(1), send('ann', { do: 'leaveAll', socket: 'ann', room: 'red' }), connect(0)] },
+  'a gap ends the sessions of its server': { steps: [connect(1), send(0, join), { do: 'gap', server: 1, from: 0, actions: [emit, leave] }] },
+  'another account gets a new session': { steps: [connect(1), connect(0, { login: 'token' }), connect(1, { login: 'account' })] },
   'a local command applies in a reopened namespace': {
     child: true,
     steps: [connect(0, { user: 'bob' }), connect(2, { user: 'eve' }), connect(1), away, send(1, { ...join, local: true })],

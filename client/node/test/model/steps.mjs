@@ -1,9 +1,10 @@
 // The steps of a program. A step that does not apply does nothing.
 
-import { flow, send, senderOf } from './actions.mjs';
+import { act, flow, send, senderOf, settle } from './actions.mjs';
 import { connect } from './connect.mjs';
+import { LATE_ROOM } from './handler.mjs';
 
-export const STEPS = { connect, send, break: sever, hang, quit, remount, start, drain: stop, close: stop, kill: stop, killNode };
+export const STEPS = { connect, send, break: sever, hang, quit, remount, finish, gap, start, drain: stop, close: stop, kill: stop, killNode };
 
 async function sever(world, step) {
   const user = world.user(step.user);
@@ -42,6 +43,36 @@ function disconnected({ patience }, { name, socket }) {
   return patience.until('stuck', `the socket of ${name} stays`, () => !socket?.connected);
 }
 
+/** The handler that has waited since the start of the session joins its room. If it comes too late, the session must end. */
+async function finish(world, step) {
+  const { session } = world.user(step.user);
+  if (!session?.handler || world.fleet.find(session.firstServer.name) !== session.firstServer) return;
+  const { handler } = session;
+  session.handler = undefined;
+  if (handler.socket.connected) world.model.join({ to: [session.id], except: [], room: LATE_ROOM });
+  else session.isEnded = true;
+  await world.patience.within('a late join', handler.finish());
+  await world.fleet.barrier(session.firstServer);
+}
+
+/** A server misses the actions of another sender. */
+async function gap(world, { server: name, from, actions }) {
+  const { fleet, model } = world;
+  const [{ carillon }, sender] = [await fleet.get(name), await senderOf(world, from)];
+  if (sender.carillon === carillon) return;
+  await fleet.keepersComplete();
+  const deaf = fleet.servers.filter((server) => server.carillon === carillon);
+  const hasOtherKeeper = fleet.keepers.some((server) => !deaf.includes(server));
+  for (const server of deaf) server.hadGap = true;
+  for (const session of model.sessions) {
+    if (deaf.some((server) => server.current().sockets.has(session.id))) session.isEnded = true;
+    if (!hasOtherKeeper) session.excuse = 'all keepers had a gap';
+  }
+  const results = await fleet.withGap(carillon, sender, () => actions.map((action) => act(world, sender, action)));
+  await settle(world, sender, actions, results);
+  await fleet.keepersComplete();
+}
+
 async function start({ fleet }, step) {
   await fleet.barrier(await fleet.get(step.server));
 }
@@ -54,10 +85,10 @@ async function stop(world, { do: how, server: name, moveTo = name, during }) {
   const sender = during && (await senderOf(world, during.from));
   if (moveTo !== name) await fleet.get(moveTo);
   await (how === 'kill' ? fleet.keepersComplete() : fleet.barriers());
-  const isLast = server.current() && fleet.servers.length === 1;
+  const isLast = how === 'kill' ? fleet.servers.every((other) => other === server) : await fleet.isAlone(server);
   for (const session of model.sessions) {
     if (isLast) session.excuse = 'last server ended';
-    if (how === 'kill' && server.current()?.sockets.has(session.id)) session.wasKilled = true;
+    if (how === 'kill' && server.current()?.sockets.has(session.id)) session.wasKilledWithoutRoom = session.rooms.size === 1;
   }
   const move = async (user) => {
     user.session.link = 'moving';

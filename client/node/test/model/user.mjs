@@ -17,12 +17,15 @@ export class User {
   offsets = [];
   /** Until the next offset arrives, or a new session begins. */
   isLowered = false;
+  /** A new `token` is the same person, and a new `account` another one. */
+  auth = { account: 0, token: 0 };
+  /** For each connection that hangs, the function that ends it at the server. */
   #hanging = [];
 
-  constructor(name, namespace) {
+  constructor(name, namespace, transport) {
     this.name = name;
     // Each attempt sets the address.
-    const manager = new Manager({ transports: ['websocket'], autoConnect: false, reconnection: false, timeout: false });
+    const manager = new Manager({ transports: [transport], autoConnect: false, reconnection: false, timeout: false });
     this.client = manager.socket(namespace);
     manager.on('packet', ({ type, data }) => EVENT_TYPES.has(type) && this.inbox.push({ args: [...data], isBeforeConnect: !this.client.connected }));
     this.client.on('news', (...args) => {
@@ -40,15 +43,14 @@ export class User {
   connect(url, attempt) {
     this.attempt = attempt;
     this.client.io.uri = url;
-    this.client.auth = { attempt: attempt.number };
+    this.client.io.opts.query = { attempt: attempt.number };
+    this.client.auth = { ...this.auth };
     this.client.connect();
     if (!attempt.breaks) return;
     // The first packet is the request. The client hears nothing after it.
     const { engine } = this.client.io;
-    engine.once('drain', () => {
-      engine.transport.ws.onmessage = null;
-      attempt.isSent = true;
-    });
+    engine.once('flush', () => (engine.transport.onData = () => {}));
+    engine.once('drain', () => (attempt.isSent = true));
   }
 
   lowerOffset(index) {
@@ -59,15 +61,26 @@ export class User {
   /** Ends the connection at the client only. Data from the server is lost. */
   hang() {
     const { transport } = this.client.io.engine ?? {};
-    if (!transport?.ws) return;
-    this.#hanging.push(Object.assign(transport.ws, { onmessage: null, onclose: null, onerror: () => {} }));
-    transport.ws = undefined;
+    if (!transport || transport.readyState === 'closed') return;
+    this.#hanging.push(transport.ws ? detachWebSocket(transport) : detachPolling(transport));
     transport.onClose();
   }
 
   /** Ends the connection on both sides, and also those that hang. */
   break() {
     this.hang();
-    for (const websocket of this.#hanging.splice(0)) websocket.terminate();
+    for (const end of this.#hanging.splice(0)) end();
   }
+}
+
+function detachWebSocket(transport) {
+  const websocket = Object.assign(transport.ws, { onmessage: null, onclose: null, onerror: () => {} });
+  transport.ws = undefined;
+  return () => websocket.terminate();
+}
+
+function detachPolling(transport) {
+  transport.onData = () => {};
+  // 1 is Engine.IO's packet `close`.
+  return () => transport.doWrite('1', () => {});
 }

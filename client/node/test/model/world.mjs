@@ -6,6 +6,7 @@ import { countUsers } from './build.mjs';
 import { Fault } from './fault.mjs';
 import { Fleet } from './fleet.mjs';
 import { ROOMS } from './generate.mjs';
+import { Handler } from './handler.mjs';
 import { Model } from './model.mjs';
 import { Patience } from './patience.mjs';
 import { STEPS } from './steps.mjs';
@@ -47,7 +48,7 @@ export class World {
   }
 
   user(name) {
-    if (!this.users.has(name)) this.users.set(name, new User(name, this.fleet.namespace));
+    if (!this.users.has(name)) this.users.set(name, new User(name, this.fleet.namespace, this.program.polling ? 'polling' : 'websocket'));
     return this.users.get(name);
   }
 
@@ -59,26 +60,32 @@ export class World {
     }
   }
 
-  /** At the end all users return, and each server must reach all rooms. */
+  /** At the end all handlers finish, all users return, and each server must reach all rooms. */
   *#steps() {
     yield* this.program.steps;
+    for (const { name, session } of this.users.values()) if (session?.handler) yield { do: 'finish', user: name };
     for (const { name, client, session } of this.users.values()) if (session && !client.connected) yield { do: 'connect', user: name, server: 0 };
     const actions = [...ROOMS.map((room) => ({ do: 'emit', to: [room] })), { do: 'emit' }];
     for (const { name } of this.fleet.servers) yield { do: 'send', from: name, actions };
   }
 
   #serve(namespace) {
-    const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.auth.attempt], { socket });
+    const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.query.attempt], { socket });
     namespace.use((socket, next) => {
       const { released, reject } = attemptOf(socket);
+      socket.account = socket.handshake.auth.account;
       void released.then(() => next(reject ? new Error('rejected') : undefined));
     });
     namespace.on('connection', (socket) => {
-      attemptOf(socket).isAccepted = true;
+      const attempt = Object.assign(attemptOf(socket), { isAccepted: true });
+      if ('pid' in socket.handshake.auth) this.patience.fail(new Fault('private id in the handshake', socket.id));
       const holders = this.attempts.filter((other) => other.socket?.connected && other.socket.id === socket.id);
       if (holders.length > 1) this.patience.fail(new Fault('two holders', `session ${socket.id}`));
       if (!socket.recovered) socket.data = { owner: socket.id, version: 0 };
       socket.on('flush', (answer) => answer());
+      if (socket.recovered || !attempt.awaits) return undefined;
+      attempt.handler = new Handler(socket, attempt.awaits === 'promise');
+      return attempt.handler.result;
     });
   }
 
