@@ -1,5 +1,6 @@
 // An adapter for Socket.IO. Requests do not wait for dead servers, and a user recovers at any server, even after their own was killed.
 
+import { inspect } from 'node:util';
 import type { Adapter } from 'socket.io-adapter';
 import { CarillonAdapter } from './adapter/carillon-adapter.js';
 import { type Clients, checkClients } from './adapter/clients.js';
@@ -10,6 +11,16 @@ import { CarillonError } from './error.js';
 /** Memory for the events of all namespaces. Every static server needs it, but only two dynamic ones. */
 const ARCHIVE_BYTES = { static: 32 * 1024 * 1024, dynamic: 64 * 1024 * 1024 };
 
+/** A smaller number was probably meant as megabytes. */
+const ARCHIVE_BYTES_MIN = 64 * 1024;
+
+declare module 'socket.io-adapter' {
+  interface Adapter {
+    /** The rooms of all servers. Only `carillon/adapter` and the classic Redis adapter have this method. */
+    allRooms(): Promise<Set<string>>;
+  }
+}
+
 export interface AdapterOptions {
   /** Prefix of all channel names. It separates applications that share a broker. Default: `carillon`. */
   prefix?: string;
@@ -19,6 +30,8 @@ export interface AdapterOptions {
   subscriptionMode?: 'static' | 'dynamic';
   /** Receives what `@socket.io/redis-emitter` sends: `true`, or the emitter's `key`. It needs the package `notepack.io`. */
   redisEmitter?: boolean | string;
+  /** Memory for the events that absent users may need, over all namespaces. Default: 32 MiB, or 64 MiB in the dynamic mode. */
+  archiveBytesMax?: number;
 }
 
 /**
@@ -34,13 +47,19 @@ export function createAdapter(clients: Clients, options: AdapterOptions = {}): (
     throw new CarillonError('INVALID', `counts is ${String(counts)}; use true, false or a function of the room`);
   if (typeof redisEmitter !== 'boolean' && typeof redisEmitter !== 'string')
     throw new CarillonError('INVALID', `redisEmitter is ${String(redisEmitter)}; use true, false or the key of the emitter`);
+  const { archiveBytesMax = ARCHIVE_BYTES[subscriptionMode] } = options;
+  if (!Number.isFinite(archiveBytesMax) || archiveBytesMax < ARCHIVE_BYTES_MIN)
+    throw new CarillonError(
+      'INVALID',
+      `archiveBytesMax is ${inspect(archiveBytesMax)}; use a number of bytes, at least ${ARCHIVE_BYTES_MIN}`,
+    );
   const settings = {
     clients,
     prefix,
     isDynamic: subscriptionMode === 'dynamic',
     isCounted: counts === true ? () => true : counts || undefined,
     redisEmitter: redisEmitter === false ? undefined : new RedisEmitter(redisEmitter === true ? 'socket.io' : redisEmitter),
-    budget: new Budget(ARCHIVE_BYTES[subscriptionMode]),
+    budget: new Budget(archiveBytesMax, (events) => (clients.sub.stats.evicted += events)),
   };
   // Socket.IO calls this function with `new`.
   return function (namespace) {
@@ -53,7 +72,7 @@ export type Scope = { adapter: Adapter } | { sockets: { adapter: Adapter } };
 
 /**
  * Resolves when all servers have applied what this one has done so far: its events, its commands such as `socketsLeave`, and the changes of
- * its users' rooms. Rejects if a running server does not answer within five seconds.
+ * its users' rooms and `socket.data`. Rejects if a running server does not answer within five seconds.
  */
 export async function synchronize(scope: Scope): Promise<void> {
   const adapter = adapterOf(scope);

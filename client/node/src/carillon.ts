@@ -8,6 +8,7 @@ import { IoredisClient } from './ioredis.js';
 import { NodeRedisClient } from './node-redis.js';
 import type { Settings } from './options.js';
 import type { Gap } from './subscriptions.js';
+import type { Unrecovered } from './unrecovered.js';
 
 /** The library whose methods the clients have. */
 export type Api = 'ioredis' | 'node-redis';
@@ -19,6 +20,8 @@ interface Events {
   gap: [gap: Gap];
   /** The client has reconnected, and no message is missing. */
   resumed: [];
+  /** A user of `carillon/adapter` has returned, and does not get their session. */
+  unrecovered: [failure: Unrecovered];
 }
 
 /** Two connections to the servers: one for publishing, one for subscriptions. */
@@ -39,6 +42,7 @@ export class Carillon<C extends Client = IoredisClient> extends EventEmitter<Eve
       });
       client.on('gap', (gap: Gap) => this.emit('gap', gap));
       client.on('resumed', () => this.emit('resumed'));
+      client.on('unrecovered', (failure: Unrecovered) => this.emit('unrecovered', failure));
     }
   }
 
@@ -48,7 +52,7 @@ export class Carillon<C extends Client = IoredisClient> extends EventEmitter<Eve
     return Object.fromEntries(Object.entries(pub).map(([name, count]) => [name, count + sub[name as keyof Stats]])) as unknown as Stats;
   }
 
-  /** Waits for all replies, then closes both connections. */
+  /** Waits for all replies, then closes both connections. Without a server, it gives up after four seconds. */
   async close(): Promise<void> {
     await Promise.all([this.pub, this.sub].map(this.#close));
   }

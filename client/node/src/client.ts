@@ -13,12 +13,13 @@ import { Requests } from './requests.js';
 import type { Reply, Word } from './resp.js';
 import { type Gap, type Kind, type Settled, type Subscriber, Subscriptions } from './subscriptions.js';
 import { successorOf } from './successor.js';
+import { NONE_UNRECOVERED, type Unrecovered, type UnrecoveredCounts, counterOf } from './unrecovered.js';
 import { type Argument, commandOf, toText, toWord } from './words.js';
 
 export type Status = 'connecting' | 'ready' | 'reconnecting' | 'end';
 
 /** Counters since the client was created. */
-export interface Stats {
+export interface Stats extends UnrecoveredCounts {
   /** Connections that were lost. */
   lost: number;
   /** Reconnects after which all missed messages arrived. */
@@ -35,14 +36,32 @@ export interface Stats {
   expired: number;
   /** Commands that were rejected because the queue was full. */
   queueFull: number;
+  /** Users of `carillon/adapter` who have got their session back. */
+  recovered: number;
+  /** Events that the adapter has dropped before `maxDisconnectionDuration`, because of `archiveBytesMax`. */
+  evicted: number;
 }
 
 /** Errors of the same kind are combined into one report per interval. */
 const REPORT_MS = 1_000;
+/** A closing client waits this long for a server: enough for a failover, and well within the grace period of a pod. */
+const CLOSE_OFFLINE_MS_MAX = 4_000;
 
 export abstract class Client extends EventEmitter {
   status: Status = 'connecting';
-  readonly stats: Stats = { lost: 0, resumed: 0, gaps: 0, duplicates: 0, repeated: 0, unanswered: 0, expired: 0, queueFull: 0 };
+  readonly stats: Stats = {
+    lost: 0,
+    resumed: 0,
+    gaps: 0,
+    duplicates: 0,
+    repeated: 0,
+    unanswered: 0,
+    expired: 0,
+    queueFull: 0,
+    recovered: 0,
+    evicted: 0,
+    ...NONE_UNRECOVERED,
+  };
 
   protected readonly addresses: readonly Address[];
   protected readonly settings: Settings;
@@ -146,7 +165,14 @@ export abstract class Client extends EventEmitter {
   /** Waits for all replies, then closes. */
   protected async finish(): Promise<void> {
     this.requests.finish();
-    while (!this.requests.isIdle && this.status !== 'end') await pause(5);
+    for (let connectedAt = performance.now(); !this.requests.isIdle && this.status !== 'end'; await pause(5)) {
+      if (this.status === 'ready') connectedAt = performance.now();
+      if (performance.now() - connectedAt < CLOSE_OFFLINE_MS_MAX) continue;
+      this.report(
+        new CarillonError('CLOSED', `the client closes without its last commands: no server was reachable for ${CLOSE_OFFLINE_MS_MAX} ms`),
+      );
+      break;
+    }
     this.destroy();
   }
 
@@ -288,6 +314,12 @@ export abstract class Client extends EventEmitter {
   report(error: CarillonError): void {
     if (this.listenerCount('error') > 0) this.#notify('error', error);
     else console.error(`[carillon] ${error.message}`);
+  }
+
+  /** @internal */
+  reportUnrecovered(failure: Unrecovered): void {
+    this.stats[counterOf(failure.reason)] += 1;
+    this.#notify('unrecovered', failure);
   }
 
   #notify(event: string, ...args: unknown[]): void {

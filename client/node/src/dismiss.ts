@@ -33,9 +33,14 @@ export interface Transport extends Closable {
   send(packets: Packet[]): void;
 }
 
-export function dismiss(socket: EngineSocket): Promise<void> {
+/** Stops all events to a client. */
+export function mute(socket: Pick<EngineSocket, 'write'>): void {
   const write = socket.write.bind(socket);
   socket.write = (data, ...rest) => (isAck(data) ? write(data, ...rest) : socket);
+}
+
+export function dismiss(socket: EngineSocket): Promise<void> {
+  mute(socket);
   // An orderly close would wait 30 seconds for another poll.
   return askToClose(
     socket,

@@ -13,11 +13,17 @@ export interface EmitterOptions {
   prefix?: string;
 }
 
+/** Any name with any arguments. */
+type AnyEvents = Record<string, (...args: unknown[]) => void>;
+type ArgumentsOf<Listener> = Listener extends (...args: infer Arguments) => unknown ? Arguments : never;
 type Rooms = string | readonly string[];
 type Send = (namespace: string, content: Content) => Promise<void>;
 
-/** Creates an emitter for the main namespace. One is enough for a process. */
-export function createEmitter(clients: Clients, { prefix = 'carillon' }: EmitterOptions = {}): Emitter {
+/** Creates an emitter for the main namespace. One is enough for a process. The types are the events to clients and to servers. */
+export function createEmitter<Events = AnyEvents, ServerEvents = AnyEvents>(
+  clients: Clients,
+  { prefix = 'carillon' }: EmitterOptions = {},
+): Emitter<Events, ServerEvents> {
   checkClients('createEmitter', clients);
   const uid = randomBytes(8).toString('hex');
   let number = 0;
@@ -29,7 +35,7 @@ export function createEmitter(clients: Clients, { prefix = 'carillon' }: Emitter
 }
 
 /** Has the methods of Socket.IO's `Server` that need no answer. Those that send resolve when the broker has the message. */
-class Emitter {
+class Emitter<Events = AnyEvents, ServerEvents = AnyEvents> {
   readonly #send: Send;
   readonly #namespace: string;
   readonly #opts: Audience;
@@ -40,31 +46,31 @@ class Emitter {
     this.#opts = opts;
   }
 
-  of(namespace: string): Emitter {
+  of<Others = Events>(namespace: string): Emitter<Others, ServerEvents> {
     return new Emitter(this.#send, namespace.startsWith('/') ? namespace : `/${namespace}`, this.#opts);
   }
 
-  to(rooms: Rooms): Emitter {
+  to(rooms: Rooms): Emitter<Events, ServerEvents> {
     return this.#with({ rooms: this.#opts.rooms.concat(rooms) });
   }
 
-  in(rooms: Rooms): Emitter {
+  in(rooms: Rooms): Emitter<Events, ServerEvents> {
     return this.to(rooms);
   }
 
-  except(rooms: Rooms): Emitter {
+  except(rooms: Rooms): Emitter<Events, ServerEvents> {
     return this.#with({ except: this.#opts.except.concat(rooms) });
   }
 
-  get volatile(): Emitter {
+  get volatile(): Emitter<Events, ServerEvents> {
     return this.#with({ flags: { ...this.#opts.flags, volatile: true } });
   }
 
-  compress(compress: boolean): Emitter {
+  compress(compress: boolean): Emitter<Events, ServerEvents> {
     return this.#with({ flags: { ...this.#opts.flags, compress } });
   }
 
-  emit(event: string, ...args: unknown[]): Promise<void> {
+  emit<Name extends keyof Events & string>(event: Name, ...args: ArgumentsOf<Events[Name]>): Promise<void> {
     return this.#tell(Type.Event, { packet: { type: EVENT_PACKET, data: eventOf(event, args) } });
   }
 
@@ -80,11 +86,11 @@ class Emitter {
     return this.#tell(Type.Disconnect, { close });
   }
 
-  serverSideEmit(event: string, ...args: unknown[]): Promise<void> {
+  serverSideEmit<Name extends keyof ServerEvents & string>(event: Name, ...args: ArgumentsOf<ServerEvents[Name]>): Promise<void> {
     return this.#tell(Type.ServerEvent, { packet: eventOf(event, args) });
   }
 
-  #with(change: Partial<Audience>): Emitter {
+  #with(change: Partial<Audience>): Emitter<Events, ServerEvents> {
     return new Emitter(this.#send, this.#namespace, { ...this.#opts, ...change });
   }
 

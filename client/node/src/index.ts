@@ -13,6 +13,7 @@ export type { Options } from './options.js';
 export type { Reply } from './resp.js';
 export type { BrokerSettings } from './settings.js';
 export type { Gap } from './subscriptions.js';
+export type { Unrecovered, UnrecoveredReason } from './unrecovered.js';
 export type { IoredisClient, NodeRedisClient };
 
 /**

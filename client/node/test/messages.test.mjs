@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeFrame, encodeFrame } from '../dist/adapter/frames.js';
 import { Peers } from '../dist/adapter/peers.js';
+import { Questions } from '../dist/adapter/questions.js';
 import { Wire } from '../dist/adapter/wire.js';
 import { createAdapter } from '../dist/adapter.js';
 import { Publications } from '../dist/publications.js';
@@ -46,20 +47,21 @@ test('requests wait for a server that is reconnecting to the broker', async (t) 
   let isConnected = true;
   const sent = [];
   const wire = { send: (message) => sent.push(message), look: async (uids) => ({ present: new Set(isConnected ? uids : []), areAll: true }) };
-  const peers = new Peers(wire, () => {});
-  t.after(() => peers.close());
-  peers.note('other');
+  const peers = new Peers(wire);
+  const questions = new Questions(wire, peers);
+  t.after(() => [peers.close(), questions.close()]);
+  peers.note({ uid: 'other' });
   await peers.present();
   isConnected = false;
-  const asked = peers.ask(7, {});
+  const asked = questions.ask(7, {});
   await peers.present();
   assert.equal(peers.expected.size, 1, 'it counts as a server');
   isConnected = true;
   const answer = { uid: 'other', data: { requestId: sent.at(-1).data.requestId } };
-  peers.take(answer);
+  questions.take(answer);
   assert.deepEqual(await asked, [answer]);
   isConnected = false;
-  assert.deepEqual(await peers.ask(7, {}), [], 'it has died');
+  assert.deepEqual(await questions.ask(7, {}), [], 'it has died');
 });
 
 test('a change applies before the next event of the same server', () => {

@@ -37,7 +37,7 @@ for (const mode of ['static', 'dynamic']) {
       await hang(flooded);
       await synchronize(first.io);
       first.cut();
-      for (let index = 0; index < 60; index += 1) {
+      for (let index = 0; index < 80; index += 1) {
         second.io.to('busy').emit('news', Buffer.alloc(1024 * 1024));
         await second.carillon.sub.ping();
         await second.carillon.pub.ping();
@@ -230,7 +230,7 @@ for (const mode of ['static', 'dynamic']) {
       await until('no subscription is left', async () => (await broker.command('PUBSUB', 'CHANNELS', `*/short-${mode}#*`)).length === 0);
     });
 
-    test('a restart of the broker doubles no event', async (t) => {
+    test('a restart of the broker ends the sessions, and doubles no event', async (t) => {
       const own = await Broker.start();
       t.after(() => own.stop());
       const { application, proxy, first, second } = await start(t, {}, {}, own);
@@ -240,7 +240,9 @@ for (const mode of ['static', 'dynamic']) {
       proxy.cut();
       await own.restart();
       await until('one server is back', () => second.carillon.stats.gaps > 0);
-      await second.carillon.sub.ping();
+      await until('the user is disconnected', () => user.client.disconnected);
+      assert.equal(await returnTo(second, user), false);
+      assert.equal(second.carillon.stats.unrecoveredGap, 1);
       proxy.heal();
       await until('both are back', () => first.carillon.stats.gaps > 0);
       await tell(first, 'back', user);

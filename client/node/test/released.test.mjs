@@ -12,7 +12,7 @@ import { build, hasCommit } from './pods/builds.mjs';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
 import { until } from './pods/until.mjs';
 
-const RELEASES = { '6584c1d': ['static', 'dynamic'], '1f8025e': ['static'] };
+const RELEASES = { '7db205e': ['static', 'dynamic'], '6584c1d': ['static', 'dynamic'], '1f8025e': ['static'] };
 
 let broker;
 before(async () => (broker = await Broker.start()));
@@ -24,13 +24,13 @@ for (const [commit, modes] of Object.entries(RELEASES)) {
     before(() => (dist = build(commit, (folder = mkdtempSync(join(tmpdir(), 'carillon-release-'))))));
     after(() => rmSync(folder, { recursive: true }));
 
-    test('a connection that hangs at an old server is not taken over', async (t) => {
+    test('a connection that hangs at an old server is taken over only from 0.2.0 on', async (t) => {
       const application = new Application(t, broker.url);
       const [old, next] = [await application.add('static', broker.url, { dist }), await application.add('static')];
       const user = await old.connect();
       await tell(old, 'first', user);
       await hang(user);
-      assert.equal(await returnTo(next, user), false);
+      assert.equal(await returnTo(next, user), commit === '7db205e');
     });
 
     for (const oldMode of modes) {
@@ -64,7 +64,7 @@ for (const [commit, modes] of Object.entries(RELEASES)) {
 
       test(`users miss nothing while ${oldMode} servers are killed and replaced`, async () => {
         const after = { address: broker.url, options: { subscriptionMode: oldMode, prefix: commit + oldMode } };
-        const { harm } = await rollingUpdate({ before: { ...after, dist }, after, signal: 'SIGKILL', userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
+        const { harm } = await rollingUpdate({ before: { ...after, dist, hasOwnKeepers: commit !== '7db205e' }, after, signal: 'SIGKILL', userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
         assert.deepEqual(harm, NO_HARM);
       });
     }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Archive, TRACE_MS } from '../dist/adapter/recovery/archive.js';
 import { Budget } from '../dist/adapter/recovery/budget.js';
-import { Extent } from '../dist/adapter/recovery/extent.js';
+import { Coverage } from '../dist/adapter/recovery/coverage.js';
 import { advance, after } from '../dist/adapter/recovery/history.js';
 import { ShortOffsets, positionOf } from '../dist/adapter/recovery/offsets.js';
 import { Replay } from '../dist/adapter/recovery/replay.js';
@@ -12,20 +12,20 @@ import { Senders } from '../dist/adapter/recovery/senders.js';
 import { Sessions } from '../dist/adapter/recovery/sessions.js';
 
 const KEPT_MS = 1_000;
-const entry = (number, more) => ({ server: 's', number, stamps: [['a', number]], rooms: ['room'], except: [], frame: `e${number}`, at: 0, ...more });
+const entry = (number, more) => ({ server: 's', number, stamps: [['a', number]], rooms: ['room'], except: [], body: `e${number}`, at: 0, ...more });
 const position = (epoch, last, senders = {}) => ({ epoch, last, senders });
 const at = (a) => position(1, { a });
 
 function archiveOf(entries, budget = new Budget(Infinity)) {
-  const archive = new Archive(KEPT_MS, budget, new Extent(KEPT_MS, { floor: [], senderFloor: [], firstEpochs: [['a', 1]] }, 0));
+  const archive = new Archive(KEPT_MS, budget, new Coverage(KEPT_MS, { missingOfOrigins: [], missingOfSenders: [], firstEpochs: [['a', 1]] }, 0));
   for (const each of entries) archive.add(each);
   return archive;
 }
 
-/** The frames for a user whose span began at a position, or the refusal. */
-function missed(archive, rooms, from, { until = at(1e9), offset, ...span } = {}) {
-  const result = new Replay(archive, { start: { key: '', position: offset }, past: [], open: { server: 't', from, ...span } }, 0).run(rooms, until);
-  return result.frames ?? result;
+/** The bodies for a user whose interval began at a position, or the refusal. */
+function missed(archive, rooms, from, { until = at(1e9), offset, ...interval } = {}) {
+  const result = new Replay(archive, { start: { key: '', position: offset }, past: [], open: { server: 't', from, ...interval } }, 0).run(rooms, until);
+  return result.events?.map(({ body }) => body) ?? result;
 }
 
 test('an offset stands for its position, in 40 bytes with six nodes', () => {
@@ -56,44 +56,44 @@ test('long offsets do not grow with each replaced server', () => {
 
 test('a position includes ended origins and copies, but not new origins', () => {
   const archive = archiveOf([]);
-  const { extent } = archive;
-  extent.notePosition(position(1, { ended: 0, a: 0 }));
+  const { coverage } = archive;
+  coverage.notePosition(position(1, { ended: 0, a: 0 }));
   for (const [number, ...stamp] of [[1, 'ended', 9], [2, 'new', 1], [2, 'a', 5], [3, 'new', 2]]) archive.add(entry(number, { stamps: [stamp] }));
-  extent.notePosition(position(3, { a: 5, new: 2 }));
-  assert.deepEqual(archive.all().map(extent.includedIn(position(2, { a: 5 }), 0)), [true, true, false]);
-  assert.equal(extent.hasReached(position(1, { ended: 9, a: 5 }), position(2, { a: 5 })), false, 'the ended origin may have more');
-  assert.equal(extent.hasReached(position(2, { a: 5 }), position(1, { ended: 9, a: 5 })), true);
-  assert.equal(extent.isCompleteAfter(position(9, { foreign: 1 }), 0), false, 'it is from an earlier cluster');
+  coverage.notePosition(position(3, { a: 5, new: 2 }));
+  assert.deepEqual(archive.all().map(coverage.includedIn(position(2, { a: 5 }), 0)), [true, true, false]);
+  assert.equal(coverage.hasReached(position(1, { ended: 9, a: 5 }), position(2, { a: 5 })), false, 'the ended origin may have more');
+  assert.equal(coverage.hasReached(position(2, { a: 5 }), position(1, { ended: 9, a: 5 })), true);
+  assert.equal(coverage.isCompleteAfter(position(9, { foreign: 1 }), 0), false, 'it is from an earlier cluster');
 });
 
 test('a dropped event concerns only the users who lack it', () => {
   const archive = archiveOf([1, 2, 3, 4].map((number) => entry(number, { at: number * 600, except: ['author'] })));
-  assert.deepEqual([1, 2].map((from) => missed(archive, ['room'], at(from))), ['unknown', ['e3', 'e4']]);
+  assert.deepEqual([1, 2].map((from) => missed(archive, ['room'], at(from))), ['archive', ['e3', 'e4']]);
   assert.deepEqual([missed(archive, ['quiet'], at(0)), missed(archive, ['room', 'author'], at(0))], [[], []]);
   archive.forgetOld(2 * TRACE_MS);
-  assert.deepEqual([archive.bytes, missed(archive, ['quiet'], at(3)), missed(archive, ['room'], at(4))], [0, 'unknown', []]);
+  assert.deepEqual([archive.bytes, missed(archive, ['quiet'], at(3)), missed(archive, ['room'], at(4))], [0, 'archive', []]);
 });
 
 test('a dropped command still ends the sessions that it concerns', () => {
   const archive = archiveOf([entry(1, { command: { type: 5, rooms: ['secret'] } })]);
   archive.forgetOld(2 * KEPT_MS);
-  assert.deepEqual([missed(archive, ['room', 'secret'], at(0)), missed(archive, ['room'], at(0))], ['unknown', []]);
+  assert.deepEqual([missed(archive, ['room', 'secret'], at(0)), missed(archive, ['room'], at(0))], ['archive', []]);
 });
 
 test('a raised offset skips no command', () => {
   const archive = archiveOf([entry(1, { command: { type: 6, rooms: [] } })]);
   const replay = () => missed(archive, ['room'], at(0), { offset: at(1), isAbsence: true });
-  assert.equal(replay(), 'ended');
+  assert.equal(replay(), 'disconnected');
   archive.shrinkTo(0);
-  assert.equal(replay(), 'unknown');
+  assert.equal(replay(), 'archive');
 });
 
 test('namespaces share a limit in bytes, and the largest gives way', () => {
-  const budget = new Budget(1_000_000);
+  const budget = new Budget(1_000_000, () => {});
   const small = archiveOf([entry(1)], budget);
-  const large = archiveOf(Array.from({ length: 5_000 }, (_, index) => entry(index + 1, { rooms: [`r${index}`], frame: 'x'.repeat(10_000) })), budget);
+  const large = archiveOf(Array.from({ length: 5_000 }, (_, index) => entry(index + 1, { rooms: [`r${index}`], body: 'x'.repeat(10_000) })), budget);
   assert.ok(large.bytes > 900_000 && small.bytes + large.bytes <= 1_000_000, `${large.bytes} bytes`);
-  assert.deepEqual([missed(small, ['room'], at(0)), missed(large, ['r0'], at(0))], [['e1'], 'unknown']);
+  assert.deepEqual([missed(small, ['room'], at(0)), missed(large, ['r0'], at(0))], [['e1'], 'archive']);
 });
 
 test('a long archive finds a late event among earlier ones', () => {
@@ -106,7 +106,7 @@ test('a long archive finds a late event among earlier ones', () => {
 test('the events of a room begin with its subscription', () => {
   const archive = archiveOf([entry(1, { isRouted: true }), entry(2, { isRouted: true, server: 't' }), entry(3), entry(4, { isRouted: true })]);
   assert.deepEqual(missed(archive, ['room'], at(0), { pending: ['room'], confirmedAt: at(3) }), ['e2', 'e3', 'e4']);
-  assert.equal(missed(archive, ['room'], at(0), { pending: ['room'] }), 'unknown');
+  assert.equal(missed(archive, ['room'], at(0), { pending: ['room'] }), 'offset');
 });
 
 test('a server that lags behind the previous one has to wait', () => {
@@ -116,14 +116,14 @@ test('a server that lags behind the previous one has to wait', () => {
 test('at Redis, an event without a number prevents a recovery', () => {
   const archive = archiveOf([entry(1, { stamps: [] }), entry(undefined, { stamps: [], rooms: ['other'] })]);
   const replay = (room) => missed(archive, [room], positionOf('~t.0'), { until: positionOf('~t.0.s.1') });
-  assert.deepEqual([replay('room'), replay('other')], [['e1'], 'unknown']);
+  assert.deepEqual([replay('room'), replay('other')], [['e1'], 'offset']);
 });
 
-test('a history reaches back 16 spans with events', () => {
+test('a history reaches back 16 intervals with events', () => {
   const history = { start: { key: '' }, past: [], open: { from: at(0) } };
-  for (let span = 1; span <= 100; span += 1) advance(history, { from: at(10 * span) }, span <= 20 ? `last ${span}` : undefined, 0, KEPT_MS);
-  const spans = (offset, where) => after(history, offset, where)?.past.length;
-  assert.deepEqual([spans('last 20'), spans('last 4'), spans('within', at(45)), spans('earlier', at(39)), spans('')], [0, 16, 16, undefined, undefined]);
+  for (let interval = 1; interval <= 100; interval += 1) advance(history, { from: at(10 * interval) }, interval <= 20 ? `last ${interval}` : undefined, 0, KEPT_MS);
+  const intervals = (offset, where) => after(history, offset, where)?.past.length;
+  assert.deepEqual([intervals('last 20'), intervals('last 4'), intervals('within', at(45)), intervals('earlier', at(39)), intervals('')], [0, 16, 16, undefined, undefined]);
 });
 
 function sessionsWith(evicted = []) {
@@ -141,7 +141,7 @@ test('a session has one claimer, and claims do not renew it', () => {
   assert.equal(claim('b').holder, 'a');
   sessions.endAllOf('a', 0);
   assert.deepEqual([claim('b').pid, claim('c').holder, claim('c', { released: ['b'] }, KEPT_MS).pid], ['p', 'b', 'p']);
-  assert.equal(claim('c', {}, KEPT_MS + 1), 'unknown');
+  assert.equal(claim('c', {}, KEPT_MS + 1), 'expired');
 });
 
 test('late reports revive nothing, and a second holder is evicted', () => {
@@ -153,7 +153,7 @@ test('late reports revive nothing, and a second holder is evicted', () => {
   assert.deepEqual([claim('d').holder, evicted], ['b', ['c']]);
   sessions.update('b', { gone: ['p'] }, 0);
   report('a', 'ended', 1);
-  assert.equal(claim('d'), 'ended');
+  assert.equal(claim('d'), 'disconnected');
 });
 
 test('a late leave at a silent server ends the session', () => {
@@ -163,5 +163,5 @@ test('a late leave at a silent server ends the session', () => {
   claim('b', { silent: ['a'] });
   report('b', 'live', 2, ['secret']);
   report('a', 'ended', 1, []);
-  assert.deepEqual([claim('b'), evicted], ['ended', ['b']]);
+  assert.deepEqual([claim('b'), evicted], ['changed', ['b']]);
 });

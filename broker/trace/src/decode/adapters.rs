@@ -73,7 +73,7 @@ impl<'a> Document<'a> {
             9 => self.with_event("serverSideEmit", &data["packet"]),
             8 | 10..=12 | 106 => plain("response"),
             13 => plain("goodbye"),
-            101..=107 => plain("recovery"),
+            101..=108 => plain("recovery"),
             _ => return None,
         };
         // Arguments can have a field `requestId`, too, so it counts only in its place.

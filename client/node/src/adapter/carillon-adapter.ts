@@ -13,16 +13,18 @@ import { type Hold, replyTo } from './channels.js';
 import type { Clients } from './clients.js';
 import { CountWatches } from './count-watches.js';
 import { Counts } from './counts.js';
-import { Members } from './members.js';
+import { tryToEncode } from './frames.js';
 import { type Broadcast, type Content, type Message, type Packet, Type, audienceOf, isRecoverable } from './messages.js';
-import { type Answer, LateError, Peers } from './peers.js';
+import { Peers, VERSION } from './peers.js';
+import { type Answer, LateError, Questions } from './questions.js';
 import type { Budget } from './recovery/budget.js';
 import { fillNumber } from './recovery/old-static.js';
 import { Recovery } from './recovery/recovery.js';
+import { Standbys } from './recovery/standbys.js';
 import type { RedisEmitter } from './redis-emitter.js';
 import { isPortable } from './room-name.js';
 import { Routes } from './routes.js';
-import { type Namespace, isOpen, postponeCleanup } from './socket-io.js';
+import { type Namespace, postponeCleanup } from './socket-io.js';
 import { Wire } from './wire.js';
 
 const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck, Type.Restored]);
@@ -45,11 +47,13 @@ export class CarillonAdapter extends ClusterAdapter {
   readonly counting: { counts: Counts; watches: CountWatches } | undefined;
   readonly #wire: Wire;
   readonly #peers: Peers;
-  readonly #members: Members;
+  readonly #questions: Questions;
   /** Only in the dynamic mode. */
   readonly #routes: Routes | undefined;
   /** Only with `connectionStateRecovery`. */
   readonly #recovery: Recovery | undefined;
+  /** Only in the main namespace, with `connectionStateRecovery`. */
+  readonly #standbys: Standbys | undefined;
   readonly #holds: Hold[];
   readonly #greeted: Promise<unknown>;
   readonly #endCleanup: () => void;
@@ -57,15 +61,21 @@ export class CarillonAdapter extends ClusterAdapter {
 
   /** The other servers may have considered this one dead. */
   readonly #greet = () => void this.#wire.send({ type: Type.Greeting, data: this.#introduction() });
-  /** Called at the start, and after messages from or to this server were lost. */
+  /** Called after messages from this server were lost. */
   readonly #restart = () => {
     if (this.#closed) return;
     this.#recovery?.restart();
     this.#greet();
   };
+  /** Called when messages begin to arrive: at the start, and after a gap. */
+  readonly #afterGap = () => {
+    this.#restart();
+    this.#recovery?.own.endAtGap();
+  };
 
-  constructor(nsp: Namespace, { clients, prefix, isDynamic, isCounted, redisEmitter, budget }: Settings) {
+  constructor(nsp: Namespace, settings: Settings, isStandby = false) {
     super(nsp);
+    const { clients, prefix, isDynamic, isCounted, redisEmitter, budget } = settings;
     // Socket.IO does not close an adapter that it replaces, which would still count as a server.
     if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
     const recovery = nsp.server.opts.connectionStateRecovery;
@@ -73,19 +83,30 @@ export class CarillonAdapter extends ClusterAdapter {
     const wire = (this.#wire = new Wire(clients, prefix, nsp.name, isDynamic));
     this.uid = wire.uid;
     if (isCounted) this.counting = this.#startCounting(isCounted);
-    const peers = (this.#peers = new Peers(wire, (uid, at) => this.#serverEnded(uid, at), keptMs));
+    const peers = (this.#peers = new Peers(wire, keptMs));
+    const questions = (this.#questions = new Questions(wire, peers));
     const receive = (message: Message, isCopy: boolean) => this.#receive(message, isCopy);
     // The common channel comes last: its subscribers count as servers.
     this.#holds = [...(redisEmitter?.listen(wire, nsp.name, receive) ?? []), wire.listen(wire.uid, receive), wire.listen('', receive)];
-    this.#greeted = replyTo(this.#holds.at(-1)!).then((error) => error || this.#restart());
-    clients.sub.on('resumed', this.#greet).on('gap', this.#restart);
+    this.#greeted = replyTo(this.#holds.at(-1)!).then((error) => error || this.#afterGap());
+    clients.sub.on('resumed', this.#greet).on('gap', this.#afterGap);
     wire.onLoss = this.#restart;
 
-    const members = (this.#members = new Members(wire, isDynamic));
-    if (isDynamic) this.#routes = new Routes(this, wire, members, (message) => message.uid === this.uid || this.#apply(message));
-    if (keptMs !== undefined) this.#recovery = new Recovery({ adapter: this, wire, peers, members, routes: this.#routes, budget, keptMs });
-    const isBusy = () => peers.isAsking || this.#recovery?.isNeeded === true;
-    this.#endCleanup = postponeCleanup(nsp, isBusy, () => this.#recovery?.checkKeepers());
+    if (isDynamic) this.#routes = new Routes(this, wire, peers, (message) => message.uid === this.uid || this.#apply(message));
+    if (keptMs !== undefined)
+      this.#recovery = new Recovery({ adapter: this, wire, peers, questions, routes: this.#routes, budget, keptMs, isStandby });
+    if (this.#recovery && nsp.name === '/')
+      this.#standbys = new Standbys(nsp, wire, peers, (other) => new CarillonAdapter(other, settings, true));
+    this.#endCleanup = postponeCleanup(
+      nsp,
+      () => this.isNeeded,
+      () => this.#recovery?.keepers.check(),
+    );
+  }
+
+  /** Whether the namespace must stay, also without sockets. */
+  get isNeeded(): boolean {
+    return this.#questions.areOpen || this.#recovery?.isNeeded === true;
   }
 
   #startCounting(isCounted: (room: Room) => boolean): CarillonAdapter['counting'] {
@@ -95,13 +116,8 @@ export class CarillonAdapter extends ClusterAdapter {
     return { counts, watches: new CountWatches(counts, this.#wire) };
   }
 
-  #serverEnded(uid: string, at: number): void {
-    this.#members.forget(uid);
-    this.#recovery?.serverEnded(uid, at);
-  }
-
   #introduction(): object {
-    return this.#recovery?.introduction() ?? { events: this.#wire.number, keeper: null };
+    return this.#recovery?.introduction() ?? { version: VERSION, events: this.#wire.number, keeper: null };
   }
 
   override close(): Promise<void> {
@@ -111,24 +127,25 @@ export class CarillonAdapter extends ClusterAdapter {
   async #close(): Promise<void> {
     this.#endCleanup();
     this.counting?.watches.close();
-    const handover = this.#recovery?.close(this.#mayOpenElsewhere());
+    const standbys = this.#standbys?.close();
+    const handover = this.#recovery?.close(this.#invitation());
     // Without a handover, all happens at once: the application may close the client without waiting.
     if (handover) await handover;
-    this.#members.close();
+    this.#questions.close();
     this.#routes?.close();
     this.#wire.send({ type: Type.Close });
     this.#peers.close();
     this.#wire.close();
     for (const hold of this.#holds) hold.release();
-    this.#wire.clients.sub.off('resumed', this.#greet).off('gap', this.#restart);
+    this.#wire.clients.sub.off('resumed', this.#greet).off('gap', this.#afterGap);
+    await standbys;
   }
 
-  /** After a drain, the users of a child namespace are on their way to other servers, which create it when the first one arrives. */
-  #mayOpenElsewhere(): boolean {
-    const { sockets, engine } = (this.nsp as Namespace).server;
-    const main = sockets?.adapter;
-    if (main === this || !(main instanceof CarillonAdapter) || !main.#recovery?.hasOthers || !this.#recovery?.isNeeded) return false;
-    return !Object.values(engine?.clients ?? {}).some(isOpen);
+  /** Other servers may lack this namespace. They can be reached through the main one. */
+  #invitation(): (() => Promise<boolean>) | undefined {
+    const { name, server } = this.nsp as Namespace;
+    const main = server.sockets?.adapter;
+    return name !== '/' && main instanceof CarillonAdapter ? main.#standbys?.invitationTo(name) : undefined;
   }
 
   // Messages of others.
@@ -138,13 +155,13 @@ export class CarillonAdapter extends ClusterAdapter {
     this.#recovery?.keep(message, isCopy);
     if (isCopy || uid === this.uid) return;
     if (!emitter) {
-      this.#peers.note(uid);
-      const isFirst = this.#members.note(message);
+      const isFirst = this.#peers.note(message);
       this.#recovery?.observe(message, isFirst);
     }
-    if (ANSWERS.has(type)) this.#peers.take(message as Answer);
+    if (ANSWERS.has(type)) this.#questions.take(message as Answer);
     else if (type === Type.Greeting) this.#wire.send({ type: Type.Introduction, data: this.#introduction() }, uid);
     else if (type === Type.Close) this.#peers.forget(uid);
+    else if (type === Type.Standby) this.#standbys?.open(data!['namespace'] as string);
     else if (type === Type.Fetch && data?.['onlyRooms']) this.#sendRooms(uid, data['requestId']);
     else this.#apply(message);
   }
@@ -171,7 +188,7 @@ export class CarillonAdapter extends ClusterAdapter {
   }
 
   protected override doPublishResponse(uid: string, response: object): Promise<void> {
-    if (!this.#wire.send(response as Answer, uid)) this.#wire.send(withoutData(response as Answer), uid);
+    if (!this.#wire.send(response as Answer, uid)) this.#wire.send(encodablePartOf(response as Answer), uid);
     return Promise.resolve();
   }
 
@@ -189,7 +206,7 @@ export class CarillonAdapter extends ClusterAdapter {
   }
 
   /** The rooms of all servers, as in the classic adapter. */
-  async allRooms(): Promise<Set<Room>> {
+  override async allRooms(): Promise<Set<Room>> {
     const others = await this.#fetch({ opts: { rooms: [], except: [] }, onlyRooms: true });
     return new Set([...this.rooms.keys(), ...others.flatMap(({ rooms }) => rooms)]);
   }
@@ -197,12 +214,12 @@ export class CarillonAdapter extends ClusterAdapter {
   /** A server answers after it has applied all earlier messages of this one. */
   async synchronize(): Promise<void> {
     await this.#greeted;
-    await this.#recovery?.own.flush();
+    await this.#recovery?.own.synchronize();
     await (this.#closed ? this.#wire.sent : this.#fetch({ opts: { rooms: [this.uid], except: [] } }));
   }
 
   async #fetch(question: object, timeoutMs?: number): Promise<{ rooms: Room[] }[]> {
-    const answers = await this.#peers.ask(Type.Fetch, question, timeoutMs);
+    const answers = await this.#questions.ask(Type.Fetch, question, timeoutMs);
     return answers.flatMap(({ data }) => data['sockets'] as { rooms: Room[] }[]);
   }
 
@@ -217,7 +234,7 @@ export class CarillonAdapter extends ClusterAdapter {
     }
     const ack = packet.pop() as (error: unknown, responses: unknown[]) => void;
     const responses = (answers: Answer[]) => answers.map(({ data }) => data['packet']);
-    await this.#peers.ask(Type.ServerEvent, { packet }).then(
+    await this.#questions.ask(Type.ServerEvent, { packet }).then(
       (answers) => ack(null, responses(answers)),
       (error: unknown) => ack(error, error instanceof LateError ? responses(error.answers) : []),
     );
@@ -229,7 +246,7 @@ export class CarillonAdapter extends ClusterAdapter {
     clientCountCallback: (count: number) => void,
     ack: (...args: unknown[]) => void,
   ): void {
-    if (!opts.flags?.local) this.#peers.askUsers({ packet, opts: audienceOf(opts) }, opts.flags?.timeout, clientCountCallback, ack);
+    if (!opts.flags?.local) this.#questions.askUsers({ packet, opts: audienceOf(opts) }, opts.flags?.timeout, clientCountCallback, ack);
     Adapter.prototype.broadcastWithAck.call(this, packet, opts, clientCountCallback, ack);
   }
 
@@ -266,7 +283,7 @@ export class CarillonAdapter extends ClusterAdapter {
     const message = isLocal
       ? this.#send({ type: Type.LocalCommand, data: { ...data, type } }, this.#recovery!.keepersChannel)
       : this.#send({ type, data });
-    if (message && this.#members.hasOldStatic) fillNumber(this.#wire);
+    if (message && this.#peers.hasOldStatic) fillNumber(this.#wire);
   }
 
   /** Returns the message if it is recoverable. A server without recovery numbers it too, for the users of the others. */
@@ -280,14 +297,9 @@ export class CarillonAdapter extends ClusterAdapter {
   // Sockets.
 
   override addAll(id: SocketId, rooms: Set<Room>): Promise<void> | void {
-    if (rooms.has(id)) this.#recovery?.welcome(id);
+    if (rooms.has(id)) this.#recovery?.arrivals.welcome(id);
     void super.addAll(id, rooms);
     return this.#routes?.confirmed(rooms);
-  }
-
-  override delAll(id: SocketId): void {
-    this.#recovery?.remove(id);
-    super.delAll(id);
   }
 
   override persistSession({ sid }: Omit<Session, 'missedPackets'>): void {
@@ -296,13 +308,18 @@ export class CarillonAdapter extends ClusterAdapter {
 
   override async restoreSession(pid: string, offset: string): Promise<Session> {
     // Socket.IO expects null if there is no session, but its type does not allow it.
-    return (await this.#recovery?.returns.restore(pid, offset)) ?? (null as unknown as Session);
+    return (await this.#recovery?.arrivals.restore(pid, offset)) ?? (null as unknown as Session);
   }
 }
 
-/** Removes `socket.data` from the sockets of a response. It contains something that JSON cannot express. */
-function withoutData({ type, data }: Answer): Content {
-  const sockets = data['sockets'] as { id: string; rooms: Room[] }[] | undefined;
-  const bare = sockets?.map(({ id, rooms }) => ({ id, rooms: rooms.filter(isPortable), handshake: {}, data: {} }));
-  return { type, data: { requestId: data['requestId'], sockets: bare } };
+/** For a response with something that JSON cannot express. Each socket loses only the field that contains it. */
+function encodablePartOf({ type, data }: Answer): Content {
+  const orEmpty = (value: unknown) => (tryToEncode([value]) ? value : {});
+  const sockets = (data['sockets'] as { id: string; rooms: Room[]; handshake: unknown; data: unknown }[] | undefined)?.map((socket) => ({
+    id: socket.id,
+    rooms: socket.rooms.filter(isPortable),
+    handshake: orEmpty(socket.handshake),
+    data: orEmpty(socket.data),
+  }));
+  return { type, data: { requestId: data['requestId'], sockets } };
 }

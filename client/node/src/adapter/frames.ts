@@ -1,7 +1,9 @@
 // Encodes messages between Socket.IO servers: JSON, followed by binary data.
 
+import { randomBytes } from 'node:crypto';
+
 /** Replaces binary data in the JSON. It is random, so that a client cannot forge a reference to the data of another one. */
-const MARK = `binary-${crypto.randomUUID()}`;
+const MARK = randomBytes(12).toString('base64url');
 const LENGTH_BYTES = 4;
 
 type Binary = ArrayBuffer | ArrayBufferView;
@@ -22,6 +24,15 @@ export function encodeFrame(message: object): Buffer {
     pieces.push(length, part);
   }
   return Buffer.concat(pieces);
+}
+
+/** Undefined if JSON cannot express the value, for instance because of a cycle. */
+export function tryToEncode(value: object): Buffer | undefined {
+  try {
+    return encodeFrame(value);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Throws if the bytes are not a valid frame. */

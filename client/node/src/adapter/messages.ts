@@ -26,6 +26,8 @@ export enum Type {
   Result = 106,
   /** A command with the flag `local`. Keepers apply it to the sender's users who are away. */
   LocalCommand = 107,
+  /** To one server, in the main namespace: asks it to store the sessions of another namespace. */
+  Standby = 108,
 }
 
 /** The type of Socket.IO's packet with an event. */
@@ -49,6 +51,7 @@ export interface Header {
 
 export interface Message extends Content, Header {
   data?: Record<string, unknown>;
+  dates?: Dates;
   /** The encoded message. */
   frame: Buffer;
 }
@@ -83,12 +86,12 @@ export type Broadcast = {
 export function encodeMessage({ type, number, data }: Content, { uid, nsp, dynamic, emitter }: Header): Message {
   const dates = type === Type.Event ? datesIn((data as Broadcast).packet.data) : undefined;
   const frame = encodeFrame({ type, number, data, uid, nsp, dynamic, emitter, dates });
-  return { type, number, data, uid, nsp, emitter, frame } as Message;
+  return { type, number, data, uid, nsp, emitter, dates, frame } as Message;
 }
 
 /** Throws if the frame is not a message. */
 export function decodeMessage(frame: Buffer): Message {
-  const message = decodeFrame(frame) as Message & { dates?: Dates };
+  const message = decodeFrame(frame) as Message;
   const { uid, type, data = {}, dates } = message;
   if (typeof uid !== 'string' || typeof type !== 'number' || typeof data !== 'object' || data === null)
     throw new TypeError('not a message of a Socket.IO server');
@@ -104,8 +107,9 @@ export function isRecoverable({ type, data }: Content): boolean {
   return packet.type === EVENT_PACKET && packet.id === undefined && requestId === undefined && opts.flags?.volatile === undefined;
 }
 
-/** Whether it comes from the application, and needs no answer. */
+/** Whether the application has caused it, and it needs no answer. */
 export function isOneWay({ type, data }: Content): boolean {
+  if (type === Type.Sessions) return 'gone' in data!;
   return [Type.Event, Type.Join, Type.Leave, Type.Disconnect, Type.ServerEvent].includes(type) && !('requestId' in data!);
 }
 

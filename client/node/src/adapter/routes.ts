@@ -1,9 +1,10 @@
 // The channels of rooms: those to which this server subscribes, and the one that carries an event.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Adapter, Room, SocketId } from 'socket.io-adapter';
 import { type Hold, replyTo } from './channels.js';
-import type { Members } from './members.js';
 import type { Message } from './messages.js';
+import type { Peers } from './peers.js';
 import { nameOfRoom, textOfRoom } from './room-name.js';
 import type { Wire } from './wire.js';
 
@@ -15,6 +16,11 @@ const SOCKET_ID = /^(\/.*#)?[\w-]{20}$/;
 const LINGER_MS = 5_000;
 /** Short enough that joins do not wait behind thousands of unsubscriptions. */
 const EXPIRE_MS = 250;
+/** All dynamic servers subscribe to this channel, only to be counted. */
+const DYNAMIC = 'dynamic';
+/** A new server counts twice with this pause: a static server may just be reconnecting to the broker. */
+const COUNT_MS = 1_000;
+const COUNTS = 2;
 
 interface Subscription {
   holders: number;
@@ -24,28 +30,38 @@ interface Subscription {
 export class Routes {
   readonly #adapter: Adapter;
   readonly #wire: Wire;
-  readonly #members: Members;
+  readonly #peers: Peers;
   readonly #receive: (message: Message) => void;
   readonly #subscriptions = new Map<string, Subscription>();
   /** Channels without holders, and rooms of a recent `socketsJoin`, each with its time. The oldest comes first. */
   readonly #idle = new Map<string, number>();
   readonly #joining = new Map<Room, number>();
+  readonly #dynamic: Hold;
+  /** Consecutive counts at which all servers were dynamic. Servers that start later introduce themselves. */
+  #counts = 0;
   #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  constructor(adapter: Adapter, wire: Wire, members: Members, receive: (message: Message) => void) {
+  constructor(adapter: Adapter, wire: Wire, peers: Peers, receive: (message: Message) => void) {
     this.#adapter = adapter;
     this.#wire = wire;
-    this.#members = members;
+    this.#peers = peers;
     this.#receive = receive;
     adapter.on('join-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.hold(room));
     adapter.on('leave-room', (room: Room, id: SocketId) => isPrivate(room, id) || this.release(room));
+    this.#dynamic = wire.listen(DYNAMIC);
+    void this.#countDynamic();
+  }
+
+  /** Whether it is certain that there is no static server. */
+  get areAllDynamic(): boolean {
+    return this.#counts === COUNTS && !this.#peers.hasStatic && !this.#isClosed;
   }
 
   /** The suffix of the channel for an event to these rooms; empty for the common channel. */
   of(rooms: readonly Room[]): string {
     const room = rooms[0]!;
-    if (rooms.length !== 1 || !this.#members.areAllDynamic || this.#joining.has(room)) return '';
+    if (rooms.length !== 1 || !this.areAllDynamic || this.#joining.has(room)) return '';
     // The server of another socket is unknown here, and has no subscription for it.
     return SOCKET_ID.test(textOfRoom(room)) && !this.#adapter.sids.has(room) ? '' : channelOf(room);
   }
@@ -87,6 +103,16 @@ export class Routes {
     this.#isClosed = true;
     clearTimeout(this.#timer);
     this.#unsubscribe([...this.#subscriptions.keys()]);
+    this.#dynamic.release();
+  }
+
+  async #countDynamic(): Promise<void> {
+    await replyTo(this.#dynamic);
+    while (this.#counts < COUNTS && !this.#isClosed) {
+      const listeners = await this.#wire.listeners([DYNAMIC]).catch(() => undefined);
+      this.#counts = listeners && listeners.all > 0 && listeners.all === listeners.of(DYNAMIC) ? this.#counts + 1 : 0;
+      await pause(COUNT_MS, undefined, { ref: false });
+    }
   }
 
   #subscribe(channel: string): Subscription {

@@ -1,61 +1,127 @@
 // Where the adapter needs more of Socket.IO than its interface for adapters. No other file uses names that begin with an underscore.
 
+import type { EventEmitter } from 'node:events';
 import type { Adapter, Room, SocketId } from 'socket.io-adapter';
-import type { Packet } from './messages.js';
 
 /** Interval between checks whether an empty child namespace is still needed. */
 const REVIEW_MS = 500;
+const CONNECT_PACKET = 0;
+/** An application can use the name `pid` for something else, such as the number of a player. */
+const PRIVATE_ID = /^[\w-]{20}$/;
 
 export interface Connection {
   readyState: string;
+  write(data: unknown, ...rest: unknown[]): unknown;
   close(discard?: boolean): void;
 }
 
-type Auth = { pid?: unknown; offset?: unknown };
+export type Auth = { pid?: unknown; offset?: unknown };
 
-export interface Socket {
+type Client = { conn: Connection };
+
+/** Socket.IO emits its own events, such as `connection`, through `emitReserved`. */
+export interface Emitter extends Pick<EventEmitter, 'rawListeners'> {
+  emitReserved(event: string, ...args: unknown[]): boolean;
+}
+
+export interface Socket extends Emitter {
   id: SocketId;
   pid?: string;
   recovered: boolean;
   rooms: Set<Room>;
   data: unknown;
+  client: Client;
   conn: Connection;
   handshake: { auth: Auth };
-  join(rooms: Room[]): unknown;
+  join(rooms: Room | Room[]): unknown;
   leave(room: Room): unknown;
-  packet(packet: Packet): void;
+  leaveAll(): void;
+  disconnect(): unknown;
+  /** The client has called `disconnect()`. */
+  ondisconnect(): void;
+  packet(packet: { type: number; data: unknown }): void;
+  _error(error: unknown): void;
   _onclose(reason: string): void;
   _cleanup(): void;
 }
 
-export interface Namespace {
+export interface Namespace extends Emitter {
   name: string;
   adapter?: Adapter;
   sockets: Map<SocketId, Socket>;
   server: {
-    opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number } };
+    opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number; skipMiddlewares?: boolean } };
     sockets?: { adapter: Adapter };
     engine?: { clients: Record<string, Connection> };
   };
   _preConnectSockets?: Map<SocketId, Socket>;
-  _createSocket(client: { conn: Connection }, auth: Auth): Promise<Socket>;
+  _fns: unknown[];
+  _add(client: Client, auth: Auth, connected: unknown): unknown;
+  _createSocket(client: Client, auth: Auth): Promise<Socket>;
+  _doConnect(socket: Socket, connected: unknown): void;
   _remove(socket: { id: SocketId }): void;
 }
 
-/** Calls `around` for each client that connects. `create` calls `restoreSession` at once if the client has a private id. */
-export function wrapArrivals(adapter: Adapter, around: (connection: Connection, create: () => Promise<Socket>) => Promise<Socket>): void {
+export interface SocketHooks {
+  /** Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. */
+  arrive(connection: Connection, auth: Auth, create: () => Promise<Socket>): Promise<Socket>;
+  /** Called when the middleware has accepted a socket. After `false`, the client arrives again, and gets another socket. */
+  accept(socket: Socket): boolean;
+  /** Called when a socket has ended or was rejected, before the listeners of `disconnect`. `cleanUp` takes it out of its rooms. */
+  end(socket: Socket, cleanUp: () => void): void;
+}
+
+export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   const nsp = adapter.nsp as Namespace;
-  const create = nsp._createSocket;
-  nsp._createSocket = (client, auth) => {
-    // `io.adapter(…)` has replaced it.
-    if (nsp.adapter !== adapter) return create.call(nsp, client, auth);
-    return around(client.conn, async () => {
+  const { _createSocket: create, _doConnect: connect } = nsp;
+  const repeated = new WeakSet<Auth>();
+  // `io.adapter(…)` can replace an adapter.
+  const isActive = () => nsp.adapter === adapter;
+
+  nsp._createSocket = (client, given) => {
+    if (!isActive()) return create.call(nsp, client, given);
+    // Applications show and log the handshake, and the private id is a credential.
+    const { pid, ...rest } = given;
+    const auth = typeof pid === 'string' && PRIVATE_ID.test(pid) ? rest : given;
+    return hooks.arrive(client.conn, auth, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
-      const socket = await create.call(nsp, client, { ...auth, offset: auth.offset ?? '' });
+      const socket = await create.call(nsp, client, { pid, offset: auth.offset ?? '' });
+      const cleanUp = socket._cleanup;
       socket.handshake.auth = auth;
+      socket._cleanup = () => hooks.end(socket, () => cleanUp.call(socket));
+      // The middleware has accepted this `auth` before, so it was good for one use. The client reconnects with a new one.
+      if (repeated.has(given)) socket._error = () => client.conn.close();
       return socket;
     });
   };
+
+  nsp._doConnect = (socket, connected) => {
+    if (!isActive() || hooks.accept(socket)) return connect.call(nsp, socket, connected);
+    discard(socket);
+    repeated.add(socket.handshake.auth);
+    nsp._add(socket.client, socket.handshake.auth, connected);
+  };
+}
+
+/** What the middleware of a namespace does for a recovered socket. */
+export function middlewareOf({ _fns, server }: Namespace): 'none' | 'skipped' | 'runs' {
+  if (_fns.length === 0) return 'none';
+  return server.opts.connectionStateRecovery?.skipMiddlewares ? 'skipped' : 'runs';
+}
+
+/** Sends the packet CONNECT now, and drops the one that Socket.IO is about to send. */
+export function connectEarly(socket: Socket): void {
+  const send = socket.packet;
+  socket.packet({ type: CONNECT_PACKET, data: { sid: socket.id, pid: socket.pid } });
+  socket.packet = (packet) => {
+    if (packet.type === CONNECT_PACKET) socket.packet = send;
+    else send.call(socket, packet);
+  };
+}
+
+/** As much of a namespace as an adapter without users needs. Socket.IO and the application know nothing of it. */
+export function emptyNamespace(name: string, server: Namespace['server']): Namespace {
+  return { name, server, sockets: new Map(), _ids: 0, _onServerSideEmit() {} } as unknown as Namespace;
 }
 
 /**
@@ -99,5 +165,5 @@ export function cutOff(socket: Socket): void {
 /** Removes a socket whose middleware is still running. Later, it must not affect the next socket with the same id. */
 export function discard(socket: Socket): void {
   socket._cleanup();
-  socket._cleanup = socket.leave = () => {};
+  socket._cleanup = socket.leave = socket.leaveAll = () => {};
 }

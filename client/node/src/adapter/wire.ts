@@ -80,10 +80,10 @@ export class Wire {
     return message;
   }
 
-  /** Sends to the servers of another namespace, as an emitter. */
-  sendToNamespace(nsp: string, content: Content): void {
+  /** Sends to the servers of another namespace, or to one of them, as an emitter. */
+  sendToNamespace(nsp: string, content: Content, to = ''): void {
     const { frame } = encodeMessage(content, { uid: this.uid, nsp, dynamic: true, emitter: true });
-    void this.clients.pub.publish(commonChannel(this.#prefix, nsp), frame);
+    void this.clients.pub.publish(commonChannel(this.#prefix, nsp) + to, frame);
   }
 
   /** Subscribes to the channel with a suffix. */

@@ -4,12 +4,9 @@ import { eventually } from '../../../../cluster-tests/compat/lib/wait.mjs';
 import { percentile, sum } from './figures.mjs';
 import { Pod } from './pod.mjs';
 import { until } from './until.mjs';
-import { User } from './user.mjs';
+import { signIn } from './user.mjs';
 
 const SERVERS = 3;
-const ROOM_USERS = 10;
-/** Users connect in groups, which fit into a server's backlog. */
-const USERS_TOGETHER = 100;
 
 /** `before` and `after` are the settings of the pods. Events and users that are missing for `patienceMs` count as lost. */
 export async function rollingUpdate({ before, after = before, userCount, rate, client, signal = 'SIGTERM', patienceMs = 30_000 }) {
@@ -26,11 +23,7 @@ export async function rollingUpdate({ before, after = before, userCount, rate, c
     await until('the servers know each other', async () => (await emitter.ask('serverCount')) === SERVERS + 1);
     let turn = 0;
     const balance = () => serving[(turn += 1) % serving.length].url;
-    const rooms = Array.from({ length: Math.ceil(userCount / ROOM_USERS) }, (_, index) => `room-${index}`);
-    while (users.length < userCount) {
-      users.push(new User(balance, [rooms[Math.floor(users.length / ROOM_USERS)]], client));
-      if (users.length % USERS_TOGETHER === 0 || users.length === userCount) await until('the users have signed in', () => users.every(({ signIns }) => signIns > 0));
-    }
+    const rooms = await signIn(users, userCount, balance, client);
 
     const ticking = emitter.ask('tick', { rooms, rate });
     await until('events arrive', () => users.every((user) => user.received(emitter) > 0));
@@ -40,7 +33,7 @@ export async function rollingUpdate({ before, after = before, userCount, rate, c
       serving.push(next);
       const old = serving.shift();
       // Sessions survive a kill only at another keeper. Servers of version 0.1.0 know only their own.
-      const heirs = index < SERVERS - 1 && before.dist !== after.dist ? serving.slice(0, SERVERS - 1 - index) : [...serving, emitter];
+      const heirs = index < SERVERS - 1 && before.hasOwnKeepers ? serving.slice(0, SERVERS - 1 - index) : [...serving, emitter];
       if (await old.ask('isKeeper')) await until('another server is a keeper', async () => (await Promise.all(heirs.map((pod) => pod.ask('isKeeper')))).includes(true));
       await old.stop(signal);
       await awaitAll(({ socket }) => socket.connected && socket.io.uri !== old.url);

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Server } from 'socket.io';
 import { load } from './builds.mjs';
@@ -48,6 +49,7 @@ const all = await Promise.all(Array.from({ length: servers }, start));
 /** The number of the last event for each room. */
 const emitted = {};
 let isTicking = false;
+const delays = monitorEventLoopDelay();
 
 const operations = {
   /** Emits numbered events to the rooms in turn. Resolves with the last numbers after `count` events, or after `stopTicking`. */
@@ -63,6 +65,12 @@ const operations = {
     return emitted;
   },
   stopTicking: () => (isTicking = false),
+  drain: () => own.drain(all[0].io),
+  /** Since the first call. */
+  longestBlockMs() {
+    delays.enable();
+    return delays.max / 1e6;
+  },
   isKeeper: () => role?.isReady === true,
   serverCount: () => all[0].io.sockets.adapter.serverCount(),
   usage: () => ({ messages, us: process.cpuUsage().user + process.cpuUsage().system }),

@@ -3,6 +3,21 @@
 import { io } from 'socket.io-client';
 import { Tally } from '../../../../cluster-tests/compat/lib/tally.mjs';
 import { sum } from './figures.mjs';
+import { until } from './until.mjs';
+
+const ROOM_USERS = 10;
+/** Users connect in groups, which fit into a server's backlog. */
+const USERS_TOGETHER = 100;
+
+/** Fills `users` with users in rooms of ten. Returns the rooms. */
+export async function signIn(users, count, balance, options) {
+  const rooms = Array.from({ length: Math.ceil(count / ROOM_USERS) }, (_, index) => `room-${index}`);
+  while (users.length < count) {
+    users.push(new User(balance, [rooms[Math.floor(users.length / ROOM_USERS)]], options));
+    if (users.length % USERS_TOGETHER === 0 || users.length === count) await until('the users have signed in', () => users.every(({ signIns }) => signIns > 0));
+  }
+  return rooms;
+}
 
 export class User {
   signIns = 0;

@@ -5,15 +5,18 @@ const FREED = 1 / 16;
 
 export interface Consumer {
   bytes: number;
-  shrinkTo(bytes: number): void;
+  /** Returns the number of events that it has dropped. */
+  shrinkTo(bytes: number): number;
 }
 
 export class Budget {
   readonly #bytesMax: number;
   readonly #consumers = new Set<Consumer>();
+  readonly #evicted: (events: number) => void;
   #bytes = 0;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, evicted: (events: number) => void) {
+    this.#evicted = evicted;
     this.#bytesMax = bytesMax;
   }
 
@@ -26,7 +29,7 @@ export class Budget {
   enforce(): void {
     while (this.#bytes > this.#bytesMax) {
       const largest = [...this.#consumers].reduce((a, b) => (b.bytes > a.bytes ? b : a));
-      largest.shrinkTo(largest.bytes * (1 - FREED));
+      this.#evicted(largest.shrinkTo(largest.bytes * (1 - FREED)));
     }
   }
 }

@@ -5,8 +5,9 @@ import { resultWithin } from '../../deadline.js';
 import type { Keepers } from './keepers.js';
 import { isBehindAtBroker } from './position.js';
 import type { Refusal } from './protocol.js';
-import type { Context } from './recovery.js';
-import type { Claim, Holder, Session } from './sessions.js';
+import type { Context } from './context.js';
+import type { Session } from './session.js';
+import type { Claim, Holder } from './sessions.js';
 
 /** A holder counts as silent after this time: without a connection to the broker, and with one. Its host may have died. */
 const ABSENT_MS = 200;
@@ -16,28 +17,44 @@ const OLD_PAUSE_MS = 50;
 
 /** `request` collects the servers that were asked. While `isWanted`, the client is still waiting. */
 export async function claim(context: Context, keepers: Keepers, request: Claim, isWanted: () => boolean): Promise<Session | Refusal> {
-  const { calls, progress } = context;
+  const { calls, peers, progress } = context;
   const end = performance.now() + SILENT_MS;
   for (const asked = new Set<string>(); isWanted();) {
-    const found = await calls.askAny(keepers.ready(), 'claim', request, () => void keepers.check());
+    // The users of a killed server need not find out about it one by one.
+    const absent = peers.all().flatMap(({ uid }) => (peers.absentMs(uid) > ABSENT_MS ? [uid] : []));
+    const found = await calls.askAny(
+      keepers.ready(),
+      'claim',
+      { ...request, silent: [...request.silent, ...absent] },
+      () => void keepers.check(),
+    );
     if (typeof found === 'string') return found;
-    if ('session' in found) return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
+    if ('session' in found) {
+      const { pid, stay } = found.session;
+      // If that server is alive, it gets this when it resumes.
+      if (stay && absent.includes(stay.server)) calls.tell(stay.server, 'release', { pid, turn: stay.turn });
+      return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
+    }
     if (asked.has(found.holder) || !isWanted()) break;
     if (!found.isOld) asked.add(found.holder);
     const outcome = await askToRelease(context, request.pid, found);
     if (outcome) request[outcome].push(found.holder);
-    else if (performance.now() > end) return 'ended';
+    else if (performance.now() > end) return 'timeout';
     else await pause(OLD_PAUSE_MS);
   }
   return 'later';
 }
 
-async function askToRelease({ calls, wire }: Context, pid: string, { holder, isOld }: Holder): Promise<'released' | 'silent' | undefined> {
+async function askToRelease(
+  { calls, peers, wire }: Context,
+  pid: string,
+  { holder, isOld }: Holder,
+): Promise<'released' | 'silent' | undefined> {
   // It has released the session before the claim.
   if (holder === wire.uid) return 'released';
   const isAbsent = () =>
-    wire.look([holder]).then(
-      ({ present }) => present.size === 0,
+    peers.present().then(
+      (present) => !present.has(holder),
       () => false,
     );
   if (isOld) return (await resultWithin(SILENT_MS, isAbsent())) ? 'silent' : undefined;

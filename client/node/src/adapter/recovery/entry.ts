@@ -3,11 +3,16 @@
 import type { Room } from 'socket.io-adapter';
 import { type Audience, type Message, Type } from '../messages.js';
 import { asSent, isPortable, textOfRoom } from '../room-name.js';
+import { bodyOf } from './body.js';
 import { type Stamp, nameOf } from './position.js';
 
-/** Estimated memory of an entry besides its frame, and of each room that it names. */
+/** Estimated memory of an entry as an object, besides its body, and of each room that it names. */
 const ENTRY_BYTES = 400;
 const ROOM_BYTES = 150;
+/** A command has no arguments, but only a trace has an empty body. */
+const COMMAND_BODY = '[]';
+/** The key of entries without rooms. */
+export const EVERYBODY = Symbol('everybody');
 
 export interface Entry {
   /** The name of the sender. */
@@ -21,16 +26,25 @@ export interface Entry {
   command: { type: Type; rooms: Room[]; isLocal: boolean } | undefined;
   /** It has reached only the subscribers of its room. */
   isRouted: boolean;
-  /** The message in Base64; empty in a trace. A Buffer would keep its whole network packet in memory. */
-  frame: string;
+  /** See `body.ts`. Empty in a trace. */
+  body: string;
   /** Time of arrival in milliseconds. */
   at: number;
 }
 
+/** An entry with its place in an archive. */
+export type Stored = Entry & { order: number };
+
+/** What a returning user needs of an entry. */
+export type MissedEvent = Pick<Entry, 'server' | 'number' | 'body'>;
+
+export type RoomKey = Room | typeof EVERYBODY;
+
 /** What a comparison with a position needs. */
 export type Numbers = Pick<Entry, 'server' | 'number' | 'stamps' | 'at'>;
 
-export function entryOf({ uid, type, number, data, frame }: Message, stamps: Stamp[], isRouted: boolean, at: number): Entry {
+export function entryOf(message: Message, stamps: Stamp[], isRouted: boolean, at: number): Entry {
+  const { uid, type, number, data } = message;
   const { opts, rooms = [], type: localType } = data as { opts: Audience; rooms?: Room[]; type?: Type };
   const command =
     type === Type.Event
@@ -47,24 +61,28 @@ export function entryOf({ uid, type, number, data, frame }: Message, stamps: Sta
     except: opts.except.map(asSent).filter(isPortable),
     command,
     isRouted,
-    frame: frame.toString('base64'),
+    body: command ? COMMAND_BODY : bodyOf(message),
     at,
   };
+}
+
+export function keysOf({ rooms }: Pick<Entry, 'rooms'>): RoomKey[] {
+  return rooms.length > 0 ? rooms : [EVERYBODY];
 }
 
 export function idOf(server: string, number: number | undefined): string {
   return `${server}.${number}`;
 }
 
-export function bytesOf({ frame, rooms, except, command }: Entry): number {
-  let bytes = ENTRY_BYTES + frame.length;
+export function bytesOf({ body, rooms, except, command }: Entry): number {
+  let bytes = ENTRY_BYTES + body.length;
   // Users can choose long names, and a trace has each one twice.
   for (const room of rooms.concat(except, command?.rooms ?? [])) bytes += ROOM_BYTES + 2 * textOfRoom(room).length;
   return bytes;
 }
 
 /** Applies entries to an absent user, as their server would. */
-export class StandIn {
+export class AbsentUser {
   readonly rooms: Set<Room>;
   readonly events: Entry[] = [];
   isDisconnected = false;

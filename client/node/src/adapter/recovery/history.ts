@@ -4,30 +4,30 @@ import type { Room } from 'socket.io-adapter';
 import { digestOf } from '../room-name.js';
 import { type Position, isBehind } from './position.js';
 
-/** Each report of a session contains its history. A client that lacks an event from an older span cannot recover. */
-const SPANS_MAX = 16;
+/** Each report of a session contains its history. A client that lacks an event from an older interval cannot recover. */
+const INTERVALS_MAX = 16;
 /** Longer offsets are stored as a digest. */
 const KEY_CHARS_MAX = 64;
 
 /** A time in which the user's server has not changed their rooms. */
-export interface Span {
+export interface Interval {
   server: string;
   /** Undefined in the session of an old server. */
   from?: Position;
-  /** Rooms whose subscription was not confirmed, and the position at which it was, if that is within the span. */
+  /** Rooms whose subscription was not confirmed, and the position at which it was, if that is within the interval. */
   pending?: Room[];
   confirmedAt?: Position;
   /** It begins at the end of the connection. */
   isAbsence?: true;
 }
 
-export interface PastSpan extends Span {
+export interface PastInterval extends Interval {
   until: Position;
   /** The key of the last offset that was sent to the user. */
   last: string;
-  /** The rooms that the user has joined or left between this span and the next one. */
+  /** The rooms that the user has joined or left between this interval and the next one. */
   changed: Room[];
-  /** The user was away, so commands have changed their rooms within the span. */
+  /** The user was away, so commands have changed their rooms within the interval. */
   wasAway?: true;
   /** Time of its end in milliseconds. */
   at: number;
@@ -36,21 +36,21 @@ export interface PastSpan extends Span {
 export interface History {
   /** A client that presents the offset with this key has all events before `past`, and none of it. */
   start: { key: string; position?: Position };
-  /** Only spans in which the user was sent an event. */
-  past: PastSpan[];
-  open: Span;
+  /** Only intervals in which the user was sent an event. */
+  past: PastInterval[];
+  open: Interval;
 }
 
 export function keyOf(offset: string): string {
   return offset.length > KEY_CHARS_MAX ? digestOf(offset) : offset;
 }
 
-/** Ends the open span at the beginning of `next`. `last` is the last offset that was sent in it, if any. */
-export function advance(history: History, next: Span, last: string | undefined, now: number, keptMs: number): void {
+/** Ends the open interval at the beginning of `next`. `last` is the last offset that was sent in it, if any. */
+export function advance(history: History, next: Interval, last: string | undefined, now: number, keptMs: number): void {
   const { past, open } = history;
   if (last !== undefined) past.push({ ...open, until: next.from!, last: keyOf(last), changed: [], at: now });
   history.open = next;
-  while (past.length > SPANS_MAX || now - (past[0]?.at ?? now) > keptMs) {
+  while (past.length > INTERVALS_MAX || now - (past[0]?.at ?? now) > keptMs) {
     const { last: key, until } = past.shift()!;
     history.start = { key, position: until };
   }
@@ -66,7 +66,7 @@ export function difference(a: Iterable<Room>, b: Iterable<Room>): Room[] {
 /** The part of a history after a client's offset, which stands for `position`. Undefined if the history does not reach back so far. */
 export function after(history: History, offset: string, position: Position | undefined): History | undefined {
   const [{ start, past, open }, key] = [history, keyOf(offset)];
-  // However old the last offset of a span is, it says that the client has all of that span.
+  // However old the last offset of an interval is, it says that the client has all of that interval.
   const index = past.map(({ last }) => last).lastIndexOf(key);
   if (index >= 0) return { start: { key, position: past[index]!.until }, past: past.slice(index + 1), open };
   if (key === start.key) return history;

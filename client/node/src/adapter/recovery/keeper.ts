@@ -1,22 +1,25 @@
 // The state of a keeper, and its answers: all sessions, the archive, and the bases of offsets.
 
-import { encodeFrame } from '../frames.js';
 import { Archive, TRACE_MS } from './archive.js';
+import { sizeOf } from './batches.js';
 import { bytesOf } from './entry.js';
-import { Extent, type ExtentData } from './extent.js';
+import { Coverage, type CoverageData } from './coverage.js';
 import { after } from './history.js';
 import { type Base, positionOf } from './offsets.js';
 import type { Position } from './position.js';
 import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
-import type { Context } from './recovery.js';
+import type { Context } from './context.js';
 import { Replay } from './replay.js';
-import { Sessions, turnOf } from './sessions.js';
+import { turnOf } from './session.js';
+import { Sessions } from './sessions.js';
 
 /** A server announces about one base a minute. */
 const BASES_MAX = 20_000;
 /** Limits for one message, well below the 8 MiB that may wait for a subscriber. */
-const MISSED_BYTES_MAX = 4 * 1024 * 1024;
+const MISSED_BYTES_MAX = 3 * 1024 * 1024;
 const PAGE_BYTES = 1024 * 1024;
+/** What such a message contains for each event, besides its body. */
+const EVENT_BYTES = 100;
 /** A copy for a new keeper is dropped after this time. */
 export const COPY_MS_MAX = 20_000;
 
@@ -25,14 +28,12 @@ export class Keeper implements KeeperService {
   readonly sessions: Sessions;
   readonly #context: Context;
   readonly #bases = new Map<string, { base: Base; at: number }>();
-  readonly #copies = new Map<string, { extent: ExtentData; items: Item[]; since: number }>();
+  readonly #copies = new Map<string, { coverage: CoverageData; items: Item[]; since: number }>();
 
-  constructor(context: Context, extent: ExtentData, items: readonly Item[]) {
+  constructor(context: Context, coverage: CoverageData, items: readonly Item[]) {
     const [{ keptMs, budget, calls }, now] = [(this.#context = context), Date.now()];
-    this.archive = new Archive(keptMs, budget, new Extent(keptMs, extent, now));
-    this.sessions = new Sessions(keptMs, ({ owner, session }) =>
-      queueMicrotask(() => void calls.ask(owner, 'release', { pid: session.pid, turn: turnOf(session) })),
-    );
+    this.archive = new Archive(keptMs, budget, new Coverage(keptMs, coverage, now));
+    this.sessions = new Sessions(keptMs, ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: turnOf(session) }));
     for (const item of items.map((relative) => shifted(relative, now))) {
       if ('event' in item) this.archive.add(item.event);
       else if ('known' in item) this.sessions.set(item.known, now);
@@ -46,9 +47,9 @@ export class Keeper implements KeeperService {
   }
 
   forgetOld(now: number): void {
-    const { members, keptMs } = this.#context;
+    const { peers, wire, keptMs } = this.#context;
     // A copy can contain sessions of servers that ended before this one knew them.
-    for (const uid of new Set(this.sessions.all().map(({ owner }) => owner))) if (!members.has(uid)) this.sessions.endAllOf(uid, now);
+    for (const uid of this.sessions.owners()) if (uid !== wire.uid && !peers.has(uid)) this.sessions.endAllOf(uid, now);
     this.sessions.forgetOld(now);
     this.archive.forgetOld(now);
     for (const [id, { at }] of this.#bases) if (now - at > keptMs + TRACE_MS) this.#bases.delete(id);
@@ -56,22 +57,22 @@ export class Keeper implements KeeperService {
   }
 
   async claim(request: RequestOf<'claim'>, uid: string): Promise<ResultOf<'claim'>> {
-    const found = this.sessions.claim(request, uid, Date.now());
-    if (typeof found === 'string') return found;
-    const { progress, peers, keptMs } = this.#context;
-    if ('pid' in found) return { session: found, position: progress.position };
-    return peers.absentMs(found.holder) > keptMs ? 'unknown' : found;
+    const [{ progress, peers, keptMs }, now] = [this.#context, Date.now()];
+    const known = this.sessions.get(request.pid, now);
+    if (known && peers.absentMs(known.owner) > keptMs) return 'expired';
+    const found = this.sessions.claim(request, uid, now);
+    return typeof found === 'object' && 'pid' in found ? { session: found, position: progress.position } : found;
   }
 
   async replay({ offset, rooms, history, until }: RequestOf<'replay'>, uid: string): Promise<ResultOf<'replay'>> {
     if (!(await this.#reach(until))) return 'later';
     const position = positionOf(offset, (id) => this.#bases.get(id)?.base);
     const rest = after(history, offset, position);
-    if (!rest) return 'unknown';
+    if (!rest) return 'offset';
     if (!(await this.#reach(position)) || !(await this.#reach(rest.open.from))) return 'later';
     const missed = new Replay(this.archive, rest, Date.now()).run(rooms, until);
     if (typeof missed === 'string' || uid === this.#context.wire.uid) return missed;
-    return missed.frames.reduce((bytes, { length }) => bytes + length, 0) > MISSED_BYTES_MAX ? 'unknown' : missed;
+    return missed.events.reduce((bytes, { body }) => bytes + EVENT_BYTES + body.length, 0) > MISSED_BYTES_MAX ? 'backlog' : missed;
   }
 
   async page({ since, index }: RequestOf<'page'>, uid: string): Promise<ResultOf<'page'>> {
@@ -82,28 +83,23 @@ export class Keeper implements KeeperService {
         ...this.sessions.all().map((known) => ({ known })),
         ...[...this.#bases].map(([id, { base }]) => ({ id, base })),
       ];
-      this.#copies.set(uid, { extent: this.archive.extent.data(Date.now()), items, since: Date.now() });
+      this.#copies.set(uid, { coverage: this.archive.coverage.data(Date.now()), items, since: Date.now() });
     }
     const copy = this.#copies.get(uid);
     if (!copy) return 'unknown';
     let end = index;
-    for (let bytes = 0; bytes < PAGE_BYTES && end < copy.items.length;) {
+    for (let bytes = 0; bytes < PAGE_BYTES && end < copy.items.length; end += 1) {
       const item = copy.items[end]!;
-      try {
-        bytes += 'event' in item ? bytesOf(item.event) : encodeFrame(item).length;
-        end += 1;
-      } catch {
-        copy.items.splice(end, 1); // a user of this server has data that JSON cannot express
-      }
+      bytes += 'event' in item ? bytesOf(item.event) : sizeOf(item);
     }
     const isLast = end === copy.items.length;
     if (isLast) this.#copies.delete(uid);
-    return { extent: copy.extent, items: copy.items.slice(index, end).map((item) => shifted(item, -copy.since)), isLast };
+    return { coverage: copy.coverage, items: copy.items.slice(index, end).map((item) => shifted(item, -copy.since)), isLast };
   }
 
   /** Waits until all messages up to a position have arrived. */
   #reach(position: Position | undefined): Promise<boolean> {
-    return this.#context.progress.reach((own) => !position || this.archive.extent.hasReached(own, position));
+    return this.#context.progress.reach((own) => !position || this.archive.coverage.hasReached(own, position));
   }
 }
 

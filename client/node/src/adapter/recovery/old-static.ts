@@ -1,10 +1,10 @@
 // What a rolling update needs beside static servers of version 0.1.0 or older. They have recent events, but are not keepers.
 
 import { EVENT_PACKET, type Message, Type } from '../messages.js';
-import { type Answer, LateError, type Peers } from '../peers.js';
+import { type Answer, LateError, type Questions } from '../questions.js';
 import type { Wire } from '../wire.js';
 import type { Refusal } from './protocol.js';
-import type { Session } from './sessions.js';
+import type { Session } from './session.js';
 
 /** A session with its missed events, each with an offset at its end, and the long offset up to which they are complete. */
 export interface Restored {
@@ -13,9 +13,9 @@ export interface Restored {
 }
 
 /** Asks for the events from before the first keeper. */
-export async function restoreFromOld(peers: Peers, pid: string, offset: string): Promise<Restored | Refusal> {
+export async function restoreFromOld(questions: Questions, pid: string, offset: string): Promise<Restored | Refusal> {
   const isEnough = ({ data }: Answer) => typeof data['found'] === 'object';
-  const asked = peers.ask(Type.Restore, { pid, place: offset }, undefined, isEnough);
+  const asked = questions.ask(Type.Restore, { pid, place: offset }, undefined, isEnough);
   const answers = await asked.catch((error: unknown) => (error instanceof LateError ? error.answers : []));
   return (answers.find(isEnough)?.data['found'] as Restored | undefined) ?? 'unknown';
 }

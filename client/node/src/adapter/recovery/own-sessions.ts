@@ -1,95 +1,86 @@
-// The sessions of this server's users: their histories, and their reports to the keepers.
+// The sessions of this server's users, and when each one is reported to the keepers.
 
-import { setTimeout as pause } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import type { BroadcastOptions, Room, SocketId } from 'socket.io-adapter';
+import { mute } from '../../dismiss.js';
 import { isPortable } from '../room-name.js';
 import { type Connection, type Socket, cutOff } from '../socket-io.js';
-import { type History, advance, difference, keyOf } from './history.js';
-import type { Progress } from './progress.js';
-import type { Parts } from './recovery.js';
-import type { Session, SessionNews } from './sessions.js';
+import { BATCH_ITEMS, Gathering, inBatches } from './batches.js';
+import type { Context } from './context.js';
+import type { Login } from './login.js';
+import { type Continuation, OwnSession, roomsOf } from './own-session.js';
+import type { Change, Session, SessionNews } from './session.js';
 
-/** Maximum number of sessions in one message. */
-export const SESSIONS_TOGETHER = 200;
 /** The pause between the messages of a full report, for each server. All report at once, and must not overrun a keeper. */
 const RENEW_PAUSE_MS = 5;
-
-/** The time of a user at this server. */
-interface Stay {
-  socket: Socket;
-  turn: number;
-  history: History;
-  /** The last offset that was sent in the open span. */
-  last: string | undefined;
-  /** Rooms whose subscription is not confirmed. */
-  pending: Set<Room>;
-  /** The last rooms, after the connection has ended. */
-  endedIn?: Room[];
-}
-
+/** Interval between looks at the handlers of `connection` that are still running. */
+const HANDLERS_MS = 100;
+/** After a gap, 1,000 users a second sign in again. All at once could overload the servers, and cause the next gap. */
+const GAP_USERS = 100;
+const GAP_PAUSE_MS = 100;
 /** Each report of an end lists them, and a client can choose how many namespaces it opens. */
 const SIBLINGS_MAX = 32;
 /** The private ids of each connection, by namespace. */
 const ofConnections = new WeakMap<Connection, Map<string, string>>();
 
 export class OwnSessions {
-  readonly #parts: Parts;
-  readonly #progress: Progress;
+  readonly #context: Context;
   readonly #report: (news: SessionNews) => void;
-  readonly #connected = new Map<SocketId, Stay>();
+  readonly #connected = new Map<SocketId, OwnSession>();
   /** Until their last report. */
-  readonly #byPid = new Map<string, Stay>();
-  /** All changes of one event loop iteration are reported together. */
-  readonly #changed = new Set<Stay>();
+  readonly #byPid = new Map<string, OwnSession>();
+  /** The data of users who are away. As with Socket.IO's own adapter, they get the same object if they return to this server. */
+  readonly #absent = new Map<string, { turn: number; data: unknown; at: number }>();
+  readonly #changed = new Set<OwnSession>();
   readonly #gone: string[] = [];
+  /** Reported again when there is a keeper. */
+  readonly #goneAtGap: string[] = [];
   /** Those with pending rooms. */
-  readonly #waiting = new Set<Stay>();
+  readonly #waiting = new Set<OwnSession>();
   /** Those that a full report has not reached yet. */
-  readonly #due = new Set<Stay>();
+  readonly #due = new Set<OwnSession>();
+  readonly #gathering = new Gathering(() => this.#reportChanges());
+  #comparing: Promise<void> | undefined;
   #isRenewing = false;
   #lastEndAt = 0;
-  #gathering: NodeJS.Immediate | undefined;
 
-  constructor(parts: Parts, progress: Progress, report: (news: SessionNews) => void) {
-    this.#parts = parts;
-    this.#progress = progress;
+  constructor(context: Context, report: (news: SessionNews) => void) {
+    this.#context = context;
     this.#report = report;
-    parts.adapter.on('join-room', (room: Room, id: SocketId) => this.#change(id, room, true));
-    parts.adapter.on('leave-room', (room: Room, id: SocketId) => this.#change(id, room, false));
+    context.adapter.on('join-room', (room: Room, id: SocketId) => this.#change(id, room, true));
+    context.adapter.on('leave-room', (room: Room, id: SocketId) => this.#change(id, room, false));
   }
 
   /** Whether an absent user of this server can still recover. */
   get hasAbsent(): boolean {
-    return Date.now() - this.#lastEndAt <= this.#parts.keptMs;
+    return Date.now() - this.#lastEndAt <= this.#context.keptMs;
   }
 
-  has(id: SocketId): boolean {
-    return this.#connected.has(id);
+  dataOf({ pid, stay, data }: Session): unknown {
+    const absent = this.#absent.get(pid);
+    return stay?.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent.data : data;
   }
 
   /** Called when a user connects; for a recovered one, with what came before. */
-  begin(socket: Socket, turn = 1, before?: Omit<History, 'open'>): void {
-    // A client keeps the offset of its previous session until the first event.
-    const { offset } = socket.handshake.auth;
-    const start = { key: keyOf(typeof offset === 'string' ? offset : '') };
-    const history = { start, past: [], ...before, open: { server: this.#progress.name } };
-    const stay: Stay = { socket, turn, history, last: undefined, pending: new Set() };
-    this.#connected.set(socket.id, stay);
-    this.#byPid.set(socket.pid!, stay);
+  begin(socket: Socket, login: Login, before?: Continuation): OwnSession {
+    const session = new OwnSession(this.#context, socket, login, before);
+    this.#connected.set(socket.id, session);
+    this.#byPid.set(socket.pid!, session);
     const pids = ofConnections.get(socket.conn) ?? new Map<string, string>();
-    if (pids.size < SIBLINGS_MAX) ofConnections.set(socket.conn, pids.set(this.#parts.adapter.nsp.name, socket.pid!));
-    for (const room of roomsOf(socket)) this.#awaitSubscription(stay, room);
-    this.#advance(stay);
-    this.#note(stay);
+    if (pids.size < SIBLINGS_MAX) ofConnections.set(socket.conn, pids.set(this.#context.adapter.nsp.name, socket.pid!));
+    if (this.#context.routes) for (const room of roomsOf(socket)) this.#awaitSubscription(session, room);
+    this.#changed.add(session);
+    this.#gathering.sendWithOthers();
+    return session;
   }
 
   /** Called for each event with an offset. */
   noteOffset({ rooms, except }: BroadcastOptions, offset: string): void {
-    const members = this.#parts.adapter.rooms;
+    const members = this.#context.adapter.rooms;
     const excepted = except?.size ? new Set([...except].flatMap((room) => [...(members.get(room) ?? [])])) : undefined;
     const note = (_: unknown, id: SocketId) => {
-      const stay = this.#connected.get(id);
-      if (stay && !excepted?.has(id)) stay.last = offset;
+      const session = this.#connected.get(id);
+      if (session && !excepted?.has(id)) session.last = offset;
     };
     if (rooms.size === 0) this.#connected.forEach(note);
     else rooms.forEach((room) => members.get(room)?.forEach(note));
@@ -97,157 +88,167 @@ export class OwnSessions {
 
   /** Called when a user has lost the connection, and can recover. */
   persist(id: SocketId): void {
-    const stay = this.#connected.get(id);
-    if (!stay) return;
+    const session = this.#connected.get(id);
+    // A listener of `disconnecting` may have called `leaveAll`. The user would recover deaf.
+    if (!session || session.socket.rooms.size === 0) return;
     this.#connected.delete(id);
-    this.#changed.delete(stay);
+    this.#changed.delete(session);
     this.#lastEndAt = Date.now();
-    stay.endedIn = roomsOf(stay.socket);
-    this.#advance(stay);
-    stay.history.open.isAbsence = true;
-    if (stay.pending.size === 0) this.#reportEnd(stay);
+    this.#absent.set(session.socket.pid!, { turn: session.turn, data: session.socket.data, at: this.#lastEndAt });
+    session.end();
+    if (session.pending.size === 0) this.#noteEnd(session);
   }
 
   /** Called when a socket ends. Unless `persist` came first, its session ends for good. */
-  remove(id: SocketId): void {
-    const stay = this.#connected.get(id);
-    if (!stay) return;
-    this.#connected.delete(id);
-    this.#drop(stay);
-    ofConnections.get(stay.socket.conn)!.delete(this.#parts.adapter.nsp.name);
-    this.#gone.push(stay.socket.pid!);
-    this.#gather();
+  remove(socket: Socket): void {
+    const session = this.#connected.get(socket.id);
+    if (session?.socket !== socket) return;
+    this.#connected.delete(socket.id);
+    this.#drop(session);
+    ofConnections.get(socket.conn)!.delete(this.#context.adapter.nsp.name);
+    this.#gone.push(socket.pid!);
+    this.#gathering.sendSoon();
   }
 
-  /** Ends the socket of a session, unless it has a later turn. Resolves when all changes are reported. */
+  /** Ends the socket of a session, unless it has a later turn. Resolves when its changes are reported. */
   async release(pid: string, turn = Infinity): Promise<void> {
-    const stay = this.#byPid.get(pid);
-    if (stay && stay.turn <= turn && !stay.endedIn) cutOff(stay.socket);
-    await this.flush(stay ? [stay] : []);
+    const session = this.#byPid.get(pid);
+    if (session && session.turn <= turn && !session.ended) cutOff(session.socket);
+    if (session?.pending.size) await this.#context.routes!.confirmed(session.pending);
+    if (session || this.#gone.length > 0) this.#gathering.sendNow();
   }
 
-  /** Reports all changes, after the subscriptions that these users wait for. */
-  async flush(stays: Iterable<Stay> = this.#waiting): Promise<void> {
-    await this.#parts.routes?.confirmed([...stays].flatMap(({ pending }) => [...pending]));
-    this.#reportChanges();
+  /** Reports all changes, after the subscriptions that users wait for. */
+  async synchronize(): Promise<void> {
+    await (this.#comparing ??= this.#findStale());
+    await this.#context.routes?.confirmed([...this.#waiting].flatMap(({ pending }) => [...pending]));
+    this.#gathering.sendNow();
   }
 
-  /** Reports all sessions, each with a span from now on: a keeper that has just begun knows nothing of earlier positions. */
+  /** Reports all sessions whole. */
   async renew(): Promise<void> {
-    for (const stay of this.#connected.values()) {
-      this.#advance(stay);
-      this.#due.add(stay);
+    for (const session of this.#connected.values()) {
+      session.renew();
+      this.#due.add(session);
     }
     if (this.#isRenewing) return;
     this.#isRenewing = true;
-    for (const stay of this.#due) {
-      this.#due.delete(stay);
-      if (!stay.endedIn) this.#changed.add(stay);
-      if (this.#changed.size < SESSIONS_TOGETHER) continue;
-      this.#reportChanges();
-      await pause(RENEW_PAUSE_MS * this.#parts.members.count, undefined, { ref: false });
+    for (const session of this.#due) {
+      this.#due.delete(session);
+      if (!session.ended) this.#changed.add(session);
+      if (this.#changed.size < BATCH_ITEMS) continue;
+      this.#gathering.sendNow();
+      await pause(RENEW_PAUSE_MS * (1 + this.#context.peers.size), undefined, { ref: false });
     }
     this.#isRenewing = false;
-    this.#reportChanges();
+    this.#gathering.sendNow();
   }
 
-  /** Called when the position has become valid. Only clients with all events that were sent so far can recover. */
-  forgetPast(): void {
-    for (const stay of this.#connected.values()) {
-      this.#advance(stay);
-      const { start, past, open } = stay.history;
-      stay.history = { start: { key: past.at(-1)?.last ?? start.key, position: open.from }, past: [], open };
+  /** The connected users may have missed events, and commands that take their rights. They get nothing more, and must sign in again. */
+  endAtGap(): void {
+    const sockets = Array.from(this.#connected.values(), ({ socket }) => socket);
+    for (const session of this.#connected.values()) {
+      this.#drop(session);
+      this.#goneAtGap.push(session.socket.pid!);
+      mute(session.socket.conn);
     }
+    this.#connected.clear();
+    if (sockets.length > 0) this.#report({ gone: sockets.map(({ pid }) => pid!), reason: 'gap' });
+    void closeGradually(sockets);
+  }
+
+  /** Called when the position has become valid. The connected users have missed nothing, but their earlier offsets have no meaning. */
+  restart(): void {
+    if (this.#goneAtGap.length > 0) this.#report({ gone: this.#goneAtGap.splice(0), reason: 'gap' });
+    for (const session of this.#connected.values()) session.forgetPast();
+    void this.renew();
+  }
+
+  forgetOld(now: number): void {
+    for (const [pid, { at }] of this.#absent) if (now - at > this.#context.keptMs) this.#absent.delete(pid);
   }
 
   close(): void {
-    for (const stay of this.#waiting) if (stay.endedIn) this.#reportEnd(stay);
-    this.#reportChanges();
+    for (const session of this.#waiting) if (session.ended) this.#changed.add(session);
+    this.#gathering.sendNow();
+  }
+
+  /** Nothing announces a change of `socket.data`. The calls of one turn of the event loop share this search. */
+  async #findStale(): Promise<void> {
+    await nextTurn();
+    this.#comparing = undefined;
+    for (const session of this.#connected.values()) if (session.isStale) this.#changed.add(session);
   }
 
   #change(id: SocketId, room: Room, isJoin: boolean): void {
-    const stay = this.#connected.get(id);
-    if (!stay || !isPortable(room)) return;
-    if (isJoin) this.#awaitSubscription(stay, room);
-    this.#advance(stay);
-    stay.history.past.at(-1)?.changed.push(room);
+    const session = this.#connected.get(id);
+    if (!session || !isPortable(room)) return;
+    if (isJoin) this.#awaitSubscription(session, room);
+    session.toggle(room);
     // The confirmation follows in a moment, with a report of its own.
-    if (!isJoin || !stay.pending.has(room)) this.#note(stay);
+    if (!isJoin || !session.pending.has(room)) this.#note(session);
   }
 
-  #awaitSubscription(stay: Stay, room: Room): void {
-    const hold = this.#parts.routes?.pending(room);
-    if (!hold || stay.pending.has(room)) return;
-    stay.pending.add(room);
-    this.#waiting.add(stay);
+  #awaitSubscription(session: OwnSession, room: Room): void {
+    const hold = this.#context.routes?.pending(room);
+    if (!hold || session.pending.has(room)) return;
+    session.pending.add(room);
+    this.#waiting.add(session);
     hold.onReply(() => {
-      if (!this.#waiting.has(stay)) return;
-      if (!stay.endedIn) this.#advance(stay);
-      stay.pending.delete(room);
-      if (stay.pending.size === 0) this.#waiting.delete(stay);
-      if (!stay.endedIn) return this.#note(stay);
-      stay.history.open.confirmedAt = this.#progress.position;
-      if (stay.pending.size === 0) this.#reportEnd(stay);
+      if (!this.#waiting.has(session)) return;
+      session.confirm(room);
+      if (session.pending.size === 0) this.#waiting.delete(session);
+      if (!session.ended) this.#note(session);
+      else if (session.pending.size === 0) this.#noteEnd(session);
     });
   }
 
-  /** Begins a new span. */
-  #advance(stay: Stay): void {
-    const { name, position } = this.#progress;
-    if (stay.last !== undefined) notePending(stay);
-    advance(stay.history, { server: name, from: position }, stay.last, Date.now(), this.#parts.keptMs);
-    stay.last = undefined;
-    if (stay.endedIn) notePending(stay);
+  #note(session: OwnSession): void {
+    this.#changed.add(session);
+    this.#gathering.sendSoon();
   }
 
-  #note(stay: Stay): void {
-    this.#changed.add(stay);
-    this.#gather();
+  #noteEnd(session: OwnSession): void {
+    this.#changed.add(session);
+    // The keepers need its siblings before the next `disconnectSockets(true)`.
+    if (ofConnections.get(session.socket.conn)!.size > 1) this.#gathering.sendNow();
+    else this.#gathering.sendWithOthers();
   }
 
-  #gather(): void {
-    this.#gathering ??= setImmediate(() => this.#reportChanges());
+  async #awaitHandlers(session: OwnSession): Promise<void> {
+    while (session.starting.state === 'running') await pause(HANDLERS_MS, undefined, { ref: false });
+    if (this.#connected.get(session.socket.id) === session && session.isStale) this.#note(session);
   }
 
   #reportChanges(): void {
-    clearImmediate(this.#gathering);
-    this.#gathering = undefined;
-    const live = [...this.#changed].map((stay) => this.#sessionOf(stay));
+    const [sessions, news] = [[...this.#changed], { live: [] as Session[], changes: [] as Change[], ended: [] as Session[] }];
     this.#changed.clear();
-    this.#report({ live, gone: this.#gone.splice(0) });
+    for (const session of sessions) {
+      const report = session.report();
+      if (!report) continue;
+      if (!('sid' in report)) {
+        news.changes.push(report);
+      } else if (session.ended) {
+        this.#drop(session);
+        const siblings = [...ofConnections.get(session.socket.conn)!].filter(([, pid]) => pid !== report.pid);
+        news.ended.push(siblings.length > 0 ? { ...report, siblings } : report);
+      } else {
+        news.live.push(report);
+        if (report.stay?.failure === 'unfinished') void this.#awaitHandlers(session);
+      }
+    }
+    if (this.#gone.length > 0) this.#report({ gone: this.#gone.splice(0) });
+    for (const [kind, reports] of Object.entries(news)) for (const batch of inBatches<object>(reports)) this.#report({ [kind]: batch });
   }
 
-  #reportEnd(stay: Stay): void {
-    this.#drop(stay);
-    const siblings = [...ofConnections.get(stay.socket.conn)!].filter(([, pid]) => pid !== stay.socket.pid);
-    this.#report({ ended: [{ ...this.#sessionOf(stay), ...(siblings.length > 0 && { siblings }) }] });
-  }
-
-  #drop(stay: Stay): void {
-    for (const stays of [this.#changed, this.#waiting, this.#due]) stays.delete(stay);
-    if (this.#byPid.get(stay.socket.pid!) === stay) this.#byPid.delete(stay.socket.pid!);
-  }
-
-  #sessionOf(stay: Stay): Session {
-    const { socket, turn, history, endedIn } = stay;
-    if (!endedIn) notePending(stay);
-    // A join and a leave of one room cancel each other.
-    for (const span of history.past) span.changed = difference([], span.changed);
-    return {
-      sid: socket.id,
-      pid: socket.pid!,
-      rooms: endedIn ?? roomsOf(socket),
-      data: socket.data,
-      stay: { server: this.#parts.wire.uid, turn, history: this.#progress.isValid ? JSON.stringify(history) : '' },
-    };
+  #drop(session: OwnSession): void {
+    for (const sessions of [this.#changed, this.#waiting, this.#due]) sessions.delete(session);
+    if (this.#byPid.get(session.socket.pid!) === session) this.#byPid.delete(session.socket.pid!);
   }
 }
 
-/** Only for spans that are kept: a user who joins a thousand rooms at once has as many spans. */
-function notePending({ history, pending }: Stay): void {
-  if (pending.size > 0) history.open.pending = [...pending];
-}
-
-export function roomsOf(socket: Socket): Room[] {
-  return [...socket.rooms].filter(isPortable);
+/** Begins after the adapters of the other namespaces have heard of the gap. */
+async function closeGradually(sockets: Socket[]): Promise<void> {
+  for (await nextTurn(); sockets.length > 0; await pause(GAP_PAUSE_MS, undefined, { ref: false }))
+    sockets.splice(0, GAP_USERS).forEach(cutOff);
 }

@@ -3,8 +3,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from '../../deadline.js';
 import { replyTo } from '../channels.js';
-import type { Members } from '../members.js';
 import type { Message } from '../messages.js';
+import type { Peers } from '../peers.js';
 import type { Wire } from '../wire.js';
 import { type Base, ShortOffsets, blankOffset } from './offsets.js';
 import { type Position, type Stamp, nameOf } from './position.js';
@@ -22,13 +22,13 @@ export class Progress {
   /** False from the start and from a gap, until this server knows the others and a keeper. Its position means nothing meanwhile. */
   isValid = false;
   readonly #wire: Wire;
-  readonly #members: Members;
+  readonly #peers: Peers;
   #wasNumbered = true;
   #refreshing: Promise<void> | undefined;
 
-  constructor(wire: Wire, members: Members, keptMs: number, announce: (id: string, base: Base) => void) {
+  constructor(wire: Wire, peers: Peers, keptMs: number, announce: (id: string, base: Base) => void) {
     this.#wire = wire;
-    this.#members = members;
+    this.#peers = peers;
     this.name = nameOf(wire.uid);
     this.senders = new Senders(keptMs);
     this.senders.note(this.name, 0);
@@ -41,7 +41,7 @@ export class Progress {
   }
 
   get hasLongOffsets(): boolean {
-    return this.#members.hasOldStatic || !this.#wire.clients.sub.position.isKnown;
+    return this.#peers.hasOldStatic || !this.#wire.clients.sub.position.isKnown;
   }
 
   /** That of the message that the client is delivering; none at Redis. */

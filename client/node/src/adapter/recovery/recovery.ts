@@ -1,26 +1,24 @@
 // Connection state recovery for one namespace. ../DESIGN.md explains how the parts work together.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Adapter, BroadcastOptions, SocketId } from 'socket.io-adapter';
+import type { BroadcastOptions } from 'socket.io-adapter';
 import { Publications } from '../../publications.js';
-import type { Members } from '../members.js';
 import { EVENT_PACKET, type Message, type Packet, Type } from '../messages.js';
-import type { Peers } from '../peers.js';
-import { ROOMS, type Routes } from '../routes.js';
-import { type Connection, type Namespace, type Socket, wrapArrivals } from '../socket-io.js';
-import type { Wire } from '../wire.js';
-import type { Budget } from './budget.js';
+import { VERSION, isIntroduction } from '../peers.js';
+import { ROOMS } from '../routes.js';
+import { Arrivals } from './arrivals.js';
 import { Calls } from './calls.js';
-import { StandIn, entryOf } from './entry.js';
+import type { Context } from './context.js';
+import { AbsentUser, entryOf } from './entry.js';
 import { Keepers } from './keepers.js';
 import { announceSessions, declineRestore } from './old-static.js';
-import { OwnSessions, SESSIONS_TOGETHER } from './own-sessions.js';
+import { OwnSessions } from './own-sessions.js';
 import { nameOf } from './position.js';
 import { Progress } from './progress.js';
 import type { RequestOf } from './protocol.js';
 import { COPY_MS } from './replay.js';
 import { Returns } from './returns.js';
-import type { SessionNews } from './sessions.js';
+import type { SessionNews } from './session.js';
 
 /**
  * The first users of a namespace wait for a valid position, without which they could not recover. That normally takes some milliseconds.
@@ -30,60 +28,41 @@ const START_CHECK_MS = 250;
 const START_CHECKS_MAX = 40;
 const OFFLINE_CHECKS_MAX = 4;
 
-export interface Parts {
-  adapter: Adapter;
-  wire: Wire;
-  peers: Peers;
-  members: Members;
-  /** Only in the dynamic mode. */
-  routes: Routes | undefined;
-  budget: Budget;
-  keptMs: number;
-}
-
-export interface Context extends Parts {
-  progress: Progress;
-  calls: Calls;
-}
-
 export class Recovery {
   readonly own: OwnSessions;
-  readonly returns: Returns;
+  readonly arrivals: Arrivals;
+  readonly keepers: Keepers;
+  readonly #returns: Returns;
   readonly #context: Context;
-  readonly #nsp: Namespace;
-  readonly #keepers: Keepers;
   /** The client drops copies only while the broker numbers its messages. */
   readonly #passed = new Publications();
   readonly #cleaning = setInterval(() => this.#forgetOld(), COPY_MS).unref();
   #start = () => {};
   readonly #started = new Promise<void>((resolve) => (this.#start = resolve));
   #restarts = 0;
-  /** Clients whose socket is being created. */
-  #arriving = 0;
   #hadLongOffsets = false;
-  /** It accepts connections until all namespaces have closed. */
-  #closingEngine: object | undefined;
 
-  constructor(parts: Parts) {
-    const { adapter, wire, members, keptMs } = parts;
-    this.#nsp = adapter.nsp;
-    const progress = new Progress(wire, members, keptMs, (id, base) => {
+  constructor(parts: Omit<Context, 'progress' | 'calls'>) {
+    const { wire, peers, keptMs } = parts;
+    const progress = new Progress(wire, peers, keptMs, (id, base) => {
       wire.send({ type: Type.Base, data: { id, base } }, this.keepersChannel);
-      this.#keepers.duty?.takeBase(id, base);
+      this.keepers.recorder?.takeBase(id, base);
     });
-    const calls = new Calls(wire, { keeper: () => this.#keepers.duty?.keeper, release: (request) => this.#release(request) });
-    this.#context = { ...parts, progress, calls };
-    this.#keepers = new Keepers(this.#context, { announce: (needs) => this.#announce(needs), found: () => void this.#validate() });
-    this.own = new OwnSessions(parts, progress, (news) => this.#report(news));
-    this.returns = new Returns(this.#context, this.#keepers, this.own, (pid) => this.#report({ gone: [pid] }));
-    wrapArrivals(adapter, (connection, create) => this.#admit(connection, create));
+    const calls = new Calls(wire, peers, { keeper: () => this.keepers.recorder?.keeper, release: (request) => this.#release(request) });
+    const context = (this.#context = { ...parts, progress, calls });
+    const report = (news: SessionNews) => this.#report(news);
+    this.keepers = new Keepers(context, { announce: (needs) => this.#announce(needs), found: () => void this.#validate() });
+    this.own = new OwnSessions(context, report);
+    this.#returns = new Returns(context, this.keepers, this.own, report);
+    this.arrivals = new Arrivals(context, this.own, this.#returns, this.#started);
+    peers.on('ended', (uid, at) => this.#serverEnded(uid, at));
     void this.#limitStart();
   }
 
   async #limitStart(): Promise<void> {
     const { progress, wire } = this.#context;
     for (let [checks, offline] = [0, 0]; checks < START_CHECKS_MAX && offline < OFFLINE_CHECKS_MAX; checks += 1) {
-      if (progress.isValid || this.#keepers.role.isRetired) break;
+      if (progress.isValid || this.keepers.role.isRetired) break;
       await pause(START_CHECK_MS, undefined, { ref: false });
       offline = wire.isConnected ? 0 : offline + 1;
     }
@@ -92,20 +71,12 @@ export class Recovery {
 
   /** The suffix of the channel that reaches all keepers. Their pattern matches `ROOMS`, and no room has an empty name there. */
   get keepersChannel(): string {
-    return this.#context.members.areAllDynamic ? ROOMS : '';
+    return this.#context.routes?.areAllDynamic ? ROOMS : '';
   }
 
   /** Whether the namespace must stay, also without sockets. Events of its parent and local commands reach only one that exists. */
   get isNeeded(): boolean {
-    return this.#arriving > 0 || this.own.hasAbsent || this.#keepers.isNeeded;
-  }
-
-  get hasOthers(): boolean {
-    return this.#keepers.hasOthers;
-  }
-
-  checkKeepers(): Promise<void> {
-    return this.#keepers.check();
+    return this.arrivals.count > 0 || this.own.hasAbsent || this.keepers.isNeeded;
   }
 
   /** Called at the start, and after messages from or to this server were lost. */
@@ -113,8 +84,8 @@ export class Recovery {
     this.#restarts += 1;
     this.#context.progress.isValid = false;
     this.#context.progress.senders.doubt();
-    this.returns.abortAll(({ isHolding }) => isHolding);
-    this.#keepers.restart();
+    this.#returns.abortHolding();
+    this.keepers.restart();
   }
 
   async #validate(): Promise<void> {
@@ -123,38 +94,37 @@ export class Recovery {
     if (restarts !== this.#restarts) return;
     progress.isValid = true;
     progress.shortOffsets.reset();
-    this.own.forgetPast();
     // The report that a session has ended may be lost.
-    this.#report({ isAll: restarts > 1 });
-    void this.own.renew();
+    if (restarts > 1) this.#report({ isAll: true });
+    this.own.restart();
     this.#start();
   }
 
   /** Returns a promise if this server must first pass on its state as a keeper. */
-  close(expectsOthers: boolean): Promise<void> | undefined {
-    this.#closingEngine = this.#nsp.server.engine;
+  close(invite: (() => Promise<boolean>) | undefined): Promise<void> | undefined {
+    this.arrivals.close();
     clearInterval(this.#cleaning);
-    this.returns.abortAll(() => true);
+    this.#returns.close();
     this.own.close();
     this.#context.calls.abandon();
-    return this.#keepers.close(expectsOthers);
+    return this.keepers.close(invite);
   }
 
   // Events and commands.
 
   /** Called for each message on the common channel and on this server's channel, including its own messages. */
   keep(message: Message, isCopy: boolean): void {
-    this.#keepers.duty?.take(message, false, isCopy);
+    this.keepers.recorder?.take(message, false, isCopy);
     if (!isCopy && message.type === Type.Disconnect && message.data!['close']) this.#closeConnections(message);
   }
 
   /** `disconnectSockets(true)` also ends what users who are away had in other namespaces. Two keepers tell those. */
   #closeConnections(message: Message): void {
     const { wire } = this.#context;
-    if (!this.#keepers.ready().slice(0, 2).includes(wire.uid)) return;
+    if (!this.keepers.ready().slice(0, 2).includes(wire.uid)) return;
     const command = entryOf(message, [], false, 0);
-    for (const { rooms, siblings } of this.#keepers.duty!.keeper!.sessions.absentWithSiblings()) {
-      if (!new StandIn('', rooms).take(command)) continue;
+    for (const { rooms, siblings } of this.keepers.recorder!.keeper!.sessions.absentWithSiblings()) {
+      if (!new AbsentUser('', rooms).take(command)) continue;
       for (const [namespace, pid] of siblings!) wire.sendToNamespace(namespace, { type: Type.Sessions, data: { gone: [pid] } });
     }
   }
@@ -166,21 +136,21 @@ export class Recovery {
     if (!routes && number !== undefined && !this.#passed.note(Number.parseInt(uid.slice(0, 12), 16), number, performance.now()))
       return false;
     progress.note(message);
-    this.returns.hold(message);
+    this.#returns.hold(message);
     return true;
   }
 
   passOwn(message: Message): void {
-    this.#keepers.duty?.takeOwn(message);
+    this.keepers.recorder?.takeOwn(message);
     this.#context.progress.note(message);
-    this.returns.hold(message);
+    this.#returns.hold(message);
   }
 
   /** Returns the packet with its offset. Adds the users who already have it to `opts.except`. */
   prepare(packet: Packet, opts: BroadcastOptions, recoverable: Message | undefined): Packet {
     // A client takes any string at the end of an event for its offset, also of a volatile or local one.
     if (!recoverable && (packet.type !== EVENT_PACKET || packet.id !== undefined || !mayBeText(packet.data.at(-1)))) return packet;
-    if (recoverable) this.returns.exceptKnown(recoverable, opts);
+    if (recoverable) this.#returns.exceptKnown(recoverable, opts);
     const offset = this.#context.progress.offset();
     this.own.noteOffset(opts, offset);
     return { type: packet.type, data: packet.data.concat(offset) };
@@ -188,87 +158,60 @@ export class Recovery {
 
   // Users.
 
-  async #admit(connection: Connection, create: () => Promise<Socket>): Promise<Socket> {
-    this.#arriving += 1;
-    try {
-      await this.#started;
-      // The client keeps its session for another server.
-      if (this.#closingEngine && this.#closingEngine === this.#nsp.server.engine) connection.close();
-      return await this.returns.admit(connection, create);
-    } finally {
-      this.#arriving -= 1;
-    }
-  }
-
-  /** Called when a socket joins its own room. Socket.IO does that after the middleware, just before the CONNECT packet. */
-  welcome(id: SocketId): void {
-    const socket = this.#nsp.sockets.get(id);
-    if (socket?.pid && !this.own.has(id) && !this.returns.complete(socket)) this.own.begin(socket);
-  }
-
-  remove(id: SocketId): void {
-    this.own.remove(id);
-    this.returns.remove(id);
-  }
-
   async #release({ pid, turn }: RequestOf<'release'>): Promise<true> {
-    if (turn === undefined) this.returns.abort(pid);
+    if (turn === undefined) this.#returns.abort(pid);
     await this.own.release(pid, turn);
     await this.#context.wire.sent;
     return true;
   }
 
   #report(news: SessionNews): void {
-    this.#keepers.duty?.takeNews(this.#context.wire.uid, news);
-    const { isAll = false, live = [], ended = [], gone = [] } = news;
-    const send = (data: SessionNews) => this.#context.wire.send({ type: Type.Sessions, data }, this.keepersChannel);
-    if (isAll || gone.length > 0) send({ isAll, gone });
-    for (const [kind, sessions] of Object.entries({ live, ended })) {
-      for (let index = 0; index < sessions.length; index += SESSIONS_TOGETHER) {
-        const part = sessions.slice(index, index + SESSIONS_TOGETHER);
-        if (send({ [kind]: part })) continue;
-        // The data of one user cannot be encoded. Their last report must not stay: it may have rooms that they have left.
-        for (const session of part) if (!send({ [kind]: [session] })) send({ gone: [session.pid], isUnencodable: true });
-      }
-    }
+    this.keepers.recorder?.takeNews(this.#context.wire.uid, news);
+    this.#context.wire.send({ type: Type.Sessions, data: news }, this.keepersChannel);
   }
 
   // Servers.
 
   introduction(): object {
     const { wire, progress } = this.#context;
-    return { events: wire.number, keeper: this.#keepers.role, ...(progress.hasLongOffsets && progress.senders.report(Date.now())) };
+    return {
+      version: VERSION,
+      events: wire.number,
+      keeper: this.keepers.role,
+      ...(progress.hasLongOffsets && progress.senders.report(Date.now())),
+    };
   }
 
   /** Called for each message of another server. */
   observe(message: Message, isFirst: boolean): void {
     const { wire, calls } = this.#context;
     const { uid, type } = message;
-    if (type === Type.Greeting || type === Type.Introduction) this.#introduced(message);
-    else if (type === Type.Call || type === Type.Result) void calls.take(message);
+    if (isIntroduction(message)) this.#introduced(message);
+    else if (type === Type.Call || type === Type.Result) calls.take(message);
     else if (type === Type.Restore) declineRestore(wire, message);
     // The server may have been considered dead, with all its sessions.
-    if (isFirst && this.#keepers.duty) this.#askForSessions(uid);
+    if (isFirst && this.keepers.recorder) this.#askForSessions(uid);
   }
 
-  serverEnded(uid: string, at: number): void {
+  #serverEnded(uid: string, at: number): void {
     this.#context.progress.senders.end(nameOf(uid), Date.now());
-    this.#keepers.duty?.keeper?.sessions.endAllOf(uid, at);
-    this.#keepers.forget(uid);
+    this.keepers.recorder?.keeper?.sessions.endAllOf(uid, at);
+    this.keepers.review();
   }
 
   #introduced({ uid, type, dynamic, data }: Message): void {
-    // A greeting without data only requests introductions.
-    if (data || type === Type.Introduction) this.#keepers.introduced(uid, data ?? {});
+    this.keepers.review();
     if (!data) return;
-    const { progress, members, wire } = this.#context;
+    const { progress, peers, wire } = this.#context;
     if (typeof data['events'] === 'number') progress.senders.note(nameOf(uid), data['events']);
     progress.senders.adopt(data, Date.now());
     if (data['isNew'] && !dynamic && !data['keeper']) announceSessions(wire, uid);
     if (data['isNew']) void this.#renewSessions();
+    // An older server has ignored the changes that were sent before it was known.
+    else if (type === Type.Greeting && !peers.isCurrent(uid)) void this.own.renew();
     // Long offsets need the number of this server's last event, which may have reached only some servers.
-    if (members.hasOldStatic && !this.#hadLongOffsets) this.#announce(false);
-    this.#hadLongOffsets = members.hasOldStatic;
+    if (peers.hasOldStatic && !this.#hadLongOffsets) this.#announce(false);
+    this.#hadLongOffsets = peers.hasOldStatic;
   }
 
   #announce(needsSessions: boolean): void {
@@ -292,8 +235,9 @@ export class Recovery {
 
   #forgetOld(): void {
     this.#context.progress.senders.forgetOld(Date.now());
-    this.returns.forgetOld();
-    this.#keepers.duty?.keeper?.forgetOld(Date.now());
+    this.#returns.forgetOld();
+    this.own.forgetOld(Date.now());
+    this.keepers.recorder?.keeper?.forgetOld(Date.now());
   }
 }
 

@@ -2,9 +2,9 @@
 
 import type { Room } from 'socket.io-adapter';
 import type { Archive } from './archive.js';
-import { type Entry, StandIn, idOf } from './entry.js';
-import type { Includes } from './extent.js';
-import { type History, type PastSpan, type Span, difference } from './history.js';
+import { type Entry, AbsentUser, idOf } from './entry.js';
+import type { Includes } from './coverage.js';
+import { type History, type PastInterval, type Interval, difference } from './history.js';
 import { type Position, isBehind } from './position.js';
 import type { Missed, Refusal } from './protocol.js';
 
@@ -26,28 +26,29 @@ export class Replay {
     this.#clientHas = this.#includedIn(history.start.position);
   }
 
-  /** `rooms` are those of the open span. The user's new server provides all that follows `until`. */
+  /** `rooms` are those of the open interval. The user's new server provides all that follows `until`. */
   run(rooms: Room[], until: Position): Missed | Refusal {
     const { start, past, open } = this.#history;
     // A client could raise its offset beyond a command that is forgotten.
-    if (open.isAbsence && !this.#archive.extent.isCompleteAfter(open.from!, this.#now)) return 'unknown';
-    const roomsOfSpans = [rooms];
-    for (const { changed } of [...past].reverse()) roomsOfSpans.unshift(difference(roomsOfSpans[0]!, changed));
-    const allRooms = new Set(roomsOfSpans.flat());
+    if (open.isAbsence && !this.#archive.coverage.isCompleteAfter(open.from!, this.#now)) return 'archive';
+    const roomsOfIntervals = [rooms];
+    for (const { changed } of [...past].reverse()) roomsOfIntervals.unshift(difference(roomsOfIntervals[0]!, changed));
+    const allRooms = new Set(roomsOfIntervals.flat());
 
     const [serverHas, isPast] = [this.#includedIn(until), this.#includedIn(open.from)];
     const ahead = this.#archive.after(allRooms, serverHas, serverHas);
     // The new server lags behind the old one, and would deliver this entry again.
-    if (ahead.some((entry) => entry.frame && serverHas(entry) === false && (this.#clientHas(entry) || isPast(entry)))) return 'later';
+    if (ahead.some((entry) => entry.body && serverHas(entry) === false && (this.#clientHas(entry) || isPast(entry)))) return 'later';
 
     const isBeforeAll = this.#includedIn((past[0] ?? open).from);
     const isApplied = this.#includedIn((past.find(({ wasAway }) => wasAway) ?? open).from);
     const entries = this.#archive.after(allRooms, (entry) => this.#clientHas(entry) || isBeforeAll(entry), isApplied);
-    const users: StandIn[] = [];
-    for (const [index, span] of [...past, { ...open, until, wasAway: true as const }].entries()) {
-      const user = new StandIn(span.server, roomsOfSpans[index]!);
-      if (!this.#follow(span, entries, user)) return 'unknown';
-      if (user.isDisconnected) return 'ended';
+    const users: AbsentUser[] = [];
+    for (const [index, interval] of [...past, { ...open, until, wasAway: true as const }].entries()) {
+      const user = new AbsentUser(interval.server, roomsOfIntervals[index]!);
+      const refusal = this.#follow(interval, entries, user);
+      if (refusal) return refusal;
+      if (user.isDisconnected) return 'disconnected';
       users.push(user);
     }
     const firstMissed = users.findIndex(({ events }) => events.length > 0);
@@ -56,25 +57,25 @@ export class Replay {
       .filter((entry) => entry.number && this.#now - entry.at < COPY_MS && serverHas(entry));
     const onTheirWay = Object.entries(start.position?.senders ?? {}).filter(([sender, last]) => last > (until.senders[sender] ?? 0));
     return {
-      frames: [...new Set(users.flatMap(({ events }) => events))].map(({ frame }) => frame),
+      events: [...new Set(users.flatMap(({ events }) => events))],
       rooms: [...users.at(-1)!.rooms],
       history: { start, past: firstMissed < 0 ? [] : past.slice(firstMissed), open },
       known: { ids: passed.map(({ server, number }) => idOf(server, number)), senders: Object.fromEntries(onTheirWay) },
     };
   }
 
-  /** Gives the user the entries of a span. Returns false if one may be missing. */
-  #follow(span: Span & Pick<PastSpan, 'until' | 'wasAway'>, entries: readonly Entry[], user: StandIn): boolean {
+  /** Gives the user the entries of an interval. Refuses if one may be missing. */
+  #follow(interval: Interval & Pick<PastInterval, 'until' | 'wasAway'>, entries: readonly Entry[], user: AbsentUser): Refusal | undefined {
     const had = this.#history.start.position;
-    if (![had, span.from].some((position) => position && this.#archive.extent.isCompleteAfter(position, this.#now))) return false;
-    const [isBefore, isWithin] = [this.#includedIn(span.from), this.#includedIn(span.until)];
-    const wasUnheard = this.#unheardIn(span);
-    const lacksEnd = !had || isBehind(had, span.until);
+    if (![had, interval.from].some((position) => position && this.#archive.coverage.isCompleteAfter(position, this.#now))) return 'archive';
+    const [isBefore, isWithin] = [this.#includedIn(interval.from), this.#includedIn(interval.until)];
+    const wasUnheard = this.#unheardIn(interval);
+    const lacksEnd = !had || isBehind(had, interval.until);
     for (const entry of entries) {
       // An old server does not say which commands it has applied, and gives events without a number no offset.
-      if (entry.command ? !span.wasAway || !span.from : !span.from && entry.number === undefined) continue;
-      // A trace also stands for earlier entries, which may be within the span.
-      const within = !entry.frame && lacksEnd ? undefined : isWithin(entry);
+      if (entry.command ? !interval.wasAway || !interval.from : !interval.from && entry.number === undefined) continue;
+      // A trace also stands for earlier entries, which may be within the interval.
+      const within = !entry.body && lacksEnd ? undefined : isWithin(entry);
       const objections = [
         isBefore(entry),
         within === undefined ? undefined : !within,
@@ -82,18 +83,20 @@ export class Replay {
         !entry.command && this.#clientHas(entry),
       ];
       if (objections.includes(true)) continue;
-      if (user.take(entry) && (!entry.frame || objections.includes(undefined))) return false;
+      if (!user.take(entry)) continue;
+      if (!entry.body) return 'archive';
+      if (objections.includes(undefined)) return 'offset';
     }
-    return true;
+    return undefined;
   }
 
   /** Whether an entry went to a room's channel before the user's server had subscribed to it. */
-  #unheardIn({ server, pending, confirmedAt, wasAway }: Span & Pick<PastSpan, 'wasAway'>): (entry: Entry) => boolean | undefined {
+  #unheardIn({ server, pending, confirmedAt, wasAway }: Interval & Pick<PastInterval, 'wasAway'>): (entry: Entry) => boolean | undefined {
     const isEarly: Includes = confirmedAt ? this.#includedIn(confirmedAt) : () => (wasAway ? undefined : true);
     return (entry) => Boolean(entry.isRouted && entry.server !== server && pending?.includes(entry.rooms[0]!)) && isEarly(entry);
   }
 
   #includedIn(position: Position | undefined): Includes {
-    return position ? this.#archive.extent.includedIn(position, this.#now) : () => false;
+    return position ? this.#archive.coverage.includedIn(position, this.#now) : () => false;
   }
 }

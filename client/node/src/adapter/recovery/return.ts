@@ -3,19 +3,25 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Room } from 'socket.io-adapter';
 import { resultWithin } from '../../deadline.js';
-import { type Broadcast, EVENT_PACKET, Type, decodeMessage } from '../messages.js';
-import { type Connection, type Socket, isOpen } from '../socket-io.js';
+import type { UnrecoveredReason } from '../../unrecovered.js';
+import { EVENT_PACKET, Type } from '../messages.js';
+import { type Connection, type Socket, connectEarly, isOpen } from '../socket-io.js';
+import { argumentsOf } from './body.js';
 import { claim } from './claim.js';
-import { type Entry, StandIn, bytesOf } from './entry.js';
+import { type Entry, AbsentUser, bytesOf } from './entry.js';
 import { type History, difference, keyOf } from './history.js';
 import type { Keepers } from './keepers.js';
 import { isKnown } from './known-events.js';
+import type { Login } from './login.js';
+import { Resumption, offsetIn } from './long-replay.js';
 import { restoreFromOld } from './old-static.js';
-import { type OwnSessions, roomsOf } from './own-sessions.js';
-import { nameOf } from './position.js';
-import type { Missed, Refusal } from './protocol.js';
-import type { Context } from './recovery.js';
-import { type Claim, type Session, turnOf } from './sessions.js';
+import { type OwnSession, roomsOf } from './own-session.js';
+import type { OwnSessions } from './own-sessions.js';
+import { type Missed, type Refusal, isOfOneKeeper } from './protocol.js';
+import type { Context } from './context.js';
+import { type Session, turnOf } from './session.js';
+import type { Claim } from './sessions.js';
+import { takeTurn } from './turns.js';
 
 /** Limits for the attempts to restore a session, with and without a broker. The client waits meanwhile, and then starts a new session. */
 const RESTORE_MS_MAX = 20_000;
@@ -30,8 +36,9 @@ const HELD_BYTES_MAX = 16 * 1024 * 1024;
 interface Found {
   session: Session;
   missed: Missed;
+  resumption: Resumption;
   /** Takes what follows the keeper's answer. */
-  standIn: StandIn;
+  absent: AbsentUser;
   /** The events from an old server, which come first. */
   earlier: unknown[][];
 }
@@ -44,6 +51,8 @@ export class Return {
   socket: Socket | undefined;
   readonly #context: Context;
   readonly #keepers: Keepers;
+  /** The users for whom events are held. This one is among them from its request for a replay on. */
+  readonly #holding: Set<Return>;
   /** The rooms that the user may have. This server subscribes to them. */
   readonly #rooms = new Set<Room>();
   /** While a keeper answers. */
@@ -51,9 +60,10 @@ export class Return {
   #heldBytes = 0;
   #hasEnded = false;
 
-  constructor(context: Context, keepers: Keepers, pid: string, connection: Connection | undefined) {
+  constructor(context: Context, keepers: Keepers, holding: Set<Return>, pid: string, connection: Connection | undefined) {
     this.#context = context;
     this.#keepers = keepers;
+    this.#holding = holding;
     this.pid = pid;
     this.connection = connection;
   }
@@ -62,68 +72,77 @@ export class Return {
     return !this.#hasEnded && (!this.connection || isOpen(this.connection));
   }
 
-  get isHolding(): boolean {
-    return this.#held !== undefined || this.found !== undefined;
-  }
-
-  /** Sets `found` if the user can recover. */
-  async find(offset: string): Promise<void> {
+  /** Sets `found`, or returns why the user cannot recover. */
+  async find(offset: string): Promise<UnrecoveredReason | undefined> {
     const [request, startMs] = [{ pid: this.pid, released: [], silent: [] }, performance.now()];
     const hasTime = () => performance.now() - startMs < (this.#context.wire.isConnected ? RESTORE_MS_MAX : OFFLINE_MS_MAX);
     for (let attempt = 1; hasTime() && this.isWanted; attempt += 1) {
-      if ((await this.#attempt(request, offset)) !== 'later') return;
+      const refusal = await this.#attempt(request, offset);
+      if (refusal !== 'later') return refusal;
       await pause(attempt * PAUSE_MS);
     }
+    return 'timeout';
   }
 
   /** Called for each event and command. Returns false if too much is waiting. */
   hold(entry: Entry): boolean {
     const { rooms, command } = entry;
-    if (!this.isHolding || (rooms.length > 0 && !rooms.some((room) => this.#rooms.has(room)))) return true;
+    if (rooms.length > 0 && !rooms.some((room) => this.#rooms.has(room))) return true;
     if (command?.type === Type.Join) this.#subscribe(command.rooms);
     if (!this.found) this.#held!.push(entry);
-    else if (command || !isKnown(this.found.missed.known, entry.server, entry.number)) this.found.standIn.take(entry);
+    else if (command || !isKnown(this.found.missed.known, entry.server, entry.number)) this.found.absent.take(entry);
     return (this.#heldBytes += bytesOf(entry)) <= HELD_BYTES_MAX;
   }
 
   /** Sends the missed events to the accepted socket, and begins its session. */
-  complete(socket: Socket, own: OwnSessions): void {
-    const [{ session, missed, standIn, earlier }, { progress }, at] = [this.found!, this.#context, Date.now()];
-    const frames = [...missed.frames, ...standIn.events.map(({ frame }) => frame)];
-    const messages = frames.map((frame) => decodeMessage(Buffer.from(frame, 'base64')));
-    for (const { uid, number } of messages) if (number !== undefined) progress.senders.notePast(nameOf(uid), number, at);
-    const events = [...earlier, ...messages.map(({ data }) => (data as Broadcast).packet.data)];
+  complete(socket: Socket, login: Login, own: OwnSessions): OwnSession {
+    const [{ session, missed, resumption, absent, earlier }, { progress }, at] = [this.found!, this.#context, Date.now()];
+    const all = [...missed.events, ...absent.events];
+    for (const { server, number } of all) if (number !== undefined) progress.senders.notePast(server, number, at);
+    const lacking = resumption.lacking(all);
+    const replay = earlier.length > 0 ? undefined : resumption.plan(lacking);
+    const events = [...earlier, ...lacking.map(({ body }) => argumentsOf(body))];
     const { start, past, open } = missed.history;
     if (events.length > 0) {
-      // They can share one offset: Socket.IO's client handles none of them before it has all.
       const offset = progress.offset();
-      for (const data of events) socket.packet({ type: EVENT_PACKET, data: [...data, offset] });
+      if (replay) connectEarly(socket);
+      for (const [index, data] of events.entries()) {
+        const remaining = events.length - 1 - index;
+        socket.packet({ type: EVENT_PACKET, data: [...data, replay && remaining > 0 ? offsetIn(replay, remaining) : offset] });
+      }
       const changed = difference(session.rooms, roomsOf(socket));
       past.push({ ...open, until: progress.position, last: keyOf(offset), changed, wasAway: true, at });
     }
-    own.begin(socket, turnOf(session) + 1, { start, past: past.map((span) => ({ ...span, at })) });
-    for (const room of difference(missed.rooms, standIn.rooms)) {
-      if (standIn.rooms.has(room)) socket.join([room]);
+    const begun = own.begin(socket, login, {
+      turn: turnOf(session) + 1,
+      replay,
+      start,
+      past: past.map((interval) => ({ ...interval, at })),
+    });
+    for (const room of difference(missed.rooms, absent.rooms)) {
+      if (absent.rooms.has(room)) socket.join([room]);
       else socket.leave(room);
     }
+    return begun;
   }
 
   end(): void {
     this.#hasEnded = true;
+    this.#holding.delete(this);
     for (const room of this.#rooms) this.#context.routes?.release(room);
     this.#rooms.clear();
   }
 
   async #attempt(request: Claim, offset: string): Promise<Refusal | undefined> {
-    const { progress, members, peers, wire } = this.#context;
+    const { progress, peers, questions, wire } = this.#context;
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);
     // The keeper that has the session, or its events, may just be reconnecting.
-    if (refusal === 'unknown' && wire.isInFailover) return 'later';
-    if (refusal !== 'unknown' || !members.hasOldStatic || (session as Session).stay) return refusal;
+    if (isOfOneKeeper(refusal) && wire.isInFailover) return 'later';
+    if (!isOfOneKeeper(refusal) || !peers.hasOldStatic || (session as Session).stay) return refusal;
 
-    const restored = await restoreFromOld(peers, this.pid, offset);
+    const restored = await restoreFromOld(questions, this.pid, offset);
     if (typeof restored === 'string') return restored;
     const { missedPackets, ...old } = restored.session;
     if (await this.#replay({ ...old, stay: undefined }, restored.until)) return 'later';
@@ -132,29 +151,44 @@ export class Return {
     return undefined;
   }
 
-  async #replay(session: Session, offset: string): Promise<Refusal | undefined> {
+  async #replay(session: Session, presented: string): Promise<Refusal | undefined> {
     const [{ routes, progress, calls, wire }, { rooms, stay }] = [this.#context, session];
-    if (stay?.history === '') return 'ended';
+    if (stay?.history === '') return stay.failure ?? 'gap';
     const history: History = stay ? JSON.parse(stay.history) : { start: { key: '' }, past: [], open: { server: '' } };
+    const resumption = new Resumption(presented, stay?.replay);
+    // The user's server was killed before they had a room or an event. Socket.IO's adapters recover nobody without an event.
+    if (
+      stay?.mayBeUnfinished &&
+      rooms.every((room) => room === session.sid) &&
+      keyOf(presented) === history.start.key &&
+      history.past.length === 0 &&
+      !history.start.position
+    )
+      return 'unfinished';
     // Including the socket's own room: the last events of its previous server may still be on their way to this server's node.
     this.#subscribe(rooms);
     // A confirmation includes a position, so this server receives every event of these rooms after `until`.
     if (routes) await resultWithin(SUBSCRIBE_MS_MAX, routes.confirmed(this.#rooms));
+    await takeTurn();
     if (!this.isWanted || !progress.isValid) return 'later';
     const heard = new Set([...this.#rooms].filter((room) => !routes?.pending(room)));
     const held: Entry[] = (this.#held = []);
+    this.#holding.add(this);
     this.#heldBytes = 0;
 
     const keepers = this.#keepers.ready().sort((a, b) => Number(b === wire.uid) - Number(a === wire.uid));
-    const request = { offset, rooms, history, until: progress.position };
+    const request = { offset: resumption.offset, rooms, history, until: progress.position };
     const missed = await calls.askAny(keepers, 'replay', request, () => void this.#keepers.check());
     this.#held = undefined;
+    this.#holding.delete(this);
+    if (!this.isWanted) return 'later';
     if (typeof missed === 'string') return missed;
     // A command has added rooms.
     this.#subscribe(missed.rooms);
     if (!missed.rooms.every((room) => heard.has(room))) return 'later';
 
-    this.found = { session, missed, standIn: new StandIn(progress.name, missed.rooms), earlier: [] };
+    this.#holding.add(this);
+    this.found = { session, missed, resumption, absent: new AbsentUser(progress.name, missed.rooms), earlier: [] };
     this.#heldBytes = 0;
     for (const entry of held) this.hold(entry);
     return undefined;

@@ -48,7 +48,7 @@ export class Senders {
   }
 
   /** For an archive that begins now. */
-  floor(now: number): [name: string, number: number, ageMs: number][] {
+  list(now: number): [name: string, number: number, ageMs: number][] {
     return [...this.#all].map(([name, { number, endedAt = now }]) => [name, number, now - endedAt]);
   }
 

@@ -1,35 +1,8 @@
 // The sessions of the users of all servers, and which server holds each one. Pure.
 
-import type { Room, SocketId } from 'socket.io-adapter';
+import type { UnrecoveredReason } from '../../unrecovered.js';
 import { difference } from './history.js';
-
-export interface Session {
-  sid: SocketId;
-  pid: string;
-  rooms: Room[];
-  data: unknown;
-  /** After the end of the connection: its sessions in other namespaces. */
-  siblings?: [namespace: string, pid: string][];
-  /** Old servers do not write this, but can repeat that of the previous server. */
-  stay?: {
-    server: string;
-    /** Grows with each recovery. Reports of two servers can arrive in either order. */
-    turn: number;
-    /** A `History` in JSON, which needs less memory. Empty if the server does not know its position. */
-    history: string;
-  };
-}
-
-export interface SessionNews {
-  /** The sender holds no sessions but those in this and the next messages. */
-  isAll?: boolean;
-  live?: Session[];
-  /** Sessions of users who are away. */
-  ended?: Session[];
-  /** Private ids of sessions that have ended for good, or with `isUnencodable` until their next report. */
-  gone?: string[];
-  isUnencodable?: boolean;
-}
+import { type Change, type Session, type SessionNews, turnOf, withChanges } from './session.js';
 
 export interface KnownSession {
   session: Session;
@@ -39,6 +12,8 @@ export interface KnownSession {
   endedAt: number | undefined;
   /** The server at which the user is connecting. */
   claimer?: string;
+  /** Applied only when the session is needed, so that a change costs no more than its size. */
+  changes?: Change[];
 }
 
 export interface Claim {
@@ -53,16 +28,12 @@ export interface Holder {
   isOld: boolean;
 }
 
-export function turnOf({ stay }: Session): number {
-  return stay?.turn ?? 0;
-}
-
 export class Sessions {
   readonly #keptMs: number;
   readonly #evict: (known: KnownSession) => void;
   readonly #all = new Map<string, KnownSession>();
-  /** With the time of their end. A late report must not revive them. */
-  readonly #gone = new Map<string, number>();
+  /** A late report must not revive them. Only an expired one can return, with a server that seemed dead. */
+  readonly #gone = new Map<string, { reason: UnrecoveredReason; at: number }>();
   /** Sessions as they were taken from a silent server. */
   readonly #taken = new Map<string, KnownSession>();
   readonly #withSiblings = new Set<string>();
@@ -74,7 +45,11 @@ export class Sessions {
   }
 
   all(): KnownSession[] {
-    return [...this.#all.values()];
+    return Array.from(this.#all.values(), upToDate);
+  }
+
+  owners(): Set<string> {
+    return new Set(Array.from(this.#all.values(), ({ owner }) => owner));
   }
 
   absentWithSiblings(): Session[] {
@@ -91,13 +66,18 @@ export class Sessions {
     return now - (known?.endedAt ?? now) > this.#keptMs ? undefined : known;
   }
 
-  update(owner: string, { isAll, live = [], ended = [], gone = [], isUnencodable }: SessionNews, now: number): void {
+  update(
+    owner: string,
+    { isAll, live = [], changes = [], ended = [], gone = [], reason = 'disconnected', isUnencodable }: SessionNews,
+    now: number,
+  ): void {
     if (isAll) for (const { session } of this.#liveAt(owner)) this.#all.delete(session.pid);
     for (const session of live) this.set({ session, owner, endedAt: undefined }, now);
+    for (const change of changes) this.#change(owner, change, now);
     for (const session of ended) this.set({ session, owner, endedAt: now }, now);
     for (const pid of gone) {
       if (isUnencodable) this.#all.delete(pid);
-      else this.#end(pid, owner, now);
+      else this.#end(pid, owner, reason, now);
     }
   }
 
@@ -106,27 +86,28 @@ export class Sessions {
     if (session.stay?.server !== owner) session.stay = undefined;
     const taken = this.#taken.get(session.pid);
     // The silent server was alive, and knew more than it had reported.
-    if (taken && isSameStay(taken, next) && difference(taken.session.rooms, session.rooms).length > 0) this.#end(session.pid, owner, now);
+    if (taken && isSameTurn(taken, next) && difference(taken.session.rooms, session.rooms).length > 0)
+      this.#end(session.pid, owner, 'changed', now);
     const known = this.#all.get(session.pid);
-    if (this.#gone.has(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
-    if (known && isSameStay(known, next)) next.claimer = known.claimer;
+    if (this.#hasEnded(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
+    if (known && isSameTurn(known, next)) next.claimer = known.claimer;
     this.#all.set(session.pid, next);
     this.#withSiblings[session.siblings ? 'add' : 'delete'](session.pid);
     if (known && known.owner !== owner) this.#evict(known);
   }
 
-  claim({ pid, released, silent }: Claim, by: string, now: number): Session | Holder | 'ended' | 'unknown' {
+  claim({ pid, released, silent }: Claim, by: string, now: number): Session | Holder | UnrecoveredReason {
     const known = this.get(pid, now);
-    if (!known) return this.#gone.has(pid) ? 'ended' : 'unknown';
+    if (!known) return this.#all.has(pid) ? 'expired' : (this.#gone.get(pid)?.reason ?? 'unknown');
     const { session, owner, claimer = by } = known;
     if (![by, ...released, ...silent].includes(claimer)) return { holder: claimer, isOld: false };
     if (known.endedAt === undefined) {
       if (!silent.includes(owner)) return { holder: owner, isOld: !session.stay };
       known.endedAt = now;
-      this.#taken.set(pid, known);
+      this.#taken.set(pid, upToDate(known));
     }
     known.claimer = by;
-    return session;
+    return upToDate(known).session;
   }
 
   /** The users of a dead server are away. */
@@ -135,25 +116,41 @@ export class Sessions {
   }
 
   forgetOld(now: number): void {
-    for (const sessions of [this.#all, this.#taken])
-      for (const [pid, { endedAt = now }] of sessions) if (now - endedAt > this.#keptMs) sessions.delete(pid);
+    const isOld = ({ endedAt = now }: KnownSession) => now - endedAt > this.#keptMs;
+    for (const [pid, known] of this.#all) if (isOld(known)) this.#end(pid, known.owner, 'expired', now);
+    for (const [pid, known] of this.#taken) if (isOld(known)) this.#taken.delete(pid);
     for (const pid of this.#withSiblings) if (!this.#all.has(pid)) this.#withSiblings.delete(pid);
-    for (const [pid, at] of this.#gone) if (now - at > this.#keptMs) this.#gone.delete(pid);
+    for (const [pid, { at }] of this.#gone) if (now - at > this.#keptMs) this.#gone.delete(pid);
   }
 
   #liveAt(owner: string): KnownSession[] {
-    return this.all().filter((known) => known.owner === owner && known.endedAt === undefined);
+    return [...this.#all.values()].filter((known) => known.owner === owner && known.endedAt === undefined);
   }
 
-  #end(pid: string, by: string, now: number): void {
+  #change(owner: string, change: Change, now: number): void {
+    const isFor = (known: KnownSession | undefined) => known?.owner === owner && turnOf(known.session) === change.turn;
+    const [known, taken] = [this.#all.get(change.pid), this.#taken.get(change.pid)];
+    if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#end(change.pid, owner, 'changed', now);
+    else if (isFor(known)) (known!.changes ??= []).push(change);
+  }
+
+  #hasEnded(pid: string): boolean {
+    return (this.#gone.get(pid)?.reason ?? 'expired') !== 'expired';
+  }
+
+  #end(pid: string, by: string, reason: UnrecoveredReason, now: number): void {
     const known = this.#all.get(pid);
     this.#all.delete(pid);
-    this.#gone.set(pid, now);
+    if (!this.#hasEnded(pid)) this.#gone.set(pid, { reason, at: now });
     if (known && known.owner !== by) this.#evict(known);
   }
 }
 
-function isSameStay(a: KnownSession, b: KnownSession): boolean {
+function upToDate(known: KnownSession): KnownSession {
+  return known.changes ? { ...known, session: withChanges(known.session, known.changes), changes: undefined } : known;
+}
+
+function isSameTurn(a: KnownSession, b: KnownSession): boolean {
   return a.owner === b.owner && turnOf(a.session) === turnOf(b.session);
 }
 

@@ -7,10 +7,10 @@ import { LISTED_PERIODS } from './senders.js';
 /** Each start of a broker node is an origin. A position has at most half as many. */
 const ORIGINS_MAX = 2_048;
 
-export interface ExtentData {
+export interface CoverageData {
   /** For each origin and each sender, the last message that may be missing without a trace. */
-  floor: Stamp[];
-  senderFloor: [sender: string, number: number, ageMs: number][];
+  missingOfOrigins: Stamp[];
+  missingOfSenders: [sender: string, number: number, ageMs: number][];
   /** The view in which each origin appeared. */
   firstEpochs: [origin: string, epoch: number][];
 }
@@ -18,27 +18,27 @@ export interface ExtentData {
 /** Whether a position includes an entry. Undefined if they have no number in common. */
 export type Includes = (entry: Numbers) => boolean | undefined;
 
-export class Extent {
+export class Coverage {
   /** Until this age, the sender of a message is in all later long offsets. */
   readonly #listedMs: number;
-  readonly #floor: Map<string, number>;
-  readonly #senderFloor: Map<string, { number: number; at: number }>;
+  readonly #missingOfOrigins: Map<string, number>;
+  readonly #missingOfSenders: Map<string, { number: number; at: number }>;
   readonly #firstEpochs: Map<string, number>;
   /** The next position provides their view. */
   readonly #newOrigins = new Set<string>();
 
-  constructor(keptMs: number, { floor, senderFloor, firstEpochs }: ExtentData, now: number) {
+  constructor(keptMs: number, { missingOfOrigins, missingOfSenders, firstEpochs }: CoverageData, now: number) {
     // With a reserve, because a message arrives at servers at different times.
     this.#listedMs = 0.9 * LISTED_PERIODS * keptMs;
-    this.#floor = new Map(floor);
-    this.#senderFloor = new Map(senderFloor.map(([sender, number, ageMs]) => [sender, { number, at: now - ageMs }]));
+    this.#missingOfOrigins = new Map(missingOfOrigins);
+    this.#missingOfSenders = new Map(missingOfSenders.map(([sender, number, ageMs]) => [sender, { number, at: now - ageMs }]));
     this.#firstEpochs = new Map(firstEpochs);
   }
 
-  data(now: number): ExtentData {
+  data(now: number): CoverageData {
     return {
-      floor: [...this.#floor],
-      senderFloor: [...this.#senderFloor].map(([sender, { number, at }]) => [sender, number, now - at]),
+      missingOfOrigins: [...this.#missingOfOrigins],
+      missingOfSenders: [...this.#missingOfSenders].map(([sender, { number, at }]) => [sender, number, now - at]),
       firstEpochs: [...this.#firstEpochs],
     };
   }
@@ -56,25 +56,24 @@ export class Extent {
       if (this.#firstEpochs.size <= ORIGINS_MAX) break;
       if (origin in last) continue;
       this.#firstEpochs.delete(origin);
-      this.#floor.delete(origin);
+      this.#missingOfOrigins.delete(origin);
     }
   }
 
   /** Called when nothing is left of an entry. */
   exclude({ stamps, server, number = Number.MAX_SAFE_INTEGER, at }: Numbers): void {
-    for (const [origin, last] of stamps) this.#floor.set(origin, Math.max(last, this.#floor.get(origin) ?? 0));
-    if (number >= (this.#senderFloor.get(server)?.number ?? 0)) this.#senderFloor.set(server, { number, at });
+    for (const [origin, last] of stamps) this.#missingOfOrigins.set(origin, Math.max(last, this.#missingOfOrigins.get(origin) ?? 0));
+    if (number >= (this.#missingOfSenders.get(server)?.number ?? 0)) this.#missingOfSenders.set(server, { number, at });
   }
 
   forgetOld(now: number): void {
-    for (const [sender, { at }] of this.#senderFloor) if (now - at > this.#listedMs) this.#senderFloor.delete(sender);
+    for (const [sender, { at }] of this.#missingOfSenders) if (now - at > this.#listedMs) this.#missingOfSenders.delete(sender);
   }
 
   includedIn(position: Position, now: number): Includes {
     const hasStamp = hasOrigins(position) ? this.#stampsIn(position) : undefined;
-    const senders = new Map(Object.entries(position.senders));
     return ({ server, number, stamps, at }) => {
-      const last = senders.get(server);
+      const last = position.senders[server];
       if (last !== undefined && number !== undefined) return number <= last;
       if (hasStamp) return stamps.some(hasStamp);
       return now - at > this.#listedMs || (number === undefined ? undefined : false);
@@ -83,9 +82,9 @@ export class Extent {
 
   /** Whether the archive has each message after the position, or a trace of it. */
   isCompleteAfter(position: Position, now: number): boolean {
-    if (hasOrigins(position)) return this.#knows(position) && [...this.#floor].every(this.#stampsIn(position));
+    if (hasOrigins(position)) return this.#knows(position) && [...this.#missingOfOrigins].every(this.#stampsIn(position));
     this.forgetOld(now);
-    return [...this.#senderFloor].every(([sender, { number }]) => number <= (position.senders[sender] ?? 0));
+    return [...this.#missingOfSenders].every(([sender, { number }]) => number <= (position.senders[sender] ?? 0));
   }
 
   /** Whether `own` includes each message of the broker that `other` includes. */
@@ -95,8 +94,8 @@ export class Extent {
   }
 
   #stampsIn(position: Position): (stamp: Stamp) => boolean {
-    const [last, isKnown] = [new Map(Object.entries(position.last)), this.#knows(position)];
-    return (stamp) => stamp[1] <= (last.get(stamp[0]) ?? 0) || (isKnown && this.#hasEnded(stamp[0], position));
+    const isKnown = this.#knows(position);
+    return (stamp) => stamp[1] <= (position.last[stamp[0]] ?? 0) || (isKnown && this.#hasEnded(stamp[0], position));
   }
 
   /** A position without a known origin may be from an earlier cluster, with views of its own. */

@@ -1,26 +1,24 @@
-// A server's time as a keeper: it subscribes to all rooms, copies the past from another keeper, and then stores what arrives.
+// Feeds the keeper of this server: it subscribes to all rooms, copies the past from another keeper, and then stores what arrives.
 
 import { type Hold, replyTo } from '../channels.js';
 import { type Message, Type, isRecoverable } from '../messages.js';
 import { ROOMS } from '../routes.js';
 import { entryOf } from './entry.js';
-import type { ExtentData } from './extent.js';
 import { COPY_MS_MAX, Keeper } from './keeper.js';
 import type { Base } from './offsets.js';
-import { type Position, type Stamp, hasOrigins } from './position.js';
-import type { Item } from './protocol.js';
-import type { Context } from './recovery.js';
-import type { SessionNews } from './sessions.js';
+import { type Position, type Stamp, hasOrigins, nameOf } from './position.js';
+import type { Item, Page } from './protocol.js';
+import type { Context } from './context.js';
+import type { SessionNews } from './session.js';
 
 /** If this much arrives during the copy, it replaces the past anyway. */
 const BACKLOG_BYTES_MAX = 64 * 1024 * 1024;
 /** Number of failed requests after which the next keeper is asked. */
 const FAILURES_MAX = 3;
 
-/** Old keepers have no floor for senders. */
-type Copy = { extent: Partial<ExtentData>; items: Item[] };
+type Copy = Omit<Page, 'isLast'>;
 
-export class Duty {
+export class Recorder {
   /** Undefined during the copy. */
   keeper: Keeper | undefined;
   readonly #context: Context;
@@ -33,34 +31,35 @@ export class Duty {
 
   readonly #onView = () => {
     const { position } = this.#context.progress;
-    this.#apply((keeper) => keeper.archive.extent.notePosition(position));
+    this.#apply((keeper) => keeper.archive.coverage.notePosition(position));
   };
 
   constructor(context: Context) {
     this.#context = context;
   }
 
-  /** `donors` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
-  async begin(donors: () => string[]): Promise<boolean> {
-    const { wire, members, progress, routes } = this.#context;
+  /** `sources` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
+  async begin(sources: () => string[]): Promise<boolean> {
+    const { wire, peers, progress, routes } = this.#context;
     wire.clients.sub.on('view', this.#onView);
     // Dynamic servers that start after a static one never use the channels of rooms.
-    if (members.hasDynamic) this.#rooms = wire.listenToAll(ROOMS, (message, isCopy) => this.take(message, true, isCopy));
+    if (routes || peers.all().some(({ isDynamic }) => isDynamic))
+      this.#rooms = wire.listenToAll(ROOMS, (message, isCopy) => this.take(message, true, isCopy));
     const [error] = await Promise.all([this.#rooms && replyTo(this.#rooms), progress.refresh()]);
     if (error) throw error;
-    const [since, senders] = [progress.position, progress.senders.floor(Date.now())];
+    const [since, senders] = [progress.position, progress.senders.list(Date.now())];
     if (routes && !hasOrigins(since)) throw new Error('the broker does not number its messages (CARILLON SUBSCRIBE)');
     this.#isSubscribed = true;
     this.#onView();
 
     let copy: Copy | undefined;
-    for (const uid of donors()) copy ??= await this.#copy(uid, since, donors);
+    for (const uid of sources()) copy ??= await this.#copy(uid, since, sources);
     if (this.#hasEnded) return false;
-    const extent = { floor: Object.entries(since.last), senderFloor: senders, firstEpochs: [], ...copy?.extent };
-    const keeper = new Keeper(this.#context, extent, copy?.items ?? []);
+    const coverage = { missingOfOrigins: Object.entries(since.last), missingOfSenders: senders, firstEpochs: [], ...copy?.coverage };
+    const keeper = new Keeper(this.#context, coverage, copy?.items ?? []);
     for (const change of this.#backlog.splice(0)) change(keeper);
     this.keeper = keeper;
-    return copy?.extent.senderFloor !== undefined;
+    return copy?.coverage.missingOfSenders !== undefined;
   }
 
   /** Called while the client delivers the message. */
@@ -97,7 +96,10 @@ export class Duty {
   }
 
   #add(message: Message, stamps: Stamp[], isRouted: boolean): void {
-    const entry = entryOf(message, stamps, isRouted, Date.now());
+    const [{ uid, number }, at] = [message, Date.now()];
+    const isEcho = uid === this.#context.wire.uid && stamps.length > 0;
+    if (isEcho && this.keeper?.archive.addCopy({ server: nameOf(uid), number, stamps, at }, isRouted)) return;
+    const entry = entryOf(message, stamps, isRouted, at);
     this.#apply(({ archive }) => archive.add(entry));
   }
 
@@ -106,9 +108,9 @@ export class Duty {
     else this.#backlog.push(change);
   }
 
-  async #copy(uid: string, since: Position, donors: () => string[]): Promise<Copy | undefined> {
+  async #copy(uid: string, since: Position, sources: () => string[]): Promise<Copy | undefined> {
     const [items, end] = [[] as Item[], performance.now() + COPY_MS_MAX];
-    const isUseful = () => !this.#hasEnded && donors().includes(uid) && performance.now() < end && this.#backlogBytes < BACKLOG_BYTES_MAX;
+    const isUseful = () => !this.#hasEnded && sources().includes(uid) && performance.now() < end && this.#backlogBytes < BACKLOG_BYTES_MAX;
     for (let failures = 0; failures < FAILURES_MAX && isUseful();) {
       const page = await this.#context.calls.ask(uid, 'page', { since, index: items.length });
       if (typeof page === 'string') {
@@ -116,7 +118,7 @@ export class Duty {
         continue;
       }
       for (const item of page.items) items.push(item);
-      if (page.isLast) return { extent: page.extent, items };
+      if (page.isLast) return { coverage: page.coverage, items };
     }
     return undefined;
   }

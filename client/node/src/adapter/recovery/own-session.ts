@@ -1,0 +1,214 @@
+// The session of one user of this server: its history, and what the keepers have been told of it.
+
+import type { Room } from 'socket.io-adapter';
+import type { UnrecoveredReason } from '../../unrecovered.js';
+import { decodeFrame, tryToEncode } from '../frames.js';
+import { isPortable } from '../room-name.js';
+import type { Socket } from '../socket-io.js';
+import { sizeOf } from './batches.js';
+import type { Context } from './context.js';
+import { Handlers } from './handlers.js';
+import { type History, type PastInterval, advance, difference, keyOf } from './history.js';
+import type { Login } from './login.js';
+import type { LongReplay } from './long-replay.js';
+import type { Change, Session } from './session.js';
+
+/** For rooms, data and history together. Each keeper stores them, and they must fit into one message. */
+const SESSION_BYTES_MAX = 1024 * 1024;
+
+/** What a recovered session begins with. */
+export interface Continuation extends Omit<History, 'open'> {
+  turn: number;
+  replay: LongReplay | undefined;
+}
+
+/** What the keepers have. */
+interface Reported {
+  data: string | undefined;
+  failure: UnrecoveredReason | undefined;
+  /** The last past interval, and the length of its `changed`. */
+  interval: PastInterval | undefined;
+  changed: number;
+  /** When the changes have become as large as the last whole report, the next one replaces them. */
+  bytesLeft: number;
+}
+
+export class OwnSession {
+  readonly socket: Socket;
+  readonly turn: number;
+  /** The listeners of `connection` of a new session, and those of `disconnecting` and `disconnect`. */
+  readonly starting = new Handlers();
+  readonly tidying = new Handlers();
+  /** Rooms whose subscription is not confirmed. */
+  readonly pending = new Set<Room>();
+  /** The last offset that was sent in the open interval. */
+  last: string | undefined;
+  /** The state at the end of the connection. */
+  ended: { rooms: Room[]; data: string | undefined; hadFinished: boolean } | undefined;
+  readonly #context: Context;
+  readonly #login: Login;
+  #history: History;
+  #replay: LongReplay | undefined;
+  #reports = 0;
+  #reported: Reported | undefined;
+  /** The rooms that were joined or left since the last report. */
+  #toggled: Room[] = [];
+  /** This is final, so that a user at the limit does not cause a large report with each change. */
+  #isTooLarge = false;
+
+  constructor(context: Context, socket: Socket, login: Login, before: Continuation | undefined) {
+    this.#context = context;
+    this.socket = socket;
+    this.#login = login;
+    this.turn = before?.turn ?? 1;
+    this.#replay = before?.replay;
+    // A client keeps the offset of its previous session until the first event.
+    const { offset } = socket.handshake.auth;
+    const start = before?.start ?? { key: keyOf(typeof offset === 'string' ? offset : '') };
+    this.#history = { start, past: before?.past ?? [], open: { server: context.progress.name } };
+    this.advance();
+  }
+
+  /** Whether the session has changed in a way that causes no report by itself. */
+  get isStale(): boolean {
+    if (this.#isTooLarge) return false;
+    const data = textOfData(this.socket.data);
+    return data !== this.#reported?.data || this.#failure(data) !== this.#reported?.failure;
+  }
+
+  /** Begins a new interval. */
+  advance(): void {
+    const { progress, keptMs } = this.#context;
+    if (this.last !== undefined) this.#notePending();
+    advance(this.#history, { server: progress.name, from: progress.position }, this.last, Date.now(), keptMs);
+    this.last = undefined;
+    if (this.#replay && !this.#history.past.some(({ wasAway }) => wasAway)) this.#replay = undefined;
+  }
+
+  /** Called when the user joins or leaves a room. */
+  toggle(room: Room): void {
+    if (this.#isTooLarge) return;
+    this.advance();
+    this.#history.past.at(-1)?.changed.push(room);
+    this.#toggled.push(room);
+  }
+
+  /** Called when the broker has confirmed a pending room. */
+  confirm(room: Room): void {
+    if (this.ended) this.#history.open.confirmedAt = this.#context.progress.position;
+    else this.advance();
+    this.pending.delete(room);
+  }
+
+  /** Called when the connection has broken. */
+  end(): void {
+    this.ended = { rooms: roomsOf(this.socket), data: textOfData(this.socket.data), hadFinished: this.starting.state === 'finished' };
+    this.advance();
+    this.#notePending();
+    this.#history.open.isAbsence = true;
+  }
+
+  /** From now on, only a client with all events that were sent so far can recover. */
+  forgetPast(): void {
+    this.advance();
+    const { start, past, open } = this.#history;
+    this.#history = { start: { key: past.at(-1)?.last ?? start.key, position: open.from }, past: [], open };
+  }
+
+  /** The next report is whole, with an interval from now on: a keeper that has just begun knows nothing of earlier positions. */
+  renew(): void {
+    this.advance();
+    this.#reported = undefined;
+  }
+
+  /** What the keepers lack, if anything. */
+  report(): Session | Change | undefined {
+    const data = this.#isTooLarge ? undefined : this.ended ? this.ended.data : textOfData(this.socket.data);
+    const [failure, toggled, last] = [this.#failure(data), this.#toggled, this.ended ? undefined : this.#reported];
+    this.#toggled = [];
+    if (failure) return failure === last?.failure ? undefined : this.#refusal(data, failure);
+    if (!this.ended) this.#notePending();
+    this.#reports += 1;
+    if (last && !last.failure && this.#context.peers.areCurrent) {
+      const change = this.#changeSince(last, toggled, data!);
+      if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;
+    }
+    const whole = this.#whole(data!);
+    this.#isTooLarge = this.#remember(data, undefined, sizeOf(whole)).bytesLeft > SESSION_BYTES_MAX;
+    return this.#isTooLarge ? this.#refusal(undefined, 'size') : whole;
+  }
+
+  #failure(data: string | undefined): UnrecoveredReason | undefined {
+    if (this.#isTooLarge) return 'size';
+    if (data === undefined) {
+      this.#context.wire.report(
+        'data',
+        `socket ${this.socket.id} cannot recover, because JSON cannot express its data; remove cycles and BigInts from socket.data`,
+      );
+      return 'data';
+    }
+    if (!(this.ended?.hadFinished ?? this.starting.state === 'finished')) return 'unfinished';
+    return this.#context.progress.isValid ? undefined : 'gap';
+  }
+
+  #refusal(data: string | undefined, failure: UnrecoveredReason): Session {
+    this.#remember(data, failure, 0);
+    const stay = { server: this.#context.wire.uid, turn: this.turn, history: '', failure };
+    return { sid: this.socket.id, pid: this.socket.pid!, rooms: [], data: {}, stay };
+  }
+
+  #whole(data: string): Session {
+    const { socket, turn, ended } = this;
+    // A join and a leave of one room cancel each other.
+    for (const interval of this.#history.past) interval.changed = difference([], interval.changed);
+    const stay = {
+      server: this.#context.wire.uid,
+      turn,
+      history: JSON.stringify(this.#history),
+      report: this.#reports,
+      login: this.#login,
+      replay: this.#replay,
+      mayBeUnfinished: (!ended && this.starting.areOpaque) || undefined,
+    };
+    return { sid: socket.id, pid: socket.pid!, rooms: ended?.rooms ?? roomsOf(socket), data: dataIn(data), stay };
+  }
+
+  #changeSince(last: Reported, rooms: Room[], data: string): Change {
+    const { start, past, open } = this.#history;
+    const kept = past.indexOf(last.interval!) + 1;
+    const added = past.slice(kept).map((interval) => ({ ...interval, changed: [...interval.changed] }));
+    return {
+      pid: this.socket.pid!,
+      turn: this.turn,
+      report: this.#reports,
+      rooms,
+      data: data === last.data ? undefined : [dataIn(data)],
+      start,
+      past: { kept, changed: past[kept - 1]?.changed.slice(last.changed) ?? [], added },
+      open: { ...open },
+    };
+  }
+
+  #remember(data: string | undefined, failure: UnrecoveredReason | undefined, bytesLeft: number): Reported {
+    const interval = this.#history.past.at(-1);
+    return (this.#reported = { data, failure, interval, changed: interval?.changed.length ?? 0, bytesLeft });
+  }
+
+  /** Only for intervals that are kept: a user who joins a thousand rooms at once has as many intervals. */
+  #notePending(): void {
+    if (this.pending.size > 0) this.#history.open.pending = [...this.pending];
+  }
+}
+
+export function roomsOf(socket: Socket): Room[] {
+  return [...socket.rooms].filter(isPortable);
+}
+
+/** A snapshot of `socket.data`. Undefined if JSON cannot express it. */
+export function textOfData(data: unknown): string | undefined {
+  return tryToEncode([data])?.toString('latin1');
+}
+
+function dataIn(text: string): unknown {
+  return (decodeFrame(Buffer.from(text, 'latin1')) as [unknown])[0];
+}

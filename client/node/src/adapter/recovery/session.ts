@@ -1,0 +1,85 @@
+// A session as its server reports it to the keepers: whole, or as a change of the last report. Pure.
+
+import type { Room, SocketId } from 'socket.io-adapter';
+import type { UnrecoveredReason } from '../../unrecovered.js';
+import { type History, type PastInterval, difference } from './history.js';
+import type { Login } from './login.js';
+import type { LongReplay } from './long-replay.js';
+
+export interface Session {
+  sid: SocketId;
+  pid: string;
+  rooms: Room[];
+  data: unknown;
+  /** After the end of the connection: its sessions in other namespaces. */
+  siblings?: [namespace: string, pid: string][];
+  /** About the user's last connection. Servers of version 1 do not write this, but can repeat that of the previous server. */
+  stay?: {
+    server: string;
+    /** Grows with each recovery. Reports of two servers can arrive in either order. */
+    turn: number;
+    /** A `History` in JSON, which needs less memory. Empty if the user cannot recover. */
+    history: string;
+    /** Why the history is empty. Version 2 lacks this field and the next ones. */
+    failure?: UnrecoveredReason;
+    /** The number of this report in its turn. */
+    report?: number;
+    login?: Login;
+    replay?: LongReplay;
+    /** A handler of `connection` has returned no promise, so nobody knows when it has finished. */
+    mayBeUnfinished?: true;
+  };
+}
+
+export interface Change extends Omit<History, 'past'> {
+  pid: string;
+  turn: number;
+  report: number;
+  /** Each was joined or left. */
+  rooms: Room[];
+  /** Only if it has changed. */
+  data?: [unknown];
+  /** How many of the last past intervals remain, what is appended to `changed` of the last one, and the new ones. */
+  past: { kept: number; changed: Room[]; added: PastInterval[] };
+}
+
+export interface SessionNews {
+  /** The sender holds no sessions but those in this and the next messages. */
+  isAll?: boolean;
+  live?: Session[];
+  changes?: Change[];
+  /** Sessions of users who are away. */
+  ended?: Session[];
+  /** Private ids of sessions that have ended for good, and why. By default, they were disconnected on purpose. */
+  gone?: string[];
+  reason?: UnrecoveredReason;
+  /** From version 2: they are gone only until their next report. */
+  isUnencodable?: boolean;
+}
+
+export function turnOf({ stay }: Session): number {
+  return stay?.turn ?? 0;
+}
+
+/** If a change is missing, the result cannot be recovered. */
+export function withChanges(session: Session, changes: readonly Change[]): Session {
+  const stay = session.stay!;
+  if (stay.history === '') return session;
+  let [history, report, data] = [JSON.parse(stay.history) as History, stay.report!, session.data];
+  const toggled: Room[][] = [];
+  for (const change of [...changes].sort((a, b) => a.report - b.report)) {
+    if (change.report <= report) continue;
+    if (change.report > (report += 1)) return { ...session, stay: { ...stay, history: '', failure: 'gap' } };
+    const kept = history.past.slice(history.past.length - change.past.kept);
+    for (const room of change.past.changed) kept.at(-1)!.changed.push(room);
+    history = { start: change.start, past: [...kept, ...structuredClone(change.past.added)], open: change.open };
+    toggled.push(change.rooms);
+    if (change.data) [data] = change.data;
+  }
+  return {
+    ...session,
+    rooms: difference(session.rooms, toggled.flat()),
+    data,
+    stay: { ...stay, report, history: JSON.stringify(history) },
+  };
+}
