@@ -278,7 +278,8 @@ export class CarillonAdapter extends ClusterAdapter {
   }
 
   #command(type: Type, opts: BroadcastOptions, details: object): void {
-    const [data, isLocal] = [{ ...details, opts: audienceOf(opts) }, opts.flags?.local];
+    const data = { ...details, opts: audienceOf(opts) };
+    const isLocal = opts.flags?.local;
     if (isLocal && !this.#recovery) return;
     const message = isLocal
       ? this.#send({ type: Type.LocalCommand, data: { ...data, type } }, this.#recovery!.keepersChannel)

@@ -53,7 +53,8 @@ export class Channels {
   }
 
   hold(kind: Kind, name: string, receive?: Receiver): Hold {
-    const [subscription, holder] = [this.#all[kind].get(name) ?? this.#subscribe(kind, name), { receive }];
+    const subscription = this.#all[kind].get(name) ?? this.#subscribe(kind, name);
+    const holder = { receive };
     subscription.holders.add(holder);
     return {
       isPending: () => subscription.waiting !== undefined,

@@ -34,7 +34,8 @@ export class CountWatches {
     this.#counts.check(room);
     if (!this.#rooms.has(room) && this.#rooms.size === ROOMS_MAX)
       throw new CarillonError('INVALID', `${ROOMS_MAX} rooms are already watched; end a watch, or use countUsers`);
-    const [watches, watch] = [this.#rooms.get(room) ?? new Set<Watch>(), { listener }];
+    const watches = this.#rooms.get(room) ?? new Set<Watch>();
+    const watch = { listener };
     this.#rooms.set(room, watches.add(watch));
     if (!this.#isPolling) void this.#poll();
     return () => {

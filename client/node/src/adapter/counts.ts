@@ -100,10 +100,12 @@ class Reports {
 
   async #sendChanges(): Promise<void> {
     await nextTurn();
-    const [added, removed] = [[] as string[], [] as string[]];
+    const added: string[] = [];
+    const removed: string[] = [];
     for (const name of this.#changed) {
       if (added.length + removed.length >= NAMES_TOGETHER) break;
-      const [before, after] = [this.#reported.get(name) ?? 0, Math.min(this.#own.get(name) ?? 0, USERS_MAX)];
+      const before = this.#reported.get(name) ?? 0;
+      const after = Math.min(this.#own.get(name) ?? 0, USERS_MAX);
       const channel = (weight: number) => name + weight;
       for (const weight of BITS.filter((bit) => (before ^ after) & bit)) {
         added.push(channel(after & weight ? weight : -weight));

@@ -100,6 +100,18 @@ export function decodeMessage(frame: Buffer): Message {
   return message;
 }
 
+const SESSIONS_START = `{"type":${Type.Sessions},`;
+/** The header is at the end of a frame. */
+const SENDER = '"uid":"';
+
+/** The sender of a report of sessions, without decoding it. Undefined for any other frame. */
+export function reporterOf(frame: Buffer): string | undefined {
+  for (let index = SESSIONS_START.length - 1; index >= 0; index -= 1)
+    if (frame[index] !== SESSIONS_START.charCodeAt(index)) return undefined;
+  const start = frame.lastIndexOf(SENDER) + SENDER.length;
+  return frame.toString('latin1', start, frame.indexOf('"', start));
+}
+
 /** Whether it matters to users who are away. As in Socket.IO's adapters, volatile events and those with an acknowledgement do not. */
 export function isRecoverable({ type, data }: Content): boolean {
   if (type !== Type.Event) return type === Type.Join || type === Type.Leave || type === Type.Disconnect || type === Type.LocalCommand;

@@ -55,7 +55,8 @@ export class Questions {
   async ask(type: Type, question: object, timeoutMs = ANSWER_MS_MAX, isEnough?: (answer: Answer) => boolean): Promise<Answer[]> {
     const present = await this.#peers.present();
     const missing = new Map([...(isEnough ? present : this.#peers.expected)].map((uid) => [uid, 0]));
-    const [expected, answers] = [missing.size, [] as Answer[]];
+    const expected = missing.size;
+    const answers: Answer[] = [];
     if (expected === 0) return answers;
     return new Promise((resolve, reject) => {
       const late = () => {

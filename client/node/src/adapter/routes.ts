@@ -149,7 +149,8 @@ function channelOf(room: Room): string {
 }
 
 function expired(times: Map<string, number>): string[] {
-  const [names, limit] = [[] as string[], performance.now() - LINGER_MS];
+  const names: string[] = [];
+  const limit = performance.now() - LINGER_MS;
   for (const [name, since] of times) {
     if (since > limit) break;
     names.push(name);
@@ -157,6 +158,7 @@ function expired(times: Map<string, number>): string[] {
   return names;
 }
 
-function isPrivate(room: Room, id: SocketId): boolean {
+/** Events of other servers reach such a room through the common channel. */
+export function isPrivate(room: Room, id: SocketId): boolean {
   return room === id && SOCKET_ID.test(id);
 }

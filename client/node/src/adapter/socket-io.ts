@@ -1,6 +1,7 @@
 // Where the adapter needs more of Socket.IO than its interface for adapters. No other file uses names that begin with an underscore.
 
 import type { EventEmitter } from 'node:events';
+import type { Writable } from 'node:stream';
 import type { Adapter, Room, SocketId } from 'socket.io-adapter';
 
 /** Interval between checks whether an empty child namespace is still needed. */
@@ -13,6 +14,8 @@ export interface Connection {
   readyState: string;
   write(data: unknown, ...rest: unknown[]): unknown;
   close(discard?: boolean): void;
+  flush(): void;
+  transport: { writable: boolean; socket?: { _socket?: Pick<Writable, 'cork' | 'uncork'> } };
 }
 
 export type Auth = { pid?: unknown; offset?: unknown };
@@ -56,9 +59,9 @@ export interface Namespace extends Emitter {
   };
   _preConnectSockets?: Map<SocketId, Socket>;
   _fns: unknown[];
-  _add(client: Client, auth: Auth, connected: unknown): unknown;
+  _add(client: Client, auth: Auth, connected?: (socket: Socket) => void): unknown;
   _createSocket(client: Client, auth: Auth): Promise<Socket>;
-  _doConnect(socket: Socket, connected: unknown): void;
+  _doConnect(socket: Socket, connected?: (socket: Socket) => void): void;
   _remove(socket: { id: SocketId }): void;
 }
 
@@ -96,10 +99,31 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   };
 
   nsp._doConnect = (socket, connected) => {
-    if (!isActive() || hooks.accept(socket)) return connect.call(nsp, socket, connected);
+    if (!isActive() || hooks.accept(socket)) {
+      if (!socket.recovered) return connect.call(nsp, socket, connected);
+      const write = holdWrites(socket.conn);
+      return connect.call(nsp, socket, () => {
+        write();
+        connected?.(socket);
+      });
+    }
     discard(socket);
     repeated.add(socket.handshake.auth);
     nsp._add(socket.client, socket.handshake.auth, connected);
+  };
+}
+
+/** The result sends what was held in one write. That is cheaper, and a short replay arrives together with its packet CONNECT. */
+function holdWrites(connection: Connection): () => void {
+  const { transport } = connection;
+  if (!transport.writable) return () => {};
+  transport.writable = false;
+  return () => {
+    const tcp = transport.socket?._socket;
+    transport.writable = true;
+    tcp?.cork();
+    connection.flush();
+    tcp?.uncork();
   };
 }
 

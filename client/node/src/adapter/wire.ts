@@ -5,7 +5,7 @@ import { CarillonError, textOf } from '../error.js';
 import { toText } from '../words.js';
 import { Channels, type Hold, type Receiver, escapePattern } from './channels.js';
 import type { Clients } from './clients.js';
-import { type Content, type Header, type Message, commonChannel, decodeMessage, encodeMessage, isOneWay } from './messages.js';
+import { type Content, type Header, type Message, commonChannel, decodeMessage, encodeMessage, isOneWay, reporterOf } from './messages.js';
 
 /** Messages are lost in bursts. Those within this time count as one loss. */
 const LOSS_MS = 1_000;
@@ -24,6 +24,8 @@ export class Wire {
   sent: Promise<unknown> = Promise.resolve();
   /** Called after the client has given up messages. */
   onLoss = () => {};
+  /** Reports of sessions are large, and only the keepers of other servers need them. */
+  readsSessions = false;
   readonly #channels: Channels;
   readonly #prefix: string;
   readonly #header: Header;
@@ -98,6 +100,8 @@ export class Wire {
 
   #reader(receive: Receiver<Message>): Receiver {
     return (payload, isCopy) => {
+      const reporter = reporterOf(payload);
+      if (reporter && (reporter === this.uid || !this.readsSessions)) return;
       const message = this.read(payload);
       if (message) receive(message, isCopy);
     };

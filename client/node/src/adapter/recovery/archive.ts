@@ -66,9 +66,12 @@ export class Archive {
 
   /** In order, the events after one position and the commands after another, for these rooms and for those that a command adds. */
   after(rooms: Iterable<Room>, events: Includes, commands: Includes): Entry[] {
-    const [firstEvent, firstCommand] = [this.#sequences.endOf(events), this.#sequences.endOf(commands)];
+    const firstEvent = this.#sequences.endOf(events);
+    const firstCommand = this.#table.hasCommands ? this.#sequences.endOf(commands) : Infinity;
     const needsTraces = !this.#traces.areAllIn(events) || !this.#traces.areAllIn(commands);
-    const [keys, found] = [new Set<RoomKey>(rooms).add(EVERYBODY), new Map<number, Stored>()];
+    if (Math.min(firstEvent, firstCommand) === Infinity && !needsTraces) return [];
+    const keys = new Set<RoomKey>(rooms).add(EVERYBODY);
+    const found = new Map<number, Stored>();
     const consider = (entry: Stored) => {
       if ((entry.command ? commands : events)(entry)) return;
       found.set(entry.order, entry);
@@ -82,13 +85,13 @@ export class Archive {
     return [...found.values()].sort((a, b) => a.order - b.order);
   }
 
-  /** The last events for these rooms. */
-  last(count: number, rooms: Iterable<Room>): Entry[] {
-    const orders = [EVERYBODY as RoomKey, ...rooms].flatMap((key) => this.#table.ordersOf('event', key, 0, count));
-    return orders
-      .sort((a, b) => b - a)
-      .slice(0, count)
-      .map((order) => this.#table.get(order));
+  /** Those of the last events for these rooms that have arrived between two times. */
+  last(count: number, rooms: Iterable<Room>, from: number, to: number): Numbers[] {
+    if (to < from || to < this.#table.oldestAt) return [];
+    const orders = this.#table.ordersOf('event', EVERYBODY, 0, count);
+    for (const room of rooms) orders.push(...this.#table.ordersOf('event', room, 0, count));
+    const last = orders.sort((a, b) => b - a).slice(0, count);
+    return last.map((order) => this.#table.get(order)).filter(({ at }) => at > from && at <= to);
   }
 
   forgetOld(now: number): void {

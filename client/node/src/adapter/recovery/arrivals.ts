@@ -33,6 +33,10 @@ interface Arrival {
   session?: OwnSession;
 }
 
+/** A property of the socket, because a WeakMap with thousands of sockets slows the garbage collector. */
+const ARRIVAL = Symbol('arrival');
+type Arriving = Socket & { [ARRIVAL]?: Arrival };
+
 const warnedServers = new WeakSet<object>();
 
 export class Arrivals implements SocketHooks {
@@ -43,7 +47,6 @@ export class Arrivals implements SocketHooks {
   readonly #own: OwnSessions;
   readonly #returns: Returns;
   readonly #started: Promise<void>;
-  readonly #ofSockets = new WeakMap<Socket, Arrival>();
   /** The `auth` of clients that arrive again, because the middleware has found another person. */
   readonly #strangers = new WeakSet<Auth>();
   /** The one for which Socket.IO is calling `restore`. */
@@ -61,7 +64,7 @@ export class Arrivals implements SocketHooks {
     hookSockets(context.adapter, this);
     // A namespace emits `connect` and `connection` with the socket. What they do for a recovered one, they do again the next time.
     watchListeners(this.#nsp, (_event, socket) => {
-      const session = this.#ofSockets.get(socket as Socket)?.session;
+      const session = (socket as Arriving | undefined)?.[ARRIVAL]?.session;
       return session?.socket.recovered ? undefined : session?.starting;
     });
   }
@@ -97,9 +100,10 @@ export class Arrivals implements SocketHooks {
   }
 
   /** Called just before the middleware. */
-  #prepare(socket: Socket, arrival: Arrival): void {
-    const [{ outcome, login }, middleware] = [arrival, middlewareOf(this.#nsp)];
-    this.#ofSockets.set(socket, arrival);
+  #prepare(socket: Arriving, arrival: Arrival): void {
+    const { outcome, login } = arrival;
+    const middleware = middlewareOf(this.#nsp);
+    socket[ARRIVAL] = arrival;
     if (middleware === 'skipped') warnOnce(this.#nsp);
     if (typeof outcome === 'string') this.#reportFailure(socket, outcome);
     if (typeof outcome === 'object') {
@@ -112,8 +116,8 @@ export class Arrivals implements SocketHooks {
     if (middleware === 'runs' && !socket.recovered) arrival.identify = watchMiddleware(socket);
   }
 
-  accept(socket: Socket): boolean {
-    const arrival = this.#ofSockets.get(socket);
+  accept(socket: Arriving): boolean {
+    const arrival = socket[ARRIVAL];
     if (!arrival?.identify) return true;
     const { outcome: user, login } = arrival;
     login.identity = arrival.identify();
@@ -129,20 +133,21 @@ export class Arrivals implements SocketHooks {
 
   /** Called when a socket joins its own room. Socket.IO does that after the middleware, just before the packet CONNECT. */
   welcome(id: SocketId): void {
-    const socket = this.#nsp.sockets.get(id);
-    const arrival = socket && this.#ofSockets.get(socket);
+    const socket: Arriving | undefined = this.#nsp.sockets.get(id);
+    const arrival = socket?.[ARRIVAL];
     if (!socket?.pid || !arrival || arrival.session) return;
     const { outcome, connection, login } = arrival;
     // A command that was held can make the socket join its own room again.
-    this.#ofSockets.delete(socket);
+    socket[ARRIVAL] = undefined;
     if (socket.recovered) this.#context.wire.clients.sub.stats.recovered += 1;
     const session = typeof outcome === 'object' ? this.#returns.complete(outcome, socket, login) : this.#own.begin(socket, login);
-    this.#ofSockets.set(socket, { connection, login, session });
+    socket[ARRIVAL] = { connection, login, session };
     watchListeners(socket, (event) => (event.startsWith('disconnect') ? session.tidying : undefined));
   }
 
-  end(socket: Socket, cleanUp: () => void): void {
-    const [{ outcome, session }, { rooms }] = [this.#ofSockets.get(socket) ?? ({} as Partial<Arrival>), socket];
+  end(socket: Arriving, cleanUp: () => void): void {
+    const { outcome, session } = socket[ARRIVAL] ?? {};
+    const { rooms } = socket;
     this.#own.remove(socket);
     if (typeof outcome === 'object') {
       // If the client is still waiting, the middleware has rejected it.

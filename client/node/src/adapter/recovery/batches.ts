@@ -35,7 +35,8 @@ export class Gathering {
 
   /** As `sendSoon`, except in a burst. Called for each item. */
   sendWithOthers(): void {
-    const [now, { end, items }] = [performance.now(), this.#period];
+    const now = performance.now();
+    const { end, items } = this.#period;
     if (now > end) this.#period = { end: now + PERIOD_MS, items: 0, followsBurst: items > BURST_ITEMS && now < end + PERIOD_MS };
     this.#period.items += 1;
     if (this.#period.followsBurst || this.#period.items > BURST_ITEMS) this.#timer ??= setTimeout(this.sendNow, WAIT_MS);
@@ -44,7 +45,8 @@ export class Gathering {
 }
 
 export function* inBatches<Item>(items: Iterable<Item>): Generator<Item[]> {
-  let [batch, bytes] = [[] as Item[], 0];
+  let batch: Item[] = [];
+  let bytes = 0;
   for (const item of items) {
     const size = sizeOf(item);
     if (batch.length === BATCH_ITEMS || (batch.length > 0 && bytes + size > BATCH_BYTES)) {

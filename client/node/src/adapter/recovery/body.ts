@@ -15,7 +15,8 @@ export function bodyOf({ data, dates, frame }: Message): string {
   const { packet, opts } = data as Broadcast;
   // A cut is much faster than encoding the arguments again. A room that is an object could imitate their end.
   if (frame[0] !== 0 && !dates && opts.rooms.every(isText) && opts.except.every(isText)) {
-    const [start, end] = [frame.indexOf(BEFORE), frame.lastIndexOf(AFTER)];
+    const start = frame.indexOf(BEFORE);
+    const end = frame.lastIndexOf(AFTER);
     if (start >= 0 && start < BEFORE_INDEX_MAX && frame[end - 1] === CLOSING_BRACKET)
       return frame.toString('latin1', start + BEFORE.length, end);
   }

@@ -1,7 +1,5 @@
 // Requests to one server, which can be this one.
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
-import { resultWithin } from '../../deadline.js';
 import { textOf } from '../../error.js';
 import { type Message, Type } from '../messages.js';
 import type { Peers } from '../peers.js';
@@ -83,39 +81,57 @@ export class Calls {
   }
 
   /** Asks keepers in turn, and returns the first useful answer. `doubt` is called for a slow one. */
-  async askAny<Name extends keyof KeeperService>(
+  askAny<Name extends keyof KeeperService>(
     uids: readonly string[],
     name: Name,
     request: RequestOf<Name>,
     doubt: () => void,
   ): Promise<ResultOf<Name>> {
-    const [results, open] = [[] as ResultOf<Name>[], new Set<Promise<unknown>>()];
-    for (let next = 0; next < uids.length || open.size > 0; next += 1) {
-      if (next < uids.length) {
-        const call: Promise<unknown> = this.ask(uids[next]!, name, request).then((result) => open.delete(call) && results.push(result));
-        open.add(call);
-      }
-      const waitMs = next < uids.length ? PATIENCE_MS : results.length > 0 ? CORRECTION_MS_MAX : CALL_MS_MAX;
-      const isAnswered = await this.#whileAnswering(uids[next], waitMs, Promise.race(open));
-      const useful = results.find((result) => result !== 'later' && !isOfOneKeeper(result));
-      if (useful) return useful;
-      if (isAnswered) continue;
-      doubt();
-      if (next >= uids.length) break;
-    }
-    if (results.length === 0 || results.includes('later')) return 'later';
-    return results.find((result) => result !== 'unknown') ?? 'unknown';
+    return new Promise((resolve) => {
+      const refusals: ResultOf<Name>[] = [];
+      let asked = 0;
+      let isDone = false;
+      let stopWaiting = () => {};
+      const finish = (result = bestOf(refusals)) => {
+        isDone = true;
+        resolve(result);
+      };
+      const take = (result: ResultOf<Name>) => {
+        if (isDone) return;
+        stopWaiting();
+        if (result !== 'later' && !isOfOneKeeper(result)) return finish(result);
+        refusals.push(result);
+        proceed();
+      };
+      const proceed = () => {
+        if (refusals.length === uids.length) return finish();
+        const uid = uids[asked++];
+        if (uid) void this.ask(uid, name, request).then(take);
+        stopWaiting = this.#whenSilent(uid, uid ? PATIENCE_MS : refusals.length > 0 ? CORRECTION_MS_MAX : CALL_MS_MAX, () => {
+          doubt();
+          if (uid) proceed();
+          else finish();
+        });
+      };
+      proceed();
+    });
   }
 
-  /** As `resultWithin`, but a server that answers other requests gets more time: asking a second one would double the load. */
-  async #whileAnswering(uid = '', waitMs: number, promise: Promise<unknown>): Promise<unknown> {
-    for (;;) {
-      const results = this.#results.get(uid);
-      const result = await resultWithin(waitMs, promise);
-      // This server may have been too busy to read.
-      if (!result) await nextTurn();
-      if (result || this.#results.get(uid) === results) return result;
-    }
+  /** A server that answers other requests gets more time: asking a second one would double the load. The result cancels the wait. */
+  #whenSilent(uid = '', waitMs: number, silent: () => void): () => void {
+    let results = this.#results.get(uid);
+    let checking: NodeJS.Immediate | undefined;
+    const check = () => {
+      if (this.#results.get(uid) === results) return silent();
+      results = this.#results.get(uid);
+      timer.refresh();
+    };
+    // This server may have been too busy to read.
+    const timer = setTimeout(() => (checking = setImmediate(check)), waitMs);
+    return () => {
+      clearTimeout(timer);
+      clearImmediate(checking);
+    };
   }
 
   /** Ends the requests to a server that cannot answer, or all requests. */
@@ -151,7 +167,8 @@ export class Calls {
   }
 
   async #answer(uid: string, call: Call, isOld: boolean): Promise<void> {
-    const [{ id, name }, result] = [call, await this.#serve(uid, call)];
+    const { id, name } = call;
+    const result = await this.#serve(uid, call);
     if (isOld) return this.#sendInTurn(uid, () => ({ id, result: OLD.encode(name, result) }));
     append(this.#unsentResults, uid, { id, name, result });
     this.#gatheringResults.sendSoon();
@@ -188,6 +205,11 @@ export class Calls {
     }
     return 'later';
   }
+}
+
+function bestOf<Refusal>(refusals: Refusal[]): Refusal | 'later' | 'unknown' {
+  if (refusals.length === 0 || refusals.some((refusal) => refusal === 'later')) return 'later';
+  return refusals.find((refusal) => refusal !== 'unknown') ?? 'unknown';
 }
 
 function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {

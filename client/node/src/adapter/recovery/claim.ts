@@ -21,11 +21,11 @@ export async function claim(context: Context, keepers: Keepers, request: Claim, 
   const end = performance.now() + SILENT_MS;
   for (const asked = new Set<string>(); isWanted();) {
     // The users of a killed server need not find out about it one by one.
-    const absent = peers.all().flatMap(({ uid }) => (peers.absentMs(uid) > ABSENT_MS ? [uid] : []));
+    const absent = peers.absent(ABSENT_MS);
     const found = await calls.askAny(
       keepers.ready(),
       'claim',
-      { ...request, silent: [...request.silent, ...absent] },
+      { pid: request.pid, released: request.released, silent: request.silent.concat(absent) },
       () => void keepers.check(),
     );
     if (typeof found === 'string') return found;

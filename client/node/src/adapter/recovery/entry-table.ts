@@ -53,6 +53,10 @@ export class EntryTable {
     return this.first === this.end;
   }
 
+  get hasCommands(): boolean {
+    return this.#newest.command.size > 0;
+  }
+
   /** The time of the oldest entry. */
   get oldestAt(): number {
     return this.isEmpty ? Infinity : this.#pageOf(this.first).times[this.first % PAGE_ROWS]!;
@@ -61,7 +65,8 @@ export class EntryTable {
   push(entry: Entry, source: Source): void {
     const order = this.end++;
     if (order === this.first || order % PAGE_ROWS === 0) this.#pages.set(Math.floor(order / PAGE_ROWS), new Page());
-    const [page, row] = [this.#pageOf(order), order % PAGE_ROWS];
+    const page = this.#pageOf(order);
+    const row = order % PAGE_ROWS;
     const previous = this.#link(entry, order);
     const audience = textOfAudience(entry);
     const before = previous[0]! >= this.first && audience.length <= SHARED_CHARS_MAX ? this.audienceAt(previous[0]!) : undefined;
@@ -83,7 +88,8 @@ export class EntryTable {
 
   /** An entry stays routed if one of its copies was. */
   setStamps(order: number, source: Source, stamps: Stamp[], isRouted: boolean): void {
-    const [page, row] = [this.#pageOf(order), order % PAGE_ROWS];
+    const page = this.#pageOf(order);
+    const row = order % PAGE_ROWS;
     page.sources[row] = source;
     page.stamps[row] = stamps[0]?.[1] ?? 0;
     if (isRouted) page.areRouted[row] = 1;
@@ -93,7 +99,9 @@ export class EntryTable {
   /** Removes the oldest entry. */
   shift(): Stored {
     const order = this.first++;
-    const [entry, page, row] = [this.get(order), this.#pageOf(order), order % PAGE_ROWS];
+    const entry = this.get(order);
+    const page = this.#pageOf(order);
+    const row = order % PAGE_ROWS;
     const newest = this.#newest[entry.command ? 'command' : 'event'];
     for (const key of keysOf(entry)) if (newest.get(key) === order && newest.delete(key)) this.bytes -= bytesOfKey(key);
     this.bytes -= page.bytes[row]!;
@@ -104,7 +112,8 @@ export class EntryTable {
   }
 
   get(order: number): Stored {
-    const [page, row] = [this.#pageOf(order), order % PAGE_ROWS];
+    const page = this.#pageOf(order);
+    const row = order % PAGE_ROWS;
     const { server, number, stamps, at } = this.numbersAt(order);
     const { rooms, except, command } = this.#parse(page.audiences[row]!);
     const further = this.#furtherStamps.get(order);
@@ -114,8 +123,10 @@ export class EntryTable {
 
   /** With the first stamp only. */
   numbersAt(order: number): Numbers {
-    const [page, row] = [this.#pageOf(order), order % PAGE_ROWS];
-    const [{ server, origin }, number] = [page.sources[row]!, page.numbers[row]!];
+    const page = this.#pageOf(order);
+    const row = order % PAGE_ROWS;
+    const { server, origin } = page.sources[row]!;
+    const number = page.numbers[row]!;
     const stamps: Stamp[] = origin === undefined ? [] : [[origin, page.stamps[row]!]];
     return { server, number: Number.isNaN(number) ? undefined : number, stamps, at: page.times[row]! };
   }
@@ -130,7 +141,8 @@ export class EntryTable {
 
   /** The orders of the events or commands of a room, from the newest one back to `since`. */
   ordersOf(kind: 'event' | 'command', key: RoomKey, since: number, countMax = Infinity): number[] {
-    const [orders, oldest] = [[] as number[], Math.max(since, this.first)];
+    const orders: number[] = [];
+    const oldest = Math.max(since, this.first);
     for (let order = this.#newest[kind].get(key) ?? -1; order >= oldest && orders.length < countMax;) {
       orders.push(order);
       const previous = this.#pageOf(order).previous[order % PAGE_ROWS]!;

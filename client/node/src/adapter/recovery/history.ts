@@ -45,10 +45,21 @@ export function keyOf(offset: string): string {
   return offset.length > KEY_CHARS_MAX ? digestOf(offset) : offset;
 }
 
+/** The fields are listed because a spread would give each result a hidden class of its own, which is several times as slow. */
+export function endOf(
+  { server, from, pending, confirmedAt, isAbsence }: Interval,
+  until: Position,
+  last: string,
+  at: number,
+  wasAway?: true,
+): PastInterval {
+  return { server, from, pending, confirmedAt, isAbsence, until, last: keyOf(last), changed: [], wasAway, at };
+}
+
 /** Ends the open interval at the beginning of `next`. `last` is the last offset that was sent in it, if any. */
 export function advance(history: History, next: Interval, last: string | undefined, now: number, keptMs: number): void {
   const { past, open } = history;
-  if (last !== undefined) past.push({ ...open, until: next.from!, last: keyOf(last), changed: [], at: now });
+  if (last !== undefined) past.push(endOf(open, next.from!, last, now));
   history.open = next;
   while (past.length > INTERVALS_MAX || now - (past[0]?.at ?? now) > keptMs) {
     const { last: key, until } = past.shift()!;
@@ -65,7 +76,8 @@ export function difference(a: Iterable<Room>, b: Iterable<Room>): Room[] {
 
 /** The part of a history after a client's offset, which stands for `position`. Undefined if the history does not reach back so far. */
 export function after(history: History, offset: string, position: Position | undefined): History | undefined {
-  const [{ start, past, open }, key] = [history, keyOf(offset)];
+  const { start, past, open } = history;
+  const key = keyOf(offset);
   // However old the last offset of an interval is, it says that the client has all of that interval.
   const index = past.map(({ last }) => last).lastIndexOf(key);
   if (index >= 0) return { start: { key, position: past[index]!.until }, past: past.slice(index + 1), open };

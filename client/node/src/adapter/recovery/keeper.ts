@@ -27,11 +27,13 @@ export class Keeper implements KeeperService {
   readonly archive: Archive;
   readonly sessions: Sessions;
   readonly #context: Context;
+  readonly #startedAt = Date.now();
   readonly #bases = new Map<string, { base: Base; at: number }>();
   readonly #copies = new Map<string, { coverage: CoverageData; items: Item[]; since: number }>();
 
   constructor(context: Context, coverage: CoverageData, items: readonly Item[]) {
-    const [{ keptMs, budget, calls }, now] = [(this.#context = context), Date.now()];
+    const { keptMs, budget, calls } = (this.#context = context);
+    const now = Date.now();
     this.archive = new Archive(keptMs, budget, new Coverage(keptMs, coverage, now));
     this.sessions = new Sessions(keptMs, ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: turnOf(session) }));
     for (const item of items.map((relative) => shifted(relative, now))) {
@@ -57,7 +59,8 @@ export class Keeper implements KeeperService {
   }
 
   async claim(request: RequestOf<'claim'>, uid: string): Promise<ResultOf<'claim'>> {
-    const [{ progress, peers, keptMs }, now] = [this.#context, Date.now()];
+    const { progress, peers, keptMs } = this.#context;
+    const now = Date.now();
     const known = this.sessions.get(request.pid, now);
     if (known && peers.absentMs(known.owner) > keptMs) return 'expired';
     const found = this.sessions.claim(request, uid, now);
@@ -70,8 +73,9 @@ export class Keeper implements KeeperService {
     const rest = after(history, offset, position);
     if (!rest) return 'offset';
     if (!(await this.#reach(position)) || !(await this.#reach(rest.open.from))) return 'later';
-    const missed = new Replay(this.archive, rest, Date.now()).run(rooms, until);
-    if (typeof missed === 'string' || uid === this.#context.wire.uid) return missed;
+    const isOwn = uid === this.#context.wire.uid;
+    const missed = new Replay(this.archive, rest, Date.now()).run(rooms, until, isOwn ? this.#startedAt : Infinity);
+    if (typeof missed === 'string' || isOwn) return missed;
     return missed.events.reduce((bytes, { body }) => bytes + EVENT_BYTES + body.length, 0) > MISSED_BYTES_MAX ? 'backlog' : missed;
   }
 
@@ -98,8 +102,9 @@ export class Keeper implements KeeperService {
   }
 
   /** Waits until all messages up to a position have arrived. */
-  #reach(position: Position | undefined): Promise<boolean> {
-    return this.#context.progress.reach((own) => !position || this.archive.coverage.hasReached(own, position));
+  #reach(position: Position | undefined): Promise<boolean> | true {
+    if (!position || position === this.#context.progress.position) return true;
+    return this.#context.progress.reach((own) => this.archive.coverage.hasReached(own, position));
   }
 }
 

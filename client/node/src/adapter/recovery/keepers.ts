@@ -40,6 +40,7 @@ export class Keepers {
   /** Intervals since the start, or since there were enough keepers. With each one, another server may step in for one that is stuck. */
   #shortChecks = 0;
   #ticks = 0;
+  #ready: { changes: number; uids: string[] } | undefined;
   #checking: Promise<void> | undefined;
   #isDue = false;
 
@@ -64,7 +65,14 @@ export class Keepers {
   }
 
   /** The first keepers that answer, in the same order at all servers, and this server if it is one. Closing ones come last. */
-  ready(): string[] {
+  ready(): readonly string[] {
+    // Each returning user needs this twice.
+    const { changes } = this.#context.peers;
+    if (this.#ready?.changes !== changes) this.#ready = { changes, uids: this.#findReady() };
+    return this.#ready.uids;
+  }
+
+  #findReady(): string[] {
     const ready = this.#withOwn(this.#present()).filter(({ isReady }) => isReady);
     ready.sort((a, b) => Number(a.isRetired ?? false) - Number(b.isRetired ?? false) || byRank(a, b));
     return ready.map(({ uid }) => uid).filter((uid, index) => index <= KEEPERS || uid === this.#context.wire.uid);
@@ -90,7 +98,7 @@ export class Keepers {
     this.role.isRetired = true;
     const isAwaited = invite !== undefined || this.#staying().some(({ isReady }) => !isReady);
     if (!isAwaited || !this.recorder?.keeper?.sessions.hasAny(Date.now())) return void this.#resign();
-    this.#listener.announce(false);
+    this.#announce(false);
     // Without a broker, there is no successor.
     const handover = this.#awaitSuccessor(invite).catch(() => {});
     return resultWithin(HANDOVER_MS_MAX, handover).then(() => this.#resign());
@@ -152,7 +160,7 @@ export class Keepers {
   }
 
   #isSpare(): boolean {
-    const own = { uid: this.#context.wire.uid, ...this.role };
+    const own = serverOf(this.#context.wire.uid, this.role);
     return this.#keepers().filter((other) => other.isReady && byRank(other, own) < 0).length >= KEEPERS;
   }
 
@@ -168,12 +176,12 @@ export class Keepers {
   async #begin(): Promise<void> {
     const recorder = (this.recorder = new Recorder(this.#context));
     this.role.rank = 1 + Math.max(0, ...this.#context.peers.all().map(({ introduction }) => introduction?.keeper?.rank ?? 0));
-    this.#listener.announce(false);
+    this.#announce(false);
     try {
       const hasSessions = await recorder.begin(() => this.#sources());
       if (this.recorder !== recorder) return;
       this.role.isReady = true;
-      this.#listener.announce(!hasSessions);
+      this.#announce(!hasSessions);
       this.#search();
     } catch (error) {
       if (this.recorder !== recorder || (error as { code?: string }).code === 'CLOSED') return;
@@ -184,6 +192,11 @@ export class Keepers {
       this.role.isRetired = true;
       this.#resign();
     }
+  }
+
+  #announce(needsSessions: boolean): void {
+    this.#ready = undefined;
+    this.#listener.announce(needsSessions);
   }
 
   #sources(): string[] {
@@ -198,7 +211,7 @@ export class Keepers {
     if (!this.recorder) return;
     this.recorder.end();
     this.recorder = this.role.rank = this.role.isReady = undefined;
-    this.#listener.announce(false);
+    this.#announce(false);
   }
 
   async #awaitSuccessor(invite: (() => Promise<boolean>) | undefined): Promise<void> {
@@ -218,11 +231,11 @@ export class Keepers {
   /** The other servers with recovery. */
   #present(): Server[] {
     const peers = this.#context.peers.all().filter(({ introduction, absentSince }) => introduction?.keeper && absentSince === undefined);
-    return peers.map(({ uid, introduction }) => ({ uid, ...introduction!.keeper! }));
+    return peers.map(({ uid, introduction }) => serverOf(uid, introduction!.keeper!));
   }
 
   #withOwn(others: Server[]): Server[] {
-    return [{ uid: this.#context.wire.uid, ...this.role }, ...others];
+    return [serverOf(this.#context.wire.uid, this.role), ...others];
   }
 
   #staying(): Server[] {
@@ -232,6 +245,10 @@ export class Keepers {
   #keepers(): Server[] {
     return this.#staying().filter(({ rank }) => rank !== undefined);
   }
+}
+
+function serverOf(uid: string, { startedAt, rank, isReady, isRetired, isStandby }: Role): Server {
+  return { uid, startedAt, rank, isReady, isRetired, isStandby };
 }
 
 function isRanked({ introduction }: Peer): boolean {

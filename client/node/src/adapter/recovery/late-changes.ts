@@ -42,7 +42,8 @@ export function watchLateChanges(
 
 /** Compares `socket.data` after each use. A reference that was taken earlier escapes this. */
 function watchData(socket: Socket, matters: () => boolean, changed: () => void): void {
-  let [data, isComparing] = [socket.data, false];
+  let data = socket.data;
+  let isComparing = false;
   const get = () => {
     if (isComparing || !matters()) return data;
     const before = textOfData(data);

@@ -1,6 +1,6 @@
 // Whether a returning client is the same person. A client keeps its private id when the page sets another `auth`. Pure.
 
-import { digestOf } from '../room-name.js';
+import crypto from 'node:crypto';
 import type { Auth, Socket } from '../socket-io.js';
 
 /** 96 bits. */
@@ -33,8 +33,13 @@ export function watchMiddleware(socket: Socket): () => string | undefined {
 /** What JSON cannot express is equal to nothing. */
 function digestOfFields(fields: [string, unknown][]): string {
   try {
-    return digestOf(JSON.stringify(fields.sort(([a], [b]) => (a < b ? -1 : 1)))).slice(-DIGEST_CHARS);
+    return sha256(JSON.stringify(fields.sort(([a], [b]) => (a < b ? -1 : 1)))).slice(0, DIGEST_CHARS);
   } catch {
     return crypto.randomUUID();
   }
+}
+
+/** `hash` is several times as fast, but needs Node.js 20.12. */
+function sha256(text: string): string {
+  return crypto.hash?.('sha256', text, 'base64url') ?? crypto.createHash('sha256').update(text).digest('base64url');
 }

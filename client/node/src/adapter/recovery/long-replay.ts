@@ -38,7 +38,8 @@ export class Resumption {
   }
 
   /** Those of the events after `offset` that the client lacks. */
-  lacking(events: readonly MissedEvent[]): MissedEvent[] {
+  lacking(events: MissedEvent[]): MissedEvent[] {
+    if (this.#received.length === 0) return events;
     const counts = new Map<string, number>();
     for (const sender of this.#received) counts.set(sender, (counts.get(sender) ?? 0) + 1);
     return events.filter(({ server }) => {

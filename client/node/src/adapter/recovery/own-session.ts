@@ -124,7 +124,9 @@ export class OwnSession {
   /** What the keepers lack, if anything. */
   report(): Session | Change | undefined {
     const data = this.#isTooLarge ? undefined : this.ended ? this.ended.data : textOfData(this.socket.data);
-    const [failure, toggled, last] = [this.#failure(data), this.#toggled, this.ended ? undefined : this.#reported];
+    const failure = this.#failure(data);
+    const toggled = this.#toggled;
+    const last = this.ended ? undefined : this.#reported;
     this.#toggled = [];
     if (failure) return failure === last?.failure ? undefined : this.#refusal(data, failure);
     if (!this.ended) this.#notePending();

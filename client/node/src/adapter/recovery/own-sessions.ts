@@ -20,8 +20,7 @@ const GAP_USERS = 100;
 const GAP_PAUSE_MS = 100;
 /** Each report of an end lists them, and a client can choose how many namespaces it opens. */
 const SIBLINGS_MAX = 32;
-/** The private ids of each connection, by namespace. */
-const ofConnections = new WeakMap<Connection, Map<string, string>>();
+const PRIVATE_IDS = Symbol('private ids');
 
 export class OwnSessions {
   readonly #context: Context;
@@ -66,8 +65,8 @@ export class OwnSessions {
     const session = new OwnSession(this.#context, socket, login, before);
     this.#connected.set(socket.id, session);
     this.#byPid.set(socket.pid!, session);
-    const pids = ofConnections.get(socket.conn) ?? new Map<string, string>();
-    if (pids.size < SIBLINGS_MAX) ofConnections.set(socket.conn, pids.set(this.#context.adapter.nsp.name, socket.pid!));
+    const pids = privateIdsOf(socket.conn);
+    if (pids.size < SIBLINGS_MAX) pids.set(this.#context.adapter.nsp.name, socket.pid!);
     if (this.#context.routes) for (const room of roomsOf(socket)) this.#awaitSubscription(session, room);
     this.#changed.add(session);
     this.#gathering.sendWithOthers();
@@ -105,7 +104,7 @@ export class OwnSessions {
     if (session?.socket !== socket) return;
     this.#connected.delete(socket.id);
     this.#drop(session);
-    ofConnections.get(socket.conn)!.delete(this.#context.adapter.nsp.name);
+    privateIdsOf(socket.conn).delete(this.#context.adapter.nsp.name);
     this.#gone.push(socket.pid!);
     this.#gathering.sendSoon();
   }
@@ -211,7 +210,7 @@ export class OwnSessions {
   #noteEnd(session: OwnSession): void {
     this.#changed.add(session);
     // The keepers need its siblings before the next `disconnectSockets(true)`.
-    if (ofConnections.get(session.socket.conn)!.size > 1) this.#gathering.sendNow();
+    if (privateIdsOf(session.socket.conn).size > 1) this.#gathering.sendNow();
     else this.#gathering.sendWithOthers();
   }
 
@@ -221,7 +220,8 @@ export class OwnSessions {
   }
 
   #reportChanges(): void {
-    const [sessions, news] = [[...this.#changed], { live: [] as Session[], changes: [] as Change[], ended: [] as Session[] }];
+    const sessions = [...this.#changed];
+    const news = { live: [] as Session[], changes: [] as Change[], ended: [] as Session[] };
     this.#changed.clear();
     for (const session of sessions) {
       const report = session.report();
@@ -230,7 +230,7 @@ export class OwnSessions {
         news.changes.push(report);
       } else if (session.ended) {
         this.#drop(session);
-        const siblings = [...ofConnections.get(session.socket.conn)!].filter(([, pid]) => pid !== report.pid);
+        const siblings = [...privateIdsOf(session.socket.conn)].filter(([, pid]) => pid !== report.pid);
         news.ended.push(siblings.length > 0 ? { ...report, siblings } : report);
       } else {
         news.live.push(report);
@@ -245,6 +245,11 @@ export class OwnSessions {
     for (const sessions of [this.#changed, this.#waiting, this.#due]) sessions.delete(session);
     if (this.#byPid.get(session.socket.pid!) === session) this.#byPid.delete(session.socket.pid!);
   }
+}
+
+/** By namespace. */
+function privateIdsOf(connection: Connection & { [PRIVATE_IDS]?: Map<string, string> }): Map<string, string> {
+  return (connection[PRIVATE_IDS] ??= new Map());
 }
 
 /** Begins after the adapters of the other namespaces have heard of the gap. */

@@ -38,5 +38,6 @@ export function isBehindAtBroker(a: Position, b: Position): boolean {
 }
 
 function hasLower(a: Record<string, number>, b: Record<string, number>): boolean {
-  return Object.entries(b).some(([name, number]) => (a[name] ?? number) < number);
+  for (const name in b) if ((a[name] ?? Infinity) < b[name]!) return true;
+  return false;
 }

@@ -23,6 +23,8 @@ export class Progress {
   isValid = false;
   readonly #wire: Wire;
   readonly #peers: Peers;
+  /** Users who move together share one object. */
+  #lastPosition: Position | undefined;
   #wasNumbered = true;
   #refreshing: Promise<void> | undefined;
 
@@ -37,7 +39,11 @@ export class Progress {
 
   get position(): Position {
     const { epoch, last, isKnown } = this.#wire.clients.sub.position;
-    return { epoch, last: Object.fromEntries(last), senders: isKnown ? { [this.name]: this.#wire.number } : this.senders.numbers };
+    if (!isKnown) return { epoch, last: {}, senders: this.senders.numbers };
+    const known = this.#lastPosition;
+    let isSame = known?.epoch === epoch && known.senders[this.name] === this.#wire.number && Object.keys(known.last).length === last.size;
+    last.forEach((number, origin) => (isSame &&= known!.last[origin] === number));
+    return isSame ? known! : (this.#lastPosition = { epoch, last: Object.fromEntries(last), senders: { [this.name]: this.#wire.number } });
   }
 
   get hasLongOffsets(): boolean {

@@ -41,13 +41,15 @@ export class Recorder {
   /** `sources` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
   async begin(sources: () => string[]): Promise<boolean> {
     const { wire, peers, progress, routes } = this.#context;
+    wire.readsSessions = true;
     wire.clients.sub.on('view', this.#onView);
     // Dynamic servers that start after a static one never use the channels of rooms.
     if (routes || peers.all().some(({ isDynamic }) => isDynamic))
       this.#rooms = wire.listenToAll(ROOMS, (message, isCopy) => this.take(message, true, isCopy));
     const [error] = await Promise.all([this.#rooms && replyTo(this.#rooms), progress.refresh()]);
     if (error) throw error;
-    const [since, senders] = [progress.position, progress.senders.list(Date.now())];
+    const since = progress.position;
+    const senders = progress.senders.list(Date.now());
     if (routes && !hasOrigins(since)) throw new Error('the broker does not number its messages (CARILLON SUBSCRIBE)');
     this.#isSubscribed = true;
     this.#onView();
@@ -90,13 +92,15 @@ export class Recorder {
 
   end(): void {
     this.#hasEnded = true;
+    this.#context.wire.readsSessions = false;
     this.#context.wire.clients.sub.off('view', this.#onView);
     this.#rooms?.release();
     this.keeper?.archive.close();
   }
 
   #add(message: Message, stamps: Stamp[], isRouted: boolean): void {
-    const [{ uid, number }, at] = [message, Date.now()];
+    const { uid, number } = message;
+    const at = Date.now();
     const isEcho = uid === this.#context.wire.uid && stamps.length > 0;
     if (isEcho && this.keeper?.archive.addCopy({ server: nameOf(uid), number, stamps, at }, isRouted)) return;
     const entry = entryOf(message, stamps, isRouted, at);
@@ -109,7 +113,8 @@ export class Recorder {
   }
 
   async #copy(uid: string, since: Position, sources: () => string[]): Promise<Copy | undefined> {
-    const [items, end] = [[] as Item[], performance.now() + COPY_MS_MAX];
+    const items: Item[] = [];
+    const end = performance.now() + COPY_MS_MAX;
     const isUseful = () => !this.#hasEnded && sources().includes(uid) && performance.now() < end && this.#backlogBytes < BACKLOG_BYTES_MAX;
     for (let failures = 0; failures < FAILURES_MAX && isUseful();) {
       const page = await this.#context.calls.ask(uid, 'page', { since, index: items.length });

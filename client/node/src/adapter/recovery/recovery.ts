@@ -89,7 +89,8 @@ export class Recovery {
   }
 
   async #validate(): Promise<void> {
-    const [{ progress }, restarts] = [this.#context, this.#restarts];
+    const { progress } = this.#context;
+    const restarts = this.#restarts;
     await progress.refresh();
     if (restarts !== this.#restarts) return;
     progress.isValid = true;

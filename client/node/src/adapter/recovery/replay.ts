@@ -4,7 +4,7 @@ import type { Room } from 'socket.io-adapter';
 import type { Archive } from './archive.js';
 import { type Entry, AbsentUser, idOf } from './entry.js';
 import type { Includes } from './coverage.js';
-import { type History, type PastInterval, type Interval, difference } from './history.js';
+import { type History, type PastInterval, type Interval, difference, endOf } from './history.js';
 import { type Position, isBehind } from './position.js';
 import type { Missed, Refusal } from './protocol.js';
 
@@ -26,16 +26,17 @@ export class Replay {
     this.#clientHas = this.#includedIn(history.start.position);
   }
 
-  /** `rooms` are those of the open interval. The user's new server provides all that follows `until`. */
-  run(rooms: Room[], until: Position): Missed | Refusal {
+  /** `rooms` are those of the open interval. The user's new server provides all that follows `until`, and recognises the copies of all that has arrived after `heardSince`. */
+  run(rooms: Room[], until: Position, heardSince = Infinity): Missed | Refusal {
     const { start, past, open } = this.#history;
     // A client could raise its offset beyond a command that is forgotten.
     if (open.isAbsence && !this.#archive.coverage.isCompleteAfter(open.from!, this.#now)) return 'archive';
     const roomsOfIntervals = [rooms];
     for (const { changed } of [...past].reverse()) roomsOfIntervals.unshift(difference(roomsOfIntervals[0]!, changed));
-    const allRooms = new Set(roomsOfIntervals.flat());
+    const allRooms = new Set(rooms.concat(...past.map(({ changed }) => changed)));
 
-    const [serverHas, isPast] = [this.#includedIn(until), this.#includedIn(open.from)];
+    const serverHas = this.#includedIn(until);
+    const isPast = this.#includedIn(open.from);
     const ahead = this.#archive.after(allRooms, serverHas, serverHas);
     // The new server lags behind the old one, and would deliver this entry again.
     if (ahead.some((entry) => entry.body && serverHas(entry) === false && (this.#clientHas(entry) || isPast(entry)))) return 'later';
@@ -44,7 +45,7 @@ export class Replay {
     const isApplied = this.#includedIn((past.find(({ wasAway }) => wasAway) ?? open).from);
     const entries = this.#archive.after(allRooms, (entry) => this.#clientHas(entry) || isBeforeAll(entry), isApplied);
     const users: AbsentUser[] = [];
-    for (const [index, interval] of [...past, { ...open, until, wasAway: true as const }].entries()) {
+    for (const [index, interval] of [...past, endOf(open, until, '', this.#now, true)].entries()) {
       const user = new AbsentUser(interval.server, roomsOfIntervals[index]!);
       const refusal = this.#follow(interval, entries, user);
       if (refusal) return refusal;
@@ -53,11 +54,11 @@ export class Replay {
     }
     const firstMissed = users.findIndex(({ events }) => events.length > 0);
     const passed = this.#archive
-      .last(KNOWN_MAX, allRooms)
-      .filter((entry) => entry.number && this.#now - entry.at < COPY_MS && serverHas(entry));
+      .last(KNOWN_MAX, allRooms, this.#now - COPY_MS, heardSince)
+      .filter((entry) => entry.number && serverHas(entry));
     const onTheirWay = Object.entries(start.position?.senders ?? {}).filter(([sender, last]) => last > (until.senders[sender] ?? 0));
     return {
-      events: [...new Set(users.flatMap(({ events }) => events))],
+      events: [...new Set(([] as Entry[]).concat(...users.map(({ events }) => events)))],
       rooms: [...users.at(-1)!.rooms],
       history: { start, past: firstMissed < 0 ? [] : past.slice(firstMissed), open },
       known: { ids: passed.map(({ server, number }) => idOf(server, number)), senders: Object.fromEntries(onTheirWay) },
@@ -68,7 +69,8 @@ export class Replay {
   #follow(interval: Interval & Pick<PastInterval, 'until' | 'wasAway'>, entries: readonly Entry[], user: AbsentUser): Refusal | undefined {
     const had = this.#history.start.position;
     if (![had, interval.from].some((position) => position && this.#archive.coverage.isCompleteAfter(position, this.#now))) return 'archive';
-    const [isBefore, isWithin] = [this.#includedIn(interval.from), this.#includedIn(interval.until)];
+    const isBefore = this.#includedIn(interval.from);
+    const isWithin = this.#includedIn(interval.until);
     const wasUnheard = this.#unheardIn(interval);
     const lacksEnd = !had || isBehind(had, interval.until);
     for (const entry of entries) {

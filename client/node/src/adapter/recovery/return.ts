@@ -5,11 +5,12 @@ import type { Room } from 'socket.io-adapter';
 import { resultWithin } from '../../deadline.js';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import { EVENT_PACKET, Type } from '../messages.js';
+import { isPrivate } from '../routes.js';
 import { type Connection, type Socket, connectEarly, isOpen } from '../socket-io.js';
 import { argumentsOf } from './body.js';
 import { claim } from './claim.js';
 import { type Entry, AbsentUser, bytesOf } from './entry.js';
-import { type History, difference, keyOf } from './history.js';
+import { type History, difference, endOf, keyOf } from './history.js';
 import type { Keepers } from './keepers.js';
 import { isKnown } from './known-events.js';
 import type { Login } from './login.js';
@@ -53,8 +54,9 @@ export class Return {
   readonly #keepers: Keepers;
   /** The users for whom events are held. This one is among them from its request for a replay on. */
   readonly #holding: Set<Return>;
-  /** The rooms that the user may have. This server subscribes to them. */
+  /** The rooms that the user may have, and those of them to which this server subscribes for the user. */
   readonly #rooms = new Set<Room>();
+  readonly #subscribed: Room[] = [];
   /** While a keeper answers. */
   #held: Entry[] | undefined;
   #heldBytes = 0;
@@ -74,7 +76,8 @@ export class Return {
 
   /** Sets `found`, or returns why the user cannot recover. */
   async find(offset: string): Promise<UnrecoveredReason | undefined> {
-    const [request, startMs] = [{ pid: this.pid, released: [], silent: [] }, performance.now()];
+    const request = { pid: this.pid, released: [], silent: [] };
+    const startMs = performance.now();
     const hasTime = () => performance.now() - startMs < (this.#context.wire.isConnected ? RESTORE_MS_MAX : OFFLINE_MS_MAX);
     for (let attempt = 1; hasTime() && this.isWanted; attempt += 1) {
       const refusal = await this.#attempt(request, offset);
@@ -96,7 +99,9 @@ export class Return {
 
   /** Sends the missed events to the accepted socket, and begins its session. */
   complete(socket: Socket, login: Login, own: OwnSessions): OwnSession {
-    const [{ session, missed, resumption, absent, earlier }, { progress }, at] = [this.found!, this.#context, Date.now()];
+    const { session, missed, resumption, absent, earlier } = this.found!;
+    const { progress } = this.#context;
+    const at = Date.now();
     const all = [...missed.events, ...absent.events];
     for (const { server, number } of all) if (number !== undefined) progress.senders.notePast(server, number, at);
     const lacking = resumption.lacking(all);
@@ -106,18 +111,19 @@ export class Return {
     if (events.length > 0) {
       const offset = progress.offset();
       if (replay) connectEarly(socket);
-      for (const [index, data] of events.entries()) {
+      events.forEach((data, index) => {
         const remaining = events.length - 1 - index;
         socket.packet({ type: EVENT_PACKET, data: [...data, replay && remaining > 0 ? offsetIn(replay, remaining) : offset] });
-      }
-      const changed = difference(session.rooms, roomsOf(socket));
-      past.push({ ...open, until: progress.position, last: keyOf(offset), changed, wasAway: true, at });
+      });
+      past.push(endOf(open, progress.position, offset, at, true));
+      past.at(-1)!.changed = difference(session.rooms, roomsOf(socket));
     }
+    for (const interval of past) interval.at = at;
     const begun = own.begin(socket, login, {
       turn: turnOf(session) + 1,
       replay,
       start,
-      past: past.map((interval) => ({ ...interval, at })),
+      past,
     });
     for (const room of difference(missed.rooms, absent.rooms)) {
       if (absent.rooms.has(room)) socket.join([room]);
@@ -129,7 +135,7 @@ export class Return {
   end(): void {
     this.#hasEnded = true;
     this.#holding.delete(this);
-    for (const room of this.#rooms) this.#context.routes?.release(room);
+    for (const room of this.#subscribed.splice(0)) this.#context.routes?.release(room);
     this.#rooms.clear();
   }
 
@@ -152,7 +158,8 @@ export class Return {
   }
 
   async #replay(session: Session, presented: string): Promise<Refusal | undefined> {
-    const [{ routes, progress, calls, wire }, { rooms, stay }] = [this.#context, session];
+    const { routes, progress, calls, wire } = this.#context;
+    const { rooms, stay } = session;
     if (stay?.history === '') return stay.failure ?? 'gap';
     const history: History = stay ? JSON.parse(stay.history) : { start: { key: '' }, past: [], open: { server: '' } };
     const resumption = new Resumption(presented, stay?.replay);
@@ -165,18 +172,22 @@ export class Return {
       !history.start.position
     )
       return 'unfinished';
-    // Including the socket's own room: the last events of its previous server may still be on their way to this server's node.
+    // Only the previous server has used the channel of the socket's own room. Unless it has reported the end, more may be on its way.
+    if (history.open.isAbsence && !wire.isInFailover && isPrivate(session.sid, session.sid)) this.#rooms.add(session.sid);
     this.#subscribe(rooms);
     // A confirmation includes a position, so this server receives every event of these rooms after `until`.
-    if (routes) await resultWithin(SUBSCRIBE_MS_MAX, routes.confirmed(this.#rooms));
+    const pending = this.#subscribed.filter((room) => routes?.pending(room));
+    if (pending.length > 0) await resultWithin(SUBSCRIBE_MS_MAX, routes!.confirmed(pending));
     await takeTurn();
     if (!this.isWanted || !progress.isValid) return 'later';
-    const heard = new Set([...this.#rooms].filter((room) => !routes?.pending(room)));
+    const heard = new Set(this.#rooms);
+    for (const room of pending) if (routes!.pending(room)) heard.delete(room);
     const held: Entry[] = (this.#held = []);
     this.#holding.add(this);
     this.#heldBytes = 0;
 
-    const keepers = this.#keepers.ready().sort((a, b) => Number(b === wire.uid) - Number(a === wire.uid));
+    const ready = this.#keepers.ready();
+    const keepers = ready.includes(wire.uid) ? [wire.uid].concat(ready.filter((uid) => uid !== wire.uid)) : ready;
     const request = { offset: resumption.offset, rooms, history, until: progress.position };
     const missed = await calls.askAny(keepers, 'replay', request, () => void this.#keepers.check());
     this.#held = undefined;
@@ -198,6 +209,7 @@ export class Return {
     for (const room of rooms) {
       if (this.#hasEnded || this.#rooms.has(room)) continue;
       this.#rooms.add(room);
+      this.#subscribed.push(room);
       this.#context.routes?.hold(room);
     }
   }

@@ -27,7 +27,8 @@ export class Sequences {
 
   /** An entry that arrives out of order begins a new sequence. */
   add(order: number, { server, number, stamps }: Numbers): Source {
-    const [origin, stamp] = [stamps[0]?.[0], stamps[0]?.[1] ?? 0];
+    const origin = stamps[0]?.[0];
+    const stamp = stamps[0]?.[1] ?? 0;
     const precedes = (last: Sequence) =>
       last.origin === origin &&
       last.stamp <= stamp &&
@@ -86,7 +87,8 @@ export class Sequences {
 
   /** A binary search that begins at the last entry, because most positions include all. */
   #endIn({ orders }: Sequence, includes: Includes): number {
-    let [low, high] = [0, orders.length];
+    let low = 0;
+    let high = orders.length;
     for (let middle = high - 1; low < high; middle = (low + high) >>> 1) {
       if (includes(this.#table.numbersAt(orders.at(middle)!))) low = middle + 1;
       else high = middle;

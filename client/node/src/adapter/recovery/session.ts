@@ -65,7 +65,9 @@ export function turnOf({ stay }: Session): number {
 export function withChanges(session: Session, changes: readonly Change[]): Session {
   const stay = session.stay!;
   if (stay.history === '') return session;
-  let [history, report, data] = [JSON.parse(stay.history) as History, stay.report!, session.data];
+  let history = JSON.parse(stay.history) as History;
+  let report = stay.report!;
+  let data = session.data;
   const toggled: Room[][] = [];
   for (const change of [...changes].sort((a, b) => a.report - b.report)) {
     if (change.report <= report) continue;

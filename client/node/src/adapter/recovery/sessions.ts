@@ -129,7 +129,8 @@ export class Sessions {
 
   #change(owner: string, change: Change, now: number): void {
     const isFor = (known: KnownSession | undefined) => known?.owner === owner && turnOf(known.session) === change.turn;
-    const [known, taken] = [this.#all.get(change.pid), this.#taken.get(change.pid)];
+    const known = this.#all.get(change.pid);
+    const taken = this.#taken.get(change.pid);
     if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#end(change.pid, owner, 'changed', now);
     else if (isFor(known)) (known!.changes ??= []).push(change);
   }

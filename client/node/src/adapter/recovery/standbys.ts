@@ -41,7 +41,8 @@ export class Standbys {
   /** For a closing namespace of this server: a function that invites the others in turn, and says whether one may still come. */
   invitationTo(namespace: string): (() => Promise<boolean>) | undefined {
     if (this.#others().length === 0) return undefined;
-    let [invitations, nextMs] = [0, 0];
+    let invitations = 0;
+    let nextMs = 0;
     return async () => {
       if (performance.now() < nextMs) return true;
       await this.#peers.look(this.#peers.all());
