@@ -83,6 +83,14 @@ describe('moves', { concurrency: true }, () => {
     await failed;
   });
 
+  test('a close without a broker does not wait for queueMsMax', async (t) => {
+    const { proxy, pub } = await throughProxy(t, { queueMsMax: 600_000 });
+    proxy.cut();
+    await eventually('the client notices it', () => pub.status !== 'ready');
+    const failed = assert.rejects(pub.publish('closing', ''), { code: 'CLOSED' });
+    await within('the close', Promise.all([pub.quit(), failed]), WAIT_MS_MAX);
+  });
+
   test('a command that ends every connection fails, and the next ones run', async (t) => {
     const { pub } = open(t, `127.0.0.1:${broker.port}`, { replyBytesMax: 100_000, queueMsMax: 600_000 });
     await pub.set('long', 'x'.repeat(200_000));

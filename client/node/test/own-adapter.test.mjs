@@ -101,6 +101,13 @@ test('an adapter can be set twice', async (t) => {
   assert.equal((await first.io.fetchSockets()).length, 1);
 });
 
+test('data that is no JSON is missing only for its own user', async (t) => {
+  const { first, second } = await start(t, 'static', {}, false);
+  for (const id of [1n, 2]) (await first.connect()).socket.data = { id };
+  const sockets = await second.io.fetchSockets();
+  assert.deepEqual(sockets.map(({ data, handshake }) => [data, handshake.address]), [[{}, '127.0.0.1'], [{ id: 2 }, '127.0.0.1']]);
+});
+
 test('allRooms has the rooms of all servers', async (t) => {
   const { first, second } = await start(t, 'dynamic');
   const ids = [await first.connect('a'), await second.connect('a', 'b')].map(({ socket }) => socket.id);
@@ -123,6 +130,7 @@ test('wrong arguments say what is right', (t) => {
   t.after(() => Promise.all([carillon.close(), modern.close()]));
   assert.throws(() => createAdapter(carillon.pub, carillon.sub), /use createAdapter\(connect\(address\)\)/);
   assert.throws(() => createAdapter(modern), /cannot use api "node-redis"/);
+  for (const archiveBytesMax of [64, '64mb', NaN]) assert.throws(() => createAdapter(carillon, { archiveBytesMax }), /use a number of bytes/);
   assert.throws(() => createEmitter(), /use createEmitter\(connect\(address\)\)/);
   assert.throws(() => createEmitter(carillon).emit('news', () => {}), /acknowledgement/);
   assert.throws(() => createEmitter(carillon).emit('disconnect'), /reserves/);

@@ -8,6 +8,8 @@ import { load } from './builds.mjs';
 
 export class LocalServer {
   errors = [];
+  /** Why users have not recovered. */
+  reasons = [];
   #users = [];
   #hanging = [];
   #stopped;
@@ -17,6 +19,7 @@ export class LocalServer {
     const { connect, createAdapter } = await load(dist);
     const [server, http] = [new LocalServer(), createServer()];
     server.carillon = carillon ?? connect(address).on('error', ({ message }) => server.errors.push(message));
+    server.carillon.on('unrecovered', ({ reason }) => server.reasons.push(reason));
     server.io = new Server(http, { adapter: createAdapter(server.carillon, options), serveClient: false, connectionStateRecovery, ...more });
     await once(http.listen(0, '127.0.0.1'), 'listening');
     server.url = `http://127.0.0.1:${http.address().port}`;

@@ -50,7 +50,20 @@ watchUsers(io.of('/chat'), 'chat:1', (users) => users.toFixed())();
 await synchronize(io);
 await createEmitter(carillon).of('/chat').to(['a', 'b']).volatile.emit('news', 1);
 await drain(io, { overMs: 10_000 });
+(await io.of('/').adapter.allRooms()) satisfies Set<string>;
+carillon.on('unrecovered', ({ reason }) => reason === 'expired' && carillon.stats.unrecoveredExpired.toFixed());
 
+interface ToClients {
+  price(cents: number): void;
+}
+const typed = createEmitter<ToClients, { reload: () => void }>(carillon);
+await typed.of('/shop').to('a').emit('price', 1);
+await typed.serverSideEmit('reload');
+
+// @ts-expect-error: a price is a number
+await typed.to('a').emit('price', '1');
+// @ts-expect-error: that event is for servers
+await typed.emit('reload');
 // @ts-expect-error: a namespace has no connections of its own
 await drain(io.of('/chat'));
 // @ts-expect-error: it is called leaseMs

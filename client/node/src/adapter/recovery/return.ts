@@ -141,6 +141,7 @@ export class Return {
 
   async #attempt(request: Claim, offset: string): Promise<Refusal | undefined> {
     const { progress, peers, questions, wire } = this.#context;
+    await takeTurn();
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);

@@ -1,0 +1,236 @@
+// What ends a session, what does not, and the reason that the application gets.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { after, before, describe, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
+import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
+import { synchronize } from '../dist/adapter.js';
+import { drain } from '../dist/index.js';
+import { REASONS } from '../dist/unrecovered.js';
+import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
+import { LocalServer } from './pods/local-server.mjs';
+import { until } from './pods/until.mjs';
+
+let broker;
+before(async () => (broker = await Broker.start()));
+after(() => broker?.stop());
+
+const socketOf = ({ io }, { client }) => io.of(client.nsp).sockets.get(client.id);
+const outcomeAt = async (server, user) => ((await returnTo(server, user)) ? 'recovered' : server.reasons.at(-1));
+const leaveOnBothSides = (user) => Promise.all([once(user.socket, 'disconnect'), leave(user)]);
+
+async function startTwo(t, mode, more, recovery = { skipMiddlewares: false }) {
+  const application = new Application(t, broker.url, recovery);
+  const [first, second] = [await application.add(mode, broker.url, more), await application.add(mode, broker.url, more)];
+  await application.keepers();
+  async function killFirst(user) {
+    await synchronize(first.io);
+    await Promise.all([application.kill(first), leave(user)]);
+  }
+  return { application, first, second, killFirst };
+}
+
+for (const mode of ['static', 'dynamic']) {
+  const start = (t, ...more) => startTwo(t, mode, ...more);
+
+  describe(`${mode} servers`, { concurrency: 3 }, () => {
+    const LATE = {
+      join: [(socket) => socket.join('b'), 'changed'],
+      leave: [(socket) => socket.leave('a'), 'changed'],
+      'change of data': [(socket) => (socket.data.role = 'guest'), 'changed'],
+      kick: [(socket) => socket.disconnect(), 'disconnected'],
+    };
+    for (const [name, [change, reason]] of Object.entries(LATE)) {
+      test(`a late ${name} ends the session wherever the user is`, async (t) => {
+        const { first, second } = await start(t);
+        for (const server of [first, second]) {
+          const user = await first.connect('a');
+          await leave(user);
+          assert.ok(await returnTo(server, user));
+          change(user.socket);
+          await until('the user is disconnected', () => user.client.disconnected);
+          await synchronize(first.io);
+          assert.equal(await outcomeAt(server, user), reason);
+        }
+      });
+    }
+
+    test('tidying up after a disconnect ends no session', async (t) => {
+      const { first, second } = await start(t);
+      const user = await first.connect('a');
+      const { socket } = user;
+      socket.on('disconnect', async () => {
+        await nextTurn();
+        socket.leave('a');
+        socket.data.isOnline = false;
+      });
+      await leave(user);
+      await until('the listener has run', () => socket.data.isOnline === false);
+      socket.join('a');
+      await synchronize(first.io);
+      assert.equal(await outcomeAt(second, user), 'recovered');
+    });
+
+    for (const [kind, handler] of Object.entries({ 'a promise': () => new Promise(() => {}), 'no promise': () => {} })) {
+      test(`a kill during a handler with ${kind} ends the session`, async (t) => {
+        const { first, second, killFirst } = await start(t);
+        first.io.on('connection', handler);
+        const user = await first.connect();
+        await killFirst(user);
+        assert.equal(await outcomeAt(second, user), 'unfinished');
+      });
+    }
+
+    test('synchronize stores socket.data', async (t) => {
+      const { first, second, killFirst } = await start(t);
+      const user = await first.connect('a');
+      await synchronize(first.io);
+      user.socket.data.role = 'guest';
+      await killFirst(user);
+      assert.ok(await returnTo(second, user));
+      assert.deepEqual([socketOf(second, user).data, second.carillon.stats.recovered], [{ role: 'guest' }, 1]);
+    });
+
+    test('a change of rooms costs in proportion to itself', async (t) => {
+      const { application, first, second, killFirst } = await start(t);
+      const user = await first.connect();
+      let bytes = 0;
+      second.carillon.sub.on('pmessage', (pattern, _channel, text) => (bytes += pattern === '*' && text.includes(user.socket.pid) ? text.length : 0));
+      await second.carillon.sub.psubscribe('*');
+      await hang(user);
+      for (let room = 0; room < 1_000; room += 1) {
+        await user.socket.join(`a room with the number ${room}`);
+        if (room % 3 === 0) user.socket.leave(`a room with the number ${room - 1}`);
+        if (room % 111 === 0) for (const other of [room - 1, room, room + 1]) first.io.to(`a room with the number ${other}`).emit('news', other);
+        await nextTurn();
+      }
+      const rooms = new Set(user.socket.rooms);
+      await killFirst(user);
+      assert.ok(bytes < 1_500_000, `${bytes} bytes`);
+      const third = await application.add(mode);
+      assert.ok(await returnTo(third, user));
+      assert.deepEqual([socketOf(third, user).rooms, user.news], [rooms, Array.from({ length: 10 }, (_, index) => 111 * index)]);
+    });
+
+    test('a session that cannot be stored harms only its own recovery', async (t) => {
+      const { first, second } = await start(t);
+      const users = [await first.connect('x'.repeat(10_000_000)), await first.connect(), await first.connect()];
+      users[1].socket.data.id = 1n;
+      await tell(second, 'still connected', ...users);
+      await Promise.all(users.map(leave));
+      for (const [index, outcome] of ['size', 'data', 'recovered'].entries()) assert.equal(await outcomeAt(second, users[index]), outcome);
+    });
+
+    test('archiveBytesMax limits the events, and stats count the rest', async (t) => {
+      const { first, second } = await start(t, { adapter: { archiveBytesMax: 1_000_000 } });
+      const user = await first.connect('quiet');
+      for (const outcome of ['recovered', 'archive']) {
+        await leave(user);
+        second.io.to('quiet').emit('news', 'away');
+        for (let event = 0; event < (outcome === 'archive' ? 11 : 9); event += 1) second.io.to('busy').emit('news', 'x'.repeat(100_000));
+        await synchronize(second.io);
+        assert.deepEqual([await outcomeAt(second, user), second.carillon.stats.evicted > 0], [outcome, outcome === 'archive']);
+      }
+    });
+
+    test('a long replay continues where its connection broke', async (t) => {
+      const { application, first, second } = await start(t);
+      const servers = [first, second, await application.add(mode)];
+      const user = await first.connect('a');
+      await leaveOnBothSides(user);
+      // Each keeper has its own events first.
+      for (let number = 0; number < 600; number += 1) servers[number % 2].io.to('a').emit('news', number);
+      for (const { io } of servers) await synchronize(io);
+      for (const [attempt, events] of [170, 0, 200, 1, 228].entries()) {
+        const total = user.news.length + events;
+        const returned = returnTo(servers[attempt % 3], user);
+        const { transport } = user.client.io.engine;
+        // The first two packets open the connection and the namespace.
+        let left = 2 + events;
+        transport.onData = (data) => left-- > 0 && Object.getPrototypeOf(transport).onData.call(transport, data);
+        assert.ok(await returned);
+        await until('a part arrives', () => user.news.length === total);
+        await hang(user);
+      }
+      assert.ok(await returnTo(first, user));
+      await tell(second, 'last', user);
+      for (const sender of [0, 1]) assert.deepEqual(user.news.filter((number) => number % 2 === sender), Array.from({ length: 300 }, (_, index) => 2 * index + sender));
+    });
+
+    test('a child namespace outlasts two drains without its users', async (t) => {
+      const { application, first, second } = await start(t, { cleanupEmptyChildNamespaces: true });
+      const parentOf = ({ io }) => io.of((_name, _auth, next) => next(null, true));
+      const [, parent] = [first, second].map(parentOf);
+      const user = await first.connectTo('/tenant', 'a');
+      user.socket.on('disconnect', () => user.socket.nsp.to('a').emit('news', 'away'));
+      await drain(first.io, { overMs: 0, lingerMs: 0 });
+      assert.equal(parent.children.size, 0, 'the application sees no namespace');
+      const third = await application.add(mode);
+      parentOf(third);
+      await synchronize(third.io);
+      await drain(second.io, { overMs: 0, lingerMs: 0 });
+      assert.ok(await returnTo(third, user));
+      assert.deepEqual([user.news, await third.io.of('/tenant').serverSideEmitWithAck('question')], [['away'], []]);
+      await until('the standby has closed', async () => (await broker.command('PUBSUB', 'CHANNELS', `*${application.prefix.slice(1, -1)}?#/tenant#${'?'.repeat(16)}`)).length === 1);
+    });
+  });
+}
+
+test('users from before the first broker get a new session', async (t) => {
+  const proxy = await Proxy.start(t, broker.port);
+  proxy.cut();
+  const server = await LocalServer.start(proxy.address, {}, {});
+  t.after(() => server.stop());
+  const user = await server.connect('a');
+  proxy.heal();
+  await until('the user is disconnected', () => user.client.disconnected);
+  assert.equal(await outcomeAt(server, user), 'gap');
+});
+
+test('a sign-out beside a second namespace ends the session', async (t) => {
+  const { first } = await startTwo(t, 'static');
+  first.io.of('/other');
+  const user = await first.connect('a');
+  const other = user.client.io.socket('/other');
+  t.after(() => other.close());
+  await once(other, 'connect');
+  await Promise.all([once(other, 'disconnect'), user.client.disconnect().connect()]);
+  await synchronize(first.io);
+  assert.equal(await outcomeAt(first, user), 'disconnected');
+});
+
+test('another auth recovers only if the middleware finds the same user', async (t) => {
+  const { first } = await startTwo(t, 'static');
+  first.io.use((socket, next) => {
+    socket.data.user ??= socket.handshake.auth.user;
+    next();
+  });
+  const user = await first.connect();
+  const steps = [[{ token: 1 }, 'auth'], [{ user: 'ann' }, 'auth'], [{ user: 'ann', token: 2 }, 'recovered'], [{ user: 'bob' }, 'auth']];
+  for (const [auth, outcome] of steps) {
+    socketOf(first, user).join('private');
+    await leave(user);
+    user.client.auth = auth;
+    assert.equal(await outcomeAt(first, user), outcome);
+    const { data, rooms, handshake } = socketOf(first, user);
+    assert.deepEqual([data.user, rooms.has('private'), handshake.auth], [auth.user, outcome === 'recovered', auth]);
+  }
+});
+
+test('middleware that recovered users skip gets one warning', async (t) => {
+  const { mock } = t.mock.method(process, 'emitWarning', () => {});
+  for (const [recovery, warnings] of [[{ skipMiddlewares: false }, 0], [{}, 1]]) {
+    const { first, second } = await startTwo(t, 'static', {}, recovery);
+    first.io.use((_socket, next) => next());
+    for (const server of [first, first, second]) await server.connect();
+    assert.equal(mock.calls.filter((call) => /skipMiddlewares: false/.test(call.arguments[0])).length, warnings);
+  }
+});
+
+test('the manual has a row for each reason', () => {
+  const manual = readFileSync(new URL('../RECOVERY.md', import.meta.url), 'utf8');
+  assert.deepEqual([...manual.matchAll(/^\| `(\w+)` \|/gm)].map(([, reason]) => reason), REASONS);
+});
