@@ -28,7 +28,7 @@ export interface DrainOptions {
 /** The used part of Socket.IO's `Server`. This package does not depend on Socket.IO. */
 export interface Drainable {
   engine: object;
-  close(): unknown;
+  close(done?: () => void): unknown;
 }
 
 interface Engine {
@@ -48,7 +48,7 @@ const draining = new WeakMap<Drainable, Promise<void>>();
 
 /**
  * Rejects new clients, closes the connections of the others evenly over `overMs`, and then closes the server. Resolves after at most
- * `overMs + max(lingerMs, 2000)` and five seconds. A second call waits for the first one.
+ * `overMs + max(lingerMs, 2000)` and five seconds. A second call waits for the first one, and so does `io.close()`.
  */
 export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000, httpServer }: DrainOptions = {}): Promise<void> {
   for (const [name, value] of Object.entries({ overMs, lingerMs })) {
@@ -70,6 +70,9 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
   const { engine, httpServer: attached } = io as Drainable & { engine: Engine; httpServer?: Server };
   const http = attached ?? given;
   engine.use(rejectNewClients(engine));
+  // NestJS closes the server at the same signal, which would disconnect all clients at once.
+  const { close } = io;
+  io.close = (done) => draining.get(io)!.then(done);
   // A worker would get its share of all reconnects. Any other port stays open: clients with long polling need it until their turn.
   const restoreListeners = cluster.isWorker && http?.listening ? stopListening(http) : undefined;
 
@@ -85,6 +88,7 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
   }
   if (turns.length > 0) await Promise.all([...dismissed, pause(lingerMs)]);
 
+  io.close = close;
   restoreListeners?.();
   if (!attached) given?.close();
   await resultWithin(CLOSE_MS_MAX, Promise.resolve(io.close()));

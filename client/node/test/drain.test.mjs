@@ -61,6 +61,16 @@ for (const transport of ['websocket', 'polling']) {
   });
 }
 
+test('a close during a drain waits for it', async (t) => {
+  const { io, port } = await serve(t);
+  const reasons = [];
+  io.on('connection', (socket) => socket.on('disconnect', (reason) => reasons.push(reason)));
+  await Promise.all([0, 1].map(() => once(openUser(t, port), 'connect')));
+  void drain(io, { overMs: 200, lingerMs: 0 });
+  await new Promise((resolve) => io.close(resolve));
+  assert.deepEqual(reasons.map((reason) => reason === 'server shutting down'), [false, false]);
+});
+
 test('drain ends although a client does not answer', async (t) => {
   const { io, port } = await serve(t);
   const user = openUser(t, port);
