@@ -51,7 +51,7 @@ def root_manifest() -> dict[str, object]:
         **client_manifest(),
         "private": True,
         "files": ["/dist", "/LICENSE-*", *BROKER_SOURCE],
-        "scripts": {"prepare": "tsc --project client/node --outDir dist"},
+        "scripts": {"prepare": "tsc -p client/node --outDir dist && tsc -p client/node/tsconfig.esm.json --outDir dist/esm"},
         "devDependencies": {name: locked[f"node_modules/{name}"]["version"] for name in BUILD_DEPENDENCIES},
     }
 

@@ -14,7 +14,10 @@ const ROOMS = ['lobby', 'help', 'games'];
 
 const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
 const http = createServer();
-const io = new Server(http, { adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true }), connectionStateRecovery: {} });
+const io = new Server(http, {
+  adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true }),
+  connectionStateRecovery: { skipMiddlewares: false }, // or recovered users would skip the login that you add later
+});
 
 for (const room of ROOMS) watchUsers(io, room, (users) => io.local.to(room).emit('users', users));
 
@@ -25,9 +28,6 @@ io.on('connection', async (socket) => {
   await socket.join(socket.data.room);
   socket.emit('welcome');
 });
-
-// A client recovers from its last event, so users of quiet rooms need one now and then.
-setInterval(() => io.emit('pulse'), 30_000).unref();
 
 http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhost:${http.address().port}`));
 

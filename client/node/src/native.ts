@@ -43,6 +43,8 @@ interface Native {
 
 /** A module that `native/build.sh` has compiled comes before that of the platform's package. */
 function moduleFile(): string | undefined {
+  if (typeof __dirname !== 'string')
+    throw new CarillonError('INVALID', 'Broker.start() cannot find its module from a bundle; mark the package carillon as external');
   const compiled = path.join(__dirname, '..', 'prebuilt', `carillon-${platform()}.node`);
   if (existsSync(compiled)) return compiled;
   return isMusl() ? undefined : platformFile('carillon.node');

@@ -8,10 +8,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { buildSync } from 'esbuild';
 import { io } from 'socket.io-client';
 import { WebSocket } from 'ws';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { eventually, within } from '../../../cluster-tests/compat/lib/wait.mjs';
+import { openChat } from '../examples/chat/public/chat.mjs';
 import { FakeServer } from './lib/fake-server.mjs';
 import { WAIT_MS_MAX, until } from './pods/until.mjs';
 
@@ -35,7 +37,7 @@ test('each entry point has types for moduleResolution node10', () => {
   assert.deepEqual(typesVersions['*'], Object.fromEntries(entries.map(([path, { types }]) => [path.slice('./'.length), [types]])));
 });
 
-test('the package works as ESM and as CommonJS in an empty project', async (t) => {
+test('the package works as ESM, as CommonJS and in a bundle', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'carillon-package-'));
   t.after(() => rmSync(folder, { recursive: true }));
   run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], PACKAGE);
@@ -52,17 +54,18 @@ test('the package works as ESM and as CommonJS in an empty project', async (t) =
     pub.publish('news', '${name}').then(() => { pub.disconnect(); sub.disconnect(); });`;
   writeFileSync(join(folder, 'esm.mjs'), `import { createEmitter } from 'carillon/emitter'; import { connect } from 'carillon'; import { connectorTo } from 'carillon/ioredis'; ${body('esm')}`);
   writeFileSync(join(folder, 'cjs.cjs'), `const { connect } = require('carillon'); const { connectorTo } = require('carillon/ioredis'); ${body('cjs')}`);
-  for (const file of ['esm.mjs', 'cjs.cjs']) {
+  buildSync({ absWorkingDir: folder, entryPoints: ['esm.mjs'], bundle: true, platform: 'node', format: 'esm', outfile: 'bundle.mjs' });
+  for (const file of ['esm.mjs', 'cjs.cjs', 'bundle.mjs']) {
     const child = spawn(process.execPath, [file], { cwd: folder, stdio: 'inherit' });
     const code = await new Promise((resolve) => child.on('exit', resolve));
     assert.equal(code, 0, file);
   }
-  assert.deepEqual(server.commands.map((words) => words[2]), ['esm', 'cjs']);
+  assert.deepEqual(server.commands.map((words) => words[2]), ['esm', 'cjs', 'esm']);
 });
 
 /** Starts a program that prints its address. */
 async function startExample(t, file, broker) {
-  const child = spawn(process.execPath, [file], { cwd: join(PACKAGE, 'examples'), env: { ...process.env, PORT: '0', CARILLON: `127.0.0.1:${broker.port}` } });
+  const child = spawn(process.execPath, [file], { cwd: join(PACKAGE, 'examples'), env: { ...process.env, PORT: '0', SECRET: 'test', CARILLON: `127.0.0.1:${broker.port}` } });
   let printed = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => (printed += text));
   t.after(() => child.kill('SIGKILL'));
@@ -117,6 +120,36 @@ test('the example rooms.mjs counts users and moves them to another instance', as
   await until('the missed event arrives', () => heard.includes('said meanwhile'));
   assert.equal((await within('the instance ends', exited, WAIT_MS_MAX))[0], 0);
 });
+
+for (const file of ['chat/server.mjs', 'chat/dist/nestjs.mjs']) {
+  test(`the example ${file} keeps a login through a deployment`, async (t) => {
+    if (file.includes('nestjs')) run(join(PACKAGE, 'node_modules/.bin/tsc'), ['--project', 'examples/chat'], PACKAGE);
+    const broker = await Broker.start();
+    t.after(() => broker.stop());
+    const [old, next] = [await startExample(t, file, broker), await startExample(t, file, broker)];
+    assert.match(await (await fetch(old.url)).text(), /openChat/);
+    const stranger = io(old.url, { auth: { token: 'forged' }, forceNew: true });
+    assert.equal((await once(stranger, 'connect_error'))[0].message, 'please log in');
+
+    const [ann, bob] = Object.entries({ ann: old, bob: next }).map(([name, { url }]) => {
+      const lines = [];
+      const socket = openChat((_origin, options) => io(url, options), next.url, name, { reset: ({ rooms }) => lines.push(rooms), show: (line) => lines.push(line) });
+      t.after(() => socket.close());
+      return { socket, lines };
+    });
+    await until('both have their state', () => ann.lines.length + bob.lines.length === 2);
+    ann.socket.io.uri = next.url;
+    const exited = once(old.child, 'exit');
+    old.child.kill('SIGTERM');
+    await once(ann.socket, 'disconnect');
+    bob.socket.emit('say', 'lobby', 'meanwhile');
+    await until('the missed event arrives', () => ann.lines.length === 2);
+    ann.socket.emit('say', 'lobby', 'back');
+    await until('the answer arrives', () => ann.lines.length === 3);
+    assert.deepEqual(ann.lines, [['lobby', 'user:ann'], 'bob: meanwhile', 'ann: back']);
+    assert.ok(!(await within('the instance ends', exited, WAIT_MS_MAX))[0]);
+  });
+}
 
 test('the example ws.mjs connects plain WebSockets across two instances', async (t) => {
   const broker = await Broker.start();

@@ -1,0 +1,52 @@
+// A chat with login, rooms, recovery and deployments without a loss. Start it twice, with a broker on localhost:6379:
+//
+//   npm install ./packages/npm/*.tgz express socket.io
+//   SECRET=change-me PORT=3000 node server.mjs
+//   SECRET=change-me PORT=3001 node server.mjs
+
+import { createServer } from 'node:http';
+import { fileURLToPath } from 'node:url';
+import { connect, drain } from 'carillon';
+import { createAdapter } from 'carillon/adapter';
+import express from 'express';
+import { Server } from 'socket.io';
+import { roomsOf, tokenOf, userOf } from './accounts.mjs';
+
+const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
+carillon.on('unrecovered', ({ reason }) => console.log(`a user starts a new session: ${reason}`));
+
+const app = express().use(express.static(fileURLToPath(new URL('public', import.meta.url))));
+app.post('/login/:name', (request, response) => response.json({ token: tokenOf(request.params.name) }));
+
+const http = createServer(app);
+const io = new Server(http, {
+  adapter: createAdapter(carillon),
+  // By default, a recovered user would skip the middleware, even with an expired token.
+  connectionStateRecovery: { skipMiddlewares: false },
+});
+
+io.use((socket, next) => {
+  // Store who the user is, and nothing that differs between their tokens. Then they also recover with a fresh token.
+  socket.data.user = userOf(socket.handshake.auth.token);
+  next(socket.data.user ? undefined : new Error('please log in'));
+});
+
+io.on('connection', async (socket) => {
+  // Listeners belong to a socket, so a recovered user needs them, too.
+  socket.on('say', (room, text) => {
+    if (socket.rooms.has(room) && typeof text === 'string') io.to(room).emit('said', { room, user: socket.data.user, text });
+  });
+  if (socket.recovered) return;
+  const rooms = await roomsOf(socket.data.user);
+  await socket.join(rooms);
+  socket.emit('state', { rooms });
+});
+
+http.listen(Number(process.env.PORT ?? 3000), () => console.log(`http://localhost:${http.address().port}`));
+
+async function stop() {
+  await drain(io);
+  await carillon.close();
+  process.exit();
+}
+process.once('SIGTERM', stop).once('SIGINT', stop);
