@@ -24,6 +24,13 @@ test('messages with nested binary data are decoded unchanged', () => {
   for (const bytes of ['', '{', '\0', '\0\0\0\0\x09x', '\0\0\0\0\x01x']) assert.throws(() => decodeFrame(Buffer.from(bytes, 'latin1')), `${JSON.stringify(bytes)}`);
 });
 
+test('binary data beside a deep value is decoded', () => {
+  const deep = JSON.parse(`${'{"a":'.repeat(2_000)}0${'}'.repeat(2_000)}`);
+  const frame = encodeFrame([Buffer.from([1]), deep]);
+  const fromDepth = (depth) => (depth === 0 ? decodeFrame(frame) : fromDepth(depth - 1));
+  assert.deepEqual(fromDepth(5_000)[0], Buffer.from([1]));
+});
+
 test('an object whose toJSON returns itself is sent', () => {
   const state = { count: 1, toJSON: () => state };
   assert.deepEqual(decodeFrame(encodeFrame({ state })), { state: { count: 1 } });

@@ -62,8 +62,7 @@ for (const mode of ['static', 'dynamic']) {
       const { first, second } = await start(t);
       const user = await first.connect('a');
       const { socket } = user;
-      socket.on('disconnect', async () => {
-        await nextTurn();
+      socket.on('disconnect', () => {
         socket.leave('a');
         socket.data.isOnline = false;
       });
@@ -72,6 +71,22 @@ for (const mode of ['static', 'dynamic']) {
       socket.join('a');
       await synchronize(first.io);
       assert.equal(await outcomeAt(second, user), 'recovered');
+    });
+
+    test('a leave while disconnecting ends the session', async (t) => {
+      const { first, second } = await start(t);
+      const user = await first.connect('a');
+      user.socket.on('disconnecting', () => user.socket.leave('a'));
+      await leave(user);
+      assert.equal(await outcomeAt(second, user), 'changed');
+    });
+
+    test('an assignment to data that has waited ends the session', async (t) => {
+      const { first, second } = await start(t);
+      const user = await first.connect('a');
+      user.socket.data.role = await leave(user).then(() => outcomeAt(second, user));
+      await until('the user is disconnected', () => user.client.disconnected);
+      assert.equal(await outcomeAt(second, user), 'changed');
     });
 
     for (const [kind, handler] of Object.entries({ 'a promise': () => new Promise(() => {}), 'no promise': () => {} })) {
@@ -219,6 +234,25 @@ test('another auth recovers only if the middleware finds the same user', async (
     assert.deepEqual([data.user, rooms.has('private'), handshake.auth], [auth.user, outcome === 'recovered', auth]);
   }
 });
+
+const DOUBTFUL = {
+  'stores no user': (socket) => (socket.data.language = 'en'),
+  'stores a user that JSON hides': (socket) => (socket.user = new Map([['name', socket.handshake.auth.name]])),
+  'resets data': (socket) => Object.assign(socket.data, { user: 'ann', isMuted: false }),
+  'joins a room again': (socket) => Object.assign(socket, { user: 'ann' }).join('lobby'),
+};
+for (const [what, middleware] of Object.entries(DOUBTFUL)) {
+  test(`another auth ends the session if the middleware ${what}`, async (t) => {
+    const { first } = await startTwo(t, 'static');
+    first.io.use((socket, next) => next(void middleware(socket)));
+    const user = await first.connect();
+    user.socket.data.isMuted = true;
+    user.socket.leave('lobby');
+    await leave(user);
+    user.client.auth = { name: 'bob' };
+    assert.equal(await outcomeAt(first, user), 'auth');
+  });
+}
 
 test('middleware that recovered users skip gets one warning', async (t) => {
   const { mock } = t.mock.method(process, 'emitWarning', () => {});

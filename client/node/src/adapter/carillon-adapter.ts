@@ -214,6 +214,7 @@ export class CarillonAdapter extends ClusterAdapter {
   /** A server answers after it has applied all earlier messages of this one. */
   async synchronize(): Promise<void> {
     await this.#greeted;
+    this.#recovery?.arrivals.lateChanges.check();
     await this.#recovery?.own.synchronize();
     await (this.#closed ? this.#wire.sent : this.#fetch({ opts: { rooms: [this.uid], except: [] } }));
   }

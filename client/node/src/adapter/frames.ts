@@ -47,11 +47,21 @@ export function decodeFrame(bytes: Buffer): unknown {
   }
   const [mark, text, ...binary] = parts;
   if (!mark || !text) throw new RangeError('the frame is incomplete');
-  const name = mark.toString();
-  return JSON.parse(text.toString(), (_key, value: unknown) => {
-    const index = typeof value === 'object' && value !== null ? (value as Record<string, unknown>)[name] : undefined;
-    return typeof index === 'number' ? binary[index] : value;
-  });
+  return withBinary(JSON.parse(text.toString()), mark.toString(), binary);
+}
+
+/** Without recursion: a reviver of JSON.parse overflows the stack at a depth that can still be encoded. */
+function withBinary(root: object, mark: string, binary: Buffer[]): object {
+  const parents = [root as Record<string, unknown>];
+  for (const parent of parents) {
+    for (const key of Object.keys(parent)) {
+      const value = parent[key] as Record<string, unknown> | null;
+      if (typeof value !== 'object' || value === null) continue;
+      if (typeof value[mark] === 'number') parent[key] = binary[value[mark]];
+      else parents.push(value);
+    }
+  }
+  return root;
 }
 
 function isBinary(value: unknown): value is Binary {

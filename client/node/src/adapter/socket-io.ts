@@ -27,9 +27,10 @@ export interface Emitter extends Pick<EventEmitter, 'rawListeners'> {
   emitReserved(event: string, ...args: unknown[]): boolean;
 }
 
-export interface Socket extends Emitter {
+export interface Socket {
   id: SocketId;
   pid?: string;
+  connected: boolean;
   recovered: boolean;
   rooms: Set<Room>;
   data: unknown;
@@ -44,7 +45,7 @@ export interface Socket extends Emitter {
   ondisconnect(): void;
   packet(packet: { type: number; data: unknown }): void;
   _error(error: unknown): void;
-  _onclose(reason: string): void;
+  _onclose(reason: string, description?: unknown): void;
   _cleanup(): void;
 }
 
@@ -70,8 +71,10 @@ export interface SocketHooks {
   arrive(connection: Connection, auth: Auth, create: () => Promise<Socket>): Promise<Socket>;
   /** Called when the middleware has accepted a socket. After `false`, the client arrives again, and gets another socket. */
   accept(socket: Socket): boolean;
-  /** Called when a socket has ended or was rejected, before the listeners of `disconnect`. `cleanUp` takes it out of its rooms. */
-  end(socket: Socket, cleanUp: () => void): void;
+  /** Called when a socket has ended or was rejected, before it leaves its rooms. */
+  end(socket: Socket): void;
+  /** Called for the end of a connected socket. `close` runs the listeners of `disconnecting`, `end`, and those of `disconnect`. */
+  disconnect(socket: Socket, close: () => void): void;
 }
 
 export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
@@ -89,9 +92,14 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     return hooks.arrive(client.conn, auth, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
       const socket = await create.call(nsp, client, { pid, offset: auth.offset ?? '' });
-      const cleanUp = socket._cleanup;
+      const { _cleanup: cleanUp, _onclose: close } = socket;
       socket.handshake.auth = auth;
-      socket._cleanup = () => hooks.end(socket, () => cleanUp.call(socket));
+      socket._cleanup = () => {
+        hooks.end(socket);
+        cleanUp.call(socket);
+      };
+      socket._onclose = (reason, description) =>
+        socket.connected && hooks.disconnect(socket, () => close.call(socket, reason, description));
       // The middleware has accepted this `auth` before, so it was good for one use. The client reconnects with a new one.
       if (repeated.has(given)) socket._error = () => client.conn.close();
       return socket;

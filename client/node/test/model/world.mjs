@@ -73,7 +73,7 @@ export class World {
     const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.query.attempt], { socket });
     namespace.use((socket, next) => {
       const { released, reject } = attemptOf(socket);
-      socket.account = socket.handshake.auth.account;
+      socket.user = socket.handshake.auth.account;
       void released.then(() => next(reject ? new Error('rejected') : undefined));
     });
     namespace.on('connection', (socket) => {

@@ -98,6 +98,7 @@ export class Archive {
     this.#expire(now);
     this.#dropTraces(({ at }) => now - at > this.#keptMs + TRACE_MS);
     this.coverage.forgetOld(now);
+    this.#table.forgetParsed();
   }
 
   /** Drops the oldest entries until it has at most this size. Returns their number. */

@@ -15,9 +15,10 @@ import {
 } from '../socket-io.js';
 import type { Context } from './context.js';
 import { watchListeners } from './handlers.js';
-import { watchLateChanges } from './late-changes.js';
+import { difference } from './history.js';
+import { LateChanges } from './late-changes.js';
 import { type Login, digestOfAuth, watchMiddleware } from './login.js';
-import type { OwnSession } from './own-session.js';
+import { type OwnSession, roomsOf, textOfData } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
 import type { Returns } from './returns.js';
@@ -42,6 +43,7 @@ const warnedServers = new WeakSet<object>();
 export class Arrivals implements SocketHooks {
   /** The number of clients whose socket is being created. */
   count = 0;
+  readonly lateChanges = new LateChanges((pid, reason) => this.#returns.endSession(pid, reason));
   readonly #context: Context;
   readonly #nsp: Namespace;
   readonly #own: OwnSessions;
@@ -96,6 +98,7 @@ export class Arrivals implements SocketHooks {
     const canIdentify = middlewareOf(this.#nsp) === 'runs' && loginOf(user)?.identity !== undefined;
     if (hasOtherAuth(user, arrival.login) && !canIdentify) return void this.#returns.end(user, (arrival.outcome = 'auth'));
     const { session, missed } = user.found!;
+    this.lateChanges.releaseData(pid);
     return { sid: session.sid, pid, rooms: missed.rooms, data: this.#own.dataOf(session), missedPackets: [] };
   }
 
@@ -122,12 +125,17 @@ export class Arrivals implements SocketHooks {
     const { outcome: user, login } = arrival;
     login.identity = arrival.identify();
     if (typeof user !== 'object') return true;
-    if (login.identity !== loginOf(user)!.identity) {
+    const { session, missed } = user.found!;
+    const before = this.#own.dataOf(session) as object;
+    const data = { ...before, ...(socket.data as object) };
+    // What the middleware does only for new users must not undo a later change.
+    const isUnchanged = textOfData(data) === textOfData(before) && difference(missed.rooms, roomsOf(socket)).length === 0;
+    if (login.identity !== loginOf(user)!.identity || !isUnchanged) {
       this.#returns.end(user, 'auth');
       this.#strangers.add(socket.handshake.auth);
       return false;
     }
-    socket.data = Object.assign(this.#own.dataOf(user.found!.session) ?? {}, socket.data);
+    socket.data = data;
     return (socket.recovered = true);
   }
 
@@ -142,12 +150,10 @@ export class Arrivals implements SocketHooks {
     if (socket.recovered) this.#context.wire.clients.sub.stats.recovered += 1;
     const session = typeof outcome === 'object' ? this.#returns.complete(outcome, socket, login) : this.#own.begin(socket, login);
     socket[ARRIVAL] = { connection, login, session };
-    watchListeners(socket, (event) => (event.startsWith('disconnect') ? session.tidying : undefined));
   }
 
-  end(socket: Arriving, cleanUp: () => void): void {
-    const { outcome, session } = socket[ARRIVAL] ?? {};
-    const { rooms } = socket;
+  end(socket: Arriving): void {
+    const { outcome } = socket[ARRIVAL] ?? {};
     this.#own.remove(socket);
     if (typeof outcome === 'object') {
       // If the client is still waiting, the middleware has rejected it.
@@ -155,11 +161,18 @@ export class Arrivals implements SocketHooks {
       this.#returns.end(outcome, reason);
       if (reason) this.#reportFailure(socket, reason);
     }
-    cleanUp();
-    if (session?.ended) watchLateChanges(socket, rooms, session.tidying, (reason) => this.#returns.endSession(socket.pid!, reason));
+  }
+
+  disconnect(socket: Arriving, close: () => void): void {
+    const session = socket[ARRIVAL]?.session;
+    const { rooms } = socket;
+    if (session) session.isDisconnecting = true;
+    close();
+    if (session?.ended) this.lateChanges.watch(socket, rooms);
   }
 
   close(): void {
+    this.lateChanges.check();
     this.#closingEngine = this.#nsp.server.engine;
   }
 

@@ -59,9 +59,9 @@ export function* inBatches<Item>(items: Iterable<Item>): Generator<Item[]> {
   if (batch.length > 0) yield batch;
 }
 
-/** About the length of a plain value in JSON. Infinite if it is nested too deeply. */
+/** About the bytes of a plain value in JSON. Infinite if it is nested too deeply. */
 export function sizeOf(value: unknown, depth = 0): number {
-  if (typeof value === 'string') return value.length + 3;
+  if (typeof value === 'string') return /[^ -~]/.test(value) ? Buffer.byteLength(JSON.stringify(value)) : value.length + 3;
   if (typeof value !== 'object' || value === null) return 6;
   if (ArrayBuffer.isView(value)) return value.byteLength;
   if (depth === DEPTH_MAX) return Infinity;

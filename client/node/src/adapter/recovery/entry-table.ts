@@ -13,6 +13,8 @@ const ARRAY_BYTES = 48;
 const KEY_BYTES = 80;
 /** Only the first row pays for a shared audience, and the others outlive it. */
 const SHARED_CHARS_MAX = 256;
+/** An event can name thousands of rooms, and each of their users would parse them. This much stays parsed for a while. */
+const PARSED_CHARS_MAX = 4 * 1024 * 1024;
 
 /** The sender of entries, and the origin of their first stamp. */
 export interface Source {
@@ -48,6 +50,8 @@ export class EntryTable {
   /** Few entries have more than one stamp. */
   readonly #furtherStamps = new Map<number, Stamp[]>();
   #lastParsed: { text: string; audience: Audience } | undefined;
+  readonly #longAudiences = new Map<number, Audience>();
+  #parsedChars = 0;
 
   get isEmpty(): boolean {
     return this.first === this.end;
@@ -107,6 +111,7 @@ export class EntryTable {
     this.bytes -= page.bytes[row]!;
     page.bodies[row] = page.audiences[row] = '';
     this.#furtherStamps.delete(order);
+    this.#longAudiences.delete(order);
     if (this.isEmpty || row === PAGE_ROWS - 1) this.#pages.delete(Math.floor(order / PAGE_ROWS));
     return entry;
   }
@@ -115,7 +120,7 @@ export class EntryTable {
     const page = this.#pageOf(order);
     const row = order % PAGE_ROWS;
     const { server, number, stamps, at } = this.numbersAt(order);
-    const { rooms, except, command } = this.#parse(page.audiences[row]!);
+    const { rooms, except, command } = this.#parse(order);
     const further = this.#furtherStamps.get(order);
     if (further) stamps.push(...further);
     return { server, number, stamps, rooms, except, command, isRouted: page.areRouted[row] === 1, body: page.bodies[row]!, at, order };
@@ -146,9 +151,14 @@ export class EntryTable {
     for (let order = this.#newest[kind].get(key) ?? -1; order >= oldest && orders.length < countMax;) {
       orders.push(order);
       const previous = this.#pageOf(order).previous[order % PAGE_ROWS]!;
-      order = typeof previous === 'number' ? previous : previous[keysOf(this.#parse(this.audienceAt(order))).indexOf(key)]!;
+      order = typeof previous === 'number' ? previous : previous[keysOf(this.#parse(order)).indexOf(key)]!;
     }
     return orders;
+  }
+
+  forgetParsed(): void {
+    this.#longAudiences.clear();
+    this.#parsedChars = 0;
   }
 
   /** Makes an entry the newest of its rooms. Returns the previous ones. */
@@ -166,12 +176,17 @@ export class EntryTable {
     return this.#pages.get(Math.floor(order / PAGE_ROWS))!;
   }
 
-  #parse(text: string): Audience {
-    if (this.#lastParsed?.text !== text) {
-      const [rooms, except, command] = JSON.parse(text);
-      this.#lastParsed = { text, audience: { rooms, except, command } };
-    }
-    return this.#lastParsed.audience;
+  #parse(order: number): Audience {
+    const text = this.audienceAt(order);
+    const known = this.#longAudiences.get(order) ?? (this.#lastParsed?.text === text ? this.#lastParsed.audience : undefined);
+    if (known) return known;
+    const [rooms, except, command] = JSON.parse(text);
+    const audience = { rooms, except, command };
+    this.#lastParsed = { text, audience };
+    if (text.length <= SHARED_CHARS_MAX) return audience;
+    if ((this.#parsedChars += text.length) > PARSED_CHARS_MAX) this.forgetParsed();
+    this.#longAudiences.set(order, audience);
+    return audience;
   }
 }
 

@@ -4,18 +4,19 @@ import { inspect, types } from 'node:util';
 import type { Emitter } from '../socket-io.js';
 
 /** A listener that runs for longer is taken for a loop, which lasts as long as its socket. */
-const RUNNING_MS_MAX = 10_000;
+export const RUNNING_MS_MAX = 10_000;
 
 export class Handlers {
   /** A listener has returned no promise, and may have begun something that cannot be watched. */
   areOpaque = false;
   #promises: Promise<unknown>[] = [];
   #startMs = 0;
+  /** Stays true if a listener throws. */
   #isCalling = false;
 
   /** A listener that has failed has not finished its work either. */
   get state(): 'running' | 'failed' | 'finished' {
-    if (this.#isCalling) return 'running';
+    if (this.#isCalling) return 'failed';
     if (this.#promises.length === 0) return 'finished';
     const states = this.#promises.map(stateOf);
     if (states.includes('rejected')) return 'failed';
@@ -29,15 +30,12 @@ export class Handlers {
     const listeners = emitter.rawListeners(event);
     this.#startMs = performance.now();
     this.#isCalling = true;
-    try {
-      for (const listener of listeners) {
-        const result: unknown = listener.apply(emitter, args);
-        if (types.isPromise(result)) this.#promises.push(result);
-        else this.areOpaque = true;
-      }
-    } finally {
-      this.#isCalling = false;
+    for (const listener of listeners) {
+      const result: unknown = listener.apply(emitter, args);
+      if (types.isPromise(result)) this.#promises.push(result);
+      else this.areOpaque = true;
     }
+    this.#isCalling = false;
     return listeners.length > 0;
   }
 }

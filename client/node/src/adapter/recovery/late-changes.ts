@@ -4,53 +4,70 @@
 import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import type { Socket } from '../socket-io.js';
-import type { Handlers } from './handlers.js';
+import { RUNNING_MS_MAX } from './handlers.js';
 import { textOfData } from './own-session.js';
 
-/** `rooms` are the socket's last ones. `tidying` are its listeners of `disconnect`, which often leave rooms and clear data. */
-export function watchLateChanges(
-  socket: Socket,
-  rooms: ReadonlySet<Room>,
-  tidying: Handlers,
-  endSession: (reason: UnrecoveredReason) => void,
-): void {
-  let hasEnded = false;
-  const end = (reason: UnrecoveredReason) => {
-    if (hasEnded) return;
-    hasEnded = true;
-    endSession(reason);
-  };
-  const matters = () => !hasEnded && tidying.state !== 'running';
+const CHECK_MS = 500;
 
-  socket.join = (joined) => {
-    if ([joined].flat().some((room) => !rooms.has(room))) end('changed');
-  };
-  socket.leave = (room) => {
-    if (rooms.has(room) && matters()) end('changed');
-  };
-  socket.leaveAll = () => {
-    if (matters()) end('changed');
-  };
-  socket.disconnect = () => {
-    if (matters()) end('disconnected');
-    return socket;
-  };
-  // At `disconnect().connect()`, Socket.IO closes the connection because of the second packet, and only then handles the first.
-  socket.ondisconnect = () => end('disconnected');
-  watchData(socket, matters, () => end('changed'));
+export class LateChanges {
+  readonly #endSession: (pid: string, reason: UnrecoveredReason) => void;
+  /** `socket.data.role = await load()` takes the object before it waits, so only a comparison of its fields can find the change. */
+  readonly #recent = new Map<string, { data: object; fields: unknown[]; endMs: number }>();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(endSession: (pid: string, reason: UnrecoveredReason) => void) {
+    this.#endSession = endSession;
+  }
+
+  /** Called after the listeners of `disconnect`, which often leave rooms and clear data. `rooms` are the socket's last ones. */
+  watch(socket: Socket, rooms: ReadonlySet<Room>): void {
+    let hasEnded = false;
+    const end = (reason: UnrecoveredReason) => {
+      if (!hasEnded) this.#endSession(socket.pid!, reason);
+      hasEnded = true;
+    };
+    socket.join = (joined) => ([joined].flat().every((room) => rooms.has(room)) ? undefined : end('changed'));
+    socket.leave = (room) => (rooms.has(room) ? end('changed') : undefined);
+    socket.leaveAll = () => end('changed');
+    // At `disconnect().connect()` of a client, Socket.IO closes the connection because of the second packet, and then handles the first.
+    socket.disconnect = socket.ondisconnect = () => {
+      end('disconnected');
+      return socket;
+    };
+    const data = Object(socket.data);
+    this.#recent.set(socket.pid!, { data, fields: Object.values(data), endMs: performance.now() + RUNNING_MS_MAX });
+    this.#timer ??= setTimeout(() => this.check(), CHECK_MS).unref();
+    watchUses(socket, () => end('changed'));
+  }
+
+  /** Called when the user's next socket gets the same object. */
+  releaseData(pid: string): void {
+    this.#recent.delete(pid);
+  }
+
+  check(): void {
+    const now = performance.now();
+    this.#recent.forEach(({ data, fields, endMs }, pid) => {
+      const present = Object.values(data);
+      const isSame = present.length === fields.length && present.every((value, index) => Object.is(value, fields[index]));
+      if (!isSame || now > endMs) this.#recent.delete(pid);
+      if (!isSame) this.#endSession(pid, 'changed');
+    });
+    this.#timer = this.#recent.size > 0 ? this.#timer?.refresh() : undefined;
+  }
 }
 
-/** Compares `socket.data` after each use. A reference that was taken earlier escapes this. */
-function watchData(socket: Socket, matters: () => boolean, changed: () => void): void {
-  let data = socket.data;
+/** Compares `socket.data` before and after each use. */
+function watchUses(socket: Socket, changed: () => void): void {
+  let { data } = socket;
   let isComparing = false;
   const get = () => {
-    if (isComparing || !matters()) return data;
-    const before = textOfData(data);
+    if (isComparing) return data;
     isComparing = true;
+    const before = textOfData(data);
     queueMicrotask(() => {
-      isComparing = false;
       if (textOfData(data) !== before) changed();
+      isComparing = false;
     });
     return data;
   };

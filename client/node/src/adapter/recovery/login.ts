@@ -5,11 +5,13 @@ import type { Auth, Socket } from '../socket-io.js';
 
 /** 96 bits. */
 const DIGEST_CHARS = 16;
+/** Without one of these, the middleware may have stored only what many users share, such as their language. */
+const USER_FIELDS = new Set(['user', 'userId', 'username']);
 
 /** Digests, because both can contain secrets. */
 export interface Login {
   auth: string;
-  /** What the middleware has stored on the new socket, if anything. */
+  /** What the middleware has stored on the new socket, if that names a user. */
   identity?: string;
 }
 
@@ -26,17 +28,29 @@ export function watchMiddleware(socket: Socket): () => string | undefined {
       ([name, value], index) => index >= known && !name.startsWith('_') && typeof value !== 'function',
     );
     const fields = [...Object.entries(socket.data ?? {}), ...added].filter(([, value]) => value !== undefined);
-    return fields.length === 0 ? undefined : digestOfFields(fields);
+    return fields.some(([name, value]) => USER_FIELDS.has(name) && value !== null) ? digestOfFields(fields, requirePlain) : undefined;
   };
 }
 
 /** What JSON cannot express is equal to nothing. */
-function digestOfFields(fields: [string, unknown][]): string {
+function digestOfFields(fields: [string, unknown][], replacer?: typeof requirePlain): string {
   try {
-    return sha256(JSON.stringify(fields.sort(([a], [b]) => (a < b ? -1 : 1)))).slice(0, DIGEST_CHARS);
+    return sha256(
+      JSON.stringify(
+        fields.sort(([a], [b]) => (a < b ? -1 : 1)),
+        replacer,
+      ),
+    ).slice(0, DIGEST_CHARS);
   } catch {
     return crypto.randomUUID();
   }
+}
+
+/** A Map, or an object with private fields, has the same JSON for all users. */
+function requirePlain(_key: string, value: unknown): unknown {
+  const prototype = typeof value === 'object' && value !== null ? Object.getPrototypeOf(value) : null;
+  if (![null, Object.prototype, Array.prototype].includes(prototype)) throw new TypeError('not a plain value');
+  return value;
 }
 
 /** `hash` is several times as fast, but needs Node.js 20.12. */

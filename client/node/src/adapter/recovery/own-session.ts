@@ -36,9 +36,10 @@ interface Reported {
 export class OwnSession {
   readonly socket: Socket;
   readonly turn: number;
-  /** The listeners of `connection` of a new session, and those of `disconnecting` and `disconnect`. */
+  /** The listeners of `connection` of a new session. */
   readonly starting = new Handlers();
-  readonly tidying = new Handlers();
+  /** From the event `disconnecting` on. */
+  isDisconnecting = false;
   /** Rooms whose subscription is not confirmed. */
   readonly pending = new Set<Room>();
   /** The last offset that was sent in the open interval. */
@@ -53,8 +54,8 @@ export class OwnSession {
   #reported: Reported | undefined;
   /** The rooms that were joined or left since the last report. */
   #toggled: Room[] = [];
-  /** This is final, so that a user at the limit does not cause a large report with each change. */
-  #isTooLarge = false;
+  /** `size` is final, so that a user at the limit does not cause a large report with each change. */
+  #finalFailure: UnrecoveredReason | undefined;
 
   constructor(context: Context, socket: Socket, login: Login, before: Continuation | undefined) {
     this.#context = context;
@@ -71,7 +72,7 @@ export class OwnSession {
 
   /** Whether the session has changed in a way that causes no report by itself. */
   get isStale(): boolean {
-    if (this.#isTooLarge) return false;
+    if (this.#finalFailure) return false;
     const data = textOfData(this.socket.data);
     return data !== this.#reported?.data || this.#failure(data) !== this.#reported?.failure;
   }
@@ -87,7 +88,9 @@ export class OwnSession {
 
   /** Called when the user joins or leaves a room. */
   toggle(room: Room): void {
-    if (this.#isTooLarge) return;
+    // The listener may only be tidying up, and the user would recover deaf.
+    if (this.isDisconnecting) this.#finalFailure = 'changed';
+    if (this.#finalFailure) return;
     this.advance();
     this.#history.past.at(-1)?.changed.push(room);
     this.#toggled.push(room);
@@ -123,7 +126,7 @@ export class OwnSession {
 
   /** What the keepers lack, if anything. */
   report(): Session | Change | undefined {
-    const data = this.#isTooLarge ? undefined : this.ended ? this.ended.data : textOfData(this.socket.data);
+    const data = this.#finalFailure ? undefined : this.ended ? this.ended.data : textOfData(this.socket.data);
     const failure = this.#failure(data);
     const toggled = this.#toggled;
     const last = this.ended ? undefined : this.#reported;
@@ -136,12 +139,13 @@ export class OwnSession {
       if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;
     }
     const whole = this.#whole(data!);
-    this.#isTooLarge = this.#remember(data, undefined, sizeOf(whole)).bytesLeft > SESSION_BYTES_MAX;
-    return this.#isTooLarge ? this.#refusal(undefined, 'size') : whole;
+    if (this.#remember(data, undefined, sizeOf(whole)).bytesLeft <= SESSION_BYTES_MAX) return whole;
+    this.#finalFailure = 'size';
+    return this.#refusal(undefined, 'size');
   }
 
   #failure(data: string | undefined): UnrecoveredReason | undefined {
-    if (this.#isTooLarge) return 'size';
+    if (this.#finalFailure) return this.#finalFailure;
     if (data === undefined) {
       this.#context.wire.report(
         'data',

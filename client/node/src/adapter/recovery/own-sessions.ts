@@ -88,8 +88,7 @@ export class OwnSessions {
   /** Called when a user has lost the connection, and can recover. */
   persist(id: SocketId): void {
     const session = this.#connected.get(id);
-    // A listener of `disconnecting` may have called `leaveAll`. The user would recover deaf.
-    if (!session || session.socket.rooms.size === 0) return;
+    if (!session) return;
     this.#connected.delete(id);
     this.#changed.delete(session);
     this.#lastEndAt = Date.now();

@@ -1,5 +1,6 @@
 // The sessions of the users of all servers, and which server holds each one. Pure.
 
+import { isDeepStrictEqual } from 'node:util';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import { difference } from './history.js';
 import { type Change, type Session, type SessionNews, turnOf, withChanges } from './session.js';
@@ -86,8 +87,7 @@ export class Sessions {
     if (session.stay?.server !== owner) session.stay = undefined;
     const taken = this.#taken.get(session.pid);
     // The silent server was alive, and knew more than it had reported.
-    if (taken && isSameTurn(taken, next) && difference(taken.session.rooms, session.rooms).length > 0)
-      this.#end(session.pid, owner, 'changed', now);
+    if (taken && isSameTurn(taken, next) && !isSameState(taken.session, session)) this.#end(session.pid, owner, 'changed', now);
     const known = this.#all.get(session.pid);
     if (this.#hasEnded(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
     if (known && isSameTurn(known, next)) next.claimer = known.claimer;
@@ -149,6 +149,10 @@ export class Sessions {
 
 function upToDate(known: KnownSession): KnownSession {
   return known.changes ? { ...known, session: withChanges(known.session, known.changes), changes: undefined } : known;
+}
+
+function isSameState(a: Session, b: Session): boolean {
+  return difference(a.rooms, b.rooms).length === 0 && isDeepStrictEqual(a.data, b.data);
 }
 
 function isSameTurn(a: KnownSession, b: KnownSession): boolean {
