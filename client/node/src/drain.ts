@@ -4,9 +4,9 @@ import cluster from 'node:cluster';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Server } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { resultWithin } from './deadline.js';
 import { type EngineSocket, type Transport, dismiss, dismissRelayed } from './dismiss.js';
 import { CarillonError } from './error.js';
+import { Handovers } from './handovers.js';
 
 /** Timeout for `io.close()`, which waits for every HTTP request and for clients that have lost their network. */
 const CLOSE_MS_MAX = 5_000;
@@ -48,7 +48,8 @@ const draining = new WeakMap<Drainable, Promise<void>>();
 
 /**
  * Rejects new clients, closes the connections of the others evenly over `overMs`, and then closes the server. Resolves after at most
- * `overMs + max(lingerMs, 2000)` and five seconds. A second call waits for the first one, and so does `io.close()`.
+ * `overMs + max(lingerMs, 2000)` and five seconds, plus the time in which Carillon's adapter passes on namespaces.
+ * A second call waits for the first one, and so does `io.close()`.
  */
 export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000, httpServer }: DrainOptions = {}): Promise<void> {
   for (const [name, value] of Object.entries({ overMs, lingerMs })) {
@@ -91,7 +92,7 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
   io.close = close;
   restoreListeners?.();
   if (!attached) given?.close();
-  await resultWithin(CLOSE_MS_MAX, Promise.resolve(io.close()));
+  await Handovers.of(io).waitFor(Promise.resolve(io.close()), CLOSE_MS_MAX);
 }
 
 function relayedWebSockets(engine: Engine): Transport[] {

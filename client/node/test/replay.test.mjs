@@ -126,8 +126,8 @@ test('a history reaches back 16 intervals with events', () => {
   assert.deepEqual([intervals('last 20'), intervals('last 4'), intervals('within', at(45)), intervals('earlier', at(39)), intervals('')], [0, 16, 16, undefined, undefined]);
 });
 
-function sessionsWith(evicted = []) {
-  const sessions = new Sessions(KEPT_MS, ({ owner }) => evicted.push(owner));
+function sessionsWith(evicted = [], announced = []) {
+  const sessions = new Sessions(KEPT_MS, ({ owner }) => evicted.push(owner), (_pid, reason) => announced.push(reason));
   return {
     sessions,
     report: (server, kind, turn, rooms = []) => sessions.update(server, { [kind]: [{ pid: 'p', rooms, stay: { server, turn } }] }, 0),
@@ -164,4 +164,14 @@ test('a late leave at a silent server ends the session', () => {
   report('b', 'live', 2, ['secret']);
   report('a', 'ended', 1, []);
   assert.deepEqual([claim('b'), evicted], ['changed', ['b']]);
+});
+
+test('a keeper tells the others about an end that only it has found', () => {
+  const announced = [];
+  const { report, claim } = sessionsWith([], announced);
+  report('a', 'live', 2, ['secret']);
+  report('b', 'ended', 2, []);
+  assert.deepEqual([claim('c'), announced], ['changed', ['changed']]);
+  report('c', 'live', 3, ['secret']);
+  assert.equal(announced.length, 2, 'another keeper has let the user recover');
 });

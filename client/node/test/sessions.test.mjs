@@ -132,11 +132,12 @@ for (const mode of ['static', 'dynamic']) {
 
     test('a session that cannot be stored harms only its own recovery', async (t) => {
       const { first, second } = await start(t);
-      const users = [await first.connect('x'.repeat(10_000_000)), await first.connect(), await first.connect()];
+      const users = [await first.connect('x'.repeat(10_000_000)), await first.connect(), await first.connect(), await first.connect()];
+      users[2].socket.data.seen = new Set([1]);
       users[1].socket.data.id = 1n;
       await tell(second, 'still connected', ...users);
       await Promise.all(users.map(leave));
-      for (const [index, outcome] of ['size', 'data', 'recovered'].entries()) assert.equal(await outcomeAt(second, users[index]), outcome);
+      for (const [index, outcome] of ['size', 'data', 'data', 'recovered'].entries()) assert.equal(await outcomeAt(second, users[index]), outcome);
     });
 
     test('archiveBytesMax limits the events, and stats count the rest', async (t) => {
@@ -203,6 +204,32 @@ test('users from before the first broker get a new session', async (t) => {
   proxy.heal();
   await until('the user is disconnected', () => user.client.disconnected);
   assert.equal(await outcomeAt(server, user), 'gap');
+});
+
+test('a server without a broker recovers no user of another one', async (t) => {
+  const [{ application, first }, proxy] = [await startTwo(t, 'static'), await Proxy.start(t, broker.port)];
+  const isolated = await application.add('static', proxy.address);
+  const user = await first.connect('secret');
+  await isolated.connect();
+  await until('it is a keeper', () => isolated.role?.isReady);
+  await synchronize(first.io);
+  proxy.cut();
+  user.socket.leave('secret');
+  await leave(user);
+  assert.equal(await outcomeAt(isolated, user), 'timeout');
+});
+
+test('a long replay over long polling begins with a small response', async (t) => {
+  const { first } = await startTwo(t, 'static');
+  const [user, sizes] = [await first.connect(), []];
+  await leaveOnBothSides(user);
+  for (let number = 0; number < 200; number += 1) first.io.emit('news', number, 'x'.repeat(1_000));
+  first.io.engine.on('flush', (_connection, packets) => packets.length > 1 && sizes.push(packets.length));
+  user.client.io.opts.transports = ['polling'];
+  assert.ok(await returnTo(first, user));
+  await tell(first, 200, user);
+  assert.deepEqual(user.news, [...Array(201).keys()]);
+  assert.ok(sizes[0] <= 10 && sizes.length <= 6, `the responses have ${sizes} packets`);
 });
 
 test('a sign-out beside a second namespace ends the session', async (t) => {

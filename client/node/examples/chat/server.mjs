@@ -1,4 +1,5 @@
-// A chat with login, rooms, recovery and deployments without a loss. Start it twice, with a broker on localhost:6379:
+// A chat with login, rooms, recovery and deployments without a loss. Start it twice, with a broker on localhost:6379 or at the address
+// in CARILLON. The folder `packages` is that of a release (docs/INSTALL.md).
 //
 //   npm install ./packages/npm/*.tgz express socket.io
 //   SECRET=change-me PORT=3000 node server.mjs

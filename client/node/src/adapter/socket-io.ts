@@ -7,6 +7,7 @@ import type { Adapter, Room, SocketId } from 'socket.io-adapter';
 /** Interval between checks whether an empty child namespace is still needed. */
 const REVIEW_MS = 500;
 const CONNECT_PACKET = 0;
+const FIRST_POLL_BYTES = 8 * 1024;
 /** An application can use the name `pid` for something else, such as the number of a player. */
 const PRIVATE_ID = /^[\w-]{20}$/;
 
@@ -15,7 +16,8 @@ export interface Connection {
   write(data: unknown, ...rest: unknown[]): unknown;
   close(discard?: boolean): void;
   flush(): void;
-  transport: { writable: boolean; socket?: { _socket?: Pick<Writable, 'cork' | 'uncork'> } };
+  writeBuffer: { data?: { length?: number } }[];
+  transport: { name: string; writable: boolean; socket?: { _socket?: Pick<Writable, 'cork' | 'uncork'> } };
 }
 
 export type Auth = { pid?: unknown; offset?: unknown };
@@ -148,6 +150,23 @@ export function connectEarly(socket: Socket): void {
   socket.packet = (packet) => {
     if (packet.type === CONNECT_PACKET) socket.packet = send;
     else send.call(socket, packet);
+  };
+}
+
+/** A client reads only complete responses to its polls. Until the waiting packets are sent, responses begin small and then double. */
+export function pollInParts(connection: Connection): void {
+  if (connection.transport.name !== 'polling') return;
+  const { flush } = connection;
+  let bytesMax = FIRST_POLL_BYTES;
+  connection.flush = () => {
+    if (!connection.transport.writable) return;
+    let bytes = 0;
+    const last = connection.writeBuffer.findIndex(({ data }) => (bytes += data?.length ?? 0) > bytesMax);
+    const rest = last < 0 || !isOpen(connection) || connection.transport.name !== 'polling' ? [] : connection.writeBuffer.splice(last + 1);
+    if (rest.length === 0) connection.flush = flush;
+    bytesMax *= 2;
+    flush.call(connection);
+    connection.writeBuffer = rest.concat(connection.writeBuffer);
   };
 }
 

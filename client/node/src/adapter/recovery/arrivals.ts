@@ -98,8 +98,10 @@ export class Arrivals implements SocketHooks {
     const canIdentify = middlewareOf(this.#nsp) === 'runs' && loginOf(user)?.identity !== undefined;
     if (hasOtherAuth(user, arrival.login) && !canIdentify) return void this.#returns.end(user, (arrival.outcome = 'auth'));
     const { session, missed } = user.found!;
+    const data = this.#own.dataOf(session);
+    if (session.stay?.lacksData && data === session.data) return void this.#returns.end(user, (arrival.outcome = 'data'));
     this.lateChanges.releaseData(pid);
-    return { sid: session.sid, pid, rooms: missed.rooms, data: this.#own.dataOf(session), missedPackets: [] };
+    return { sid: session.sid, pid, rooms: missed.rooms, data, missedPackets: [] };
   }
 
   /** Called just before the middleware. */

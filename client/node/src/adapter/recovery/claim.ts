@@ -17,7 +17,9 @@ const OLD_PAUSE_MS = 50;
 
 /** `request` collects the servers that were asked. While `isWanted`, the client is still waiting. */
 export async function claim(context: Context, keepers: Keepers, request: Claim, isWanted: () => boolean): Promise<Session | Refusal> {
-  const { calls, peers, progress } = context;
+  const { calls, peers, progress, wire } = context;
+  // Without a broker, this server cannot know what has happened to the users of others.
+  if (!wire.isConnected && keepers.recorder?.keeper?.sessions.get(request.pid, Date.now())?.owner !== wire.uid) return 'later';
   const end = performance.now() + SILENT_MS;
   for (const asked = new Set<string>(); isWanted();) {
     // The users of a killed server need not find out about it one by one.
@@ -38,6 +40,15 @@ export async function claim(context: Context, keepers: Keepers, request: Claim, 
     if (asked.has(found.holder) || !isWanted()) break;
     if (!found.isOld) asked.add(found.holder);
     const outcome = await askToRelease(context, request.pid, found);
+    // The silence can also be that of this server's own connection.
+    if (
+      outcome === 'silent' &&
+      !(await resultWithin(
+        SILENT_MS,
+        progress.refresh().then(() => true),
+      ))
+    )
+      break;
     if (outcome) request[outcome].push(found.holder);
     else if (performance.now() > end) return 'timeout';
     else await pause(OLD_PAUSE_MS);

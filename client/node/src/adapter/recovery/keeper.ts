@@ -1,5 +1,6 @@
 // The state of a keeper, and its answers: all sessions, the archive, and the bases of offsets.
 
+import { Type } from '../messages.js';
 import { Archive, TRACE_MS } from './archive.js';
 import { sizeOf } from './batches.js';
 import { bytesOf } from './entry.js';
@@ -32,10 +33,14 @@ export class Keeper implements KeeperService {
   readonly #copies = new Map<string, { coverage: CoverageData; items: Item[]; since: number }>();
 
   constructor(context: Context, coverage: CoverageData, items: readonly Item[]) {
-    const { keptMs, budget, calls } = (this.#context = context);
+    const { keptMs, budget, calls, wire } = (this.#context = context);
     const now = Date.now();
     this.archive = new Archive(keptMs, budget, new Coverage(keptMs, coverage, now));
-    this.sessions = new Sessions(keptMs, ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: turnOf(session) }));
+    this.sessions = new Sessions(
+      keptMs,
+      ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: turnOf(session) }),
+      (pid, reason) => wire.send({ type: Type.Sessions, data: { gone: [pid], reason } }),
+    );
     for (const item of items.map((relative) => shifted(relative, now))) {
       if ('event' in item) this.archive.add(item.event);
       else if ('known' in item) this.sessions.set(item.known, now);

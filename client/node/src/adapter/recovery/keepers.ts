@@ -2,8 +2,8 @@
 // No agreement is needed: a third keeper costs only time, and each keeper knows what it lacks.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { resultWithin } from '../../deadline.js';
 import { textOf } from '../../error.js';
+import { Handovers } from '../../handovers.js';
 import type { Peer, Role } from '../peers.js';
 import { Recorder } from './recorder.js';
 import type { Context } from './context.js';
@@ -99,9 +99,9 @@ export class Keepers {
     const isAwaited = invite !== undefined || this.#staying().some(({ isReady }) => !isReady);
     if (!isAwaited || !this.recorder?.keeper?.sessions.hasAny(Date.now())) return void this.#resign();
     this.#announce(false);
-    // Without a broker, there is no successor.
-    const handover = this.#awaitSuccessor(invite).catch(() => {});
-    return resultWithin(HANDOVER_MS_MAX, handover).then(() => this.#resign());
+    const handovers = Handovers.of(this.#context.adapter.nsp.server);
+    const handover = handovers.run(() => this.#awaitSuccessor(invite));
+    return handovers.waitFor(handover, HANDOVER_MS_MAX).then(() => this.#resign());
   }
 
   /** Finds dead keepers, and takes or gives up the role. */
@@ -214,12 +214,15 @@ export class Keepers {
     this.#announce(false);
   }
 
-  async #awaitSuccessor(invite: (() => Promise<boolean>) | undefined): Promise<void> {
-    do {
-      await this.#look();
+  async #awaitSuccessor(invite: (() => Promise<boolean>) | undefined): Promise<boolean> {
+    await this.#look();
+    while (this.recorder && (this.#hasOthers || (await invite?.()))) {
       // The other keeper may be closing at the same moment. Its announcement arrives meanwhile.
       await pause(HANDOVER_CHECK_MS);
-    } while (this.recorder && !this.#keepers().some(({ isReady }) => isReady) && (this.#hasOthers || (await invite?.())));
+      await this.#look();
+      if (this.#keepers().some(({ isReady }) => isReady)) return true;
+    }
+    return false;
   }
 
   /** Checks which of these servers are connected. Returns whether there are no others. */

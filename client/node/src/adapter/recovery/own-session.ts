@@ -45,12 +45,13 @@ export class OwnSession {
   /** The last offset that was sent in the open interval. */
   last: string | undefined;
   /** The state at the end of the connection. */
-  ended: { rooms: Room[]; data: string | undefined; hadFinished: boolean } | undefined;
+  ended: { rooms: Room[]; data: string | undefined; original: unknown; hadFinished: boolean } | undefined;
   readonly #context: Context;
   readonly #login: Login;
   #history: History;
   #replay: LongReplay | undefined;
   #reports = 0;
+  #lacksData = false;
   #reported: Reported | undefined;
   /** The rooms that were joined or left since the last report. */
   #toggled: Room[] = [];
@@ -105,7 +106,12 @@ export class OwnSession {
 
   /** Called when the connection has broken. */
   end(): void {
-    this.ended = { rooms: roomsOf(this.socket), data: textOfData(this.socket.data), hadFinished: this.starting.state === 'finished' };
+    this.ended = {
+      rooms: roomsOf(this.socket),
+      data: textOfData(this.socket.data),
+      original: this.socket.data,
+      hadFinished: this.starting.state === 'finished',
+    };
     this.advance();
     this.#notePending();
     this.#history.open.isAbsence = true;
@@ -134,10 +140,12 @@ export class OwnSession {
     if (failure) return failure === last?.failure ? undefined : this.#refusal(data, failure);
     if (!this.ended) this.#notePending();
     this.#reports += 1;
-    if (last && !last.failure && this.#context.peers.areCurrent) {
+    const lacksData = data!.includes('{}') && hasCollection(this.ended ? this.ended.original : this.socket.data);
+    if (last && !last.failure && lacksData === this.#lacksData && this.#context.peers.areCurrent) {
       const change = this.#changeSince(last, toggled, data!);
       if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;
     }
+    this.#lacksData = lacksData;
     const whole = this.#whole(data!);
     if (this.#remember(data, undefined, sizeOf(whole)).bytesLeft <= SESSION_BYTES_MAX) return whole;
     this.#finalFailure = 'size';
@@ -174,6 +182,7 @@ export class OwnSession {
       report: this.#reports,
       login: this.#login,
       replay: this.#replay,
+      lacksData: this.#lacksData || undefined,
       mayBeUnfinished: (!ended && this.starting.areOpaque) || undefined,
     };
     return { sid: socket.id, pid: socket.pid!, rooms: ended?.rooms ?? roomsOf(socket), data: dataIn(data), stay };
@@ -213,6 +222,16 @@ export function roomsOf(socket: Socket): Room[] {
 /** A snapshot of `socket.data`. Undefined if JSON cannot express it. */
 export function textOfData(data: unknown): string | undefined {
   return tryToEncode([data])?.toString('latin1');
+}
+
+function hasCollection(data: unknown): boolean {
+  const values = new Set([data]);
+  for (const value of values) {
+    if (typeof value !== 'object' || value === null || 'toJSON' in value || ArrayBuffer.isView(value)) continue;
+    if (value instanceof Map || value instanceof Set) return true;
+    for (const inner of Object.values(value)) values.add(inner);
+  }
+  return false;
 }
 
 function dataIn(text: string): unknown {

@@ -6,7 +6,7 @@ import { resultWithin } from '../../deadline.js';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import { EVENT_PACKET, Type } from '../messages.js';
 import { isPrivate } from '../routes.js';
-import { type Connection, type Socket, connectEarly, isOpen } from '../socket-io.js';
+import { type Connection, type Socket, connectEarly, isOpen, pollInParts } from '../socket-io.js';
 import { argumentsOf } from './body.js';
 import { claim } from './claim.js';
 import { type Entry, AbsentUser, bytesOf } from './entry.js';
@@ -110,7 +110,10 @@ export class Return {
     const { start, past, open } = missed.history;
     if (events.length > 0) {
       const offset = progress.offset();
-      if (replay) connectEarly(socket);
+      if (replay) {
+        connectEarly(socket);
+        pollInParts(socket.conn);
+      }
       events.forEach((data, index) => {
         const remaining = events.length - 1 - index;
         socket.packet({ type: EVENT_PACKET, data: [...data, replay && remaining > 0 ? offsetIn(replay, remaining) : offset] });

@@ -28,6 +28,8 @@ export interface Session {
     replay?: LongReplay;
     /** A handler of `connection` has returned no promise, so nobody knows when it has finished. */
     mayBeUnfinished?: true;
+    /** The data had a Map or a Set, whose contents JSON drops. Only `server` has them. */
+    lacksData?: true;
   };
 }
 

@@ -32,6 +32,7 @@ export interface Holder {
 export class Sessions {
   readonly #keptMs: number;
   readonly #evict: (known: KnownSession) => void;
+  readonly #announceEnd: (pid: string, reason: UnrecoveredReason) => void;
   readonly #all = new Map<string, KnownSession>();
   /** A late report must not revive them. Only an expired one can return, with a server that seemed dead. */
   readonly #gone = new Map<string, { reason: UnrecoveredReason; at: number }>();
@@ -39,8 +40,12 @@ export class Sessions {
   readonly #taken = new Map<string, KnownSession>();
   readonly #withSiblings = new Set<string>();
 
-  /** `evict` is called for a server that still has a socket of a session that it has lost. */
-  constructor(keptMs: number, evict: (known: KnownSession) => void) {
+  /**
+   * `evict` is called for a server that still has a socket of a session that it has lost, and `announceEnd` for an end that
+   * other keepers may not know. They would let the user recover, and this one would evict them, for ever.
+   */
+  constructor(keptMs: number, evict: (known: KnownSession) => void, announceEnd: (pid: string, reason: UnrecoveredReason) => void) {
+    this.#announceEnd = announceEnd;
     this.#keptMs = keptMs;
     this.#evict = (known) => known.endedAt === undefined && evict(known);
   }
@@ -86,9 +91,12 @@ export class Sessions {
     const { session, owner } = next;
     if (session.stay?.server !== owner) session.stay = undefined;
     const taken = this.#taken.get(session.pid);
-    // The silent server was alive, and knew more than it had reported.
-    if (taken && isSameTurn(taken, next) && !isSameState(taken.session, session)) this.#end(session.pid, owner, 'changed', now);
     const known = this.#all.get(session.pid);
+    if (this.#hasEnded(session.pid) && next.endedAt === undefined) this.#announceEnd(session.pid, this.#gone.get(session.pid)!.reason);
+    // A silent server was alive, and knew more than it had reported. Or two servers have continued the session independently.
+    const isFork = known && session.stay && known.owner !== owner && turnOf(known.session) === turnOf(session);
+    const rival = taken && isSameTurn(taken, next) ? taken : isFork && upToDate(known);
+    if (rival && !isSameState(rival.session, session)) this.#endInConflict(session.pid, owner, now);
     if (this.#hasEnded(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
     if (known && isSameTurn(known, next)) next.claimer = known.claimer;
     this.#all.set(session.pid, next);
@@ -131,8 +139,14 @@ export class Sessions {
     const isFor = (known: KnownSession | undefined) => known?.owner === owner && turnOf(known.session) === change.turn;
     const known = this.#all.get(change.pid);
     const taken = this.#taken.get(change.pid);
-    if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#end(change.pid, owner, 'changed', now);
+    if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#endInConflict(change.pid, owner, now);
     else if (isFor(known)) (known!.changes ??= []).push(change);
+  }
+
+  #endInConflict(pid: string, by: string, now: number): void {
+    this.#taken.delete(pid);
+    this.#end(pid, by, 'changed', now);
+    this.#announceEnd(pid, 'changed');
   }
 
   #hasEnded(pid: string): boolean {
