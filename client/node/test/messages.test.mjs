@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { decodeFrame, encodeFrame } from '../dist/adapter/frames.js';
 import { Peers } from '../dist/adapter/peers.js';
 import { Questions } from '../dist/adapter/questions.js';
@@ -86,6 +87,21 @@ test('a change applies before the next event of the same server', () => {
   adapter.broadcast(event('third'), opts('room'));
   assert.deepEqual(received, ['volatile', 'second', 'third']);
   adapter.close();
+});
+
+test('a second adapter on a client greets when it can hear the answers', async (t) => {
+  const [sent, confirmations] = [[], []];
+  const clients = clientsWith(sent);
+  clients.sub.subscribeTo = (_kind, _names, confirm) => confirmations.push(confirm);
+  for (const greetings of [0, 1]) {
+    const adapter = createAdapter(clients)({ name: '/', server: { opts: {} } });
+    t.after(() => adapter.close());
+    await nextTurn();
+    assert.equal(sent.length, greetings);
+    for (const confirm of confirmations.splice(0)) confirm();
+    await nextTurn();
+    assert.equal(sent.length, greetings + 1);
+  }
 });
 
 test('messages that JSON cannot express are reported once', () => {
