@@ -1,6 +1,7 @@
 // Draining a Socket.IO server, with real clients.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -125,4 +126,10 @@ test('users keep their state and events while all servers are replaced', async (
   const { harm, reconnects } = await rollingUpdate({ before, userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
   assert.deepEqual(harm, NO_HARM);
   assert.ok(reconnects >= 20);
+});
+
+test('the benchmark of a move loses nothing in a burst', () => {
+  const benchmark = fileURLToPath(new URL('../../../cluster-tests/measure/node/move.mjs', import.meta.url));
+  const table = execFileSync(process.execPath, [benchmark, ...'--users 400 --seconds 1 --runs 1 static'.split(' ')], { encoding: 'utf8' });
+  assert.match(table, /drain .* 0 \| 0 \|\n\| kill .* 0 \| 0 \|\n$/);
 });

@@ -1,9 +1,9 @@
 // Measures what it costs when all users of one server move to two others, in a drain and after a kill.
 //
-//   node cluster-tests/measure/node/move.mjs [--users 10000] [--rate 200] [--runs 3] [--how drain,kill] [adapter ...]
+//   node cluster-tests/measure/node/move.mjs [--users 10000] [--rate 200] [--seconds 10] [--runs 3] [--how drain,kill] [adapter ...]
 //
-// Users are in rooms of ten, and a further server emits `rate` events a second to the rooms in turn, for ten seconds. Each figure is the median of the runs,
-// but losses are their sum. Processor time is that of all servers, until the last user has their state.
+// Users are in rooms of ten, and a further server emits `rate` events a second to the rooms in turn, for the `seconds` of a drain.
+// Each figure is the median of the runs, but losses are their sum. Processor time is that of all servers, until the last user has their state.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -16,9 +16,8 @@ import { signIn } from '../../../client/node/test/pods/user.mjs';
 const ADAPTERS = { classic: { adapter: 'classic' }, static: {}, dynamic: { options: { subscriptionMode: 'dynamic' } } };
 /** For the last events, and for work that a server has put off. */
 const SETTLE_MS = 1_000;
-const DRAIN_SECONDS = 10;
 const option = (value) => ({ type: 'string', default: value });
-const { values, positionals } = parseArgs({ allowPositionals: true, options: { users: option('10000'), rate: option('200'), runs: option('3'), how: option('drain,kill') } });
+const { values, positionals } = parseArgs({ allowPositionals: true, options: { users: option('10000'), rate: option('200'), seconds: option('10'), runs: option('3'), how: option('drain,kill') } });
 const names = positionals.length > 0 ? positionals : Object.keys(ADAPTERS);
 for (const name of names) if (!ADAPTERS[name]) throw new Error(`there is no adapter ${name}; choose from ${Object.keys(ADAPTERS).join(', ')}`);
 
@@ -37,11 +36,13 @@ async function measure(name, how) {
     const microseconds = async () => sum(await Promise.all(pods.slice(how === 'kill' ? 1 : 0).map(async (pod) => (await pod.ask('usage')).us)));
     await Promise.all(serving.map((pod) => pod.ask('longestBlockMs')));
     const before = await microseconds();
-    const ticking = emitter.ask('tick', { rooms, rate, count: rate * DRAIN_SECONDS });
-    await (how === 'kill' ? old.stop() : old.ask('drain'));
+    const ticking = emitter.ask('tick', { rooms, rate, count: rate * Number(values.seconds) });
+    await (how === 'kill' ? old.stop() : old.ask('drain', { overMs: 1_000 * Number(values.seconds) }));
     await until('all users are back', () => users.every(({ socket, returns, signIns }) => returns.length > 0 && (socket.recovered || signIns > 1)));
     const emitted = await ticking;
     await pause(SETTLE_MS);
+    // What has not arrived after this wait counts as lost.
+    if (name !== 'classic') await until('all events arrive', () => users.every((user) => user.lost(emitter, emitted) === 0)).catch(() => {});
     return {
       processorMs: ((await microseconds()) - before) / 1_000,
       blockMs: Math.max(...(await Promise.all(serving.map((pod) => pod.ask('longestBlockMs'))))),

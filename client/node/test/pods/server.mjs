@@ -65,7 +65,7 @@ const operations = {
     return emitted;
   },
   stopTicking: () => (isTicking = false),
-  drain: () => own.drain(all[0].io),
+  drain: (options) => own.drain(all[0].io, options),
   /** Since the first call. */
   longestBlockMs() {
     delays.enable();

@@ -2,12 +2,13 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from '../../deadline.js';
+import type { Context } from './context.js';
 import type { Keepers } from './keepers.js';
 import { isBehindAtBroker } from './position.js';
 import type { Refusal } from './protocol.js';
-import type { Context } from './context.js';
 import type { Session } from './session.js';
 import type { Claim, Holder } from './sessions.js';
+import { takeTurn } from './turns.js';
 
 /** A holder counts as silent after this time: without a connection to the broker, and with one. Its host may have died. */
 const ABSENT_MS = 200;
@@ -40,20 +41,19 @@ export async function claim(context: Context, keepers: Keepers, request: Claim, 
     if (asked.has(found.holder) || !isWanted()) break;
     if (!found.isOld) asked.add(found.holder);
     const outcome = await askToRelease(context, request.pid, found);
+    await takeTurn();
     // The silence can also be that of this server's own connection.
-    if (
-      outcome === 'silent' &&
-      !(await resultWithin(
-        SILENT_MS,
-        progress.refresh().then(() => true),
-      ))
-    )
-      break;
+    if (outcome === 'silent' && !(await hearsBroker(context))) break;
     if (outcome) request[outcome].push(found.holder);
     else if (performance.now() > end) return 'timeout';
     else await pause(OLD_PAUSE_MS);
   }
   return 'later';
+}
+
+function hearsBroker({ progress }: Context): Promise<boolean | undefined> {
+  const heard = progress.refresh().then(() => true);
+  return resultWithin(SILENT_MS, heard);
 }
 
 async function askToRelease(

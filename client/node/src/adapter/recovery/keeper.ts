@@ -3,13 +3,13 @@
 import { Type } from '../messages.js';
 import { Archive, TRACE_MS } from './archive.js';
 import { sizeOf } from './batches.js';
-import { bytesOf } from './entry.js';
+import type { Context } from './context.js';
 import { Coverage, type CoverageData } from './coverage.js';
+import { bytesOf } from './entry.js';
 import { after } from './history.js';
 import { type Base, positionOf } from './offsets.js';
 import type { Position } from './position.js';
 import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
-import type { Context } from './context.js';
 import { Replay } from './replay.js';
 import { turnOf } from './session.js';
 import { Sessions } from './sessions.js';

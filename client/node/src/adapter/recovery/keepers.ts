@@ -5,8 +5,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { textOf } from '../../error.js';
 import { Handovers } from '../../handovers.js';
 import type { Peer, Role } from '../peers.js';
-import { Recorder } from './recorder.js';
 import type { Context } from './context.js';
+import { Recorder } from './recorder.js';
 
 /** One may be killed. */
 const KEEPERS = 2;

@@ -1,7 +1,7 @@
 // A replay that can continue where its connection broke. Pure.
 //
-// Until the packet CONNECT, Socket.IO's client only buffers events. It keeps them if the connection breaks, but presents its old offset, and
-// so gets them twice. A long replay therefore follows CONNECT, and each event has an offset with its place in the replay.
+// Until the packet CONNECT, Socket.IO's client only buffers events. It keeps them if the connection breaks, but presents its old offset,
+// and so gets them twice. A long replay therefore follows CONNECT, and each event has an offset with its place in the replay.
 
 import type { MissedEvent } from './entry.js';
 

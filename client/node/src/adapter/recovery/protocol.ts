@@ -2,8 +2,8 @@
 
 import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
-import type { Entry, MissedEvent } from './entry.js';
 import type { CoverageData } from './coverage.js';
+import type { Entry, MissedEvent } from './entry.js';
 import type { History } from './history.js';
 import type { Known } from './known-events.js';
 import type { Base } from './offsets.js';

@@ -3,12 +3,12 @@
 import { type Hold, replyTo } from '../channels.js';
 import { type Message, Type, isRecoverable } from '../messages.js';
 import { ROOMS } from '../routes.js';
+import type { Context } from './context.js';
 import { entryOf } from './entry.js';
 import { COPY_MS_MAX, Keeper } from './keeper.js';
 import type { Base } from './offsets.js';
 import { type Position, type Stamp, hasOrigins, nameOf } from './position.js';
 import type { Item, Page } from './protocol.js';
-import type { Context } from './context.js';
 import type { SessionNews } from './session.js';
 
 /** If this much arrives during the copy, it replaces the past anyway. */

@@ -2,8 +2,8 @@
 
 import type { Room } from 'socket.io-adapter';
 import type { Archive } from './archive.js';
-import { type Entry, AbsentUser, idOf } from './entry.js';
 import type { Includes } from './coverage.js';
+import { type Entry, AbsentUser, idOf } from './entry.js';
 import { type History, type PastInterval, type Interval, difference, endOf } from './history.js';
 import { type Position, isBehind } from './position.js';
 import type { Missed, Refusal } from './protocol.js';
@@ -26,7 +26,10 @@ export class Replay {
     this.#clientHas = this.#includedIn(history.start.position);
   }
 
-  /** `rooms` are those of the open interval. The user's new server provides all that follows `until`, and recognises the copies of all that has arrived after `heardSince`. */
+  /**
+   * `rooms` are those of the open interval. The user's new server provides all that follows `until`, and recognises the copies
+   * of all that has arrived after `heardSince`.
+   */
   run(rooms: Room[], until: Position, heardSince = Infinity): Missed | Refusal {
     const { start, past, open } = this.#history;
     // A client could raise its offset beyond a command that is forgotten.

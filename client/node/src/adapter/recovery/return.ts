@@ -9,6 +9,7 @@ import { isPrivate } from '../routes.js';
 import { type Connection, type Socket, connectEarly, isOpen, pollInParts } from '../socket-io.js';
 import { argumentsOf } from './body.js';
 import { claim } from './claim.js';
+import type { Context } from './context.js';
 import { type Entry, AbsentUser, bytesOf } from './entry.js';
 import { type History, difference, endOf, keyOf } from './history.js';
 import type { Keepers } from './keepers.js';
@@ -19,7 +20,6 @@ import { restoreFromOld } from './old-static.js';
 import { type OwnSession, roomsOf } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import { type Missed, type Refusal, isOfOneKeeper } from './protocol.js';
-import type { Context } from './context.js';
 import { type Session, turnOf } from './session.js';
 import type { Claim } from './sessions.js';
 import { takeTurn } from './turns.js';
@@ -122,12 +122,7 @@ export class Return {
       past.at(-1)!.changed = difference(session.rooms, roomsOf(socket));
     }
     for (const interval of past) interval.at = at;
-    const begun = own.begin(socket, login, {
-      turn: turnOf(session) + 1,
-      replay,
-      start,
-      past,
-    });
+    const begun = own.begin(socket, login, { turn: turnOf(session) + 1, replay, start, past });
     for (const room of difference(missed.rooms, absent.rooms)) {
       if (absent.rooms.has(room)) socket.join([room]);
       else socket.leave(room);
@@ -168,14 +163,7 @@ export class Return {
     const history: History = stay ? JSON.parse(stay.history) : { start: { key: '' }, past: [], open: { server: '' } };
     const resumption = new Resumption(presented, stay?.replay);
     // The user's server was killed before they had a room or an event. Socket.IO's adapters recover nobody without an event.
-    if (
-      stay?.mayBeUnfinished &&
-      rooms.every((room) => room === session.sid) &&
-      keyOf(presented) === history.start.key &&
-      history.past.length === 0 &&
-      !history.start.position
-    )
-      return 'unfinished';
+    if (stay?.mayBeUnfinished && isUnused(session, history, presented)) return 'unfinished';
     // Only the previous server has used the channel of the socket's own room. Unless it has reported the end, more may be on its way.
     if (history.open.isAbsence && !wire.isInFailover && isPrivate(session.sid, session.sid)) this.#rooms.add(session.sid);
     this.#subscribe(rooms);
@@ -194,6 +182,7 @@ export class Return {
     const keepers = ready.includes(wire.uid) ? [wire.uid].concat(ready.filter((uid) => uid !== wire.uid)) : ready;
     const request = { offset: resumption.offset, rooms, history, until: progress.position };
     const missed = await calls.askAny(keepers, 'replay', request, () => void this.#keepers.check());
+    if (keepers[0] !== wire.uid) await takeTurn();
     this.#held = undefined;
     this.#holding.delete(this);
     if (!this.isWanted) return 'later';
@@ -217,4 +206,9 @@ export class Return {
       this.#context.routes?.hold(room);
     }
   }
+}
+
+function isUnused({ sid, rooms }: Session, { start, past }: History, offset: string): boolean {
+  const hadEvent = keyOf(offset) !== start.key || past.length > 0 || start.position !== undefined;
+  return !hadEvent && rooms.every((room) => room === sid);
 }
