@@ -145,6 +145,23 @@ for (const mode of ['static', 'dynamic']) {
       assert.ok(await returnTo(second, user));
     });
 
+    test('a new keeper waits for a source that changes its broker node', async (t) => {
+      const [application, proxy] = [new Application(t, broker.url), await Proxy.start(t, broker.port)];
+      const first = await application.add(mode, '', { carillon: connect(proxy.address, { backoffMsMin: 10, backoffMsMax: 20 }).on('error', () => {}) });
+      const user = await first.connect('a');
+      await Promise.all([once(user.socket, 'disconnect'), leave(user)]);
+      await synchronize(first.io);
+      const asked = new Promise((resolve) => first.carillon.sub.on('message', (_channel, text) => text.includes('"page"') && resolve()));
+      const cut = asked.then(() => proxy.cut());
+      const second = await application.add(mode);
+      await cut;
+      await until('the source is missed', async () => (await second.io.sockets.adapter.serverCount()) === 1);
+      proxy.heal();
+      await application.keepers();
+      await application.close(first);
+      assert.ok(await returnTo(second, user));
+    });
+
     test('closing the connection of an absent user ends all its sessions', async (t) => {
       const { first, second } = await start(t);
       for (const { io } of [first, second]) await synchronize(io.of('/other'));

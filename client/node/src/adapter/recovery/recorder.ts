@@ -1,5 +1,6 @@
 // Feeds the keeper of this server: it subscribes to all rooms, copies the past from another keeper, and then stores what arrives.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Hold, replyTo } from '../channels.js';
 import { type Message, Type, isRecoverable } from '../messages.js';
 import { ROOMS } from '../routes.js';
@@ -15,6 +16,9 @@ import type { SessionNews } from './session.js';
 const BACKLOG_BYTES_MAX = 64 * 1024 * 1024;
 /** Number of failed requests after which the next keeper is asked. */
 const FAILURES_MAX = 3;
+/** While the broker replaces a node, all keepers can lag or be away. They are asked again for this time, with this pause. */
+const RETRY_MS_MAX = 5_000;
+const RETRY_PAUSE_MS = 100;
 
 type Copy = Omit<Page, 'isLast'>;
 
@@ -54,8 +58,7 @@ export class Recorder {
     this.#isSubscribed = true;
     this.#onView();
 
-    let copy: Copy | undefined;
-    for (const uid of sources()) copy ??= await this.#copy(uid, since, sources);
+    const copy = await this.#copyFromAny(since, sources);
     if (this.#hasEnded) return false;
     const coverage = { missingOfOrigins: Object.entries(since.last), missingOfSenders: senders, firstEpochs: [], ...copy?.coverage };
     const keeper = new Keeper(this.#context, coverage, copy?.items ?? []);
@@ -110,6 +113,21 @@ export class Recorder {
   #apply(change: (keeper: Keeper) => void): void {
     if (this.keeper) change(this.keeper);
     else this.#backlog.push(change);
+  }
+
+  /** A keeper without the past still counts as a successor, so giving up early can cost all sessions of absent users. */
+  async #copyFromAny(since: Position, sources: () => string[]): Promise<Copy | undefined> {
+    const { peers } = this.#context;
+    for (let end: number | undefined; !this.#hasEnded; await pause(RETRY_PAUSE_MS, undefined, { ref: false })) {
+      for (const uid of sources()) {
+        const copy = await this.#copy(uid, since, sources);
+        if (copy) return copy;
+      }
+      end ??= performance.now() + RETRY_MS_MAX;
+      const mayHelp = peers.all().some(({ uid, introduction }) => introduction?.keeper?.isReady && peers.absentMs(uid) < RETRY_MS_MAX);
+      if (!mayHelp || performance.now() > end || this.#backlogBytes >= BACKLOG_BYTES_MAX) break;
+    }
+    return undefined;
   }
 
   async #copy(uid: string, since: Position, sources: () => string[]): Promise<Copy | undefined> {
