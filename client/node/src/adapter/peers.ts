@@ -61,8 +61,6 @@ export class Peers extends EventEmitter<Events> {
   hasOldStatic = false;
   /** Whether all are known to understand `VERSION`. */
   areCurrent = true;
-  /** Grows whenever a server, its role or its connection may have changed. */
-  changes = 0;
   readonly #wire: Wire;
   readonly #all = new Map<string, Peer>();
   readonly #cleaning: NodeJS.Timeout;
@@ -113,7 +111,6 @@ export class Peers extends EventEmitter<Events> {
     const { uid, dynamic, data } = message;
     const known = this.#all.get(uid);
     const peer = known ?? { uid, isDynamic: dynamic === true };
-    if (peer.absentSince !== undefined) this.changes += 1;
     peer.absentSince = undefined;
     if (isIntroduction(message)) {
       const { version, keeper, role }: Introduction = data ?? {};
@@ -137,14 +134,12 @@ export class Peers extends EventEmitter<Events> {
   /** Called after this server has missed messages, because roles may have changed. */
   forgetIntroductions(): void {
     for (const peer of this.#all.values()) peer.introduction = undefined;
-    this.changes += 1;
   }
 
   /** Checks which of these servers are connected to the broker, and whether there are no further ones. */
   async look(peers: readonly Peer[]): ReturnType<Wire['look']> {
     const found = await this.#wire.look(peers.map(({ uid }) => uid));
     for (const peer of peers) {
-      this.changes += 1;
       peer.absentSince = found.present.has(peer.uid) ? undefined : (peer.absentSince ?? Date.now());
       if (this.absentMs(peer.uid) > GONE_MS) this.forget(peer.uid);
       else if (peer.absentSince !== undefined) this.emit('absent', peer.uid);
@@ -180,7 +175,6 @@ export class Peers extends EventEmitter<Events> {
   /** Each event needs these, so they are not computed on demand. */
   #summarize(): void {
     const peers = this.all();
-    this.changes += 1;
     this.hasStatic = peers.some(({ isDynamic }) => !isDynamic);
     this.hasOldStatic = peers.some(({ isDynamic, version }) => !isDynamic && version === 1);
     this.areCurrent = peers.every(({ uid }) => this.isCurrent(uid));

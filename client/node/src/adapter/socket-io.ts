@@ -70,8 +70,8 @@ export interface Namespace extends Emitter {
 
 export interface SocketHooks {
   /** Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. */
-  arrive(connection: Connection, auth: Auth, create: () => Promise<Socket>): Promise<Socket>;
-  /** Called when the middleware has accepted a socket. After `false`, the client arrives again, and gets another socket. */
+  arrive(connection: Connection, auth: Auth, isRepeated: boolean, create: () => Promise<Socket>): Promise<Socket>;
+  /** Called when the middleware has accepted a socket. After `false`, the client arrives again (`isRepeated`), and gets another socket. */
   accept(socket: Socket): boolean;
   /** Called when a socket has ended or was rejected, before it leaves its rooms. */
   end(socket: Socket): void;
@@ -91,7 +91,8 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     // Applications show and log the handshake, and the private id is a credential.
     const { pid, ...rest } = given;
     const auth = typeof pid === 'string' && PRIVATE_ID.test(pid) ? rest : given;
-    return hooks.arrive(client.conn, auth, async () => {
+    const isRepeated = repeated.has(given);
+    return hooks.arrive(client.conn, auth, isRepeated, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
       const socket = await create.call(nsp, client, { pid, offset: auth.offset ?? '' });
       const { _cleanup: cleanUp, _onclose: close } = socket;
@@ -103,7 +104,7 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
       socket._onclose = (reason, description) =>
         socket.connected && hooks.disconnect(socket, () => close.call(socket, reason, description));
       // The middleware has accepted this `auth` before, so it was good for one use. The client reconnects with a new one.
-      if (repeated.has(given)) socket._error = () => client.conn.close();
+      if (isRepeated) socket._error = () => client.conn.close();
       return socket;
     });
   };

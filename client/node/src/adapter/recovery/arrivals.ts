@@ -49,8 +49,6 @@ export class Arrivals implements SocketHooks {
   readonly #own: OwnSessions;
   readonly #returns: Returns;
   readonly #started: Promise<void>;
-  /** The `auth` of clients that arrive again, because the middleware has found another person. */
-  readonly #strangers = new WeakSet<Auth>();
   /** The one for which Socket.IO is calling `restore`. */
   #current: Arrival | undefined;
   /** The engine accepts connections until all namespaces have closed. */
@@ -65,19 +63,19 @@ export class Arrivals implements SocketHooks {
     this.#started = started;
     hookSockets(context.adapter, this);
     // A namespace emits `connect` and `connection` with the socket. What they do for a recovered one, they do again the next time.
-    watchListeners(this.#nsp, (_event, socket) => {
+    watchListeners(this.#nsp, (socket) => {
       const session = (socket as Arriving | undefined)?.[ARRIVAL]?.session;
       return session?.socket.recovered ? undefined : session?.starting;
     });
   }
 
-  async arrive(connection: Connection, auth: Auth, create: () => Promise<Socket>): Promise<Socket> {
+  async arrive(connection: Connection, auth: Auth, isRepeated: boolean, create: () => Promise<Socket>): Promise<Socket> {
     this.count += 1;
     try {
       await this.#started;
       // The client keeps its session for another server.
       if (this.#closingEngine && this.#closingEngine === this.#nsp.server.engine) connection.close();
-      const arrival: Arrival = { connection, login: { auth: digestOfAuth(auth) }, outcome: this.#strangers.has(auth) ? 'auth' : undefined };
+      const arrival: Arrival = { connection, login: { auth: digestOfAuth(auth) }, outcome: isRepeated ? 'auth' : undefined };
       this.#current = arrival;
       const created = create();
       this.#current = undefined;
@@ -134,7 +132,6 @@ export class Arrivals implements SocketHooks {
     const isUnchanged = textOfData(data) === textOfData(before) && difference(missed.rooms, roomsOf(socket)).length === 0;
     if (login.identity !== loginOf(user)!.identity || !isUnchanged) {
       this.#returns.end(user, 'auth');
-      this.#strangers.add(socket.handshake.auth);
       return false;
     }
     socket.data = data;

@@ -40,10 +40,10 @@ export class Handlers {
   }
 }
 
-/** Runs the listeners of Socket.IO's own events through the `Handlers` that `choose` returns, if any. */
-export function watchListeners(emitter: Emitter, choose: (event: string, first: unknown) => Handlers | undefined): void {
+/** Runs the listeners of Socket.IO's own events through the `Handlers` that `choose` returns for their first argument, if any. */
+export function watchListeners(emitter: Emitter, choose: (first: unknown) => Handlers | undefined): void {
   const emit = emitter.emitReserved;
-  emitter.emitReserved = (event, ...args) => choose(event, args[0])?.emit(emitter, event, args) ?? emit.call(emitter, event, ...args);
+  emitter.emitReserved = (event, ...args) => choose(args[0])?.emit(emitter, event, args) ?? emit.call(emitter, event, ...args);
 }
 
 /** With `then`, a rejection would count as handled, and the application would never hear of it. */

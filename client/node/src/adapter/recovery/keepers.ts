@@ -40,7 +40,6 @@ export class Keepers {
   /** Intervals since the start, or since there were enough keepers. With each one, another server may step in for one that is stuck. */
   #shortChecks = 0;
   #ticks = 0;
-  #ready: { changes: number; uids: string[] } | undefined;
   #checking: Promise<void> | undefined;
   #isDue = false;
 
@@ -66,13 +65,6 @@ export class Keepers {
 
   /** The first keepers that answer, in the same order at all servers, and this server if it is one. Closing ones come last. */
   ready(): readonly string[] {
-    // Each returning user needs this twice.
-    const { changes } = this.#context.peers;
-    if (this.#ready?.changes !== changes) this.#ready = { changes, uids: this.#findReady() };
-    return this.#ready.uids;
-  }
-
-  #findReady(): string[] {
     const ready = this.#withOwn(this.#present()).filter(({ isReady }) => isReady);
     ready.sort((a, b) => Number(a.isRetired ?? false) - Number(b.isRetired ?? false) || byRank(a, b));
     return ready.map(({ uid }) => uid).filter((uid, index) => index <= KEEPERS || uid === this.#context.wire.uid);
@@ -98,7 +90,7 @@ export class Keepers {
     this.role.isRetired = true;
     const isAwaited = invite !== undefined || this.#staying().some(({ isReady }) => !isReady);
     if (!isAwaited || !this.recorder?.keeper?.sessions.hasAny(Date.now())) return void this.#resign();
-    this.#announce(false);
+    this.#listener.announce(false);
     const handovers = Handovers.of(this.#context.adapter.nsp.server);
     const handover = handovers.run(() => this.#awaitSuccessor(invite));
     return handovers.waitFor(handover, HANDOVER_MS_MAX).then(() => this.#resign());
@@ -176,12 +168,12 @@ export class Keepers {
   async #begin(): Promise<void> {
     const recorder = (this.recorder = new Recorder(this.#context));
     this.role.rank = 1 + Math.max(0, ...this.#context.peers.all().map(({ introduction }) => introduction?.keeper?.rank ?? 0));
-    this.#announce(false);
+    this.#listener.announce(false);
     try {
       const hasSessions = await recorder.begin(() => this.#sources());
       if (this.recorder !== recorder) return;
       this.role.isReady = true;
-      this.#announce(!hasSessions);
+      this.#listener.announce(!hasSessions);
       this.#search();
     } catch (error) {
       if (this.recorder !== recorder || (error as { code?: string }).code === 'CLOSED') return;
@@ -192,11 +184,6 @@ export class Keepers {
       this.role.isRetired = true;
       this.#resign();
     }
-  }
-
-  #announce(needsSessions: boolean): void {
-    this.#ready = undefined;
-    this.#listener.announce(needsSessions);
   }
 
   #sources(): string[] {
@@ -211,7 +198,7 @@ export class Keepers {
     if (!this.recorder) return;
     this.recorder.end();
     this.recorder = this.role.rank = this.role.isReady = undefined;
-    this.#announce(false);
+    this.#listener.announce(false);
   }
 
   async #awaitSuccessor(invite: (() => Promise<boolean>) | undefined): Promise<boolean> {

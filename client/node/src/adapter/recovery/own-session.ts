@@ -71,7 +71,7 @@ export class OwnSession {
     this.advance();
   }
 
-  /** Whether the session has changed in a way that causes no report by itself. */
+  /** Whether `socket.data` or the failure differs from the last report. No event announces these changes. */
   get isStale(): boolean {
     if (this.#finalFailure) return false;
     const data = textOfData(this.socket.data);
