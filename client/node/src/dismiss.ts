@@ -9,6 +9,8 @@ import { resultWithin } from './deadline.js';
 
 /** Timeout for each of the two round trips. After them, the server closes the connection. */
 const ANSWER_MS_MAX = 1_000;
+/** The server cannot close a WebSocket that another one relays, so it waits longer for that client. */
+const RELAYED_ANSWER_MS_MAX = 5_000;
 
 interface Packet {
   type: string;
@@ -22,6 +24,8 @@ interface Closable extends EventEmitter {
 
 /** The used part of Engine.IO's `Socket`. */
 export interface EngineSocket extends Closable {
+  /** A cluster engine leaves this at `polling` when another server relays the WebSocket. */
+  transport: { name: string };
   write(data: unknown, ...rest: unknown[]): unknown;
   sendPacket(type: string): void;
   close(discard?: boolean): void;
@@ -30,6 +34,7 @@ export interface EngineSocket extends Closable {
 /** The used part of Engine.IO's `Transport`. */
 export interface Transport extends Closable {
   name: string;
+  writable: boolean;
   send(packets: Packet[]): void;
 }
 
@@ -39,40 +44,35 @@ export function mute(socket: Pick<EngineSocket, 'write'>): void {
   socket.write = (data, ...rest) => (isAck(data) ? write(data, ...rest) : socket);
 }
 
-export function dismiss(socket: EngineSocket): Promise<void> {
+export async function dismiss(socket: EngineSocket, hasClusterEngine: boolean): Promise<void> {
+  const mayBeRelayed = hasClusterEngine && socket.transport.name === 'polling';
   mute(socket);
-  // An orderly close would wait 30 seconds for another poll.
-  return askToClose(
-    socket,
-    (type) => socket.sendPacket(type),
-    () => socket.close(true),
-  );
+  const hasAnswered = await askToClose(socket, (type) => socket.sendPacket(type), mayBeRelayed ? RELAYED_ANSWER_MS_MAX : ANSWER_MS_MAX);
+  // An orderly close waits 30 seconds for another poll, and does not notice a relayed one.
+  socket.close(hasAnswered || mayBeRelayed);
 }
 
 /** For a WebSocket whose session is at another server. */
-export function dismissRelayed(transport: Transport): Promise<void> {
+export async function dismissRelayed(transport: Transport): Promise<void> {
   const send = transport.send.bind(transport);
   transport.send = (packets) => send(packets.filter(({ data }) => isAck(data)));
-  return askToClose(
-    transport,
-    (type) => send([{ type }]),
-    () => transport.close(),
-  );
+  await askToClose(transport, (type) => send([{ type }]), ANSWER_MS_MAX);
+  transport.close();
 }
 
 /**
  * The caller has stopped the events, and the ping waits for the last one. If the client read an event together with the error, it would
- * get that event twice: from its own buffer, and from the recovery.
+ * get that event twice: from its own buffer, and from the recovery. Returns whether the client has answered the ping.
  */
-async function askToClose(connection: Closable, send: (type: string) => void, abort: () => void): Promise<void> {
-  if (connection.readyState !== 'open') return;
+async function askToClose(connection: Closable, send: (type: string) => void, pongMsMax: number): Promise<boolean> {
+  if (connection.readyState !== 'open') return false;
   const closed = new Promise((resolve) => connection.once('close', resolve));
   const answered = new Promise((resolve) => connection.on('packet', ({ type }: Packet) => type === 'pong' && resolve(type)));
   send('ping');
-  if ((await resultWithin(ANSWER_MS_MAX, Promise.race([answered, closed]))) !== 'pong') return connection.close();
+  if ((await resultWithin(pongMsMax, Promise.race([answered, closed]))) !== 'pong') return false;
   if (connection.readyState === 'open') send('error');
   await resultWithin(ANSWER_MS_MAX, closed);
-  abort();
+  return true;
 }
 
 /** Recovery does not repeat acknowledgements, so they pass as long as possible. 3 is their type in Socket.IO's default encoding. */

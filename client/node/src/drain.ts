@@ -4,7 +4,8 @@ import cluster from 'node:cluster';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Server } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type EngineSocket, type Transport, dismiss, dismissRelayed } from './dismiss.js';
+import { isClusterEngine, relayedWebSockets, stopRelaying } from './cluster-engine.js';
+import { type EngineSocket, dismiss, dismissRelayed } from './dismiss.js';
 import { CarillonError } from './error.js';
 import { Handovers } from './handovers.js';
 
@@ -33,8 +34,6 @@ export interface Drainable {
 
 interface Engine {
   clients: Record<string, EngineSocket>;
-  /** Only in `@socket.io/cluster-engine`: the connections that this server relays for sessions of other servers. */
-  _remoteTransports?: Map<string, Transport>;
   use(middleware: Middleware): void;
 }
 
@@ -78,8 +77,8 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
   const restoreListeners = cluster.isWorker && http?.listening ? stopListening(http) : undefined;
 
   const turns = [
-    ...Object.values(engine.clients).map((socket) => () => dismiss(socket)),
-    ...relayedWebSockets(engine).map((transport) => () => dismissRelayed(transport)),
+    ...Object.values(engine.clients).map((socket) => () => dismiss(socket, isClusterEngine(engine))),
+    ...(isClusterEngine(engine) ? relayedWebSockets(engine) : []).map((transport) => () => dismissRelayed(transport)),
   ];
   const [dismissed, startMs] = [[] as Promise<void>[], performance.now()];
   for (const [index, turn] of turns.entries()) {
@@ -88,15 +87,12 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
     dismissed.push(turn());
   }
   if (turns.length > 0) await Promise.all([...dismissed, pause(lingerMs)]);
+  if (isClusterEngine(engine)) await stopRelaying(engine);
 
   io.close = close;
   restoreListeners?.();
   if (!attached) given?.close();
   await Handovers.of(io).waitFor(Promise.resolve(io.close()), CLOSE_MS_MAX);
-}
-
-function relayedWebSockets(engine: Engine): Transport[] {
-  return [...(engine._remoteTransports?.values() ?? [])].filter(({ name, readyState }) => name === 'websocket' && readyState === 'open');
 }
 
 /** Keeps the open connections. The listeners of `close` would end the engine early; the result restores them for the final `close()`. */

@@ -6,6 +6,7 @@ import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { Server } from 'socket.io';
 import { io as connectUser } from 'socket.io-client';
@@ -13,6 +14,7 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { within } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { drain } from '../dist/index.js';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
+import { until } from './pods/until.mjs';
 
 async function serve(t) {
   const http = createServer();
@@ -112,6 +114,40 @@ test('drain moves the users whom a cluster engine relays, and takes no more', as
   assert.equal((await rejected)[0].context.name, 'MIDDLEWARE_FAILURE');
   await drained;
   assert.equal(http.listening, false);
+});
+
+test('drain leaves no relayed poll open for a load balancer to repeat', async (t) => {
+  const { io: { engine }, port } = await serve(t);
+  const users = [0, 1].map(() => openUser(t, port, { transports: ['polling'] }));
+  await Promise.all(users.map((user) => once(user, 'connect')));
+  const [early, late] = Object.values(engine.clients);
+  await until('both users poll', () => early.transport.writable && late.transport.writable);
+  Object.assign(engine, { clients: {}, _remoteTransports: new Map([[early.id, early.transport]]), _requests: new Map([[1, {}]]) });
+
+  const ends = users.map(async (user) => (await once(user, 'disconnect'))[0]);
+  const drained = drain({ engine, close() {} });
+  const [[rejection]] = await Promise.all([once(engine, 'connection_error'), fetch(`http://127.0.0.1:${port}/socket.io/?EIO=4&transport=polling&sid=other`)]);
+  assert.equal(rejection.context.name, 'MIDDLEWARE_FAILURE');
+  // The server of the second session answers only now.
+  engine._remoteTransports.set(late.id, late.transport);
+  engine._requests.clear();
+  await drained;
+  assert.deepEqual(await within('the users have left', Promise.all(ends)), ['transport close', 'transport close']);
+});
+
+test('drain waits for a slow user whose WebSocket another server relays', async (t) => {
+  const { io: { engine }, port } = await serve(t);
+  const user = openUser(t, port);
+  await once(user, 'connect');
+  engine._remoteTransports = new Map();
+  Object.defineProperties(engine.clients[user.io.engine.id].transport, { name: { value: 'polling' }, doClose: { value: (done) => done() } });
+
+  const { ws } = user.io.engine.transport;
+  ws.pause();
+  const drained = drain({ engine, close() {} }, { overMs: 0, lingerMs: 0 });
+  await pause(1_200);
+  ws.resume();
+  await Promise.all([within('the user has left', once(user, 'disconnect')), drained]);
 });
 
 test('drain rejects invalid arguments', async () => {
