@@ -73,10 +73,13 @@ function bytesIn(value: Binary): Buffer {
 }
 
 /** `isResult`: the value is the result of a toJSON. JSON does not call toJSON of the result, which can be the same object. */
-function hasBinary(value: unknown, isResult = false): boolean {
+export function hasBinary(value: unknown, isResult = false): boolean {
   if (typeof value !== 'object' || value === null) return false;
   if (isBinary(value)) return true;
   const { toJSON } = value as { toJSON?: unknown };
   if (typeof toJSON === 'function' && !isResult) return hasBinary(toJSON.call(value), true);
-  return (Array.isArray(value) ? value : Object.values(value)).some((item) => hasBinary(item));
+  if (Array.isArray(value)) return value.some((item) => hasBinary(item));
+  for (const key in value)
+    if (Object.prototype.hasOwnProperty.call(value, key) && hasBinary((value as Record<string, unknown>)[key])) return true;
+  return false;
 }

@@ -47,6 +47,8 @@ export interface Peer {
 }
 
 interface Events {
+  /** The list, an introduction or an absence may have changed. */
+  changed: [];
   absent: [uid: string];
   /** A server has closed, or has been dead since `at`. */
   ended: [uid: string, at: number];
@@ -111,13 +113,12 @@ export class Peers extends EventEmitter<Events> {
     const { uid, dynamic, data } = message;
     const known = this.#all.get(uid);
     const peer = known ?? { uid, isDynamic: dynamic === true };
+    if (known && known.absentSince === undefined && !isIntroduction(message)) return false;
     peer.absentSince = undefined;
     if (isIntroduction(message)) {
       const { version, keeper, role }: Introduction = data ?? {};
       peer.introduction = { keeper, role };
       if (data) peer.version = version ?? (keeper === undefined ? 1 : 2);
-    } else if (known) {
-      return false;
     }
     this.#all.set(uid, peer);
     this.#summarize();
@@ -134,6 +135,7 @@ export class Peers extends EventEmitter<Events> {
   /** Called after this server has missed messages, because roles may have changed. */
   forgetIntroductions(): void {
     for (const peer of this.#all.values()) peer.introduction = undefined;
+    this.emit('changed');
   }
 
   /** Checks which of these servers are connected to the broker, and whether there are no further ones. */
@@ -144,6 +146,7 @@ export class Peers extends EventEmitter<Events> {
       if (this.absentMs(peer.uid) > GONE_MS) this.forget(peer.uid);
       else if (peer.absentSince !== undefined) this.emit('absent', peer.uid);
     }
+    this.emit('changed');
     return found;
   }
 
@@ -178,6 +181,7 @@ export class Peers extends EventEmitter<Events> {
     this.hasStatic = peers.some(({ isDynamic }) => !isDynamic);
     this.hasOldStatic = peers.some(({ isDynamic, version }) => !isDynamic && version === 1);
     this.areCurrent = peers.every(({ uid }) => this.isCurrent(uid));
+    this.emit('changed');
   }
 }
 

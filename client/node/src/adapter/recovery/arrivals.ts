@@ -18,10 +18,11 @@ import { watchListeners } from './handlers.js';
 import { difference } from './history.js';
 import { LateChanges } from './late-changes.js';
 import { type Login, digestOfAuth, watchMiddleware } from './login.js';
-import { type OwnSession, roomsOf, textOfData } from './own-session.js';
+import { type OwnSession, roomsOf } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
 import type { Returns } from './returns.js';
+import { textOfData } from './socket-data.js';
 
 interface Arrival {
   connection: Connection;

@@ -5,15 +5,14 @@ import { type Message, Type } from '../messages.js';
 import type { Peers } from '../peers.js';
 import type { Wire } from '../wire.js';
 import { Gathering, inBatches } from './batches.js';
-import { type KeeperService, type RequestOf, type ResultOf, type Service, isOfOneKeeper } from './protocol.js';
+import { KeeperRequest } from './keeper-request.js';
+import type { KeeperService, RequestOf, ResultOf, Service } from './protocol.js';
 import { CURRENT, OLD } from './results.js';
 
 /** Timeout of a request. Repeating it sooner would only add to the load of a slow keeper. Requests to a dead one are abandoned. */
 const CALL_MS_MAX = 8_000;
-/** The next keeper is asked, too, if one has answered nothing for this time. */
-const PATIENCE_MS = 200;
-/** How long a slow keeper can still correct the refusal of another one. */
-const CORRECTION_MS_MAX = 1_000;
+/** Interval between checks of all open requests. They share one timer, because a move has thousands of them. */
+const CHECK_MS = 50;
 /** After this much of results, the next one waits until the broker has them. Many at once would fill the client's queue. */
 const RESULT_BYTES = 1024 * 1024;
 
@@ -21,6 +20,8 @@ export interface Services {
   /** Undefined unless this server is a keeper. */
   keeper(): KeeperService | undefined;
   release: Service['release'];
+  /** Called when a keeper is slow. */
+  doubt(): void;
 }
 
 interface Call {
@@ -39,14 +40,16 @@ export class Calls {
   readonly #wire: Wire;
   readonly #peers: Peers;
   readonly #services: Services;
-  readonly #waiting = new Map<number, { uid: string; name: keyof Service; resolve: (result: unknown) => void }>();
-  /** The number of messages with results from each server. */
-  readonly #results = new Map<string, number>();
+  readonly #waiting = new Map<number, { uid: string; name: keyof Service; endMs: number; take: (result: never) => void }>();
+  readonly #keeperRequests = new Set<Pick<KeeperRequest<unknown>, 'wait'>>();
+  /** The servers that have sent a result since the last check. */
+  readonly #heard = new Set<string>();
   /** By their receiver. */
   readonly #unsentCalls = new Map<string, Call[]>();
   readonly #unsentResults = new Map<string, Result[]>();
   readonly #gatheringCalls = new Gathering(() => this.#sendCalls());
   readonly #gatheringResults = new Gathering(() => this.#sendResults());
+  #timer: NodeJS.Timeout | undefined;
   #lastId = 0;
   #answering = Promise.resolve();
   #resultBytes = 0;
@@ -59,18 +62,7 @@ export class Calls {
   }
 
   ask<Name extends keyof Service>(uid: string, name: Name, request: RequestOf<Name>): Promise<ResultOf<Name>> {
-    const call = { id: (this.#lastId += 1), name, request };
-    return new Promise((settle) => {
-      const resolve = (result: unknown) => {
-        clearTimeout(timer);
-        this.#waiting.delete(call.id);
-        settle((result ?? 'later') as ResultOf<Name>);
-      };
-      const timer = setTimeout(resolve, CALL_MS_MAX);
-      this.#waiting.set(call.id, { uid, name, resolve });
-      if (uid === this.#wire.uid) void this.#serve(uid, call).then(resolve);
-      else this.#send(uid, call);
-    });
+    return new Promise((resolve) => this.#call(uid, name, request, resolve));
   }
 
   /** As `ask`, if the result does not matter. */
@@ -80,64 +72,25 @@ export class Calls {
     else this.#send(uid, call);
   }
 
-  /** Asks keepers in turn, and returns the first useful answer. `doubt` is called for a slow one. */
-  askAny<Name extends keyof KeeperService>(
-    uids: readonly string[],
-    name: Name,
-    request: RequestOf<Name>,
-    doubt: () => void,
-  ): Promise<ResultOf<Name>> {
+  /** Asks keepers in turn, and returns the first useful answer. */
+  askAny<Name extends keyof KeeperService>(uids: readonly string[], name: Name, request: RequestOf<Name>): Promise<ResultOf<Name>> {
     return new Promise((resolve) => {
-      const refusals: ResultOf<Name>[] = [];
-      let asked = 0;
-      let isDone = false;
-      let stopWaiting = () => {};
-      const finish = (result = bestOf(refusals)) => {
-        isDone = true;
-        resolve(result);
-      };
-      const take = (result: ResultOf<Name>) => {
-        if (isDone) return;
-        stopWaiting();
-        if (result !== 'later' && !isOfOneKeeper(result)) return finish(result);
-        refusals.push(result);
-        proceed();
-      };
-      const proceed = () => {
-        if (refusals.length === uids.length) return finish();
-        const uid = uids[asked++];
-        if (uid) void this.ask(uid, name, request).then(take);
-        stopWaiting = this.#whenSilent(uid, uid ? PATIENCE_MS : refusals.length > 0 ? CORRECTION_MS_MAX : CALL_MS_MAX, () => {
-          doubt();
-          if (uid) proceed();
-          else finish();
-        });
-      };
-      proceed();
+      const open = new KeeperRequest<ResultOf<Name>>(
+        uids,
+        (uid, take) => this.#call(uid, name, request, take),
+        (result) => {
+          this.#keeperRequests.delete(open);
+          resolve(result);
+        },
+      );
+      this.#keeperRequests.add(open);
+      open.askNext();
     });
-  }
-
-  /** A server that answers other requests gets more time: asking a second one would double the load. The result cancels the wait. */
-  #whenSilent(uid = '', waitMs: number, silent: () => void): () => void {
-    let results = this.#results.get(uid);
-    let checking: NodeJS.Immediate | undefined;
-    const check = () => {
-      if (this.#results.get(uid) === results) return silent();
-      results = this.#results.get(uid);
-      timer.refresh();
-    };
-    // This server may have been too busy to read.
-    const timer = setTimeout(() => (checking = setImmediate(check)), waitMs);
-    return () => {
-      clearTimeout(timer);
-      clearImmediate(checking);
-    };
   }
 
   /** Ends the requests to a server that cannot answer, or all requests. */
   abandon(server?: string): void {
-    if (server) this.#results.delete(server);
-    for (const { uid, resolve } of this.#waiting.values()) if (uid === (server ?? uid)) resolve('later');
+    for (const [id, { uid }] of this.#waiting) if (uid === (server ?? uid)) queueMicrotask(() => this.#settle(id, 'later'));
   }
 
   /** Handles requests or results. Up to version 2, a message contains only one. */
@@ -147,11 +100,37 @@ export class Calls {
       for (const call of (batch ?? [data]) as Call[]) void this.#answer(uid, call, !batch);
       return;
     }
-    this.#results.set(uid, (this.#results.get(uid) ?? 0) + 1);
+    if (this.#timer) this.#heard.add(uid);
     for (const { id, result } of (batch ?? [data]) as Result[]) {
       const call = this.#waiting.get(id);
-      call?.resolve((batch ? CURRENT : OLD).decode(call.name, result));
+      if (call) this.#settle(id, (batch ? CURRENT : OLD).decode(call.name, result));
     }
+  }
+
+  #call<Name extends keyof Service>(uid: string, name: Name, request: RequestOf<Name>, take: (result: ResultOf<Name>) => void): void {
+    const call = { id: (this.#lastId += 1), name, request };
+    this.#waiting.set(call.id, { uid, name, endMs: performance.now() + CALL_MS_MAX, take });
+    this.#timer ??= setTimeout(() => this.#check(), CHECK_MS);
+    if (uid === this.#wire.uid) void this.#serve(uid, call).then((result) => this.#settle(call.id, result));
+    else this.#send(uid, call);
+  }
+
+  #settle(id: number, result: unknown): void {
+    const call = this.#waiting.get(id);
+    this.#waiting.delete(id);
+    call?.take((result ?? 'later') as never);
+  }
+
+  /** A late check counts as one interval, because this server was too busy to read. */
+  #check(): void {
+    const now = performance.now();
+    for (const [id, { endMs }] of this.#waiting) {
+      if (endMs > now) break;
+      this.#settle(id, 'later');
+    }
+    for (const request of this.#keeperRequests) if (!request.wait(CHECK_MS, this.#heard)) this.#services.doubt();
+    this.#heard.clear();
+    this.#timer = this.#waiting.size > 0 ? this.#timer?.refresh() : undefined;
   }
 
   #send(uid: string, call: Call): void {
@@ -205,11 +184,6 @@ export class Calls {
     }
     return 'later';
   }
-}
-
-function bestOf<Refusal>(refusals: Refusal[]): Refusal | 'later' | 'unknown' {
-  if (refusals.length === 0 || refusals.some((refusal) => refusal === 'later')) return 'later';
-  return refusals.find((refusal) => refusal !== 'unknown') ?? 'unknown';
 }
 
 function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {

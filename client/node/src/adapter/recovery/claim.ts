@@ -16,39 +16,53 @@ const SILENT_MS = 2_000;
 /** An old server cannot release a session, but its report of the end may be on its way. */
 const OLD_PAUSE_MS = 50;
 
+type Found = Session | Holder | Refusal;
+
 /** `request` collects the servers that were asked. While `isWanted`, the client is still waiting. */
 export async function claim(context: Context, keepers: Keepers, request: Claim, isWanted: () => boolean): Promise<Session | Refusal> {
-  const { calls, peers, progress, wire } = context;
   // Without a broker, this server cannot know what has happened to the users of others.
+  const { wire } = context;
   if (!wire.isConnected && keepers.recorder?.keeper?.sessions.get(request.pid, Date.now())?.owner !== wire.uid) return 'later';
+  const ask = () => (isWanted() ? askKeepers(context, keepers, request) : 'later');
+  const found = await ask();
+  return isHolder(found) ? takeFromHolders(context, request, found, ask, isWanted) : found;
+}
+
+async function askKeepers({ calls, peers, progress }: Context, keepers: Keepers, { pid, released, silent }: Claim): Promise<Found> {
+  // The users of a killed server need not find out about it one by one.
+  const absent = peers.absent(ABSENT_MS);
+  const found = await calls.askAny(keepers.ready(), 'claim', { pid, released, silent: silent.concat(absent) });
+  if (typeof found === 'string' || 'holder' in found) return found;
+  const { stay } = found.session;
+  // If that server is alive, it gets this when it resumes.
+  if (stay && absent.includes(stay.server)) calls.tell(stay.server, 'release', { pid, turn: stay.turn });
+  return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
+}
+
+async function takeFromHolders(
+  context: Context,
+  request: Claim,
+  found: Found,
+  ask: () => Promise<Found> | Found,
+  isWanted: () => boolean,
+): Promise<Session | Refusal> {
   const end = performance.now() + SILENT_MS;
-  for (const asked = new Set<string>(); isWanted();) {
-    // The users of a killed server need not find out about it one by one.
-    const absent = peers.absent(ABSENT_MS);
-    const found = await calls.askAny(
-      keepers.ready(),
-      'claim',
-      { pid: request.pid, released: request.released, silent: request.silent.concat(absent) },
-      () => void keepers.check(),
-    );
-    if (typeof found === 'string') return found;
-    if ('session' in found) {
-      const { pid, stay } = found.session;
-      // If that server is alive, it gets this when it resumes.
-      if (stay && absent.includes(stay.server)) calls.tell(stay.server, 'release', { pid, turn: stay.turn });
-      return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
-    }
-    if (asked.has(found.holder) || !isWanted()) break;
+  for (const asked = new Set<string>(); isHolder(found); found = await ask()) {
+    if (asked.has(found.holder) || !isWanted()) return 'later';
     if (!found.isOld) asked.add(found.holder);
     const outcome = await askToRelease(context, request.pid, found);
     await takeTurn();
     // The silence can also be that of this server's own connection.
-    if (outcome === 'silent' && !(await hearsBroker(context))) break;
+    if (outcome === 'silent' && !(await hearsBroker(context))) return 'later';
     if (outcome) request[outcome].push(found.holder);
     else if (performance.now() > end) return 'timeout';
     else await pause(OLD_PAUSE_MS);
   }
-  return 'later';
+  return found;
+}
+
+function isHolder(found: Found): found is Holder {
+  return typeof found === 'object' && 'holder' in found;
 }
 
 function hearsBroker({ progress }: Context): Promise<boolean | undefined> {

@@ -71,18 +71,22 @@ export class Coverage {
   }
 
   includedIn(position: Position, now: number): Includes {
-    const hasStamp = hasOrigins(position) ? this.#stampsIn(position) : undefined;
+    const isOfBroker = hasOrigins(position);
     return ({ server, number, stamps, at }) => {
       const last = position.senders[server];
       if (last !== undefined && number !== undefined) return number <= last;
-      if (hasStamp) return stamps.some(hasStamp);
+      if (isOfBroker) return stamps.some((stamp) => this.#has(position, stamp[0], stamp[1]));
       return now - at > this.#listedMs || (number === undefined ? undefined : false);
     };
   }
 
   /** Whether the archive has each message after the position, or a trace of it. */
   isCompleteAfter(position: Position, now: number): boolean {
-    if (hasOrigins(position)) return this.#knows(position) && [...this.#missingOfOrigins].every(this.#stampsIn(position));
+    if (hasOrigins(position)) {
+      let isComplete = this.#knows(position);
+      this.#missingOfOrigins.forEach((number, origin) => (isComplete &&= this.#has(position, origin, number)));
+      return isComplete;
+    }
     this.forgetOld(now);
     return [...this.#missingOfSenders].every(([sender, { number }]) => number <= (position.senders[sender] ?? 0));
   }
@@ -90,17 +94,19 @@ export class Coverage {
   /** Whether `own` includes each message of the broker that `other` includes. */
   hasReached(own: Position, other: Position): boolean {
     if (!this.#knows(other)) return true; // waiting would not help
-    return Object.entries(other.last).every(this.#stampsIn(own)) && !Object.keys(own.last).some((origin) => this.#hasEnded(origin, other));
+    for (const origin in other.last) if (!this.#has(own, origin, other.last[origin]!)) return false;
+    for (const origin in own.last) if (this.#hasEnded(origin, other)) return false;
+    return true;
   }
 
-  #stampsIn(position: Position): (stamp: Stamp) => boolean {
-    const isKnown = this.#knows(position);
-    return (stamp) => stamp[1] <= (position.last[stamp[0]] ?? 0) || (isKnown && this.#hasEnded(stamp[0], position));
+  #has(position: Position, origin: string, number: number): boolean {
+    return number <= (position.last[origin] ?? 0) || (this.#hasEnded(origin, position) && this.#knows(position));
   }
 
   /** A position without a known origin may be from an earlier cluster, with views of its own. */
   #knows({ last }: Position): boolean {
-    return Object.keys(last).some((origin) => this.#firstEpochs.has(origin));
+    for (const origin in last) if (this.#firstEpochs.has(origin)) return true;
+    return false;
   }
 
   /** An origin that a position does not list has either ended, with all its messages delivered, or appeared later. */

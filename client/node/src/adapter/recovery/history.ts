@@ -68,7 +68,8 @@ export function advance(history: History, next: Interval, last: string | undefin
 }
 
 /** The rooms that are in only one of the lists. */
-export function difference(a: Iterable<Room>, b: Iterable<Room>): Room[] {
+export function difference(a: readonly Room[], b: readonly Room[]): Room[] {
+  if (a.length === b.length && a.every((room, index) => room === b[index])) return [];
   const rooms = new Set(a);
   for (const room of b) if (!rooms.delete(room)) rooms.add(room);
   return [...rooms];

@@ -30,7 +30,7 @@ interface Listener {
 type Server = Role & { uid: string };
 
 export class Keepers {
-  readonly role: Role = { startedAt: Date.now() };
+  readonly role: Readonly<Role> = { startedAt: Date.now() };
   /** Only while this server is a keeper. */
   recorder: Recorder | undefined;
   readonly #context: Context;
@@ -42,11 +42,14 @@ export class Keepers {
   #ticks = 0;
   #checking: Promise<void> | undefined;
   #isDue = false;
+  /** Each returning user needs both lists. */
+  #ready: { ranked: string[]; nearest: string[] } | undefined;
 
   constructor(context: Context, listener: Listener) {
     this.#context = context;
     this.#listener = listener;
-    if (context.isStandby) this.role.isStandby = true;
+    if (context.isStandby) this.#change({ isStandby: true });
+    context.peers.on('changed', () => (this.#ready = undefined));
   }
 
   /** Whether there are other servers with recovery that are not closing. */
@@ -65,9 +68,20 @@ export class Keepers {
 
   /** The first keepers that answer, in the same order at all servers, and this server if it is one. Closing ones come last. */
   ready(): readonly string[] {
+    return (this.#ready ??= this.#findReady()).ranked;
+  }
+
+  /** As `ready`, but this server comes first. */
+  nearest(): readonly string[] {
+    return (this.#ready ??= this.#findReady()).nearest;
+  }
+
+  #findReady(): { ranked: string[]; nearest: string[] } {
+    const own = this.#context.wire.uid;
     const ready = this.#withOwn(this.#present()).filter(({ isReady }) => isReady);
     ready.sort((a, b) => Number(a.isRetired ?? false) - Number(b.isRetired ?? false) || byRank(a, b));
-    return ready.map(({ uid }) => uid).filter((uid, index) => index <= KEEPERS || uid === this.#context.wire.uid);
+    const ranked = ready.map(({ uid }) => uid).filter((uid, index) => index <= KEEPERS || uid === own);
+    return { ranked, nearest: ranked.includes(own) ? [...new Set([own, ...ranked])] : ranked };
   }
 
   /** Called before this server greets the others: at its start, and when it has missed messages. */
@@ -87,7 +101,7 @@ export class Keepers {
   /** Returns a promise if this server must first pass on its state. `invite` asks for a successor, and says whether one may come. */
   close(invite: (() => Promise<boolean>) | undefined): Promise<void> | undefined {
     clearInterval(this.#timer);
-    this.role.isRetired = true;
+    this.#change({ isRetired: true });
     const isAwaited = invite !== undefined || this.#staying().some(({ isReady }) => !isReady);
     if (!isAwaited || !this.recorder?.keeper?.sessions.hasAny(Date.now())) return void this.#resign();
     this.#listener.announce(false);
@@ -167,12 +181,12 @@ export class Keepers {
 
   async #begin(): Promise<void> {
     const recorder = (this.recorder = new Recorder(this.#context));
-    this.role.rank = 1 + Math.max(0, ...this.#context.peers.all().map(({ introduction }) => introduction?.keeper?.rank ?? 0));
+    this.#change({ rank: 1 + Math.max(0, ...this.#context.peers.all().map(({ introduction }) => introduction?.keeper?.rank ?? 0)) });
     this.#listener.announce(false);
     try {
       const hasSessions = await recorder.begin(() => this.#sources());
       if (this.recorder !== recorder) return;
-      this.role.isReady = true;
+      this.#change({ isReady: true });
       this.#listener.announce(!hasSessions);
       this.#search();
     } catch (error) {
@@ -181,9 +195,14 @@ export class Keepers {
         'keeper',
         `this server cannot keep events for connectionStateRecovery: ${textOf(error)}; use Carillon with a user that has this right, or subscriptionMode "static"`,
       );
-      this.role.isRetired = true;
+      this.#change({ isRetired: true });
       this.#resign();
     }
+  }
+
+  #change(role: Partial<Role>): void {
+    Object.assign(this.role, role);
+    this.#ready = undefined;
   }
 
   #sources(): string[] {
@@ -197,7 +216,8 @@ export class Keepers {
   #resign(): void {
     if (!this.recorder) return;
     this.recorder.end();
-    this.recorder = this.role.rank = this.role.isReady = undefined;
+    this.recorder = undefined;
+    this.#change({ rank: undefined, isReady: undefined });
     this.#listener.announce(false);
   }
 

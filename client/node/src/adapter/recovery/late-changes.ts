@@ -5,14 +5,14 @@ import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import type { Socket } from '../socket-io.js';
 import { RUNNING_MS_MAX } from './handlers.js';
-import { textOfData } from './own-session.js';
+import { textOfData } from './socket-data.js';
 
 const CHECK_MS = 500;
 
 export class LateChanges {
   readonly #endSession: (pid: string, reason: UnrecoveredReason) => void;
   /** `socket.data.role = await load()` takes the object before it waits, so only a comparison of its fields can find the change. */
-  readonly #recent = new Map<string, { data: object; fields: unknown[]; endMs: number }>();
+  readonly #recent = new Map<string, { data: Record<string, unknown>; fields: unknown[]; endMs: number }>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(endSession: (pid: string, reason: UnrecoveredReason) => void) {
@@ -48,13 +48,19 @@ export class LateChanges {
   check(): void {
     const now = performance.now();
     this.#recent.forEach(({ data, fields, endMs }, pid) => {
-      const present = Object.values(data);
-      const isSame = present.length === fields.length && present.every((value, index) => Object.is(value, fields[index]));
+      const isSame = hasFields(data, fields);
       if (!isSame || now > endMs) this.#recent.delete(pid);
       if (!isSame) this.#endSession(pid, 'changed');
     });
     this.#timer = this.#recent.size > 0 ? this.#timer?.refresh() : undefined;
   }
+}
+
+/** Without `Object.values`, because a drain calls this twenty times for each user. */
+function hasFields(data: Record<string, unknown>, fields: readonly unknown[]): boolean {
+  let count = 0;
+  for (const key in data) if (Object.hasOwn(data, key) && !Object.is(data[key], fields[count++])) return false;
+  return count === fields.length;
 }
 
 /** Compares `socket.data` before and after each use. */

@@ -32,7 +32,8 @@ export function positionOf(offset: string, baseOf?: (id: string) => Base | undef
   }
   const base = SHORT.test(offset) && baseOf?.(words[0]!);
   if (!base || words.length !== 2 + Object.keys(base.last).length) return undefined;
-  const last = Object.fromEntries(Object.entries(base.last).map(([origin, number], index) => [origin, number + numberAt(2 + index)]));
+  const last = { ...base.last };
+  Object.keys(last).forEach((origin, index) => (last[origin]! += numberAt(2 + index)));
   return { epoch: base.epoch, last, senders: { [base.server]: base.events + numberAt(1) } };
 }
 

@@ -2,7 +2,6 @@
 
 import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
-import { decodeFrame, tryToEncode } from '../frames.js';
 import { isPortable } from '../room-name.js';
 import type { Socket } from '../socket-io.js';
 import { sizeOf } from './batches.js';
@@ -12,6 +11,7 @@ import { type History, type PastInterval, advance, difference, keyOf } from './h
 import type { Login } from './login.js';
 import type { LongReplay } from './long-replay.js';
 import type { Change, Session } from './session.js';
+import { dataIn, hasCollection, textOfData } from './socket-data.js';
 
 /** For rooms, data and history together. Each keeper stores them, and they must fit into one message. */
 const SESSION_BYTES_MAX = 1024 * 1024;
@@ -217,23 +217,4 @@ export class OwnSession {
 
 export function roomsOf(socket: Socket): Room[] {
   return [...socket.rooms].filter(isPortable);
-}
-
-/** A snapshot of `socket.data`. Undefined if JSON cannot express it. */
-export function textOfData(data: unknown): string | undefined {
-  return tryToEncode([data])?.toString('latin1');
-}
-
-function hasCollection(data: unknown): boolean {
-  const values = new Set([data]);
-  for (const value of values) {
-    if (typeof value !== 'object' || value === null || 'toJSON' in value || ArrayBuffer.isView(value)) continue;
-    if (value instanceof Map || value instanceof Set) return true;
-    for (const inner of Object.values(value)) values.add(inner);
-  }
-  return false;
-}
-
-function dataIn(text: string): unknown {
-  return (decodeFrame(Buffer.from(text, 'latin1')) as [unknown])[0];
 }

@@ -241,7 +241,9 @@ export class OwnSessions {
   }
 
   #drop(session: OwnSession): void {
-    for (const sessions of [this.#changed, this.#waiting, this.#due]) sessions.delete(session);
+    this.#changed.delete(session);
+    this.#waiting.delete(session);
+    this.#due.delete(session);
     if (this.#byPid.get(session.socket.pid!) === session) this.#byPid.delete(session.socket.pid!);
   }
 }

@@ -25,7 +25,8 @@ export function nameOf(uid: string): string {
 }
 
 export function hasOrigins({ last }: Position): boolean {
-  return Object.keys(last).length > 0;
+  for (const _ in last) return true;
+  return false;
 }
 
 /** Whether `a` certainly lacks something that `b` has. */

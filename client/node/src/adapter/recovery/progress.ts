@@ -41,9 +41,8 @@ export class Progress {
     const { epoch, last, isKnown } = this.#wire.clients.sub.position;
     if (!isKnown) return { epoch, last: {}, senders: this.senders.numbers };
     const known = this.#lastPosition;
-    let isSame = known?.epoch === epoch && known.senders[this.name] === this.#wire.number && Object.keys(known.last).length === last.size;
-    last.forEach((number, origin) => (isSame &&= known!.last[origin] === number));
-    return isSame ? known! : (this.#lastPosition = { epoch, last: Object.fromEntries(last), senders: { [this.name]: this.#wire.number } });
+    if (known?.epoch === epoch && known.senders[this.name] === this.#wire.number && areEqual(known.last, last)) return known;
+    return (this.#lastPosition = { epoch, last: Object.fromEntries(last), senders: { [this.name]: this.#wire.number } });
   }
 
   get hasLongOffsets(): boolean {
@@ -69,7 +68,11 @@ export class Progress {
   }
 
   /** Waits until the position has a property. Returns false if this server is too far behind. */
-  async reach(isFarEnough: (own: Position) => boolean): Promise<boolean> {
+  reach(isFarEnough: (own: Position) => boolean): Promise<boolean> | true {
+    return isFarEnough(this.position) || this.#catchUp(isFarEnough);
+  }
+
+  async #catchUp(isFarEnough: (own: Position) => boolean): Promise<boolean> {
     for (let look = 0; !isFarEnough(this.position); look += 1) {
       if (look === LOOKS_MAX) return false;
       if (look > 1) await pause(LOOK_MS);
@@ -95,4 +98,13 @@ export class Progress {
     hold.release();
     this.#refreshing = undefined;
   }
+}
+
+function areEqual(known: Record<string, number>, last: ReadonlyMap<string, number>): boolean {
+  let count = 0;
+  for (const origin in known) {
+    if (known[origin] !== last.get(origin)) return false;
+    count += 1;
+  }
+  return count === last.size;
 }

@@ -48,7 +48,11 @@ export class Recovery {
       wire.send({ type: Type.Base, data: { id, base } }, this.keepersChannel);
       this.keepers.recorder?.takeBase(id, base);
     });
-    const calls = new Calls(wire, peers, { keeper: () => this.keepers.recorder?.keeper, release: (request) => this.#release(request) });
+    const calls = new Calls(wire, peers, {
+      keeper: () => this.keepers.recorder?.keeper,
+      release: (request) => this.#release(request),
+      doubt: () => void this.keepers.check(),
+    });
     const context = (this.#context = { ...parts, progress, calls });
     const report = (news: SessionNews) => this.#report(news);
     this.keepers = new Keepers(context, { announce: (needs) => this.#announce(needs), found: () => void this.#validate() });

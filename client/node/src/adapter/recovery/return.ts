@@ -15,7 +15,7 @@ import { type History, difference, endOf, keyOf } from './history.js';
 import type { Keepers } from './keepers.js';
 import { isKnown } from './known-events.js';
 import type { Login } from './login.js';
-import { Resumption, offsetIn } from './long-replay.js';
+import { type LongReplay, Resumption, offsetIn } from './long-replay.js';
 import { restoreFromOld } from './old-static.js';
 import { type OwnSession, roomsOf } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
@@ -57,6 +57,8 @@ export class Return {
   /** The rooms that the user may have, and those of them to which this server subscribes for the user. */
   readonly #rooms = new Set<Room>();
   readonly #subscribed: Room[] = [];
+  /** The rooms without a confirmed subscription when the keeper was asked. */
+  #unheard: Room[] = [];
   /** While a keeper answers. */
   #held: Entry[] | undefined;
   #heldBytes = 0;
@@ -99,35 +101,31 @@ export class Return {
 
   /** Sends the missed events to the accepted socket, and begins its session. */
   complete(socket: Socket, login: Login, own: OwnSessions): OwnSession {
+    const { session, missed, absent } = this.found!;
+    const { start, past } = missed.history;
+    const at = Date.now();
+    const replay = this.#sendMissed(socket, at);
+    past.forEach((interval) => (interval.at = at));
+    const begun = own.begin(socket, login, { turn: turnOf(session) + 1, replay, start, past });
+    difference(missed.rooms, [...absent.rooms]).forEach((room) => (absent.rooms.has(room) ? socket.join([room]) : socket.leave(room)));
+    return begun;
+  }
+
+  /** Also notes them in the history, because they may not arrive. */
+  #sendMissed(socket: Socket, at: number): LongReplay | undefined {
     const { session, missed, resumption, absent, earlier } = this.found!;
     const { progress } = this.#context;
-    const at = Date.now();
-    const all = [...missed.events, ...absent.events];
-    for (const { server, number } of all) if (number !== undefined) progress.senders.notePast(server, number, at);
+    const all = missed.events.concat(absent.events);
+    all.forEach(({ server, number }) => number === undefined || progress.senders.notePast(server, number, at));
     const lacking = resumption.lacking(all);
     const replay = earlier.length > 0 ? undefined : resumption.plan(lacking);
-    const events = [...earlier, ...lacking.map(({ body }) => argumentsOf(body))];
-    const { start, past, open } = missed.history;
-    if (events.length > 0) {
-      const offset = progress.offset();
-      if (replay) {
-        connectEarly(socket);
-        pollInParts(socket.conn);
-      }
-      events.forEach((data, index) => {
-        const remaining = events.length - 1 - index;
-        socket.packet({ type: EVENT_PACKET, data: [...data, replay && remaining > 0 ? offsetIn(replay, remaining) : offset] });
-      });
-      past.push(endOf(open, progress.position, offset, at, true));
-      past.at(-1)!.changed = difference(session.rooms, roomsOf(socket));
-    }
-    for (const interval of past) interval.at = at;
-    const begun = own.begin(socket, login, { turn: turnOf(session) + 1, replay, start, past });
-    for (const room of difference(missed.rooms, absent.rooms)) {
-      if (absent.rooms.has(room)) socket.join([room]);
-      else socket.leave(room);
-    }
-    return begun;
+    if (earlier.length + lacking.length === 0) return replay;
+    const offset = progress.offset();
+    send(socket, earlier.concat(lacking.map(({ body }) => argumentsOf(body))), offset, replay);
+    const interval = endOf(missed.history.open, progress.position, offset, at, true);
+    interval.changed = difference(session.rooms, roomsOf(socket));
+    missed.history.past.push(interval);
+    return replay;
   }
 
   end(): void {
@@ -138,16 +136,18 @@ export class Return {
   }
 
   async #attempt(request: Claim, offset: string): Promise<Refusal | undefined> {
-    const { progress, peers, questions, wire } = this.#context;
+    const { progress, peers, wire } = this.#context;
     await takeTurn();
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);
     // The keeper that has the session, or its events, may just be reconnecting.
     if (isOfOneKeeper(refusal) && wire.isInFailover) return 'later';
-    if (!isOfOneKeeper(refusal) || !peers.hasOldStatic || (session as Session).stay) return refusal;
+    return isOfOneKeeper(refusal) && peers.hasOldStatic && !(session as Session).stay ? this.#restoreFromOld(offset) : refusal;
+  }
 
-    const restored = await restoreFromOld(questions, this.pid, offset);
+  async #restoreFromOld(offset: string): Promise<Refusal | undefined> {
+    const restored = await restoreFromOld(this.#context.questions, this.pid, offset);
     if (typeof restored === 'string') return restored;
     const { missedPackets, ...old } = restored.session;
     if (await this.#replay({ ...old, stay: undefined }, restored.until)) return 'later';
@@ -168,20 +168,18 @@ export class Return {
     if (history.open.isAbsence && !wire.isInFailover && isPrivate(session.sid, session.sid)) this.#rooms.add(session.sid);
     this.#subscribe(rooms);
     // A confirmation includes a position, so this server receives every event of these rooms after `until`.
-    const pending = this.#subscribed.filter((room) => routes?.pending(room));
+    const pending = this.#pendingRooms();
     if (pending.length > 0) await resultWithin(SUBSCRIBE_MS_MAX, routes!.confirmed(pending));
     await takeTurn();
     if (!this.isWanted || !progress.isValid) return 'later';
-    const heard = new Set(this.#rooms);
-    for (const room of pending) if (routes!.pending(room)) heard.delete(room);
+    this.#unheard = pending.length > 0 ? this.#pendingRooms() : [];
     const held: Entry[] = (this.#held = []);
     this.#holding.add(this);
     this.#heldBytes = 0;
 
-    const ready = this.#keepers.ready();
-    const keepers = ready.includes(wire.uid) ? [wire.uid].concat(ready.filter((uid) => uid !== wire.uid)) : ready;
+    const keepers = this.#keepers.nearest();
     const request = { offset: resumption.offset, rooms, history, until: progress.position };
-    const missed = await calls.askAny(keepers, 'replay', request, () => void this.#keepers.check());
+    const missed = await calls.askAny(keepers, 'replay', request);
     if (keepers[0] !== wire.uid) await takeTurn();
     this.#held = undefined;
     this.#holding.delete(this);
@@ -189,13 +187,18 @@ export class Return {
     if (typeof missed === 'string') return missed;
     // A command has added rooms.
     this.#subscribe(missed.rooms);
-    if (!missed.rooms.every((room) => heard.has(room))) return 'later';
+    if (this.#unheard.length > 0 && intersect(this.#unheard, missed.rooms)) return 'later';
 
     this.#holding.add(this);
     this.found = { session, missed, resumption, absent: new AbsentUser(progress.name, missed.rooms), earlier: [] };
     this.#heldBytes = 0;
-    for (const entry of held) this.hold(entry);
+    held.forEach(this.hold, this);
     return undefined;
+  }
+
+  #pendingRooms(): Room[] {
+    const { routes } = this.#context;
+    return routes ? this.#subscribed.filter((room) => routes.pending(room)) : [];
   }
 
   #subscribe(rooms: readonly Room[]): void {
@@ -203,12 +206,29 @@ export class Return {
       if (this.#hasEnded || this.#rooms.has(room)) continue;
       this.#rooms.add(room);
       this.#subscribed.push(room);
+      this.#unheard.push(room);
       this.#context.routes?.hold(room);
     }
   }
 }
 
+function send(socket: Socket, events: unknown[][], offset: string, replay: LongReplay | undefined): void {
+  if (replay) {
+    connectEarly(socket);
+    pollInParts(socket.conn);
+  }
+  events.forEach((data, index) => {
+    const remaining = events.length - 1 - index;
+    socket.packet({ type: EVENT_PACKET, data: data.concat(replay && remaining > 0 ? offsetIn(replay, remaining) : offset) });
+  });
+}
+
 function isUnused({ sid, rooms }: Session, { start, past }: History, offset: string): boolean {
   const hadEvent = keyOf(offset) !== start.key || past.length > 0 || start.position !== undefined;
   return !hadEvent && rooms.every((room) => room === sid);
+}
+
+function intersect(a: readonly Room[], b: readonly Room[]): boolean {
+  const rooms = new Set(a);
+  return b.some((room) => rooms.has(room));
 }
