@@ -48,7 +48,7 @@ const draining = new WeakMap<Drainable, Promise<void>>();
 /**
  * Rejects new clients, closes the connections of the others evenly over `overMs`, and then closes the server. Resolves after at most
  * `overMs + max(lingerMs, 2000)` and five seconds, plus the time in which Carillon's adapter passes on namespaces.
- * A second call waits for the first one, and so does `io.close()`.
+ * A cluster engine can add five seconds. A second call waits for the first one, and so does `io.close()`.
  */
 export async function drain(io: Drainable, { overMs = 10_000, lingerMs = 2_000, httpServer }: DrainOptions = {}): Promise<void> {
   for (const [name, value] of Object.entries({ overMs, lingerMs })) {

@@ -1,7 +1,9 @@
 // Which keepers a request asks, and which answer it takes.
 
 import assert from 'node:assert/strict';
+import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
+import { Calls } from '../dist/adapter/recovery/calls.js';
 import { KeeperRequest } from '../dist/adapter/recovery/keeper-request.js';
 
 function begin(...uids) {
@@ -39,4 +41,13 @@ test('of several refusals, the one that says most counts', () => {
     assert.deepEqual(results, [expected]);
   }
   assert.deepEqual(begin().results, ['later']);
+});
+
+test('a closed server asks no further keeper, which would keep its process alive', async () => {
+  const asked = [];
+  const peers = Object.assign(new EventEmitter(), { isCurrent: () => false });
+  const calls = new Calls({ uid: 'own', send: (_, uid) => asked.push(uid) }, peers, {});
+  const result = calls.askAny(['a', 'b'], 'claim', {});
+  calls.close();
+  assert.deepEqual([await result, asked], ['later', ['a']]);
 });

@@ -50,6 +50,7 @@ export class Calls {
   readonly #gatheringCalls = new Gathering(() => this.#sendCalls());
   readonly #gatheringResults = new Gathering(() => this.#sendResults());
   #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
   #lastId = 0;
   #answering = Promise.resolve();
   #resultBytes = 0;
@@ -58,7 +59,7 @@ export class Calls {
     this.#wire = wire;
     this.#peers = peers;
     this.#services = services;
-    peers.on('absent', (uid) => this.abandon(uid)).on('ended', (uid) => this.abandon(uid));
+    peers.on('absent', (uid) => this.#abandon(uid)).on('ended', (uid) => this.#abandon(uid));
   }
 
   ask<Name extends keyof Service>(uid: string, name: Name, request: RequestOf<Name>): Promise<ResultOf<Name>> {
@@ -88,8 +89,14 @@ export class Calls {
     });
   }
 
-  /** Ends the requests to a server that cannot answer, or all requests. */
-  abandon(server?: string): void {
+  /** Ends all requests, also later ones. This server still answers those of others. */
+  close(): void {
+    this.#isClosed = true;
+    this.#abandon();
+  }
+
+  /** Ends the open requests to a server that cannot answer, or to all. */
+  #abandon(server?: string): void {
     for (const [id, { uid }] of this.#waiting) if (uid === (server ?? uid)) queueMicrotask(() => this.#settle(id, 'later'));
   }
 
@@ -108,6 +115,7 @@ export class Calls {
   }
 
   #call<Name extends keyof Service>(uid: string, name: Name, request: RequestOf<Name>, take: (result: ResultOf<Name>) => void): void {
+    if (this.#isClosed) return take('later');
     const call = { id: (this.#lastId += 1), name, request };
     this.#waiting.set(call.id, { uid, name, endMs: performance.now() + CALL_MS_MAX, take });
     this.#timer ??= setTimeout(() => this.#check(), CHECK_MS);

@@ -111,7 +111,7 @@ export class Recovery {
     clearInterval(this.#cleaning);
     this.#returns.close();
     this.own.close();
-    this.#context.calls.abandon();
+    this.#context.calls.close();
     return this.keepers.close(invite);
   }
 
