@@ -73,7 +73,7 @@ function bytesIn(value: Binary): Buffer {
 }
 
 /** `isResult`: the value is the result of a toJSON. JSON does not call toJSON of the result, which can be the same object. */
-export function hasBinary(value: unknown, isResult = false): boolean {
+function hasBinary(value: unknown, isResult = false): boolean {
   if (typeof value !== 'object' || value === null) return false;
   if (isBinary(value)) return true;
   const { toJSON } = value as { toJSON?: unknown };

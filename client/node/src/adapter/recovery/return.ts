@@ -57,8 +57,6 @@ export class Return {
   /** The rooms that the user may have, and those of them to which this server subscribes for the user. */
   readonly #rooms = new Set<Room>();
   readonly #subscribed: Room[] = [];
-  /** The rooms without a confirmed subscription when the keeper was asked. */
-  #unheard: Room[] = [];
   /** While a keeper answers. */
   #held: Entry[] | undefined;
   #heldBytes = 0;
@@ -105,9 +103,12 @@ export class Return {
     const { start, past } = missed.history;
     const at = Date.now();
     const replay = this.#sendMissed(socket, at);
-    past.forEach((interval) => (interval.at = at));
+    for (const interval of past) interval.at = at;
     const begun = own.begin(socket, login, { turn: turnOf(session) + 1, replay, start, past });
-    difference(missed.rooms, [...absent.rooms]).forEach((room) => (absent.rooms.has(room) ? socket.join([room]) : socket.leave(room)));
+    for (const room of difference(missed.rooms, [...absent.rooms])) {
+      if (absent.rooms.has(room)) socket.join([room]);
+      else socket.leave(room);
+    }
     return begun;
   }
 
@@ -116,7 +117,7 @@ export class Return {
     const { session, missed, resumption, absent, earlier } = this.found!;
     const { progress } = this.#context;
     const all = missed.events.concat(absent.events);
-    all.forEach(({ server, number }) => number === undefined || progress.senders.notePast(server, number, at));
+    for (const { server, number } of all) if (number !== undefined) progress.senders.notePast(server, number, at);
     const lacking = resumption.lacking(all);
     const replay = earlier.length > 0 ? undefined : resumption.plan(lacking);
     if (earlier.length + lacking.length === 0) return replay;
@@ -168,11 +169,12 @@ export class Return {
     if (history.open.isAbsence && !wire.isInFailover && isPrivate(session.sid, session.sid)) this.#rooms.add(session.sid);
     this.#subscribe(rooms);
     // A confirmation includes a position, so this server receives every event of these rooms after `until`.
-    const pending = this.#pendingRooms();
+    const pending = this.#subscribed.filter((room) => routes?.pending(room));
     if (pending.length > 0) await resultWithin(SUBSCRIBE_MS_MAX, routes!.confirmed(pending));
     await takeTurn();
     if (!this.isWanted || !progress.isValid) return 'later';
-    this.#unheard = pending.length > 0 ? this.#pendingRooms() : [];
+    const heard = new Set(this.#rooms);
+    for (const room of pending) if (routes!.pending(room)) heard.delete(room);
     const held: Entry[] = (this.#held = []);
     this.#holding.add(this);
     this.#heldBytes = 0;
@@ -187,18 +189,13 @@ export class Return {
     if (typeof missed === 'string') return missed;
     // A command has added rooms.
     this.#subscribe(missed.rooms);
-    if (this.#unheard.length > 0 && intersect(this.#unheard, missed.rooms)) return 'later';
+    if (!missed.rooms.every((room) => heard.has(room))) return 'later';
 
     this.#holding.add(this);
     this.found = { session, missed, resumption, absent: new AbsentUser(progress.name, missed.rooms), earlier: [] };
     this.#heldBytes = 0;
-    held.forEach(this.hold, this);
+    for (const entry of held) this.hold(entry);
     return undefined;
-  }
-
-  #pendingRooms(): Room[] {
-    const { routes } = this.#context;
-    return routes ? this.#subscribed.filter((room) => routes.pending(room)) : [];
   }
 
   #subscribe(rooms: readonly Room[]): void {
@@ -206,7 +203,6 @@ export class Return {
       if (this.#hasEnded || this.#rooms.has(room)) continue;
       this.#rooms.add(room);
       this.#subscribed.push(room);
-      this.#unheard.push(room);
       this.#context.routes?.hold(room);
     }
   }
@@ -226,9 +222,4 @@ function send(socket: Socket, events: unknown[][], offset: string, replay: LongR
 function isUnused({ sid, rooms }: Session, { start, past }: History, offset: string): boolean {
   const hadEvent = keyOf(offset) !== start.key || past.length > 0 || start.position !== undefined;
   return !hadEvent && rooms.every((room) => room === sid);
-}
-
-function intersect(a: readonly Room[], b: readonly Room[]): boolean {
-  const rooms = new Set(a);
-  return b.some((room) => rooms.has(room));
 }

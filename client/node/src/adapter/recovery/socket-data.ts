@@ -1,18 +1,14 @@
 // Snapshots of `socket.data`, which the application can change at any time. Pure.
 
-import { decodeFrame, encodeFrame, hasBinary } from '../frames.js';
+import { decodeFrame, tryToEncode } from '../frames.js';
 
 /** Undefined if JSON cannot express the data. */
 export function textOfData(data: unknown): string | undefined {
-  try {
-    return hasBinary(data) ? encodeFrame([data]).toString('latin1') : JSON.stringify([data]);
-  } catch {
-    return undefined;
-  }
+  return tryToEncode([data])?.toString('latin1');
 }
 
 export function dataIn(text: string): unknown {
-  return ((text.startsWith('[') ? JSON.parse(text) : decodeFrame(Buffer.from(text, 'latin1'))) as [unknown])[0];
+  return (decodeFrame(Buffer.from(text, 'latin1')) as [unknown])[0];
 }
 
 /** Whether the data has a Map or a Set, whose contents JSON drops. */
