@@ -1,5 +1,8 @@
 //! Sizes in bytes, with units.
 
+use super::quantity::{self, factor};
+
+pub(super) const KIB: u64 = 1 << 10;
 pub(super) const MIB: u64 = 1 << 20;
 pub(super) const TIB: u64 = 1 << 40;
 
@@ -21,18 +24,17 @@ const BINARY_UNITS: [(&str, u64); 4] =
 
 /// Parses Redis's format: `64mb`, `1000`.
 pub fn parse_redis(text: &str) -> Option<u64> {
-    let (number, unit) = split(text);
-    let (_, factor) = REDIS_UNITS.iter().find(|(name, _)| unit.eq_ignore_ascii_case(name))?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
+    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    number.parse::<u64>().ok()?.checked_mul(factor(&REDIS_UNITS, unit)?)
 }
 
-/// Parses Redis's format, and unambiguous units: `64MiB`.
+/// Parses Redis's units, and the binary ones in full or as Kubernetes writes them: `64MiB`, `1.5Gi`.
 pub(super) fn parse(text: &str) -> Option<u64> {
-    let (number, unit) = split(text);
-    match BINARY_UNITS.iter().find(|(name, _)| unit.eq_ignore_ascii_case(name)) {
-        Some((_, factor)) => number.parse::<u64>().ok()?.checked_mul(*factor),
-        None => parse_redis(text),
-    }
+    quantity::parse(text, |unit| {
+        factor(&REDIS_UNITS, unit)
+            .or_else(|| factor(&BINARY_UNITS, unit))
+            .or_else(|| factor(&BINARY_UNITS, &format!("{unit}B")))
+    })
 }
 
 /// Formats with the largest unit that gives a whole number.
@@ -41,11 +43,6 @@ pub(super) fn show(number: u64) -> String {
         Some((unit, factor)) => format!("{}{unit}", number / factor),
         None => number.to_string(),
     }
-}
-
-fn split(text: &str) -> (&str, &str) {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    text.split_at(digits)
 }
 
 #[cfg(test)]
@@ -66,8 +63,10 @@ mod tests {
             ("18446744073709551615k", None),
             ("", None),
             ("MiB", None),
-            ("1 MiB", None),
-            ("1.5MiB", None),
+            ("1 MiB", Some(1 << 20)),
+            ("1.5Mi", Some(3 << 19)),
+            ("65.536", None),
+            ("1.2.3Mi", None),
             ("-1", None),
             ("1TiB", Some(1 << 40)),
             ("1PiB", None),

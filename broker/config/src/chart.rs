@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Kind, RETIRED, TABLE};
+use super::{Kind, RETIRED, Row, TABLE};
 
 const SCHEMA: &str = "deploy/helm/carillon/values.schema.json";
 
@@ -42,15 +42,19 @@ const OF_THE_CHART: &[&str] = &[
     "tls-only",
 ];
 
-fn schema_of(kind: Kind) -> String {
-    match kind {
+fn schema_of(row: &Row) -> String {
+    let with_unit = |min: u64, max: u64, units: &str| {
+        format!(
+            r#"{{ "type": ["integer", "string"], "minimum": {min}, "maximum": {max}, "pattern": "^[0-9]+([.][0-9]+)? ?{units}$" }}"#
+        )
+    };
+    match row.kind {
         Kind::Bool => r#"{ "type": "boolean" }"#.to_owned(),
+        Kind::Number { min, max } if row.unit_ms().is_some() => with_unit(min, max, "(ms|s|sec|m|min|h)"),
         Kind::Number { min, max } => {
             format!(r#"{{ "type": "integer", "minimum": {min}, "maximum": {max} }}"#)
         }
-        Kind::Bytes { min, max } => format!(
-            r#"{{ "type": ["integer", "string"], "minimum": {min}, "maximum": {max}, "pattern": "^[0-9]+([kKmMgG]?[bB]?|[kKmMgGtT][iI][bB])$" }}"#
-        ),
+        Kind::Bytes { min, max } => with_unit(min, max, "([kKmMgG]|[kKmMgGtT][iI])?[bB]?"),
         Kind::Choice(words) => format!("{{ \"enum\": {words:?} }}"),
         Kind::Addr | Kind::Path | Kind::Text(_) => r#"{ "type": "string" }"#.to_owned(),
         Kind::List(_) => r#"{ "type": ["array", "string"], "items": { "type": "string" } }"#.to_owned(),
@@ -60,7 +64,7 @@ fn schema_of(kind: Kind) -> String {
 fn properties() -> String {
     let mut text = "      \"properties\": {".to_owned();
     let rows = TABLE.iter().filter(|row| row.is_of_node() && !OF_THE_CHART.contains(&row.name));
-    let known = rows.map(|row| (row.name, schema_of(row.kind)));
+    let known = rows.map(|row| (row.name, schema_of(row)));
     // Values of earlier versions are still accepted. The node reports that they have no effect.
     let retired =
         RETIRED.iter().map(|row| (row.name, r#"{ "$comment": "Has no effect any more." }"#.to_owned()));

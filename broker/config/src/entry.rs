@@ -20,5 +20,6 @@ pub(super) fn place(row: &Row, origin: &Origin) -> String {
 
 /// The error for an invalid value.
 pub(super) fn wrong_value(row: &Row, origin: &Origin, given: &Given) -> ConfigError {
-    ConfigError::Value { place: place(row, origin), value: told_again(&given.text()), allowed: row.allowed() }
+    let text = given.text();
+    ConfigError::Value { place: place(row, origin), value: told_again(&text), allowed: row.advice(&text) }
 }

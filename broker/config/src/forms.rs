@@ -24,9 +24,9 @@ pub(super) const HOST: Form = Form {
     is_right: |text| host_and_port(text).is_some(),
 };
 pub(super) const PEERS: Form = Form {
-    allowed: "host:port or _service._udp.domain",
+    allowed: "host:port with the UDP port of a node, as 10.0.0.1:7379, or _service._udp.domain",
     value_name: "HOST:PORT",
-    is_right: |text| text.contains(':') || text.starts_with('_'),
+    is_right: |text| is_host_port(text) || text.starts_with('_') && is_host(text),
 };
 /// The sidecar parses it. Unlike those of this crate, its errors do not repeat a password.
 pub(super) const SERVER: Form = Form {
@@ -65,7 +65,12 @@ pub fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
 }
 
 fn is_host_port(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+    text.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok())
+}
+
+/// Whether the text has only the characters of DNS names and IP addresses. A node would wait for any other name for ever.
+fn is_host(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || "-_.:[]%".contains(letter))
 }
 
 #[cfg(test)]

@@ -52,9 +52,16 @@ impl FromStr for LogFilter {
     }
 }
 
-/// The parser of levels accepts an empty word as `error`.
 fn level(word: &str) -> Option<LevelFilter> {
-    if word.is_empty() { None } else { word.parse().ok() }
+    match &*word.to_ascii_lowercase() {
+        // The parser of levels would take it for `error`.
+        "" => None,
+        // Redis's names.
+        "warning" => Some(LevelFilter::WARN),
+        "notice" => Some(LevelFilter::INFO),
+        "verbose" => Some(LevelFilter::DEBUG),
+        word => word.parse().ok(),
+    }
 }
 
 fn is_target(text: &str) -> bool {
@@ -67,7 +74,7 @@ mod tests {
 
     #[test]
     fn levels_and_targets_are_parsed() {
-        let filter: LogFilter = "warn, carillon_cluster=debug ,\thyper = off".parse().unwrap();
+        let filter: LogFilter = "Warning, carillon_cluster=debug ,\thyper = off".parse().unwrap();
         assert_eq!(filter.others, Some(LevelFilter::WARN));
         let targets = [("carillon_cluster", LevelFilter::DEBUG), ("hyper", LevelFilter::OFF)];
         assert_eq!(filter.targets, targets.map(|(target, level)| (target.to_owned(), level)));

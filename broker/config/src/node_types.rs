@@ -15,8 +15,8 @@ fn type_of(row: &Row) -> String {
     let is_contents = row.contents_variable().is_some();
     match row.kind {
         Kind::Bool => "boolean".to_owned(),
-        Kind::Number { .. } => "number".to_owned(),
-        Kind::Bytes { .. } => "number | string".to_owned(),
+        Kind::Number { .. } if row.unit_ms().is_none() => "number".to_owned(),
+        Kind::Number { .. } | Kind::Bytes { .. } => "number | string".to_owned(),
         Kind::Choice(words) => words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>().join(" | "),
         Kind::Path if is_contents => "string | Uint8Array".to_owned(),
         Kind::Addr | Kind::Path | Kind::Text(_) => "string".to_owned(),

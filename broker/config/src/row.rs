@@ -3,7 +3,7 @@
 use carillon_proto::secret;
 use carillon_system::Contents;
 
-use super::{Kind, Settings, Value};
+use super::{Given, Kind, Settings, Value, bytes, error::told_again, spelling};
 
 /// The heading of a setting in the help, the sample file and the reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub struct Row {
     pub is_live: bool,
     /// Its name in Redis, for CONFIG GET and CONFIG SET.
     pub redis: Option<&'static str>,
+    /// The smallest size that can work, for a setting in which 0 has a meaning of its own.
+    pub(super) working_bytes_min: u64,
     pub(super) used_by: UsedBy,
     pub(super) doc: &'static str,
     pub(super) get: fn(&Settings) -> Value,
@@ -85,6 +87,7 @@ impl Row {
         why: None,
         is_live: false,
         redis: None,
+        working_bytes_min: 0,
         used_by: UsedBy::Node,
         doc: "",
         get: |_| Value::Unset,
@@ -129,6 +132,39 @@ impl Row {
         }
     }
 
+    /// Parses a value in any of its usual spellings. [`allowed`](Self::allowed) describes the valid ones.
+    pub fn parse(&self, given: &Given) -> Option<Value> {
+        self.kind.parse(&spelling::plain(self, given)).filter(|value| self.allows(value))
+    }
+
+    /// Whether the setting may have this value.
+    pub fn allows(&self, value: &Value) -> bool {
+        let is_too_small =
+            matches!(value, Value::Number(bytes) if (1..self.working_bytes_min).contains(bytes));
+        self.kind.allows(value) && !is_too_small
+    }
+
+    /// For a time, the milliseconds in the unit that ends its name.
+    pub(super) fn unit_ms(&self) -> Option<u64> {
+        match self.name.rsplit_once('-')?.1 {
+            "ms" => Some(1),
+            "s" => Some(1_000),
+            _ => None,
+        }
+    }
+
+    /// What to use instead of this invalid text. For a size without a unit, that includes the likely one.
+    pub(super) fn advice(&self, text: &str) -> String {
+        let is_small = matches!(self.get(&Settings::default()), Value::Number(1..bytes::MIB));
+        let units = if is_small { ["KiB", "MiB"] } else { ["MiB", "KiB"] };
+        let mut sizes = units.into_iter().map(|unit| format!("{}{unit}", text.trim()));
+        let is_size = matches!(self.kind, Kind::Bytes { .. });
+        match sizes.find(|size| is_size && self.parse(&Given::Text(size.clone())).is_some()) {
+            Some(size) => format!("{}; did you mean {}?", self.allowed(), told_again(&size)),
+            None => self.allowed(),
+        }
+    }
+
     /// Its description.
     pub fn help(&self) -> &'static str {
         self.doc.trim()
@@ -165,7 +201,13 @@ impl Row {
 
     /// Its valid values, for people.
     pub fn allowed(&self) -> String {
-        self.narrowed.map_or_else(|| self.kind.allowed(), str::to_owned)
+        match (self.narrowed, self.kind) {
+            (Some(words), _) => words.to_owned(),
+            (None, Kind::Bytes { max, .. }) if self.working_bytes_min > 0 => {
+                format!("0, or {}", Kind::Bytes { min: self.working_bytes_min, max }.allowed())
+            }
+            (None, kind) => kind.allowed(),
+        }
     }
 }
 

@@ -100,9 +100,9 @@ impl Settings {
     pub fn check(&self) -> Result<(), SettingsError> {
         for row in TABLE {
             let value = row.get(self);
-            if !row.kind.allows(&value) || row.objection_to_secret(&row.kind.show(&value)).is_some() {
+            if !row.allows(&value) || row.objection_to_secret(&row.kind.show(&value)).is_some() {
                 let (name, shown) = (row.name, told_again(&row.kind.show(&value)));
-                let text = format!("--{name} '{shown}' is invalid; use {}", row.allowed());
+                let text = format!("--{name} '{shown}' is invalid; use {}", row.advice(&shown));
                 return wrong(std::slice::from_ref(&row.name), text);
             }
         }

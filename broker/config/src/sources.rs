@@ -100,7 +100,7 @@ impl Sources {
     /// Reads the file and determines the value of each setting. Reads no other file, and writes nothing.
     pub fn load(&self) -> Result<Configuration, ConfigError> {
         let file = self.file.as_deref().map(file::read).transpose()?.unwrap_or_default();
-        let RedisSettings { defaults, arguments, warning } = &self.redis;
+        let RedisSettings { defaults, arguments, warnings } = &self.redis;
         let layers = [defaults, &self.contents, &file, &self.variables, arguments, &self.flags];
         let mut loaded = Configuration::from_entries(layers.into_iter().flatten())?;
         let overridden = self.contents.iter().filter_map(|entry| {
@@ -113,7 +113,7 @@ impl Sources {
                 place(row, origin)
             ))
         });
-        loaded.without_effect = overridden.chain(warning.clone()).collect();
+        loaded.without_effect = overridden.chain(warnings.clone()).collect();
         Ok(Configuration { unknown_variables: self.unknown_variables.clone(), ..loaded })
     }
 }
@@ -186,7 +186,7 @@ impl Configuration {
                 allowed,
             });
         }
-        let value = entry.row.kind.parse(&entry.given);
+        let value = entry.row.parse(&entry.given);
         if !value.is_some_and(|value| entry.row.set(&mut self.settings, value)) {
             return Err(wrong_value(entry.row, &entry.origin, &entry.given));
         }

@@ -11,7 +11,7 @@ use carillon_system::Contents;
 
 use super::{
     Group, Kind, LogFormat, StringsWhenFull, TlsClientAuth,
-    bytes::{MIB, TIB},
+    bytes::{KIB, MIB, TIB},
     forms::{ADDR, HOST, HOST_PORT, LOG_FILTER, NAME, PATTERN, PEERS, SERVER, UNIX_MODE},
     row::{self, Row, UsedBy, settings},
     typed::{IntoSetting, Typed, loopback, loopbacks},
@@ -158,6 +158,7 @@ settings! {
     outbox_bytes_max: u64 = 32 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 4 * KIB,
         why: Some("Redis's for subscribers"),
         is_live: true,
         redis: Some(OUTBOX_LIMIT),
@@ -167,6 +168,7 @@ settings! {
     outbox_soft_bytes: u64 = 8 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 4 * KIB,
         why: Some("Redis's for subscribers"),
         is_live: true,
         redis: Some(OUTBOX_LIMIT),
@@ -229,6 +231,7 @@ settings! {
     unauthenticated_input_bytes_max: u64 = 16 * 1024, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 128,
         why: Some("Redis's for one argument, enough for HELLO and AUTH"),
         is_live: true,
     }
@@ -246,6 +249,7 @@ settings! {
         group: Group::Limits,
         used_by: UsedBy::Both,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 64 * KIB,
         why: Some("the other half is for the node and the messages of other nodes"),
         is_live: true,
         redis: Some("maxmemory-clients"),
@@ -274,6 +278,7 @@ settings! {
     transaction_bytes_max: u64 = 33 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 4 * KIB,
         why: Some("one payload of maximum length, and small commands"),
         is_live: true,
     }
@@ -314,6 +319,7 @@ settings! {
     recent_bytes_max: u64 = 32 * MIB, {
         group: Group::Node,
         kind: Kind::Bytes { min: 0, max: TIB },
+        working_bytes_min: 4 * KIB,
         why: Some("the same as for a connected client"),
     }
     /// Milliseconds for which clients can resume from recent messages.

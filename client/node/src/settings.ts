@@ -43,25 +43,25 @@ export interface BrokerSettings {
   /** Maximum number of clients. Choose twice the expected number: when all reconnect at once, their old connections can still count. Default: `10000`. */
   clientsMax?: number;
   /** Seconds after which a node disconnects an idle client without subscriptions; 0 disables it. Default: `0`. */
-  clientIdleS?: number;
+  clientIdleS?: number | string;
   /** Bytes that may wait for one client; above that the node disconnects it. 0 disables the limit. Default: `32MiB`. */
   outboxBytesMax?: number | string;
   /** Bytes that may wait for one client longer than `outboxSoftS`; above that the node disconnects it. 0 disables the limit. Default: `8MiB`. */
   outboxSoftBytes?: number | string;
   /** Seconds for which `outboxSoftBytes` may be exceeded. Default: `60`. */
-  outboxSoftS?: number;
+  outboxSoftS?: number | string;
   /** Maximum length of a payload in bytes. A longer message reaches nobody: its PUBLISH returns 0, and the log reports it. Default: `32MiB`. */
   payloadBytesMax?: number | string;
   /** Seconds of silence before the node probes a client's host; 0 disables it. The node varies the time between half and all of it, so that it does not probe all clients at once. Default: `4`. */
-  tcpKeepaliveS?: number;
+  tcpKeepaliveS?: number | string;
   /** Milliseconds after which the node disconnects a client whose host acknowledges nothing; 0 uses the kernel's default. A client that only reads slowly stays connected. Default: `6000`. */
-  tcpUserTimeoutMs?: number;
+  tcpUserTimeoutMs?: number | string;
   /** Maximum number of connections from one address; 0 disables the limit. Default: `0`. */
   clientsPerAddressMax?: number;
   /** New connections that the node accepts in a second. More wait in the kernel's queue. 0 disables the limit. Default: `4000`. */
   acceptsPerSMax?: number;
   /** Seconds within which a client must authenticate, if the node requires it; 0 disables the limit. Default: `5`. */
-  authTimeoutS?: number;
+  authTimeoutS?: number | string;
   /** Bytes that a client may send before it authenticates; above that the node disconnects it. 0 disables the limit. Default: `16KiB`. */
   unauthenticatedInputBytesMax?: number | string;
   /** Bytes that may wait for a client that has not authenticated; above that the node disconnects it. 0 disables the limit. Default: `1KiB`. */
@@ -85,11 +85,11 @@ export interface BrokerSettings {
   /** Threads that serve clients. Default: `1`. */
   shards?: number;
   /** Shortest time between two writes to clients and other nodes, in milliseconds. Messages of that time are sent together, which costs less processor time but delays them. With 0, only a busy node gathers messages, for up to 2 ms. Default: `0`. */
-  flushIntervalMs?: number;
+  flushIntervalMs?: number | string;
   /** Bytes of recent messages from all nodes that clients can resume from. 0 keeps only what the nodes need themselves. Default: `32MiB`. */
   recentBytesMax?: number | string;
   /** Milliseconds for which clients can resume from recent messages. Default: `15000`. */
-  recentMs?: number;
+  recentMs?: number | string;
   /** UDP address for other nodes. Without it the node runs alone. */
   peerAddr?: string;
   /** Host and port at which other nodes reach this one. The default is `peerAddr`. If that has the IP address 0.0.0.0 or `::`, the node uses its own address on the route to `peers`. */
@@ -115,23 +115,23 @@ export interface BrokerSettings {
   /** DNS name in the certificates of all nodes. Default: `carillon`. */
   peerCertName?: string;
   /** Milliseconds for which a node serves without contact to the majority. Default: `2500`. */
-  leaseMs?: number;
+  leaseMs?: number | string;
   /** Milliseconds of silence after which the leader removes a node from the view. Default: `3500`. */
-  evictionMs?: number;
+  evictionMs?: number | string;
   /** Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer one, which tolerates disk syncs of up to 200 ms. Default: `150`. */
-  electionMs?: number;
+  electionMs?: number | string;
   /** Grace period: milliseconds for which a PUBLISH waits for a node that does not answer. Default: `50`. */
-  graceMs?: number;
+  graceMs?: number | string;
   /** Milliseconds of silence after which the link between two nodes counts as broken. Default: `600`. */
-  linkIdleMs?: number;
+  linkIdleMs?: number | string;
   /** Bytes of messages that a node may leave unacknowledged before publishers wait for it. Set it to at least the bytes published during `evictionMs`, so that no publisher waits for a dead node. While a node lags, the others store up to twice as much for each of their peers. Default: `32MiB`. */
   unackedBytesMax?: number | string;
   /** Seconds of absence after which the cluster removes a node permanently. Default: `600`. */
-  deadAfterS?: number;
+  deadAfterS?: number | string;
   /** The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it. If new nodes have replaced the majority of the voters, the node starts over, and forms a new cluster with them. Streams and sessions are then lost. Default: `false`. */
   ephemeral?: boolean;
   /** Milliseconds over which a stopping node disconnects its clients, so that they do not all reconnect at once. Default: `2000`. */
-  drainMs?: number;
+  drainMs?: number | string;
   /** Address of the admin port for operators: console, metrics, health, status. Port 0 selects a free port. Default: `127.0.0.1:9379`. */
   adminAddr?: string;
   /** File with the token for operators (`Authorization: Bearer TOKEN`). `/livez` and `/readyz` need none. A node reloads the file when it changes. */

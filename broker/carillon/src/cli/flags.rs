@@ -47,9 +47,9 @@ impl<const IS_SIDECAR: bool> FromArgMatches for SettingFlags<IS_SIDECAR> {
         let names = TABLE.iter().chain(RETIRED).map(|row| row.name).chain([CONFIG]);
         let names = names.filter(|name| matches.ids().any(|id| id == name));
         for name in names.filter(|name| matches.value_source(name) == Some(ValueSource::CommandLine)) {
-            let mut texts: Vec<String> = matches.get_many(name).into_iter().flatten().cloned().collect();
-            let given = if texts.len() == 1 { Given::Text(texts.remove(0)) } else { list(&texts) };
-            sources.add_flag(name, given);
+            // Only the flag of a list can be repeated.
+            let texts: Vec<String> = matches.get_many(name).into_iter().flatten().cloned().collect();
+            sources.add_flag(name, Given::Text(texts.join(",")));
         }
         Ok(Self { sources: sources.with_environment() })
     }
@@ -58,11 +58,6 @@ impl<const IS_SIDECAR: bool> FromArgMatches for SettingFlags<IS_SIDECAR> {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
-}
-
-/// A list's flag can be repeated, and each value can contain commas.
-fn list(texts: &[String]) -> Given {
-    Given::List(texts.iter().flat_map(|text| text.split(',')).map(str::to_owned).collect())
 }
 
 fn config_flag() -> Arg {
@@ -117,7 +112,7 @@ fn sidecar_flag(row: &Row, defaults: &Settings) -> Arg {
 
 fn of_kind(arg: Arg, kind: Kind) -> Arg {
     match kind {
-        Kind::Bool => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
+        Kind::Bool => arg.num_args(0..=1).default_missing_value("true"),
         Kind::List(_) => arg.action(ArgAction::Append),
         Kind::Path => arg.value_hint(ValueHint::AnyPath),
         Kind::Choice(words) => arg.value_parser(Words(words)),
@@ -179,9 +174,10 @@ mod tests {
 
     #[test]
     fn a_switch_without_a_value_is_on() {
-        for (word, expected) in [("--switch", "true"), ("--switch=false", "false")] {
+        for (word, expected) in [("--switch", "true"), ("--switch=false", "false"), ("--switch no", "no")] {
             let switch = of_kind(Arg::new("switch").long("switch"), Kind::Bool);
-            let matches = Command::new("test").arg(switch).try_get_matches_from(["test", word]);
+            let matches =
+                Command::new("test").arg(switch).try_get_matches_from(format!("test {word}").split(' '));
             let matches = matches.expect("is right");
             assert_eq!(matches.value_source("switch"), Some(ValueSource::CommandLine));
             assert_eq!(matches.get_one::<String>("switch").map(String::as_str), Some(expected));

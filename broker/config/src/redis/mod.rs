@@ -27,8 +27,8 @@ pub(super) struct RedisSettings {
     pub(super) defaults: Vec<Entry>,
     /// From the command line and its file.
     pub(super) arguments: Vec<Entry>,
-    /// Names the ignored directives.
-    pub(super) warning: Option<String>,
+    /// About directives that are ignored, or followed only in part.
+    pub(super) warnings: Vec<String>,
 }
 
 impl RedisSettings {
@@ -69,7 +69,8 @@ impl RedisSettings {
         let ignored = Vec::from_iter(translation.ignored).join(", ");
         let warning =
             (!ignored.is_empty()).then(|| format!("these settings of Redis have no effect: {ignored}"));
-        Ok(Self { defaults, arguments: translation.entries, warning })
+        let warnings = warning.into_iter().chain(translation.policy_warning).collect();
+        Ok(Self { defaults, arguments: translation.entries, warnings })
     }
 }
 
@@ -101,6 +102,7 @@ fn entry(setting: &str, given: Given, place: &str) -> Entry {
 struct Translation {
     entries: Vec<Entry>,
     ignored: BTreeSet<String>,
+    policy_warning: Option<String>,
     /// Empty for all addresses.
     bind: Vec<IpAddr>,
     port: Option<u16>,
@@ -190,8 +192,26 @@ impl Translation {
                     self.set(setting, limit, place);
                 }
             }
+            Effect::Policy => self.choose_policy(directive)?,
             Effect::Folder | Effect::Ignored => drop(self.ignored.insert(name.clone())),
         }
+        Ok(())
+    }
+
+    fn choose_policy(&mut self, directive: &Directive) -> Result<(), ConfigError> {
+        let (policy, place) = (directive.value()?.to_ascii_lowercase(), &directive.place);
+        let evicts = match policy.split_once('-') {
+            None if policy == "noeviction" => false,
+            Some(("allkeys" | "volatile", "lrm" | "lru" | "lfu" | "random") | ("volatile", "ttl")) => true,
+            _ => return Err(directive.error("Redis has no such policy; use allkeys-lrm or noeviction")),
+        };
+        self.set("strings-when-full", if evicts { "evict" } else { "refuse" }, place);
+        self.policy_warning = (evicts && policy != "allkeys-lrm").then(|| {
+            format!(
+                "{place} {policy} works as allkeys-lrm: reading a string does not protect it from eviction, and strings without \
+                 a deadline are evicted, too, if they fill half of maxmemory; use noeviction to keep all"
+            )
+        });
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! What each setting of Redis means for a node.
 
 use Effect::{
-    Bind, Folder, Ignored, Loopback, Outbox, Password, Port, Refused, Setting, TlsPort, Unless, Words,
+    Bind, Folder, Ignored, Loopback, Outbox, Password, Policy, Port, Refused, Setting, TlsPort, Unless, Words,
 };
 
 use crate::{OUTBOX_LIMIT, TABLE};
@@ -27,6 +27,8 @@ pub(super) enum Effect {
     TlsPort,
     Folder,
     Outbox,
+    /// `maxmemory-policy`: each of Redis's orders of eviction becomes the one that a node has.
+    Policy,
 }
 
 const NO_REPLICAS: Effect = Refused(
@@ -66,7 +68,16 @@ const DIRECTIVES: &[(&str, Effect)] = &[
             ],
         ),
     ),
-    ("maxmemory-policy", Words("strings-when-full", &[("allkeys-lrm", "evict"), ("noeviction", "refuse")])),
+    ("maxmemory-policy", Policy),
+    ("maxmemory", Unless(&["0"], &Setting("strings-bytes-max"))),
+    ("log-format", Unless(&["legacy", "logfmt"], &Setting("log-format"))),
+    (
+        "acl-pubsub-default",
+        Unless(
+            &["resetchannels"],
+            &Refused("a new user has no channels; remove it, and give each user the rule &*"),
+        ),
+    ),
     ("replicaof", NO_REPLICAS),
     ("slaveof", NO_REPLICAS),
     ("rename-command", NO_RENAMING),
@@ -85,11 +96,15 @@ const DIRECTIVES: &[(&str, Effect)] = &[
 ];
 
 /// Beginnings of directives that tune Redis's own storage, replication, process and statistics.
-const IGNORED: &str = "acllog- active always-show-logo aof- append auto-aof- busy-reply- cluster- daemonize databases \
-    dbfilename disable-thp dynamic-hz hash-max- hll- hz ignore-warnings io-threads- jemalloc- latency- lazyfree- lfu- \
-    list- locale- logfile lua- masterauth masteruser maxmemory-samples no-appendfsync- oom- pidfile primaryauth \
-    proc-title- rdb repl- replica- save set-max- set-proc-title slave- slowlog- stop-writes- stream-node- supervised \
-    syslog- tcp-backlog zset-max-";
+const IGNORED: &str = "acllog- active always-show-logo aof append array- auto-aof- availability-zone bgsave \
+    bind-source-addr bio busy-reply- cluster- commandlog- crash- daemonize databases dbfilename disable-thp \
+    dual-channel- dynamic-hz enable-debug- enable-module- enable-protected- extended-redis- hash-max- \
+    hash-seed hide-user-data- hll- hz ignore-warnings import-mode io-threads- jemalloc- key-memory- latency- \
+    lazyfree- lfu- list- locale- log-timestamp- logfile lookahead lua- masterauth masteruser max-new- \
+    maxmemory-eviction- maxmemory-samples min-replicas- min-slaves- mptcp no-appendfsync- oom- pidfile \
+    prefetch- primaryauth primaryuser proc-title- propagation- rdb repl- replica- sanitize-dump- save \
+    server-cpulist server_cpulist set-max- set-proc-title shutdown- slave- slot-migration- slowlog- \
+    stop-writes- stream- supervised syslog- tcp-backlog tracking-table- vset- zset-max-";
 
 const OFF: &[&str] = &["no", "false", "0"];
 

@@ -96,3 +96,18 @@ fn arguments_override_a_redis_conf() {
     assert_eq!((loaded.settings.client_idle_s, loaded.settings.clients_max), (5, 7));
     assert_eq!(loaded.warnings().collect::<String>(), "these settings of Redis have no effect: hz, save");
 }
+
+#[test]
+fn other_policies_of_eviction_are_mapped_with_a_warning() {
+    for (policy, choice, warns) in [
+        ("allkeys-lru", "evict", true),
+        ("volatile-lfu", "evict", true),
+        ("allkeys-lrm", "evict", false),
+        ("allkeys-lru --maxmemory-policy noeviction", "refuse", false),
+    ] {
+        let loaded = load(&format!("--maxmemory-policy {policy}")).expect(policy);
+        assert_eq!(row("strings-when-full").expect("a setting").show(&loaded.settings), choice);
+        assert_eq!(loaded.warnings().any(|line| line.contains("works as allkeys-lrm")), warns, "{policy}");
+    }
+    assert!(load("--maxmemory-policy lru").is_err());
+}

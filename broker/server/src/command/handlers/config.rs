@@ -301,7 +301,8 @@ fn parse(row: &Row, value: &[u8]) -> Result<Value, String> {
         Kind::Number { min, max } => parse_number(value, min, max).map(Value::Number),
         Kind::Bytes { min, max } => {
             let bytes = parse_bytes(value).ok_or("argument must be a memory value")?;
-            in_range(bytes, min, max).map(Value::Number)
+            let value = Value::Number(in_range(bytes, min, max)?);
+            if row.allows(&value) { Ok(value) } else { Err(format!("argument must be {}", row.allowed())) }
         }
         Kind::Bool if value.eq_ignore_ascii_case(b"yes") => Ok(Value::Bool(true)),
         Kind::Bool if value.eq_ignore_ascii_case(b"no") => Ok(Value::Bool(false)),
