@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
-use carillon_proto::{certificate::check_version, secret, text};
+use carillon_proto::{certificate, secret};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -14,7 +14,8 @@ use tokio_rustls::{
         ClientConfig, Error, RootCertStore,
         client::{WebPkiServerVerifier, danger::ServerCertVerifier},
         crypto::ring,
-        pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+        pki_types::CertificateDer,
+        sign::{CertifiedKey, SingleCertAndKey},
     },
 };
 
@@ -100,10 +101,11 @@ impl Tls {
             return Self::new(verifier(trust)?, None).map_err(|problem| wrong(Path::new(""), &problem));
         };
         let chain = certificates(cert_file)?;
-        check_version(&chain[0]).map_err(|problem| wrong(cert_file, &problem))?;
-        let key = PrivateKeyDer::from_pem_slice(&pem(key_file)?)
-            .map_err(|_| wrong(key_file, &text::NO_PRIVATE_KEY))?;
-        Self::new(verifier(trust)?, Some((chain, key))).map_err(|problem| wrong(cert_file, &problem))
+        certificate::check_version(&chain[0]).map_err(|problem| wrong(cert_file, &problem))?;
+        let key = certificate::read_key(&read(key_file)?).map_err(|problem| wrong(key_file, &problem))?;
+        let own = certificate::with_key(chain, &key, &key_file.to_string_lossy())
+            .map_err(|problem| wrong(cert_file, &problem))?;
+        Self::new(verifier(trust)?, Some(own)).map_err(|problem| wrong(cert_file, &problem))
     }
 
     /// The configuration for rustls. Hidden, because the major version of rustls may change without that of
@@ -120,10 +122,7 @@ impl Tls {
     }
 
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
-    fn new(
-        verifier: Arc<dyn ServerCertVerifier>,
-        own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
-    ) -> Result<Self, Error> {
+    fn new(verifier: Arc<dyn ServerCertVerifier>, own: Option<CertifiedKey>) -> Result<Self, Error> {
         // Explicit, not the process's default: a library must not depend on what the program has installed.
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
@@ -131,7 +130,7 @@ impl Tls {
             .with_custom_certificate_verifier(verifier);
         let config = match own {
             None => builder.with_no_client_auth(),
-            Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
+            Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         };
         Ok(Self { config: Arc::new(RwLock::new(Arc::new(config))) })
     }
@@ -183,16 +182,11 @@ pub async fn speaks_tls(host: &str, port: u16) -> bool {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem(path)?).collect();
-    let certificates = read.map_err(|_| wrong(path, &text::BROKEN_PEM))?;
-    if certificates.is_empty() {
-        return Err(wrong(path, &"there is no certificate in it"));
-    }
-    Ok(certificates)
+    certificate::read_all(&read(path)?).map_err(|problem| wrong(path, &problem))
 }
 
-fn pem(path: &Path) -> Result<Vec<u8>, TlsFileError> {
-    fs::read(path).map(|file| text::pem(&file)).map_err(|error| wrong(path, &error))
+fn read(path: &Path) -> Result<Vec<u8>, TlsFileError> {
+    fs::read(path).map_err(|error| wrong(path, &error))
 }
 
 fn wrong(path: &Path, problem: &impl ToString) -> TlsFileError {

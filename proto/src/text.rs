@@ -48,13 +48,6 @@ fn unfolded(line: &str) -> String {
     line.split("-----").map(own_line).collect()
 }
 
-/// In place of the error of the PEM parser, which quotes its input.
-pub const BROKEN_PEM: &str = "it is not valid PEM; copy it whole, with its first and its last line";
-
-/// The same for a private key.
-pub const NO_PRIVATE_KEY: &str =
-    "there is no unencrypted private key in it; copy one in PEM, with its first and its last line";
-
 /// Names the first character of an invalid line that looks like a space or like nothing, with the cure. Text from web pages has them.
 pub fn invisible(line: &str) -> Option<String> {
     line.chars().zip(1..).find_map(|(letter, column)| {

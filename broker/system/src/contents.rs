@@ -10,7 +10,7 @@ use std::{
 use carillon_proto::{certificate, secret, text};
 use rustls::{
     RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer},
 };
 
 /// The value of a setting whose name ends in `file`: a file, or the same contents in memory, for programs
@@ -70,10 +70,7 @@ impl Contents {
 
     /// The certificates in the PEM data, at least one, or the error.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
-        let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-        let found = read.map_err(|_| text::BROKEN_PEM)?;
-        if found.is_empty() { Err("there is no certificate in it".to_owned()) } else { Ok(found) }
+        Ok(certificate::read_all(&self.read().map_err(|error| error.to_string())?)?)
     }
 
     /// The own certificate and its intermediate ones in the PEM data, or the error.
@@ -94,8 +91,7 @@ impl Contents {
 
     /// The private key in the PEM data, or the error.
     pub fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        let pem = text::pem(&self.read().map_err(|error| error.to_string())?);
-        PrivateKeyDer::from_pem_slice(&pem).map_err(|_| text::NO_PRIVATE_KEY.to_owned())
+        Ok(certificate::read_key(&self.read().map_err(|error| error.to_string())?)?)
     }
 }
 

@@ -92,7 +92,7 @@ fn unusable_peer_certificates_are_reported_before_anything_is_written() {
         (&empty, &cert, &key, ["--peer-ca-file", "no certificate in it"]),
         (&ca, &empty, &key, ["--peer-cert-file", "no certificate in it"]),
         (&ca, &cert, &empty, ["--peer-key-file", "empty"]),
-        (&ca, &cert, &other_key, ["peer certificate", "KeyMismatch"]),
+        (&ca, &cert, &other_key, ["--peer-cert-file", "does not belong to --peer-key-file"]),
     ] {
         let [ca, cert, key] = [ca, cert, key].map(|path| path.display().to_string());
         let files = ["--peer-ca-file", &ca, "--peer-cert-file", &cert, "--peer-key-file", &key];

@@ -13,8 +13,12 @@ fn path(file: &NamedTempFile) -> &str {
 
 /// A file with a key and its self-signed certificate, which is marked as an authority.
 fn self_signed(more: &str) -> NamedTempFile {
+    openssl(&format!("req -x509 -nodes -newkey ed25519 -subj /CN=localhost -keyout - {more}"))
+}
+
+/// A file with the output of a command.
+fn openssl(line: &str) -> NamedTempFile {
     let file = NamedTempFile::new().expect("a temporary file");
-    let line = format!("req -x509 -nodes -newkey ed25519 -subj /CN=localhost -keyout - {more}");
     let made = Command::new("openssl").args(line.split_whitespace()).output().expect("openssl is installed");
     assert!(made.status.success(), "{made:?}");
     fs::write(&file, made.stdout).expect("writes");
@@ -101,5 +105,36 @@ fn a_version_1_certificate_is_named_with_the_cure() {
             [place, "version 1", "-extfile"].iter().all(|word| errors.contains(word)),
             "{line}: {errors}"
         );
+    }
+}
+
+#[test]
+fn an_unusable_key_or_chain_is_named_with_the_cure() {
+    let authority = Authority::new();
+    let (cert, key) = authority.sign("own", &["localhost", "carillon"]);
+    let [cert, key, ca, reversed] = [cert, key, authority.path("ca.pem"), authority.path("reversed.pem")]
+        .map(|path| path.display().to_string());
+    fs::write(&reversed, [&ca, &cert].map(|file| fs::read(file).expect("reads")).concat()).expect("writes");
+    let locked = openssl(&format!("pkey -in {key} -aes256 -passout pass:hush"));
+    let locked_as_before = openssl("genrsa -traditional -aes256 -passout pass:hush 2048");
+    let p521 = openssl("ecparam -genkey -name secp521r1");
+
+    let addr = free_addr();
+    for (cert, key, blamed, cure) in [
+        (&cert, path(&locked), path(&locked), "has a passphrase; remove it"),
+        (&cert, path(&locked_as_before), path(&locked_as_before), "has a passphrase; remove it"),
+        (&cert, path(&p521), path(&p521), "P-521; issue the certificate"),
+        (&reversed, &key, &reversed, "certificate 2 of 2; put that one first"),
+    ] {
+        for line in [
+            format!("check --tls-addr {addr} --tls-cert-file {cert} --tls-key-file {key}"),
+            format!(
+                "check --peer-addr {addr} --peer-ca-file {ca} --peer-cert-file {cert} --peer-key-file {key}"
+            ),
+            format!("sidecar --to rediss://{addr} --ca-file {ca} --cert-file {cert} --key-file {key}"),
+        ] {
+            let errors = run(&line.split(' ').collect::<Vec<_>>(), &[], b"").errors;
+            assert!(errors.contains(blamed) && errors.contains(cure), "{line}: {errors}");
+        }
     }
 }

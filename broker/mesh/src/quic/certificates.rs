@@ -5,14 +5,10 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
+use carillon_proto::certificate;
 use carillon_proto::peer::ALPN;
 use carillon_system::Contents;
-use rustls::{
-    RootCertStore,
-    crypto::CryptoProvider,
-    server::WebPkiClientVerifier,
-    sign::{CertifiedKey, SingleCertAndKey},
-};
+use rustls::{RootCertStore, crypto::CryptoProvider, server::WebPkiClientVerifier, sign::SingleCertAndKey};
 
 use super::{
     credentials_error::{CredentialsError, SECRET_BYTES_MIN},
@@ -67,13 +63,13 @@ impl Credentials {
         name: String,
     ) -> Result<Self, CredentialsError> {
         let roots = ca.authorities().map_err(|what| wrong("--peer-ca-file", ca, what))?;
-        let chain = cert.chain().map_err(|what| wrong("--peer-cert-file", cert, what))?;
-        let key = key.private_key().map_err(|what| wrong("--peer-key-file", key, what))?;
+        let wrong_cert = |what| wrong("--peer-cert-file", cert, what);
+        let chain = cert.chain().map_err(wrong_cert)?;
+        let private = key.private_key().map_err(|what| wrong("--peer-key-file", key, what))?;
+        let own =
+            certificate::with_key(chain, &private, &format!("--peer-key-file {key}")).map_err(wrong_cert)?;
         // Checks now what other nodes would otherwise reject later.
-        check_name(&chain, &name).map_err(|what| wrong("--peer-cert-file", cert, what))?;
-        // Also checks that the key belongs to the certificate.
-        let own = CertifiedKey::from_der(chain, key, &provider())
-            .map_err(|error| CredentialsError::Tls(error.to_string()))?;
+        check_name(&own.cert, &name).map_err(wrong_cert)?;
         Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name, fingerprint: 0 })
     }
 

@@ -9,10 +9,12 @@ use std::{
 };
 
 use carillon_config::TlsClientAuth;
+use carillon_proto::certificate;
 use carillon_system::Contents;
 use rustls::{
     ServerConfig,
     server::{NoServerSessionStorage, WebPkiClientVerifier},
+    sign::SingleCertAndKey,
 };
 
 pub(crate) use crate::transport::tls::stream::TlsStream;
@@ -84,9 +86,11 @@ impl Tls {
 fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let wrong = |setting, file: &Contents, what: String| TlsError::File { setting, file: file.clone(), what };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let chain = files.cert.chain().map_err(|what| wrong("--tls-cert-file", &files.cert, what))?;
-    let wrong_key = |what| wrong("--tls-key-file", &files.key, what);
-    let key = files.key.private_key().map_err(wrong_key)?;
+    let wrong_cert = |what| wrong("--tls-cert-file", &files.cert, what);
+    let chain = files.cert.chain().map_err(wrong_cert)?;
+    let key = files.key.private_key().map_err(|what| wrong("--tls-key-file", &files.key, what))?;
+    let own =
+        certificate::with_key(chain, &key, &format!("--tls-key-file {}", files.key)).map_err(wrong_cert)?;
     let verifier = match (files.client_auth, &files.ca) {
         (TlsClientAuth::No, _) => WebPkiClientVerifier::no_client_auth(),
         (_, None) => return Err(TlsError::NoAuthority),
@@ -104,11 +108,9 @@ fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     };
     let builder = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| wrong("--tls-cert-file", &files.cert, error.to_string()))?;
-    let mut config = builder
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)
-        .map_err(|error| wrong_key(error.to_string()))?;
+        .map_err(|error| wrong_cert(error.to_string()))?;
+    let mut config =
+        builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     if files.client_auth != TlsClientAuth::No {
         // A resumed session would skip the check of the certificate, which may have been revoked.
         config.session_storage = Arc::new(NoServerSessionStorage {});
