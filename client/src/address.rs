@@ -9,11 +9,28 @@ use crate::AddressError;
 /// Redis's port, used if the address has none.
 const PORT_DEFAULT: u16 = 6379;
 
+const SEVERAL: &str =
+    "it names several servers; give one, or separate them with commas where a list is allowed";
+
+/// Parameters that platforms add to tune a library. They change neither the server nor the data, so they are ignored.
+const TUNING_PARAMETERS: [&str; 9] = [
+    "connectTimeout",
+    "decode_responses",
+    "family",
+    "health_check_interval",
+    "protocol",
+    "socket_connect_timeout",
+    "socket_timeout",
+    "ssl_cert_reqs",
+    "timeout",
+];
+
 /// A server's address. A URL may include credentials.
 ///
 /// Parsed from `host:port`, `host`, `redis://[[user]:password@]host[:port][/database]`, the same with
 /// `rediss://` for TLS, or `unix:///path`. As in ioredis, a URL with a host can also have the parameters
-/// `db`, `username` and `password`. The database matters only for commands about keys.
+/// `db`, `username` and `password`. The database matters only for commands about keys. `valkey://` and
+/// `valkeys://` mean the same as Redis's schemes.
 ///
 /// ```
 /// use carillon_client::{Address, Endpoint};
@@ -133,7 +150,7 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        parse(text).map_err(|problem| AddressError { address: without_credentials(text), problem })
+        parse(text.trim()).map_err(|problem| AddressError { address: without_credentials(text), problem })
     }
 }
 
@@ -188,11 +205,16 @@ impl Address {
 
 /// The comma after the first address.
 fn separator(list: &str) -> Option<usize> {
-    let is_url = |text: &str| text.trim_start().trim_start_matches(char::is_alphabetic).starts_with("://");
     let next_url = list.match_indices(',').map(|(at, _)| at).find(|at| is_url(&list[at + 1..]));
     let text = before_login_parameters(&list[..next_url.unwrap_or(list.len())]);
     let host = text.rfind('@').unwrap_or(0);
     text[host..].find(',').map(|at| host + at).or(next_url)
+}
+
+fn is_url(text: &str) -> bool {
+    text.trim_start()
+        .trim_start_matches(|letter: char| letter.is_alphabetic() || letter == '+')
+        .starts_with("://")
 }
 
 /// The values of these parameters can contain `@` and commas.
@@ -205,15 +227,19 @@ fn parse(text: &str) -> Result<Address, &'static str> {
     if text.is_empty() {
         return Err("it is empty; use host:port, and check that its variable is set");
     }
+    // Everything before the last @ would become one password.
+    if text.split([',', ';', ' ', '\n']).skip(1).any(is_url) {
+        return Err(SEVERAL);
+    }
     let Some((scheme, rest)) = text.split_once("://") else {
         if text.contains(['@', '?', '=']) {
             return Err("credentials and parameters need the form redis://user:password@host:port");
         }
         return Ok(Address::new(tcp(text)?));
     };
-    match scheme {
-        "redis" => parse_redis(rest),
-        "rediss" => parse_redis(rest).map(Address::over_tls),
+    match &*scheme.to_ascii_lowercase() {
+        "redis" | "valkey" => parse_redis(rest),
+        "rediss" | "valkeys" => parse_redis(rest).map(Address::over_tls),
         "unix" if rest.contains('?') => Err("a Unix socket takes no parameters; give credentials separately"),
         "unix" if rest.starts_with('/') && rest.len() > 1 => Ok(Address::new(Endpoint::Unix(rest.into()))),
         "unix" => Err("a Unix socket needs an absolute path, as in unix:///run/carillon.sock"),
@@ -249,6 +275,9 @@ fn parameters(query: &str) -> Result<[Option<String>; 3], &'static str> {
     let mut values = [None, None, None];
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        if TUNING_PARAMETERS.contains(&name) {
+            continue;
+        }
         let index = ["db", "username", "password"].iter().position(|known| *known == name);
         let index = index
             .ok_or("remove all parameters except db, username and password; write a & in them as %26")?;
@@ -270,6 +299,9 @@ fn parse_credentials(text: &str) -> Result<Credentials, &'static str> {
 
 fn tcp(text: &str) -> Result<Endpoint, &'static str> {
     const PORT_PROBLEM: &str = "the port must be a number from 1 to 65535";
+    if text.contains([',', ';']) {
+        return Err(SEVERAL);
+    }
     let (host, port) = if let Some(rest) = text.strip_prefix('[') {
         let (host, behind) = rest.split_once(']').ok_or("the IPv6 address lacks its closing bracket")?;
         let port = if behind.is_empty() { None } else { Some(behind.strip_prefix(':').ok_or(PORT_PROBLEM)?) };
@@ -372,6 +404,26 @@ mod tests {
     fn a_comma_in_a_password_does_not_split_a_list() {
         let texts = ["a:1", "redis://:x,y@z,@b", "c", "redis://d?password=x,y", "unix:///e", "f"];
         assert_eq!(Address::split(&texts.join(", ")), texts);
+    }
+
+    #[test]
+    fn urls_of_platforms_are_accepted() {
+        for (text, same) in [
+            ("redis://default:a@broker:1?family=0", "redis://default:a@broker:1"),
+            ("valkey://broker/3\n", "redis://broker/3"),
+            ("valkeys://broker?ssl_cert_reqs=required&db=2", "rediss://broker/2"),
+        ] {
+            assert_eq!(address(text), address(same));
+        }
+    }
+
+    #[test]
+    fn two_urls_do_not_become_one_password() {
+        for text in
+            ["redis://:a@one,redis://:a@two", "redis://:a@one redis://:a@two", "one:1,two:2", "one,two"]
+        {
+            assert_eq!(Address::from_str(text).expect_err(text).problem, SEVERAL);
+        }
     }
 
     #[test]

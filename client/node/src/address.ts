@@ -99,7 +99,7 @@ function parseAddress(text: string, settings: Settings): Address {
 }
 
 function parseUrl(text: string): URL {
-  const scheme = SCHEME.exec(text)?.[0] ?? 'redis://';
+  const scheme = SCHEME.exec(text)?.[0].replace(/^valkey/i, 'redis') ?? 'redis://';
   if (!/^rediss?:/i.test(scheme)) throw invalid(text, FORMS);
   const rest = /^\d+$/.test(text) ? `localhost:${text}` : text.replace(/^([a-z]+:)?\/\//i, '');
   // Otherwise a part of the password would become the host or the port, and appear in errors.

@@ -142,9 +142,16 @@ async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted<No
 async fn next_number(node: &mut NodeSocket) -> Result<u64, ConnectError> {
     const TOO_OLD: &str =
         "it does not know CARILLON SESSION; --to needs nodes of the sidecar's version or newer";
+    const NO_NODE: &str = "it is a Redis or a sidecar, and no node of Carillon; name the nodes in --to, and your Redis in --keys-at";
     let reply = ask(&mut node.link, &node.endpoint, b"").await?;
     Fields(&reply).integer().map(|number| number as u64).ok_or_else(|| {
-        let reply = if reply.starts_with(b"-ERR unknown") { TOO_OLD.to_owned() } else { shown(&reply) };
+        let reply = if reply.starts_with(b"-ERR unknown command") {
+            NO_NODE.to_owned()
+        } else if reply.starts_with(b"-ERR unknown") {
+            TOO_OLD.to_owned()
+        } else {
+            shown(&reply)
+        };
         ConnectError::Refused { endpoint: node.endpoint.clone(), reply }
     })
 }

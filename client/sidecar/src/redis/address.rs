@@ -92,11 +92,16 @@ impl FromStr for KeysAt {
         const FORM: &str = "the form is redis+sentinel://:PASSWORD@HOST:PORT,HOST:PORT/NAME";
         match text.split_once("://") {
             Some((scheme, rest)) if scheme.contains("sentinel") => {
-                let Some(scheme @ ("redis" | "rediss")) = scheme.strip_suffix("+sentinel") else {
+                let Some(scheme @ ("redis" | "rediss" | "valkey" | "valkeys")) =
+                    scheme.strip_suffix("+sentinel")
+                else {
                     return Err(FORM.to_owned());
                 };
                 Self::of_sentinels(scheme, rest).map_err(|problem| format!("{problem}; {FORM}"))
             }
+            _ if Address::split(text).len() > 1 && !text.contains(",password=") => Err(format!(
+                "it names several servers; give only the primary, or its Sentinels, for which {FORM}"
+            )),
             _ => text.parse().map(Self::of_server).map_err(|error| error.to_string()),
         }
     }
@@ -143,6 +148,7 @@ mod tests {
             "one/a&sentinel_password=secret",
             "one/a,password=secret",
             "one/a?sentinel_x=secret",
+            ":secret@one/a,redis+sentinel://:secret@two/a",
         ] {
             let error = format!("redis+sentinel://{rest}").parse::<KeysAt>().unwrap_err();
             assert!(error.contains("the form is") && !error.contains("secret"), "{error}");

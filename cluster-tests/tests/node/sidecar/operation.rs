@@ -56,7 +56,7 @@ fn without_a_node_it_closes_a_client_after_its_patience() {
     let mut client = Wire::connect(sidecar.addr);
     client.tell("publish a 1");
     expect_close(&sidecar, &mut client, "no_node");
-    wait_for_readiness(&sidecar, 503, "does not know CARILLON SESSION");
+    wait_for_readiness(&sidecar, 503, "no node of Carillon; name the nodes in --to");
 }
 
 #[test]
