@@ -91,6 +91,7 @@ impl Admin {
     /// Binds the port. `[::]` stands for all addresses, also on a machine without IPv6.
     pub(crate) async fn bind(addr: SocketAddr) -> Result<Self, AdminError> {
         let bound = async {
+            carillon_system::os::check_port_is_free(addr)?;
             let listener = match TcpListener::bind(addr).await {
                 Err(error) if addr.ip() == Ipv6Addr::UNSPECIFIED && is_without_ipv6(&error) => {
                     TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await?

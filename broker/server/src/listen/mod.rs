@@ -361,6 +361,7 @@ fn listen(addr: SocketAddr, is_v6_only: bool) -> io::Result<TcpListener> {
 }
 
 fn bind_socket(addr: SocketAddr, is_v6_only: bool) -> io::Result<socket2::Socket> {
+    os::check_port_is_free(addr)?;
     let socket = socket2::Socket::new(socket2::Domain::for_address(addr), socket2::Type::STREAM, None)?;
     // A restarted node must get its port although old connections still linger.
     socket.set_reuse_address(true)?;

@@ -39,6 +39,19 @@ mod tests {
 
     const PAUSE: Duration = Duration::from_millis(20);
 
+    #[test]
+    fn the_portable_code_finds_a_listener_without_binding() {
+        let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        listener.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        let port = listener.local_addr().unwrap().as_socket().unwrap().port();
+        let check = |ip: [u8; 4]| {
+            super::portable::check_port_is_free((ip, port).into()).map_err(|error| error.kind())
+        };
+        assert_eq!(check([127, 0, 0, 1]), Ok(()));
+        listener.listen(8).unwrap();
+        assert_eq!([[127, 0, 0, 1], [0; 4]].map(check), [Err(std::io::ErrorKind::AddrInUse); 2]);
+    }
+
     macro_rules! tests_of {
         ($name:ident, $os:path) => {
             mod $name {

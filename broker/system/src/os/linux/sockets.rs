@@ -36,6 +36,11 @@ pub fn reserve_port(bound: Socket) -> Option<Socket> {
     Some(bound)
 }
 
+/// Does nothing: Linux refuses to bind an address on which another socket accepts connections.
+pub fn check_port_is_free(_: SocketAddr) -> io::Result<()> {
+    Ok(())
+}
+
 /// Sets TCP's timeout for missing acknowledgements and for a closed window.
 pub fn set_user_timeout(socket: &impl AsFd, time: Duration) -> io::Result<()> {
     SockRef::from(socket).set_tcp_user_timeout(Some(time))

@@ -1,6 +1,11 @@
 //! Options of TCP and UDP sockets.
 
-use std::{io, net::UdpSocket, os::fd::AsFd, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket},
+    os::fd::AsFd,
+    time::Duration,
+};
 
 use socket2::{SockRef, Socket};
 
@@ -11,6 +16,24 @@ pub const REPORTS_SILENT_HOSTS: bool = false;
 
 /// The kernel's setting that limits [`size_buffers`].
 pub const BUFFER_LIMITS: &str = "kern.ipc.maxsockbuf";
+
+/// How long to wait for a listener on this machine. A firewall can drop the attempt.
+const PROBE_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// Fails if a program accepts connections at this address. With `SO_REUSEADDR`, macOS binds 127.0.0.1 beside another program's
+/// 0.0.0.0, and the new socket then takes that program's clients.
+pub fn check_port_is_free(mut addr: SocketAddr) -> io::Result<()> {
+    match addr.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => addr.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => addr.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    let is_own = addr.port() != 0 && UdpSocket::bind((addr.ip(), 0)).is_ok();
+    if is_own && TcpStream::connect_timeout(&addr, PROBE_TIME_MAX).is_ok() {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+    Ok(())
+}
 
 /// Closes the socket. On macOS, it would prevent the listener from binding the same address.
 pub fn reserve_port(_: Socket) -> Option<Socket> {
