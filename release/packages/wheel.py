@@ -7,17 +7,21 @@ from shutil import copytree
 from .broker import Broker
 from .project import LICENCE, SUMMARY, VERSION, put, run
 
+# On PyPI, `carillon` is another project.
+NAME = "carillon-broker"
+STEM = f"{NAME.replace('-', '_')}-{VERSION}"
+
 # The static binary needs no C library, so these are the oldest tags that exist for both processors.
 SYSTEMS = ["manylinux_2_17", "musllinux_1_1"]
 
 
 def pack(broker: Broker, stage: Path, out: Path) -> None:
-    put(stage / f"carillon-{VERSION}.data/scripts/carillon", broker.static, 0o755)
-    about = stage / f"carillon-{VERSION}.dist-info"
+    put(stage / f"{STEM}.data/scripts/carillon", broker.static, 0o755)
+    about = stage / f"{STEM}.dist-info"
     copytree(broker.notices, about / "licenses")
     metadata = [
         "Metadata-Version: 2.4",
-        "Name: carillon",
+        f"Name: {NAME}",
         f"Version: {VERSION}",
         f"Summary: {SUMMARY}",
         f"License-Expression: {LICENCE}",

@@ -14,6 +14,8 @@ from launcher import PATIENCE_SECONDS, reserved_ports
 from packages.project import run
 from packages.target import host
 
+NAME = "carillon-broker"
+
 
 async def relayed_event(sender_url: str, receiver_url: str) -> object:
     """What a user of one server receives when another server emits."""
@@ -33,7 +35,7 @@ async def relayed_event(sender_url: str, receiver_url: str) -> object:
 def test_pip_accepts_the_wheel_for_alpine(packages: Path, tmp_path: Path) -> None:
     # On Alpine, pip also accepts the tags of older versions of musl.
     alpine = [f"--platform=musllinux_1_{minor}_{host().processor}" for minor in [2, 1]]
-    run(sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", "-f", packages, *alpine, "carillon", cwd=tmp_path)
+    run(sys.executable, "-m", "pip", "download", "--no-index", "--no-deps", "-f", packages, *alpine, NAME, cwd=tmp_path)
 
 
 def test_python_socketio_works_on_carillon_dev(packages: Path, tmp_path: Path) -> None:
@@ -48,7 +50,7 @@ def test_python_socketio_works_on_carillon_dev(packages: Path, tmp_path: Path) -
         "--no-index",
         "--find-links",
         packages,
-        "carillon",
+        NAME,
         cwd=tmp_path,
     )
     assert_serves(tmp_path / "bin/carillon", tmp_path)
