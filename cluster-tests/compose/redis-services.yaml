@@ -4,7 +4,7 @@ name: redis
 services:
   arguments:
     image: carillon
-    command: redis-server --appendonly yes --requirepass hush --maxmemory 256mb --maxmemory-policy allkeys-lrm
+    command: redis-server --appendonly yes --requirepass hush --maxmemory 256mb --maxmemory-policy allkeys-lru
     volumes: ["arguments:/data"]
     healthcheck:
       test: [CMD, redis-cli, ping]
@@ -24,6 +24,8 @@ services:
     command: [valkey-server, /etc/redis.conf]
     user: "999:999"
     volumes: ["./redis.conf:/etc/redis.conf:ro", "./of-redis:/data"]
+    healthcheck:
+      test: cd /tmp && echo ping | VALKEYCLI_AUTH=hush valkey-cli -t 2 -3 > reply && grep -q PONG reply
   variables:
     image: carillon
     environment: [REDIS_PASSWORD=hush]

@@ -32,6 +32,6 @@ done
 echo 'carillon:x:65532:65532:carillon:/var/lib/carillon:/sbin/nologin' > "$root/etc/passwd"
 echo 'carillon:x:65532:' > "$root/etc/group"
 # COPY makes root the owner, and some platforms choose the user: let every user write data. A new volume inherits the mode.
-for folder in var/lib/carillon data bitnami bitnami/redis/data bitnami/valkey/data; do
+for folder in tmp var/lib/carillon data bitnami bitnami/redis/data bitnami/valkey/data; do
   install -d -m 1777 "$root/$folder"
 done

@@ -100,9 +100,15 @@ impl User {
     }
 
     /// Checks a password. Compares every hash, whichever matches.
+    ///
+    /// The password may have a line end. A Secret from `echo` has one: the node drops it from its setting, but applications send it.
     pub fn accepts(&self, password: &[u8]) -> bool {
-        let hash = PasswordHash::of(password);
-        let fits = self.passwords.iter().fold(false, |fits, known| fits | known.matches(&hash));
+        let line = password.strip_suffix(b"\n").unwrap_or(password);
+        let [whole, bare] = [password, line.strip_suffix(b"\r").unwrap_or(line)].map(PasswordHash::of);
+        let fits = self
+            .passwords
+            .iter()
+            .fold(false, |fits, known| fits | known.matches(&whole) | known.matches(&bare));
         self.is_enabled && (self.is_nopass || fits)
     }
 

@@ -4,8 +4,9 @@
 use std::{path::Path, process::Command};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, PATIENCE, Running, Server, Wire, eventually, free_addr, run,
+    Cluster, ClusterSettings, PATIENCE, Running, Server, Wire, conda_forge, eventually, free_addr, run,
 };
+use carillon_config::Sources;
 use carillon_proto::resp::Value;
 
 const SECRET: &str = "hush-8c1f5e07b9d24a36f0e7c5b1";
@@ -51,6 +52,69 @@ fn health_checks_get_the_output_and_code_of_redis_cli() {
             "{check}: {own:?}"
         );
     }
+}
+
+#[test]
+fn health_checks_with_a_timeout_a_url_or_a_pipe_pass() {
+    let node = Server::carillon(&[]);
+    Wire::connect(node.addr).say("config set requirepass hush");
+    for (options, variables, input, output) in [
+        ("-t 9.5 -3 -a hush ping", &[][..], "", "PONG\n"),
+        (&format!("-u redis://hush@{} ping", node.addr), &[], "", "PONG\n"),
+        (&format!("-u valkey://default:hush@{}/0 ping", node.addr), &[], "", "PONG\n"),
+        ("ping", &[("VALKEYCLI_AUTH", "hush")], "", "PONG\n"),
+        ("-a hush", &[], "ping\n", "PONG\n"),
+        ("", &[], "AUTH hush\r\n\necho 'a b'", "OK\na b\n"),
+    ] {
+        let line = format!("redis-cli -p {} {options}", node.addr.port());
+        let ended = run(&words(&line), variables, input.as_bytes());
+        assert_eq!((ended.code, &*ended.output), (Some(0), output), "{line}: {ended:?}");
+    }
+}
+
+/// Their sample files spell out a part of these defaults, and each release another one.
+#[test]
+fn the_defaults_of_redis_and_valkey_are_accepted() {
+    // The node must not ignore what can restrict access. No sample file sets these.
+    const REFUSED: [&str; 6] =
+        ["tls-", "rdma-", "unixsocket", "socket-mark-id", "client-query-", "proto-max-"];
+    for name in ["redis", "valkey"] {
+        let Some(folder) = conda_forge(name) else { return };
+        let server = Server::like_redis(&folder.join(format!("{name}-server")), &[]);
+        let listing =
+            run(&words(&format!("redis-cli -p {} config get *", server.addr.port())), &[], b"").output;
+        let lines: Vec<_> = listing.lines().collect();
+        assert!(lines.len() > 300, "{listing}");
+        for [setting, value] in lines.as_chunks().0 {
+            if !value.is_empty() && !REFUSED.iter().any(|start| setting.starts_with(start)) {
+                let args = [format!("--{setting}"), (*value).to_owned()];
+                let loaded =
+                    Sources::default().with_redis_server(&args, |_| None).and_then(|sources| sources.load());
+                loaded.unwrap_or_else(|error| panic!("{name}: {error}"));
+            }
+        }
+    }
+}
+
+/// As in a Secret from `echo hush | base64`.
+#[test]
+fn a_password_with_a_line_end_works_on_all_sides() {
+    let (folder, [node, sidecar]) = (tempfile::tempdir().expect("a folder"), [(); 2].map(|()| free_addr()));
+    let redis = Server::redis_with(&["--requirepass", "hush\n"]);
+    let serve =
+        format!("serve --client-addr {node} --admin-addr 127.0.0.1:0 --data-dir {}", folder.path().display());
+    let mut running = Running::start_with(&words(&serve), &[("CARILLON_PASSWORD", "hush\n")]);
+    running.errors_until(&["ready for clients"]);
+    let beside = format!("sidecar --client-addr {sidecar} --to {node} --keys-at {}", redis.addr);
+    let _sidecar = Running::start_with(&words(&beside), &[("CARILLON_KEYS_PASSWORD", "hush\n")]);
+    let mut client = eventually(PATIENCE, || Wire::try_connect(sidecar).ok()).expect("the sidecar listens");
+    assert_eq!(client.ask(&["auth", "hush\n"]), Value::Simple("OK".into()));
+    assert_eq!(client.say("lpush list a"), "1");
+
+    // The line end makes no second password, which would outlive the first.
+    let mut operator = Wire::connect(node);
+    assert_eq!(operator.say("auth hush;acl setuser default >next <hush"), "OK;OK");
+    assert!(matches!(operator.ask(&["auth", "hush\n"]), Value::Error(_)));
 }
 
 #[test]

@@ -82,7 +82,7 @@ pub enum Command {
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         args: Vec<String>,
     },
-    /// Send one command like redis-cli, for health checks.
+    /// Send commands like redis-cli, for health checks.
     RedisCli(Box<RedisCliArgs>),
     /// Print a completion script for a shell.
     Completions {

@@ -2,14 +2,16 @@
 
 use std::{
     fmt,
-    io::{self, Write as _},
+    io::{self, IsTerminal as _, Read as _, Write as _},
     path::PathBuf,
+    time::Duration,
 };
 
 use carillon_client::{
     Address, ConnectError, Connection, ConnectionSettings, Credentials, Endpoint, Network, RequestError, Tls,
     Value,
 };
+use carillon_proto::resp::split_words;
 use clap::{ArgAction, Args};
 
 use super::CliError;
@@ -33,12 +35,15 @@ pub struct RedisCliArgs {
     /// User name.
     #[arg(long)]
     user: Option<String>,
-    /// Password.
+    /// Password. The variable can also be `VALKEYCLI_AUTH`.
     #[arg(short = 'a', long, env = "REDISCLI_AUTH", hide_env_values = true, allow_hyphen_values = true)]
     pass: Option<String>,
     /// Number of the database.
     #[arg(short = 'n')]
     database: Option<u32>,
+    /// Seconds to wait for the connection.
+    #[arg(short)]
+    timeout: Option<f64>,
     /// Connect with TLS.
     #[arg(long)]
     tls: bool,
@@ -58,13 +63,13 @@ pub struct RedisCliArgs {
     #[arg(short = 'e')]
     fails_on_error: bool,
     /// No effect.
-    #[arg(short = 'c', long, visible_alias = "no-auth-warning")]
+    #[arg(short = 'c', visible_short_aliases = ['2', '3', '4', '6'], long, visible_alias = "no-auth-warning")]
     raw: bool,
     /// Print help.
     #[arg(long, action = ArgAction::Help)]
     help: Option<bool>,
-    /// The command and its arguments.
-    #[arg(required = true, trailing_var_arg = true)]
+    /// The command and its arguments. Without it, each line of standard input is a command.
+    #[arg(trailing_var_arg = true)]
     command: Vec<String>,
 }
 
@@ -79,7 +84,9 @@ impl RedisCliArgs {
     fn address(&self) -> Result<Address, CliError> {
         let (host, port) = (self.host.clone(), self.port);
         let mut address = match (&self.url, &self.socket) {
-            (Some(url), _) => url.parse().map_err(|error| CliError::Usage(format!("-u: {error}")))?,
+            (Some(url), _) => {
+                with_colon(url).parse().map_err(|error| CliError::Usage(format!("-u: {error}")))?
+            }
             (_, Some(path)) => Address::new(Endpoint::Unix(path.clone())),
             _ => Address::new(Endpoint::Tcp { host, port }),
         };
@@ -88,7 +95,7 @@ impl RedisCliArgs {
         {
             address.endpoint = Endpoint::Tls { name: self.sni.as_ref().unwrap_or(&host).clone(), host, port };
         }
-        if let Some(password) = &self.pass {
+        if let Some(password) = self.pass.clone().or_else(|| std::env::var("VALKEYCLI_AUTH").ok()) {
             address.credentials.get_or_insert_with(|| {
                 Credentials::new(password).for_user(self.user.as_deref().unwrap_or("default"))
             });
@@ -106,28 +113,81 @@ impl RedisCliArgs {
         tls.map(Network::with_tls).map_err(|error| CliError::Usage(error.to_string()))
     }
 
-    async fn ask(&self) -> Result<Value, CliError> {
-        let (network, address) = (self.network()?, self.address()?);
-        let connection = Connection::open_over(&network, &address, ConnectionSettings::default()).await?;
-        Ok(connection.request(&self.command).await?)
+    fn commands(&self) -> Result<Vec<Vec<Vec<u8>>>, CliError> {
+        if !self.command.is_empty() {
+            return Ok(vec![self.command.iter().map(|word| word.clone().into_bytes()).collect()]);
+        }
+        let usage = |text: &str| CliError::Usage(text.to_owned());
+        let mut input = String::new();
+        if !io::stdin().is_terminal() {
+            io::stdin().read_to_string(&mut input).map_err(CliError::Input)?;
+        }
+        if input.trim().is_empty() {
+            return Err(usage(
+                "there is no prompt; give a command, such as ping, as arguments or through a pipe",
+            ));
+        }
+        let lines = input.lines().filter(|line| !line.trim().is_empty());
+        lines
+            .map(|line| {
+                split_words(line.as_bytes()).ok_or_else(|| usage("a quote in the input is not closed"))
+            })
+            .collect()
+    }
+
+    /// Sends a command, and connects first if needed.
+    async fn ask(&self, open: &mut Option<Connection>, command: &[Vec<u8>]) -> Result<Value, CliError> {
+        if let Some(connection) = open {
+            return Ok(connection.request(command).await?);
+        }
+        let (mut address, mut settings) = (self.address()?, ConnectionSettings::default());
+        // The handshake of a connection already needs the password.
+        address.credentials = login_of(command).or(address.credentials);
+        let timeout = self.timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        settings.connect_time_max =
+            timeout.filter(|time| !time.is_zero()).unwrap_or(settings.connect_time_max);
+        let connection = Connection::open_over(&self.network()?, &address, settings).await?;
+        Ok(open.insert(connection).request(command).await?)
     }
 }
 
-/// Sends the command and prints its reply. An error reply is no failure: many health checks send no password.
+/// For redis-cli, the word in `redis://word@host` is a password.
+fn with_colon(url: &str) -> String {
+    let login = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
+    if login.is_some_and(|(login, _)| !login.contains(':')) {
+        url.replacen("://", "://:", 1)
+    } else {
+        url.to_owned()
+    }
+}
+
+/// The credentials in an AUTH command.
+fn login_of(command: &[Vec<u8>]) -> Option<Credentials> {
+    let [name, user @ .., password] = command else { return None };
+    let user = user.first().map_or("default".into(), |user| String::from_utf8_lossy(user));
+    name.eq_ignore_ascii_case(b"auth")
+        .then(|| Credentials::new(String::from_utf8_lossy(password)).for_user(user))
+}
+
+/// Sends the commands and prints their replies. An error reply is no failure: many health checks send no password.
 pub async fn redis_cli(args: RedisCliArgs) -> Result<(), CliError> {
-    let reply = match args.ask().await {
-        Ok(reply) => reply,
-        Err(error) if args.fails_on_error => return Err(error),
-        Err(CliError::Request(RequestError::Refused { reply, .. })) => Value::Error(reply),
-        Err(CliError::Connect(
-            error @ (ConnectError::PasswordNeeded { .. } | ConnectError::WrongPassword { .. }),
-        )) => {
-            super::tell("redis-cli", format_args!("{error}"));
-            Value::Error("NOAUTH Authentication required.".to_owned())
-        }
-        Err(error) => return Err(error),
-    };
-    io::stdout().write_all(&[&*raw(reply), b"\n"].concat()).map_err(CliError::Output)
+    let mut connection = None;
+    for command in args.commands()? {
+        let reply = match args.ask(&mut connection, &command).await {
+            Ok(reply) => reply,
+            Err(error) if args.fails_on_error => return Err(error),
+            Err(CliError::Request(RequestError::Refused { reply, .. })) => Value::Error(reply),
+            Err(CliError::Connect(
+                error @ (ConnectError::PasswordNeeded { .. } | ConnectError::WrongPassword { .. }),
+            )) => {
+                super::tell("redis-cli", format_args!("{error}"));
+                Value::Error("NOAUTH Authentication required.".to_owned())
+            }
+            Err(error) => return Err(error),
+        };
+        io::stdout().write_all(&[&*raw(reply), b"\n"].concat()).map_err(CliError::Output)?;
+    }
+    Ok(())
 }
 
 /// A line for each element, without types and quotes.

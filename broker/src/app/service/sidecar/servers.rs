@@ -176,13 +176,12 @@ fn keys_at(settings: &Settings) -> Result<Option<KeysAt>, String> {
     Ok(Some(keys_at))
 }
 
+/// The first line of a file, or the whole of a variable. Redis takes a line end in a variable as a part of its password.
 fn password(file: &Contents) -> Result<String, String> {
+    let is_file = file.path().is_some();
+    let bytes = if is_file { file.text() } else { file.read().map(Vec::from) };
     let text =
-        String::from_utf8(file.text().map_err(|error| error.to_string())?).map_err(|_| "save it as UTF-8")?;
-    Ok(text
-        .lines()
-        .next()
-        .ok_or("it is empty; write the password into its first line")?
-        .trim_ascii()
-        .to_owned())
+        String::from_utf8(bytes.map_err(|error| error.to_string())?).map_err(|_| "save it as UTF-8")?;
+    let line = text.lines().next().ok_or("it is empty; write the password into its first line")?;
+    Ok(if is_file { line.trim_ascii().to_owned() } else { text })
 }
