@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fuzzes each target for 15 seconds, or for the given time: fuzz/run.sh [seconds] [target...]
 #
-# It needs stable Rust and a C++ compiler. AddressSanitizer would need nightly Rust, and there is no unsafe code for it to check. Each run
+# The script needs stable Rust and a C++ compiler. AddressSanitizer would need nightly Rust, and there is no unsafe code for it to check. Each run
 # starts with the inputs in seeds/. It stores inputs that reach new code in corpus/, and failing ones in artifacts/; git ignores both.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"

@@ -122,7 +122,7 @@ impl Client {
             let reply = self.sent(&words, deadline).await?;
             let endpoint = reply.endpoint().clone();
             match reply.value().await {
-                // It changes nothing, so another server can answer it.
+                // The command changes nothing, so another server can answer it.
                 Err(RequestError::Lost(_)) if Instant::now() < deadline => {
                     self.inner.dialer.failed(&endpoint.to_string());
                     self.inner.rest(failures, deadline, None).await?;

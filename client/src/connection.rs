@@ -236,7 +236,7 @@ impl Connection {
             return Err(RequestError::Refused { endpoint: self.endpoint().clone(), reply: reply.clone() });
         }
         if self.shared.is_roaming && args[0].as_ref().eq_ignore_ascii_case(b"carillon") {
-            // It would change the numbers of the session.
+            // The command would change the numbers of the session.
             return Err(RequestError::NotARequest { verb: "carillon".to_owned() });
         }
         let (reply, value) = oneshot::channel();

@@ -201,7 +201,7 @@ impl Link {
 /// A connection to a node.
 #[derive(Debug)]
 pub struct NodeSocket {
-    /// Its socket.
+    /// The node's socket.
     pub link: Link,
     /// The node.
     pub endpoint: Endpoint,

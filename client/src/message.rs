@@ -10,7 +10,7 @@ use crate::{ConnectError, ConnectionLost};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// Its channel.
+    /// The message's channel.
     pub channel: Bytes,
     /// The payload.
     pub payload: Bytes,
@@ -39,12 +39,12 @@ pub(crate) enum Pushed {
     Unreachable(Arc<ConnectError>),
     /// The next node lacks some of the missed messages.
     Gap,
-    /// It has sent the others.
+    /// The next node has sent all missed messages that it has.
     Resumed,
 }
 
 impl Pushed {
-    /// Its approximate size in memory, in bytes.
+    /// The item's approximate size in memory, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.bytes(),
@@ -59,7 +59,7 @@ impl Message {
         Self { channel: channel.into(), payload: payload.into(), via }
     }
 
-    /// Its approximate size in memory, in bytes.
+    /// The message's approximate size in memory, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.channel.len() + self.payload.len()
     }

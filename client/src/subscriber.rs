@@ -163,7 +163,7 @@ impl Subscriber {
         self.connection.drop_names(kind, names).await?.await
     }
 
-    /// Its connection.
+    /// The subscriber's connection.
     pub fn connection(&self) -> &Connection {
         &self.connection
     }

@@ -73,7 +73,7 @@ fn verify_with_version_1(
 ) -> Result<HandshakeSignatureValid, Error> {
     let anchor = webpki::anchor_from_trusted_cert(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let algorithms = ring::default_provider().signature_verification_algorithms;
-    // Its schemes are a subset of those of TLS 1.2, and come first in the client's offer.
+    // TLS 1.3's schemes are a subset of those of TLS 1.2, and come first in the client's offer.
     verify_tls13_signature_with_raw_key(message, &webpki::spki_for_anchor(&anchor), signature, &algorithms)
 }
 

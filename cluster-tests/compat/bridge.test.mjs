@@ -100,7 +100,7 @@ class Application {
     await this.#countedAt(port);
     const server = await SocketIoServer.start(stage.client.id, stage.mode, port, stage.prefix);
     stage.servers.push(server);
-    // It counts the servers behind the bridge before they count it. Each of them must answer.
+    // The new server counts the servers behind the bridge before they count it. Each of them must answer.
     await server.ask('fetchSockets');
     const listener = await stage.connect(`client-${index}`, server);
     await stage.allServersCounted(PATIENCE);

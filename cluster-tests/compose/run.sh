@@ -97,7 +97,7 @@ compose() { timeout 180 podman-compose --file "$WORK/deploy/compose.yaml" "$@"; 
 carillon() { podman exec "carillon_$1_1" /usr/local/bin/carillon "${@:2}"; }
 in_view() { [[ $(carillon "$1" nodes --json | grep -o '"in_view":true,"lag"' | wc -l) == "$2" ]]; } 2> /dev/null
 
-# Its own path for the subnets of its networks; nothing is built or downloaded.
+# Nothing is built or downloaded.
 compose up --detach --no-build > "$WORK/up.log" 2>&1 || { cat "$WORK/up.log"; fail 'compose up'; }
 until_so 'three nodes are in the view' in_view node-a 3
 for name in node-{a,b,c} sidecar-{a,b}; do podman healthcheck run "carillon_${name}_1" > /dev/null || fail "$name is not healthy"; done

@@ -12,9 +12,9 @@ use crate::{Process, Signal, carillon_binary, not_checked, process::without_own_
 pub struct Ended {
     /// The exit code; `None` after a signal.
     pub code: Option<i32>,
-    /// Its standard output.
+    /// The program's standard output.
     pub output: String,
-    /// Its standard error.
+    /// The program's standard error.
     pub errors: String,
 }
 
@@ -30,7 +30,7 @@ pub struct Running {
 /// exits.
 pub fn run(args: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Ended {
     let mut process = command(args).envs(variables.iter().copied()).spawn().expect("the binary can be run");
-    // It may exit before it has read everything; that is a valid result.
+    // The program may exit before it has read everything; that is a valid result.
     let _ = process.stdin.take().expect("is a pipe").write_all(input);
     let output = process.wait_with_output().expect("ends");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("prints UTF-8");

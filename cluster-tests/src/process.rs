@@ -32,7 +32,7 @@ impl Process {
         process.is_running().then_some(process)
     }
 
-    /// Its process id.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.0.id()
     }

@@ -21,7 +21,7 @@ pub struct Server {
     /// Carillon's admin port.
     pub admin: SocketAddr,
     _folder: TempDir,
-    /// Its port stays reserved while it is down: a client that reconnects must not reach another server, or
+    /// The server's port stays reserved while it is down: a client that reconnects must not reach another server, or
     /// itself.
     _ports: Ports,
 }
@@ -46,7 +46,7 @@ impl Server {
         Self::serve("--tls-addr", "warn", flags, Stdio::inherit)
     }
 
-    /// It runs in its own folder, so that the default data folder is in there, too.
+    /// The server runs in its own folder, so that the default data folder is in there, too.
     fn serve(addr_flag: &str, level: &str, flags: &[&str], log: fn() -> Stdio) -> Self {
         Self::start(|addr, admin| {
             let mut command = Command::new(carillon_binary());
@@ -185,17 +185,17 @@ impl Server {
         eventually(START_TIME_MAX, || http::closed(self.admin, reason)).expect("the admin port answers")
     }
 
-    /// Its peak memory usage in bytes.
+    /// The server's peak memory usage in bytes.
     pub fn resident_bytes_peak(&self) -> u64 {
         self.status_bytes("VmHWM:")
     }
 
-    /// Its current memory usage in bytes.
+    /// The server's current memory usage in bytes.
     pub fn resident_bytes(&self) -> u64 {
         self.status_bytes("VmRSS:")
     }
 
-    /// Its current memory usage in bytes, without the pages of its binary.
+    /// The server's current memory usage in bytes, without the pages of its binary.
     pub fn anonymous_bytes(&self) -> u64 {
         self.status_bytes("RssAnon:")
     }

@@ -41,7 +41,7 @@ impl SmallDisk {
         self.path().join("data")
     }
 
-    /// Its mount point.
+    /// The disk's mount point.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub struct Origin {
     /// The node.
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     pub incarnation: u64,
 }
 

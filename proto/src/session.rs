@@ -14,7 +14,7 @@ pub const UNKNOWN_OUTCOME: &str =
 pub struct SessionStart {
     /// A random number that identifies the client. Nodes show it to nobody.
     pub secret: u64,
-    /// It rises with each connection of the client, from 1.
+    /// The generation rises with each connection of the client, from 1.
     pub generation: u64,
     /// The number of the next command on this connection, from 1.
     pub first: u64,

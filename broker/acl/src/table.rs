@@ -68,7 +68,7 @@ pub enum ChangeError {
     Rule {
         /// The rule, encoded with [`to_text`].
         rule: String,
-        /// Its error.
+        /// The rule's error.
         error: RuleError,
     },
     /// The limit of users is reached.

@@ -8,7 +8,7 @@ use super::{
 /// A user. As in Redis, a [new](User::new) one has no rights and accepts no password.
 #[derive(Clone, Debug)]
 pub struct User {
-    /// Its name.
+    /// The user's name.
     pub name: Box<[u8]>,
     /// Distinguishes it from an earlier user with the same name.
     pub created: u64,
@@ -127,7 +127,7 @@ impl User {
         self.selectors.iter().any(Selector::is_unrestricted)
     }
 
-    /// Its flags for ACL GETUSER.
+    /// The user's flags for ACL GETUSER.
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_enabled { "on" } else { "off" }];
         flags.extend(self.is_nopass.then_some("nopass"));
@@ -142,12 +142,12 @@ impl User {
         &self.passwords
     }
 
-    /// Its root selector.
+    /// The user's root selector.
     pub fn own_selector(&self) -> &Selector {
         &self.selectors[0]
     }
 
-    /// Its other selectors.
+    /// The user's other selectors.
     pub fn more_selectors(&self) -> &[Selector] {
         &self.selectors[1..]
     }

@@ -23,7 +23,7 @@ pub type Answers = [(NodeIncarnation, Counts)];
 /// What a node has last heard of a member.
 #[derive(Debug, Default)]
 struct Known {
-    /// Its subscribers with a session.
+    /// The node's subscribers with a session.
     roster: Vec<u64>,
     clients: u64,
     is_in_view: bool,

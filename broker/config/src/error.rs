@@ -13,7 +13,7 @@ pub enum ConfigError {
     /// The file is unreadable.
     #[error("the configuration file {} cannot be read: {source}", Contents::from(path))]
     Unreadable {
-        /// Its path.
+        /// The file's path.
         path: PathBuf,
         /// The system's error.
         source: io::Error,

@@ -52,21 +52,21 @@ pub(super) enum UsedBy {
 /// The description of a setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// Its name: the flag without `--`, and the key in the file.
+    /// The setting's name: the flag without `--`, and the key in the file.
     pub name: &'static str,
-    /// Its environment variable.
+    /// The setting's environment variable.
     pub variable: &'static str,
-    /// Its heading.
+    /// The setting's heading.
     pub group: Group,
-    /// Its valid values.
+    /// The setting's valid values.
     pub kind: Kind,
-    /// Its valid values in words, if the rules between settings allow fewer than `kind`.
+    /// The setting's valid values in words, if the rules between settings allow fewer than `kind`.
     pub narrowed: Option<&'static str>,
     /// The reason for its default, as a sentence.
     pub why: Option<&'static str>,
     /// Whether it can change at run time: in the file and, if Redis has it too, with CONFIG SET.
     pub is_live: bool,
-    /// Its name in Redis, for CONFIG GET and CONFIG SET.
+    /// The setting's name in Redis, for CONFIG GET and CONFIG SET.
     pub redis: Option<&'static str>,
     /// The smallest size that can work, for a setting in which 0 has a meaning of its own.
     pub(super) working_bytes_min: u64,
@@ -120,7 +120,7 @@ impl Row {
         })
     }
 
-    /// Its value in these settings. The name of a file is hidden if it may be the contents.
+    /// The setting's value in these settings. The name of a file is hidden if it may be the contents.
     pub(super) fn get_for_output(&self, settings: &Settings) -> Value {
         match self.get(settings) {
             Value::Text(path)
@@ -165,12 +165,12 @@ impl Row {
         }
     }
 
-    /// Its description.
+    /// The setting's description.
     pub fn help(&self) -> &'static str {
         self.doc.trim()
     }
 
-    /// Its value in these settings.
+    /// The setting's value in these settings.
     pub fn get(&self, settings: &Settings) -> Value {
         (self.get)(settings)
     }
@@ -180,7 +180,7 @@ impl Row {
         (self.set)(settings, value)
     }
 
-    /// Its value in these settings, as text. Contents that a program has provided are hidden, and so are passwords in addresses.
+    /// The setting's value in these settings, as text. Contents that a program has provided are hidden, and so are passwords in addresses.
     pub fn show(&self, settings: &Settings) -> String {
         let text = self.kind.show(&self.get_for_output(settings));
         match text.rsplit_once('@') {
@@ -199,7 +199,7 @@ impl Row {
         }
     }
 
-    /// Its valid values, for people.
+    /// The setting's valid values, for people.
     pub fn allowed(&self) -> String {
         match (self.narrowed, self.kind) {
             (Some(words), _) => words.to_owned(),

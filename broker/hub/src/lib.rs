@@ -69,16 +69,16 @@ struct Client {
     /// While messages wait for the end of a command: the earlier output, and the reply. Only this is written
     /// then.
     replies: Option<Box<Outbox>>,
-    /// It gets no more messages: see [`Hub::silence`].
+    /// The client gets no more messages: see [`Hub::silence`].
     is_silenced: bool,
     protocol: Protocol,
     is_dirty: bool,
-    /// Its new output contains a reply.
+    /// The client's new output contains a reply.
     has_reply: bool,
     numbered: Numbered,
     /// If it takes batches: the [`Hub::serial`] of its last message, or 0 if the next one cannot continue that.
     last_serial: Option<u64>,
-    /// It is in this process, and gets messages as values.
+    /// The client is in this process, and gets messages as values.
     takes_values: bool,
     /// Boxed: most connections of most applications only publish, or have few subscriptions.
     subscriptions: Option<Box<Subscriptions>>,
@@ -89,9 +89,9 @@ struct Client {
 enum Numbered {
     #[default]
     No,
-    /// It gets new messages.
+    /// The client gets new messages.
     Live,
-    /// It gets recent messages first.
+    /// The client gets recent messages first.
     Replaying,
 }
 
@@ -229,7 +229,7 @@ impl Hub {
     /// Appends an encoded reply.
     pub fn append(&mut self, seat: Seat, bytes: &[u8]) {
         if bytes.is_empty() {
-            // It needs no buffer.
+            // Empty output needs no buffer.
             return;
         }
         let client = &mut self.clients[seat];

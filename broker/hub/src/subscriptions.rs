@@ -20,7 +20,7 @@ pub(super) struct Subscriptions {
     shard_channels: IdSet,
     /// Their approximate memory.
     pub(super) bytes: usize,
-    /// They are being removed, and no longer count.
+    /// The subscriptions are being removed, and no longer count.
     is_given_up: bool,
 }
 

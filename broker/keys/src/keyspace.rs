@@ -102,7 +102,7 @@ pub struct Keyspace {
     pub(crate) created: Vec<u64>,
     /// The same for single keys, from the third rules on.
     pub(crate) creations: Creations,
-    /// They are here so that a reader sees them and the keys at the same entry of the log.
+    /// The sessions are here so that a reader sees them and the keys at the same entry of the log.
     pub(crate) sessions: Sessions,
     pub(crate) restores: Restores,
     /// Copies have none.

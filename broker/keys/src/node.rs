@@ -46,7 +46,7 @@ pub enum LogEvent {
 /// The leader's knowledge that no other node has newer keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadAuthority {
-    /// Its end, on the clock of leases.
+    /// The authority's end, on the clock of leases.
     pub until_ns: u64,
     /// Another node has the same keys when it has applied the log up to this index.
     pub index: u64,

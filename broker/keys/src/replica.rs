@@ -26,7 +26,7 @@ pub struct Proposer {
     /// The id of the node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(fixed64, tag = "2")]
     pub incarnation: u64,
 }
@@ -37,7 +37,7 @@ pub struct Proposal {
     /// The node of the client.
     #[prost(message, required, tag = "1")]
     pub proposer: Proposer,
-    /// Its number among the proposals of this run, from 1.
+    /// The proposal's number among the proposals of this run, from 1.
     #[prost(uint64, tag = "2")]
     pub number: u64,
     /// The requests, as in RESP.
@@ -106,7 +106,7 @@ impl Applied {
 pub struct ScriptMessage {
     /// What the script has called.
     pub publish: Publish,
-    /// Its number in the log. Without one, it is too long, or the rules are older and only the client's node publishes it.
+    /// The message's number in the log. Without one, it is too long, or the rules are older and only the client's node publishes it.
     pub stamp: Option<Stamp>,
 }
 
@@ -116,10 +116,10 @@ pub struct Watched {
     /// The key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// Its [revision](crate::View::revision_of) at that time.
+    /// The key's [revision](crate::View::revision_of) at that time.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// Its database.
+    /// The key's database.
     #[prost(uint32, tag = "3")]
     pub database: u32,
     /// If the key was missing, the revision of all keys at that time. Older versions never set it.

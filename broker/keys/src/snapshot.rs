@@ -104,7 +104,7 @@ pub(crate) struct StoredKey {
     pub(crate) continues: bool,
     #[prost(uint32, tag = "8")]
     pub(crate) database: u32,
-    /// It belongs to a restore that is not complete.
+    /// The key belongs to a restore that is not complete.
     #[prost(bool, tag = "9")]
     is_staged: bool,
 }

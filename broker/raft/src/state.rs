@@ -15,7 +15,7 @@ use crate::EncodedBatch;
 /// A member of the cluster, in the view or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name.
+    /// The member's name.
     pub name: String,
     /// The address for other nodes: host and port.
     pub addr: String,
@@ -38,14 +38,14 @@ pub enum Command {
     },
     /// Removes a member.
     Remove {
-        /// Its id.
+        /// The node's id.
         node: u64,
     },
     /// Adds an incarnation of a member to the view.
     Enter {
-        /// Its id.
+        /// The node's id.
         node: u64,
-        /// Its incarnation.
+        /// The node's incarnation.
         incarnation: u64,
         /// The address for other nodes.
         addr: String,
@@ -58,11 +58,11 @@ pub enum Command {
     },
     /// Removes an incarnation from the view: it has left, or is evicted.
     Leave {
-        /// Its id.
+        /// The node's id.
         node: u64,
-        /// Its incarnation.
+        /// The node's incarnation.
         incarnation: u64,
-        /// It has left gracefully. Missing in entries of older versions.
+        /// The node has left gracefully. Missing in entries of older versions.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_itself: bool,
     },

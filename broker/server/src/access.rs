@@ -198,7 +198,7 @@ impl Shard {
 
     /// Stops deliveries to the connection at once, although it closes a little later.
     fn revoke(&self, connection: &Connection, reason: CloseReason) {
-        // Its task ends the subscriptions, in turns: there may be hundreds of thousands.
+        // The connection's task ends the subscriptions, in turns: there may be hundreds of thousands.
         self.hub.borrow_mut().silence(connection.seat);
         connection.close(reason);
     }

@@ -20,10 +20,10 @@ use super::{connections::Caller, route::Route};
 /// Why a request about the data has failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DataError {
-    /// It has had no effect.
+    /// The request has had no effect.
     #[error("{0}")]
     Refused(String),
-    /// It may have had its effect.
+    /// The request may have had its effect.
     #[error("{0}")]
     Unknown(String),
 }

@@ -45,7 +45,7 @@ pub(crate) trait Observed: Send + Sync + 'static {
     /// The metrics for Prometheus.
     fn metrics(&self) -> Vec<Metric>;
 
-    /// Its status, as JSON.
+    /// The process's status, as JSON.
     fn status(&self) -> impl Future<Output = Value> + Send;
 }
 

@@ -285,7 +285,7 @@ impl MemberNode {
         let _ = self.port.subscribe().wait_for(|is_open| !*is_open).await;
         self.node.close_clients(over).await;
         if cluster.is_some() && self.node.clients() > 0 {
-            // They do not read their last replies. Their later publishes must get no reply: subscribers that
+            // The clients do not read their last replies. Their later publishes must get no reply: subscribers that
             // have moved to another node would not get these messages.
             self.node.fence();
         }

@@ -97,7 +97,7 @@ pub enum RunError {
     File {
         /// The setting.
         setting: &'static str,
-        /// Its value.
+        /// The setting's value.
         file: Contents,
         /// The problem.
         error: io::Error,

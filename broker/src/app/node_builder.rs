@@ -179,7 +179,7 @@ impl Prepared {
                 of_recorder.recorder.run(|| of_recorder.cluster()).await;
             });
             let admin = tasks.spawn("admin port", admin.serve(admin_api, token));
-            // It writes until the last client has its reply.
+            // This task writes until the last client has its reply.
             let mut writing = tasks.spawn("log of keys", async move {
                 match key_log {
                     Some(log) => log.run().await,
@@ -232,7 +232,7 @@ impl Prepared {
             node.close_clients(Duration::ZERO).await;
             node.end();
             let joined = join(shards).await;
-            // They run until the node has ended, unless the disk has failed.
+            // These tasks run until the node has ended, unless the disk has failed.
             tokio::join!(end(recording), end(admin), end(writing));
             joined?;
             tracing::info!("stopped");

@@ -90,7 +90,7 @@ pub(super) fn default_user(settings: &Settings) -> Result<User, AccessError> {
     }
     let before = settings.previous_password_file.as_ref();
     let before = match before.map(|file| passwords("--previous-password-file", file)) {
-        // It exists only during a change of the password.
+        // The file exists only during a change of the password.
         None => Vec::new(),
         Some(Err(AccessError::Unreadable { source, .. })) if source.kind() == io::ErrorKind::NotFound => {
             Vec::new()
@@ -189,7 +189,7 @@ impl NodeUsers {
         match self {
             Self::OwnUsers(local) if matches!(local.storage, UserStorage::Folder(_)) => {
                 let mut table = local.table.lock().await;
-                // They are on disk with the keys, so each start comes to the same table.
+                // The restored users are on disk with the keys, so each start comes to the same table.
                 if let Some(restored) = keys.read(|keys| users_after_restore(Some(&table), keys)) {
                     *table = restored;
                     local.install(&table).await;

@@ -12,7 +12,7 @@ pub(crate) struct Client {
     id: u64,
     #[serde(skip)]
     pub(crate) name: String,
-    /// Its pod, or its IP address.
+    /// The client's pod, or its IP address.
     #[serde(skip)]
     pub(crate) place: String,
     #[serde(skip)]
@@ -46,7 +46,7 @@ impl Client {
         Self { label, addr, node: node.to_owned(), id, name, place, source, session }
     }
 
-    /// Its label, always with the address.
+    /// The client's label, always with the address.
     pub(crate) fn full_label(&self) -> String {
         if self.name.is_empty() { self.label.clone() } else { format!("{} ({})", self.label, self.addr) }
     }

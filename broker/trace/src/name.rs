@@ -21,7 +21,7 @@ pub enum Space {
 }
 
 impl Space {
-    /// Its number between nodes.
+    /// The space's number between nodes.
     pub fn number(self) -> u32 {
         match self {
             Self::Channel => 0,

@@ -20,16 +20,16 @@ pub(crate) const DOUBT: Micros = 100_000;
 pub(crate) struct Receivers<'a> {
     /// The reply to the PUBLISH. Streams and scripts with keys have none.
     pub(crate) count: Option<u32>,
-    /// They got it. With a higher count, the trace cannot name the others.
+    /// These clients got it. With a higher count, the trace cannot name the others.
     #[serde(rename = "receivers")]
     pub(crate) certain: Vec<&'a Client>,
-    /// They had subscribed at about that time, but the count does not say which of them got it.
+    /// These clients had subscribed at about that time, but the count does not say which of them got it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) unconfirmed: Vec<&'a Client>,
     /// The receivers beyond all known subscribers.
     #[serde(skip)]
     pub(crate) unnamed: usize,
-    /// They were between two connections.
+    /// These clients were between two connections.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) may_resume: Vec<&'a Client>,
     pub(crate) nobody: bool,

@@ -97,7 +97,7 @@ pub(crate) struct Source {
     messages: Option<Progress>,
     changes: Option<Progress>,
     listing: Option<Listing>,
-    /// Its subscriptions are known from this time on.
+    /// The node's subscriptions are known from this time on.
     horizon: Micros,
     /// None of its later messages is missing.
     pub(crate) complete_since: Micros,
@@ -180,7 +180,7 @@ impl Source {
             Some(known) if known.next < page.changes.first => {
                 self.lose_subscriptions(known.until, subscriptions);
             }
-            // They were lost while this question was open.
+            // The changes were lost while this question was open.
             None if (request.changes_from, request.list_from) != (0, Some(0)) => {}
             _ => self.take_subscriptions(&page, &clients, subscriptions),
         }

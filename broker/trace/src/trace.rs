@@ -21,7 +21,7 @@ const STEP_BYTES_MAX: usize = 256 * 1024;
 #[derive(Debug)]
 pub struct Trace {
     wanted: Wanted,
-    /// Its start, since 1970.
+    /// The trace's start, since 1970.
     start: Duration,
     merge: Merge,
     is_following: bool,

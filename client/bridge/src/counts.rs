@@ -166,7 +166,7 @@ async fn follow(shared: &Arc<Shared>, side: Side, stand_ins: &mut Vec<StandIn>, 
         let is_mine = |(name, count): &(&Name, &usize)| at == 0 || is_counted(name) && **count > at;
         stand_in.set_names(others.iter().filter(is_mine).map(|(name, _)| name.clone()).collect());
         if at == 0 {
-            // It passes on the requests, which adapters send as soon as they count the other connections.
+            // The first connection passes on the requests, which adapters send as soon as they count the other connections.
             let _ = tokio::time::timeout(ANSWER_TIME_MAX, stand_in.settled()).await;
         }
     }

@@ -29,7 +29,7 @@ pub(crate) enum Stage {
     Leaving,
     /// The bridge publishes the mark, and nothing else at the Redis.
     Marking,
-    /// It has heard the mark.
+    /// The bridge has heard the mark.
     HandedOver,
 }
 

@@ -108,7 +108,7 @@ impl Bridge {
         Self { shared: Arc::new(Shared::new(addresses, clients, settings)) }
     }
 
-    /// Its metrics.
+    /// The bridge's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.shared.metrics
     }

@@ -26,9 +26,9 @@ const OTHERS_MAX: usize = 64;
 /// What a bridge does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It listens for other bridges.
+    /// The bridge listens for other bridges.
     Candidate,
-    /// It publishes what each broker lacks.
+    /// The bridge publishes what each broker lacks.
     Active,
     /// Another bridge does.
     Standby,

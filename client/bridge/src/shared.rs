@@ -53,13 +53,13 @@ pub(crate) struct State {
 /// The connection on which the bridge publishes at a broker.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
-    /// Its number; earlier ones are lost.
+    /// The connection's number; earlier ones are lost.
     pub(crate) connection: u64,
     /// The subscription has delivered a beat of this connection: now it is known what arrived before.
     pub(crate) is_confirmed: bool,
     /// The subscription has missed messages since the last confirmation.
     pub(crate) has_gap: bool,
-    /// Its last server has become a replica, and the connections that count subscribers are still there.
+    /// The broker's last server has become a replica, and the connections that count subscribers are still there.
     pub(crate) is_demoted: bool,
     /// The shard channels that the bridge is subscribed to at this broker.
     pub(crate) shard_channels: HashSet<Bytes>,
@@ -159,7 +159,7 @@ impl Shared {
         }
         presence.hear_back(at, now);
         if link.is_confirmed {
-            // It does not matter if a few were missed: they were published.
+            // A few missed messages do not matter: they were published.
             mirror.pass(at, beat.mark);
             link.has_gap = false;
         } else if std::mem::take(&mut link.has_gap) {

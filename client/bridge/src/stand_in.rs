@@ -65,7 +65,7 @@ impl StandIn {
     /// Waits until the broker has confirmed the latest names.
     pub(crate) async fn settled(&self) {
         let (wanted, mut confirmed) = (self.wanted.borrow().clone(), self.confirmed.clone());
-        // It fails if the connection has ended.
+        // The wait fails if the connection has ended.
         let _ = confirmed.wait_for(|confirmed| *confirmed == wanted).await;
     }
 
@@ -103,7 +103,7 @@ async fn serve(
                             shared.receive(side, message);
                         }
                     }
-                    // Its sender lives as long as this task.
+                    // The channel's sender lives as long as this task.
                     Ok(()) = orders.changed() => {
                         let wanted = orders.borrow_and_update().clone();
                         let known = confirming.borrow().clone();

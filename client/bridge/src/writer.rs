@@ -44,7 +44,7 @@ pub(crate) async fn write(shared: &Shared, side: Side) {
                 pass_over(&shared.next_server[side], at);
                 tracing::warn!(broker = side.name(), %error, "publishes on a new connection");
                 drop((sent, connection));
-                // It ends with the connection.
+                // The reading task ends with the connection.
                 let _ = reading.await;
             }
             Err(error) => {

@@ -16,7 +16,7 @@ export class Position {
 
   /** The origin of the message that is being delivered. */
   origin = '';
-  /** Its publisher and its number there, which are the same in a copy. */
+  /** The message's publisher and its number there, which are the same in a copy. */
   publisher: number | undefined;
   publication = 0;
 

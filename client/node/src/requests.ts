@@ -44,7 +44,7 @@ interface Request extends Numbered {
   effect: Effect;
   read: StreamRead | undefined;
   event: StreamEvent | undefined;
-  /** It is a transaction after WATCH, which is valid only on the same connection. */
+  /** The request is a transaction after WATCH, which is valid only on the same connection. */
   isWatched: boolean;
   wasSent: boolean;
   /** The connections that it may have ended. */

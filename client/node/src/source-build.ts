@@ -75,7 +75,7 @@ async function runCargo(folder: string, isDone: () => boolean): Promise<number> 
     try {
       if (cargo.pid) process.kill(-cargo.pid, 'SIGTERM');
     } catch {
-      // It has just ended.
+      // The process has just ended.
     }
   };
   const interrupt = (signal: NodeJS.Signals) => {

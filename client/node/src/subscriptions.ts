@@ -91,7 +91,7 @@ export type Settled = (error?: CarillonError) => void;
 interface Name {
   kind: Kind;
   name: Word;
-  /** Its key in the map of all names. */
+  /** The name's key in the map of all names. */
   key: string;
   isWanted: boolean;
   /** Whether the last command for this name was a SUBSCRIBE. */
@@ -105,7 +105,7 @@ interface Name {
   /** A connection ended before its SUBSCRIBE was confirmed, perhaps because of this name. */
   isSuspect: boolean;
   rejections: number;
-  /** It has been added to a replay. If the node refuses it, the next replay is without it. */
+  /** The name has been added to a replay. If the node refuses it, the next replay is without it. */
   hasJoined: boolean;
   /** The callers whose change is not sent yet. */
   waiting: Settled[];
@@ -345,7 +345,7 @@ export class Subscriptions {
         this.#isSearching = true;
       } else {
         this.#isNumbered = false;
-        // It would become too old.
+        // The position would become too old.
         this.#position = new Position();
       }
     });
@@ -548,7 +548,7 @@ export class Subscriptions {
   }
 
   #forget(name: Name, error?: CarillonError): void {
-    // It may have been subscribed again meanwhile.
+    // The name may have been subscribed again meanwhile.
     if (this.#names.get(name.key) === name) this.#names.delete(name.key);
     this.#due.delete(name);
     for (const done of takeCallers(name)) done(error);

@@ -50,7 +50,7 @@ impl Arrivals {
         Self { seen: Seen::default(), publications: Publications::within(bytes_max), last: None }
     }
 
-    /// Its approximate memory.
+    /// The record's approximate memory.
     pub(crate) fn bytes(&self) -> usize {
         self.publications.bytes()
     }

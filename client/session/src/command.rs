@@ -15,7 +15,7 @@ const HEADER_BYTES_MAX: usize = 16;
 pub struct Command {
     /// Empty if no server needs to see it.
     pub request: Vec<u8>,
-    /// Its effect.
+    /// The command's effect.
     pub kind: Kind,
     /// The reply that the client gets, whatever a server says.
     pub(crate) instead: Option<Vec<u8>>,
@@ -34,18 +34,18 @@ pub(crate) struct Sent {
 #[derive(Debug)]
 #[expect(missing_docs, reason = "most have the name of their command")]
 pub enum Kind {
-    /// It has one reply, and does not change the connection.
+    /// The command has one reply, and does not change the connection.
     Plain,
     /// The same for a command that reads keys, and for one that may change them. The cluster keeps their replies until they are confirmed.
     Read,
     Change,
-    /// It has the text of a script: EVAL in its first argument, SCRIPT LOAD in its second.
+    /// The command has the text of a script: EVAL in its first argument, SCRIPT LOAD in its second.
     Eval,
     ScriptLoad,
     /// The node counts it, also if it is invalid.
     Publish,
     Xread,
-    /// It subscribes or unsubscribes, with a confirmation for each name. 0 names stand for all of the kind.
+    /// The command subscribes or unsubscribes, with a confirmation for each name. 0 names stand for all of the kind.
     Subscriptions(SubscriptionKind, usize),
     Identity(Box<Identity>),
     /// A SELECT of the session itself, for the keys that stay at the nodes beside a Redis. The client gets no reply.
@@ -65,10 +65,10 @@ pub enum Kind {
 /// Whether the client gets replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replies {
-    /// It gets all.
+    /// The client gets all.
     #[default]
     On,
-    /// It gets none.
+    /// The client gets none.
     Off,
     /// This many replies are dropped.
     Skip(u8),
@@ -107,7 +107,7 @@ impl Command {
         Self { instead: Some(reply.into()), ..Self::new(Vec::new(), Kind::Plain) }
     }
 
-    /// Its name and its arguments.
+    /// The command's name and its arguments.
     pub(crate) fn args(&self) -> impl Iterator<Item = &[u8]> {
         let mut fields = Fields(&self.request);
         fields.aggregate();
@@ -132,7 +132,7 @@ impl Command {
         matches!(self.kind, Kind::Subscriptions(kind, _) if self.is(kind.subscribe()))
     }
 
-    /// Its approximate memory.
+    /// The command's approximate memory.
     pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.request.len()
     }

@@ -17,12 +17,12 @@ const REJECTIONS_MAX: u32 = 3;
 
 /// Where a client is.
 enum State<L> {
-    /// It has no node. The next one that answers leads to `At`.
+    /// The client has no node. The next one that answers leads to `At`.
     Searching,
-    /// It has a node. The end of that connection leads to `Searching`. If the node is silent or drains, the answer of another one leads to
+    /// The client has a node. The end of that connection leads to `Searching`. If the node is silent or drains, the answer of another one leads to
     /// `HandingOver`.
     At(Stay<L>),
-    /// It reads the last replies of its node, and sends nothing. The end of that connection, or silence, leads to `At` the next node.
+    /// The client reads the last replies of its node, and sends nothing. The end of that connection, or silence, leads to `At` the next node.
     HandingOver(Stay<L>, Greeted<L>),
 }
 
@@ -112,7 +112,7 @@ impl<L: NodeLink> Failover<L> {
             return Err(CloseReason::Gap);
         }
         if turn.has_client_left && has_commands && self.is_delayed(turn) {
-            // It may have timed out, and sent newer commands on another connection. These would undo them.
+            // The client may have timed out, and sent newer commands on another connection. These would undo them.
             self.state = State::Searching;
             return Err(CloseReason::Abandoned);
         }

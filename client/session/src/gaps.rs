@@ -30,7 +30,7 @@ pub(crate) enum Gaps {
     },
     /// No node has all messages. The client gets those of the present one.
     Accepted,
-    /// It has got them, and is disconnected at this time: nothing else tells a Redis client of a loss.
+    /// The client has got them, and is disconnected at this time: nothing else tells a Redis client of a loss.
     Closing(Instant),
 }
 

@@ -11,9 +11,9 @@ const REPORTS_APART: Duration = Duration::from_millis(500);
 pub(crate) enum Intake {
     /// The node has all bytes, or has its own reason to read no more.
     Fine,
-    /// It had only this many at that time, and waited for more.
+    /// The node had only this many at that time, and waited for more.
     Behind(u64, Instant),
-    /// It has got nothing until its next report.
+    /// The node has got nothing until its next report.
     Stuck(u64),
 }
 

@@ -19,11 +19,11 @@ pub struct Greeted<L> {
 /// What a subscriber can learn about a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// It has lost its node.
+    /// The subscriber has lost its node.
     Interrupted,
     /// The next node lacks some of the missed messages.
     Gap,
-    /// It has got the others.
+    /// The subscriber has got all missed messages that the next node has.
     Resumed,
 }
 

@@ -6,7 +6,7 @@ use crate::Buffer;
 
 /// A `carillon-message` or `carillon-smessage` in the input.
 pub(crate) struct Numbered<'a> {
-    /// Its length there.
+    /// The message's length there.
     pub(crate) len: usize,
     pub(crate) origin: &'a [u8],
     pub(crate) number: i64,

@@ -70,7 +70,7 @@ pub struct Session {
     pub has_new_identity: bool,
     /// The same for RESET.
     pub was_reset: bool,
-    /// Its confirmed subscriptions.
+    /// The client's confirmed subscriptions.
     pub subscriptions: Subscriptions,
     pub(crate) next_publication: Publication,
     /// Of the present connection to a node.
@@ -85,7 +85,7 @@ pub struct Session {
     pub needs_login: Option<bool>,
     /// The client has sent a command that only the Redis can run, and shares its failures.
     pub uses_redis: bool,
-    /// Its pod or machine, for traces.
+    /// The client's pod or machine, for traces.
     pub host: Option<String>,
     /// Only its pub/sub goes to the nodes.
     pub has_redis: bool,
@@ -253,7 +253,7 @@ impl Session {
         std::mem::take(&mut self.unknown_outcomes)
     }
 
-    /// Its approximate memory.
+    /// The session's approximate memory.
     pub fn held_bytes(&self) -> usize {
         let transaction = self.transaction.as_ref().map_or(0, Transaction::bytes);
         self.queue.bytes()
@@ -491,7 +491,7 @@ impl Session {
             self.queue.rewind(|command| {
                 if command.sent.is_some() && !matches!(command.kind, Kind::Publish | Kind::Subscriptions(..))
                 {
-                    // It keeps its number.
+                    // The command keeps its number.
                     (command.request, command.kind) = (encode(&["PING"]), Kind::Plain);
                     command.instead = Some(unknown_outcome());
                 }
@@ -510,7 +510,7 @@ impl Session {
             return Ok(());
         }
         if self.queue.sent().any(|command| matches!(command.kind, Kind::Shutdown)) {
-            // It would stop one node after the other.
+            // A repeated SHUTDOWN would stop one node after the other.
             return Err(CloseReason::ClosedByNode);
         }
         if !is_certain {
@@ -525,7 +525,7 @@ impl Session {
         self.place = Place::Nodes;
         self.queue.rewind(|command| {
             let reply = match command.kind {
-                // It is SELECT. The Redis may have more databases than a node, and checks the number when the client uses it.
+                // The command is SELECT. The Redis may have more databases than a node, and checks the number when the client uses it.
                 Kind::Identity(_) => Some(OK),
                 _ => info.filter(|_| command.is("INFO")),
             };
@@ -579,7 +579,7 @@ fn unknown_outcome() -> Vec<u8> {
     format!("-{UNKNOWN_OUTCOME}\r\n").into()
 }
 
-/// It allocates nothing, because a client that waits for each reply sends one with each command.
+/// This function allocates nothing, because a client that waits for each reply sends one with each command.
 fn write_confirmation(confirmed: u64, period: u64, to_node: &mut Buffer) {
     to_node.push(b"*4\r\n$8\r\nCARILLON\r\n$7\r\nCONFIRM\r\n");
     for number in [confirmed, period] {

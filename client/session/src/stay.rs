@@ -34,10 +34,10 @@ impl From<io::Error> for End {
 enum Stage {
     /// The node gets the state of the session.
     Restoring(Restore),
-    /// It gets the client's commands, and has answered none.
+    /// The node gets the client's commands, and has answered none.
     Restored,
     Replying,
-    /// It has got the client's last command, and the end of the stream.
+    /// The node has got the client's last command, and the end of the stream.
     Finishing,
 }
 

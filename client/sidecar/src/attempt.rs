@@ -25,10 +25,10 @@ pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> +
 /// Why a server is of no use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
-    /// It is down, unreachable or not ready. That can pass.
+    /// The server is down, unreachable or not ready. That can pass.
     #[error("{0}")]
     Silence(String),
-    /// Its answer shows a mistake that an operator must correct.
+    /// The server's answer shows a mistake that an operator must correct.
     #[error("{0}")]
     Refusal(String),
 }

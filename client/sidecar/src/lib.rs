@@ -140,12 +140,12 @@ impl Sidecar {
         }
     }
 
-    /// Its settings.
+    /// The sidecar's settings.
     pub fn settings(&self) -> &SidecarSettings {
         &self.settings
     }
 
-    /// Its counters.
+    /// The sidecar's counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
     }

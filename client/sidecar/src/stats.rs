@@ -18,7 +18,7 @@ impl Count {
         self.0.store(value, Relaxed);
     }
 
-    /// Its value.
+    /// The counter's value.
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }

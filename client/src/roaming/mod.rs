@@ -35,7 +35,7 @@ pub(crate) enum Arrival {
 /// The last time that a connection had no node.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
-    /// It still has none.
+    /// The connection still has none.
     pub(crate) is_searching: bool,
     pub(crate) lost: Option<ConnectionLost>,
     /// The result of the last attempt to find another.

@@ -16,7 +16,7 @@ enum Stage {
 struct Entry {
     subs: Vec<u64>,
     stage: Stage,
-    /// It was confirmed on the previous connection, so messages may be missing since then.
+    /// The name was confirmed on the previous connection, so messages may be missing since then.
     was_confirmed: bool,
 }
 

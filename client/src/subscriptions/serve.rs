@@ -83,7 +83,7 @@ struct Serving<'a> {
 /// What a connection has shown so far.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// It has answered no change.
+    /// The server has answered no change.
     Started,
     /// The server has confirmed or rejected names.
     Answered,

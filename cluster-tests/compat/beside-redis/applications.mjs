@@ -30,7 +30,7 @@ export const ACTION_CABLE = {
   },
 };
 
-/** Its worker prints the numbers. */
+/** The application's worker prints the numbers. */
 export const BULLMQ = { name: 'BullMQ', commands: express('queue'), listen() {} };
 export const LIMITER = { name: 'Express limiter', commands: express('limiter') };
 export const CACHE = { name: 'cache that fails fast', commands: express('cache'), flags: ['--keys-wait-ms', '0'], timeoutMs: 2_500 };

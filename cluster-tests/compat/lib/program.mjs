@@ -11,7 +11,7 @@ process.on('exit', () => {
 });
 
 export class Program {
-  /** Its standard error, and the lines of its standard output that `onLine` has not accepted. */
+  /** The program's standard error, and the lines of its standard output that `onLine` has not accepted. */
   printed = '';
   #process;
 

@@ -52,7 +52,7 @@ def test_messages_arrive_with_asyncio(addresses, finds):
                 assert await client.publish("news", "x") == 1
                 assert (await subscription.get_message(timeout=4))["data"] == b"x"
         else:
-            # Its cluster client has no pub/sub, but it publishes.
+            # The library's cluster client has no pub/sub, but it publishes.
             async with redis.asyncio.RedisCluster(*server) as client:
                 assert await client.publish("news", "x") == 0
 

@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 /// One of the systems that are compared.
 #[derive(Clone, Debug)]
 pub(crate) struct Contender {
-    /// Its name in the table.
+    /// The contender's name in the table.
     pub(crate) name: String,
     /// How it is run.
     pub(crate) kind: Kind,

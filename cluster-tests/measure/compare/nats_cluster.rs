@@ -10,7 +10,7 @@ use super::{
 };
 use carillon_cluster_tests::{Ports, START_TIME_MAX, eventually, http};
 
-/// Its processes.
+/// The cluster's processes.
 #[derive(Debug)]
 pub(super) struct NatsCluster {
     nodes: Vec<ServerProcess>,
@@ -44,7 +44,7 @@ impl NatsCluster {
     }
 }
 
-/// Its links cannot be cut: a proxy cannot recognise the nodes, as their routes have no address of their own.
+/// The cluster's links cannot be cut: a proxy cannot recognise the nodes, as their routes have no address of their own.
 impl Servers for NatsCluster {
     fn target(&self) -> Vec<String> {
         let addrs: Vec<String> = self.nodes.iter().map(|node| format!("nats://{}", node.addr)).collect();

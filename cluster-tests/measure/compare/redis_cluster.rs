@@ -25,7 +25,7 @@ const NODE_TIMEOUT_MS: &str = "2000";
 /// The same setting under load: Redis's default.
 const NODE_TIMEOUT_MS_DEFAULT: &str = "15000";
 
-/// Its processes.
+/// The cluster's processes.
 #[derive(Debug)]
 pub(super) struct RedisCluster {
     nodes: Vec<ServerProcess>,

@@ -13,7 +13,7 @@ use carillon_cluster_tests::{Ports, START_TIME_MAX, eventually};
 /// The name of the primary in the Sentinels' configuration.
 const NAME: &str = "primary";
 
-/// Its processes.
+/// The installation's processes.
 #[derive(Debug)]
 pub(super) struct Sentinel {
     /// The first one is the primary at the start.

@@ -146,7 +146,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// The network between them.
     pub network: UdpProxy,
-    /// Its settings.
+    /// The cluster's settings.
     pub settings: ClusterSettings,
     /// When nodes were paused, for the check of the history.
     pub stopped: Vec<Period>,

@@ -25,7 +25,7 @@ const END_TIME_MAX: Duration = Duration::from_secs(30);
 /// A node, running or not; killed when dropped.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// Address for clients, who are served while the node is in the view.
     pub client: SocketAddr,
@@ -33,7 +33,7 @@ pub struct Node {
     pub admin: SocketAddr,
     /// The address of its own socket, behind its gate.
     pub peer: SocketAddr,
-    /// Its data folder.
+    /// The node's data folder.
     pub data: PathBuf,
     /// The binary to run, from the next start on; by default the build under test.
     pub binary: Option<PathBuf>,
@@ -43,7 +43,7 @@ pub struct Node {
     flags: Vec<String>,
     environment: Vec<(&'static str, OsString)>,
     process: Option<Process>,
-    /// Its port, as other nodes see it, is closed while it does not run.
+    /// The node's port, as other nodes see it, is closed while it does not run.
     gate: Option<GateSwitch>,
     stopped: Option<Instant>,
     disk: Option<SmallDisk>,
@@ -105,7 +105,7 @@ impl Node {
         self.process.as_mut().is_some_and(Process::is_running)
     }
 
-    /// Its process id; `None` while it does not run.
+    /// The node's process id; `None` while it does not run.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::pid)
     }
@@ -165,7 +165,7 @@ impl Node {
         self.disk = Some(disk);
     }
 
-    /// Its own disk; `None` when it has none.
+    /// The node's own disk; `None` when it has none.
     pub fn disk(&self) -> Option<&SmallDisk> {
         self.disk.as_ref()
     }
@@ -259,7 +259,7 @@ impl Node {
         }
     }
 
-    /// Its status; `None` while it does not answer.
+    /// The node's status; `None` while it does not answer.
     pub fn status(&self) -> Option<Status> {
         let (code, body) = get(self.admin, "/status")?;
         if code != 200 {
@@ -290,7 +290,7 @@ impl Node {
         http::metric(self.admin, name)
     }
 
-    /// Its whole log.
+    /// The node's whole log.
     pub fn log(&self) -> String {
         self.log_from(0)
     }

@@ -131,7 +131,7 @@ fn a_restore_is_all_or_nothing_when_nodes_die() {
 
     let leader = cluster.wait_for_leader(&ALL);
     let mut continued = upload(cluster.nodes[(leader + 1) % 3].admin, start, file.len());
-    // It gets the first parts in a snapshot.
+    // The wiped node gets the first parts in a snapshot.
     cluster.nodes[leader].kill();
     cluster.nodes[leader].wipe();
     cluster.nodes[leader].start();

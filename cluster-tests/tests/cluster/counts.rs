@@ -154,7 +154,7 @@ fn a_moving_subscriber_counts_once() {
     for round in 0..5 {
         stage.cable.lead_to(stage.cluster.nodes[round % 3].client);
         if round == 4 {
-            // Its node does not notice the end of this connection.
+            // The subscriber's node does not notice the end of this connection.
             stage.cable.hold_requests();
             stage.cable.cut_clients_after(&[]);
         } else {

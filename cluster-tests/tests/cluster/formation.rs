@@ -108,7 +108,7 @@ fn with_a_killed_founder() -> Cluster {
     cluster
 }
 
-/// It completed a cluster of its own, and served alone.
+/// The founder once completed a cluster of its own, and served alone.
 #[test]
 fn a_killed_founder_joins_the_cluster_of_the_others() {
     let mut cluster = with_a_killed_founder();

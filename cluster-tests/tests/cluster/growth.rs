@@ -17,7 +17,7 @@ fn wait_for_reason(cluster: &Cluster, node: usize, words: &str) {
     cluster.wait(words, || cluster.nodes[node].readiness().err().filter(|why| why.contains(words)));
 }
 
-/// They were gone without a word.
+/// The keys and users were gone without a word.
 #[test]
 fn a_cluster_begins_with_the_keys_and_users_of_a_node_that_ran_alone() {
     for single in 0..3 {

@@ -190,7 +190,7 @@ fn answered_entries_survive_a_leader_that_stands_still() {
     });
 }
 
-/// Its lease outlasts the election, so it still has its clients.
+/// The paused leader's lease outlasts the election, so it still has its clients.
 #[test]
 fn a_paused_leader_answers_no_read_with_an_old_value() {
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
@@ -396,7 +396,7 @@ fn a_lock_never_has_two_holders_while_nodes_are_killed() {
     assert!(held.windows(2).all(|pair| pair[0].1 <= pair[1].0), "two clients held the lock at the same time");
 }
 
-/// They once waited for their replies as long as the partition lasted.
+/// The clients once waited for their replies as long as the partition lasted.
 #[test]
 fn a_node_that_is_cut_off_closes_clients_that_wait_for_a_reply() {
     let cluster = Cluster::form(ClusterSettings::of(3));

@@ -66,7 +66,7 @@ fn slow_down(
     let slow = if which == Slow::Leader { leader } else { (leader + 1) % 3 };
     let healthy: Vec<usize> = (0..3).filter(|node| *node != slow).collect();
     let addrs: Vec<_> = healthy.iter().map(|node| cluster.nodes[*node].client).collect();
-    // It never sends anything, so only the node itself can notice that its lease has expired.
+    // The subscriber never sends anything, so only the node itself can notice that its lease has expired.
     let mut subscriber = Wire::connect(cluster.nodes[slow].client);
     subscriber.ask(&["subscribe", "news"]);
     let load = EntryLoad::start(&addrs, BYTES_PER_S);
@@ -214,7 +214,7 @@ fn equally_busy_hosts_keep_their_leader() {
     let load = EntryLoad::start(&cluster.client_addrs(), BYTES_PER_S / 4);
     for node in &mut cluster.nodes {
         node.set_throttle(Some(10));
-        // They never run at the same time.
+        // The nodes never run at the same time.
         std::thread::sleep(ms(33));
     }
     std::thread::sleep(duration(15));

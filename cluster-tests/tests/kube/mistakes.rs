@@ -10,7 +10,7 @@ use crate::{
     program::ours,
 };
 
-/// It uses the container that the manual offers for other people's charts.
+/// The pod uses the container that the manual offers for other people's charts.
 #[test]
 fn an_unknown_name_keeps_a_pod_back_and_silent_brokers_do_not() {
     let kube = Namespace::create();

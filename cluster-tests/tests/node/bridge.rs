@@ -39,7 +39,7 @@ impl Bridge {
         bridge
     }
 
-    /// Its lost messages, for all reasons.
+    /// The bridge's lost messages, for all reasons.
     fn lost(&self) -> String {
         let (_, text) = http::get(self.metrics, "/metrics").expect("it runs");
         text.lines()

@@ -210,7 +210,7 @@ fn a_lost_server_is_awaited_and_the_gap_is_reported() {
         let lost = sub.error_line();
         assert!(lost.contains(&format!("lost the connection to {addr}: ")), "{name}: {lost}");
         let refused = sub.error_line();
-        // It retries immediately, so the dying server may still have accepted a connection that it never
+        // The subscriber retries immediately, so the dying server may still have accepted a connection that it never
         // answers.
         assert!(refused.contains(&addr) && refused.ends_with("; retrying\n"), "{name}: {refused}");
 

@@ -48,7 +48,7 @@ impl Watched {
         if let Some(password) = password {
             operator.ask(&["auth", password]);
         }
-        // It subscribes to something, so that it is never idle; with RESP3 it can still send commands.
+        // The operator subscribes to something, so that it is never idle; with RESP3 it can still send commands.
         operator.ask(&["hello", "3"]);
         operator.ask(&["subscribe", "nothing"]);
         Self { running, addr, admin, operator, seen: Vec::new(), _data: data, _ports: ports }

@@ -198,7 +198,7 @@ fn compare_random_requests(reference: &Reference, seed: u64, rounds: usize) {
     );
 }
 
-/// It stopped at INCR.
+/// The benchmark once stopped at INCR.
 #[test]
 fn redis_benchmark_runs_its_tests_of_strings() {
     let server = Server::carillon(&[]);

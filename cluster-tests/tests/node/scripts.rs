@@ -200,7 +200,7 @@ fn a_client_that_repeats_errors_is_slowed_down() {
         other.ask(&["publish", "a", "b"]);
     }
     assert!((50..100).contains(&errors), "{errors} errors in two seconds");
-    // Its next command is answered, as quickly as ever.
+    // The client's next command is answered, as quickly as ever.
     looping.ask(&["ping"]);
     let start = Instant::now();
     (0..100).for_each(|_| drop(looping.ask(&["ping"])));

@@ -5,9 +5,9 @@ use std::collections::{HashMap, HashSet};
 /// What is wrong with a message that arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flaw {
-    /// It has arrived before.
+    /// The message has arrived before.
     Doubled,
-    /// It follows this later message of the same connection.
+    /// The message follows this later message of the same connection.
     Reordered(u64),
 }
 

@@ -53,9 +53,9 @@ pub struct CommandSpec {
     pub name: &'static str,
     /// Number of arguments including the name. A negative number is a minimum.
     pub arity: i8,
-    /// Its properties.
+    /// The command's properties.
     pub flags: Flags,
-    /// Its categories, including those implied by its flags.
+    /// The command's categories, including those implied by its flags.
     pub categories: Categories,
     /// Where its keys are.
     pub keys: Keys,
@@ -63,23 +63,23 @@ pub struct CommandSpec {
     pub channels: Channels,
     /// Hints for clients of a Redis Cluster.
     pub tips: &'static [&'static str],
-    /// Its section in Redis's documentation.
+    /// The command's section in Redis's documentation.
     pub group: &'static str,
     /// The first Redis version that had it.
     pub since: &'static str,
     /// Time complexity.
     pub complexity: &'static str,
-    /// Its effect here, in one sentence.
+    /// The command's effect here, in one sentence.
     pub summary: &'static str,
-    /// Its reply, if that is always the same.
+    /// The command's reply, if that is always the same.
     pub fixed: Option<Fixed>,
-    /// It takes a long list of arguments, whose reply is hardly longer than the request.
+    /// The command takes a long list of arguments, whose reply is hardly longer than the request.
     pub takes_list: bool,
-    /// It can cause much more work for the keys than its length shows.
+    /// The command can cause much more work for the keys than its length shows.
     pub may_take_long: bool,
-    /// It writes a value as Socket.IO's Streams adapter does, which handles no errors.
+    /// The command writes a value as Socket.IO's Streams adapter does, which handles no errors.
     pub writes_value: bool,
-    /// Its subcommands.
+    /// The command's subcommands.
     pub subcommands: &'static [CommandSpec],
 }
 

@@ -39,7 +39,7 @@ pub struct DataPosition {
     /// Whether the receiver knows the first sequence number.
     #[prost(bool, tag = "1")]
     pub has_started: bool,
-    /// Its last sequence number.
+    /// The origin's last sequence number.
     #[prost(uint64, tag = "2")]
     pub last: u64,
 }

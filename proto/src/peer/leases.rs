@@ -6,7 +6,7 @@ pub struct Incarnation {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
 }
@@ -14,10 +14,10 @@ pub struct Incarnation {
 /// A view that the log contains.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CommittedView {
-    /// Its epoch.
+    /// The view's epoch.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// Its members.
+    /// The view's members.
     #[prost(message, repeated, tag = "2")]
     pub members: Vec<Incarnation>,
 }
@@ -28,7 +28,7 @@ pub struct LastMessage {
     /// The origin.
     #[prost(uint64, tag = "1")]
     pub origin: u64,
-    /// Its incarnation.
+    /// The origin's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
     /// The last sequence number without a gap before it.
@@ -42,7 +42,7 @@ pub struct VouchRequest {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
     /// Log index of the voters among which it counts a majority.
@@ -51,7 +51,7 @@ pub struct VouchRequest {
     /// The epoch of its view.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
-    /// Its messages of each origin in that view.
+    /// The node's messages of each origin in that view.
     #[prost(message, repeated, tag = "5")]
     pub held: Vec<LastMessage>,
 }
@@ -76,7 +76,7 @@ pub struct VouchReply {
 /// When a voter has last vouched for an incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LastVouchReply {
-    /// It has certainly not done so in this time before the answer.
+    /// The voter has certainly not done so in this time before the answer.
     #[prost(uint64, tag = "1")]
     pub ago_ns: u64,
 }

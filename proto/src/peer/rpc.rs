@@ -44,7 +44,7 @@ pub struct ClientOpen {
 /// A part of what a client and its node say to each other, in RESP.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ClientBytes {
-    /// It can end within a value.
+    /// The data can end within a value.
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: Bytes,
     /// From the node, instead of bytes: it has sent all replies to this many parts.
@@ -223,10 +223,10 @@ impl Refusal {
 /// The identity of a node, as far as it knows.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WhoReply {
-    /// Its name.
+    /// The node's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its cluster; empty if it has none.
+    /// The node's cluster; empty if it has none.
     #[prost(string, tag = "2")]
     pub cluster_id: String,
     /// The number of nodes that must be present to form a cluster.
@@ -238,7 +238,7 @@ pub struct WhoReply {
     /// The address for other nodes.
     #[prost(string, tag = "5")]
     pub addr: String,
-    /// Its time, in milliseconds since 1970; 0 from version 0.2.0.
+    /// The node's time, in milliseconds since 1970; 0 from version 0.2.0.
     #[prost(uint64, tag = "6")]
     pub now_ms: u64,
     /// A number that is equal on nodes with the same cluster secret; 0 without a secret.
@@ -280,7 +280,7 @@ pub struct RaftRequest {
     /// `append`, `vote`, `pre_vote`, `snapshot` or `transfer_leader`.
     #[prost(string, tag = "1")]
     pub method: String,
-    /// Its argument.
+    /// The method's argument.
     #[prost(bytes = "bytes", tag = "2")]
     pub body: Bytes,
     /// The requests about keys in the entries of `append`.
@@ -291,7 +291,7 @@ pub struct RaftRequest {
 /// What a Raft RPC returned.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RaftPayload {
-    /// Its value.
+    /// The payload's value.
     #[prost(bytes = "bytes", tag = "1")]
     pub body: Bytes,
 }
@@ -302,7 +302,7 @@ pub struct LeaseRequest {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
     /// The term in which the addressed node should be the leader.
@@ -405,7 +405,7 @@ pub struct ViewChangeRequest {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
     /// The address for other nodes.
@@ -456,7 +456,7 @@ pub struct AccuseRequest {
     /// The lagging member.
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// Its incarnation.
+    /// The node's incarnation.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
     /// The incarnation of the reporting node in its own view; 0 if it has none.
@@ -579,7 +579,7 @@ pub struct CompletionQueryRequest {
     /// The departed node.
     #[prost(uint64, tag = "2")]
     pub origin: u64,
-    /// Its incarnation.
+    /// The origin's incarnation.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
 }
@@ -604,7 +604,7 @@ pub struct CompletionFetchRequest {
     /// The departed node.
     #[prost(uint64, tag = "1")]
     pub origin: u64,
-    /// Its incarnation.
+    /// The origin's incarnation.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
     /// The first missing sequence number.

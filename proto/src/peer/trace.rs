@@ -112,7 +112,7 @@ pub struct TrailPart {
 /// A message, or the start or the end of a subscription.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TraceRecord {
-    /// Its time.
+    /// The record's time.
     #[prost(uint64, tag = "1")]
     pub at_us: u64,
     /// An index into the clients of the page.
@@ -147,10 +147,10 @@ pub struct TraceRecord {
 /// A connection.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TraceClient {
-    /// Its id, as in CLIENT LIST.
+    /// The client's id, as in CLIENT LIST.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Its address.
+    /// The client's address.
     #[prost(string, tag = "2")]
     pub addr: String,
     /// The name of CLIENT SETNAME, or nothing.
@@ -165,7 +165,7 @@ pub struct TraceClient {
 }
 
 impl TraceClient {
-    /// Its pod or machine: the name, or else the address without the port.
+    /// The client's pod or machine: the name, or else the address without the port.
     pub fn place(&self) -> &str {
         if self.host.is_empty() {
             self.addr.rsplit_once(':').map_or(&self.addr, |(ip, _)| ip)

@@ -101,7 +101,7 @@ impl OwnedRequest {
         Request { source: &self.source, spans: &self.spans, is_encoded: false }
     }
 
-    /// Its size in memory, including the allocator's overhead for two small blocks: a PING has 4 bytes, and
+    /// The request's size in memory, including the allocator's overhead for two small blocks: a PING has 4 bytes, and
     /// needs 60 with jemalloc and 96 with glibc.
     pub fn bytes(&self) -> usize {
         let allocated = |len: usize| len.next_multiple_of(16);

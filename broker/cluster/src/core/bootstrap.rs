@@ -8,7 +8,7 @@ use carillon_proto::peer::WhoReply;
 /// The node's own data for the decision.
 #[derive(Clone, Debug)]
 pub(crate) struct Own {
-    /// Its name.
+    /// The node's name.
     pub(crate) name: String,
     /// The run of its process.
     pub(crate) run: u64,

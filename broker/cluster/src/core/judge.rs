@@ -15,7 +15,7 @@ pub(super) enum Trouble {
     Log,
     /// One is far behind with the messages of the other.
     Messages,
-    /// They have no link.
+    /// The two nodes have no link.
     Link,
 }
 

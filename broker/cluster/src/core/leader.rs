@@ -316,7 +316,7 @@ impl Leader {
     fn run_autopilot<A>(&mut self, cx: &Context<'_, A>) -> Option<(Duty, LogChange)> {
         let Facts { role, state, links, now, .. } = *cx.facts;
         if role.last_applied < self.reports.inherited() {
-            // It would take members that it does not know yet for removed ones.
+            // The leader would take members that it does not know yet for removed ones.
             return None;
         }
         let absent = self.absences.dead(state, &links.keys().copied().collect(), now, cx.settings.dead_after);

@@ -22,13 +22,13 @@ const PAUSE_MAX: u64 = 4;
 /// Whether the node serves clients, or the reason why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It looks for its cluster.
+    /// The node looks for its cluster.
     Joining(String),
-    /// It is a member and waits for its view.
+    /// The node is a member and waits for its view.
     Entering(String),
-    /// It is in the view.
+    /// The node is in the view.
     Serving,
-    /// It is stopping.
+    /// The node is stopping.
     Draining,
 }
 
@@ -37,7 +37,7 @@ pub enum Condition {
 pub enum Ended {
     /// The cluster has removed it, so its identity is invalid.
     Removed,
-    /// Its disk has failed, and Raft has stopped.
+    /// The node's disk has failed, and Raft has stopped.
     DiskFailed,
 }
 
@@ -123,9 +123,9 @@ pub(super) enum Action {
     Accuse {
         /// The peer.
         node: u64,
-        /// Its incarnation.
+        /// The peer's incarnation.
         incarnation: u64,
-        /// It has every message with a reply.
+        /// The peer has every message with a reply.
         is_awaited: bool,
     },
     /// The lease lasts until this time.
@@ -153,17 +153,17 @@ pub(super) struct LeaseQuestion {
     pub(super) echo: Nanos,
     /// The incarnation has a lease. Only the leader grants the first one.
     pub(super) has_lease: bool,
-    /// It accepts clients.
+    /// The node accepts clients.
     pub(super) is_open: bool,
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// It asks to enter the view.
+    /// The node asks to enter the view.
     Entering { is_asked: bool, next: Nanos },
-    /// It is in the view, as the leader or the log says.
+    /// The node is in the view, as the leader or the log says.
     In(Stay),
-    /// It has finished.
+    /// The node has finished.
     Over,
 }
 
@@ -184,7 +184,7 @@ struct Stay {
     /// For each voter, the time of the last request for which it has vouched.
     vouched: BTreeMap<u64, Nanos>,
     next_request: Nanos,
-    /// It has repeated the leader's first time stamp at once.
+    /// The node has repeated the leader's first time stamp at once.
     asks_again: bool,
 }
 
@@ -865,7 +865,7 @@ mod tests {
         assert!(fenced(&member.at(3500, vouch(3, 1100))).contains("the lease expired"));
     }
 
-    /// It asked once a second, and learned late that it must leave. Socket.IO's questions over the cut link then timed out.
+    /// The member asked once a second, and learned late that it must leave. Socket.IO's questions over the cut link then timed out.
     #[test]
     fn a_member_without_the_leader_keeps_asking_the_voters() {
         let mut member = Member::serving();

@@ -61,9 +61,9 @@ pub use self::{
 pub struct CoreSettings {
     /// The member's id.
     pub node: u64,
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster_id: String,
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// The address for other nodes: host and port.
     pub addr: String,
@@ -109,7 +109,7 @@ pub enum Input<A> {
     Drain,
     /// The stopping node has no more clients, and leaves the view. [`Output::Left`] follows within seconds.
     Leave {
-        /// It will not return.
+        /// The node will not return.
         is_final: bool,
     },
     /// Another node reports that the cluster has removed this one.
@@ -148,7 +148,7 @@ pub enum Output<A> {
         to: u64,
         /// The request.
         request: request::Kind,
-        /// Its timeout.
+        /// The question's timeout.
         time_max: Duration,
         /// Returns with the reply.
         pending: PendingQuestion,

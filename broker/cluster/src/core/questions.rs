@@ -33,7 +33,7 @@ pub(super) enum Question {
     Leave,
     /// Requests about keys, with the number of the attempt.
     Keys(u64),
-    /// Its reply does not matter.
+    /// The question's reply does not matter.
     Report,
 }
 

@@ -18,7 +18,7 @@ use super::{
 struct Accusation {
     by: NodeIncarnation,
     about: NodeIncarnation,
-    /// It has every message with a reply. The voters cannot see that, and would end its lease before the judge has found the cause.
+    /// The lagging member has every message with a reply. The voters cannot see that, and would end its lease before the judge has found the cause.
     is_awaited: bool,
 }
 

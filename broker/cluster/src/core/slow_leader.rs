@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_slow_leader_gives_up_with_growing_pauses() {
-        // Its own clients are fast.
+        // The leader's own clients are fast.
         let at = attempts(0, |node, _| Some(if node == 0 { 40 } else { 300 }));
         assert!(at[0] <= 6000 && (5..10).contains(&at.len()), "{at:?}");
         assert!(

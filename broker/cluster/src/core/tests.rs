@@ -213,7 +213,7 @@ fn a_stopping_voter_stays_until_nobody_needs_its_vote_or_its_messages() {
     assert_eq!(leader.writes(leave(3, false)).0, LogChange::State(left));
 }
 
-/// Its log may contain a departure that it does not know yet.
+/// The leader's log may contain a departure that it does not know yet.
 #[test]
 fn a_new_leader_lets_nobody_leave_before_it_has_applied_its_log() {
     let mut leader = TestLeader::new();

@@ -38,9 +38,9 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(90);
 /// A node of another cluster.
 #[derive(Clone, Debug)]
 pub(super) struct ForeignCluster {
-    /// Its name.
+    /// The node's name.
     pub(super) name: String,
-    /// Its address.
+    /// The node's address.
     pub(super) addr: String,
     seen: Instant,
 }

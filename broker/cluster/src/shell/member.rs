@@ -189,7 +189,7 @@ impl ClusterNode {
         self.clients.keys().begin(self.node(), 0);
         let _ = self.plane.send(PlaneCommand::Fence);
         if *self.condition.borrow() == Condition::Draining {
-            // Its clients must go in any case, and the other nodes may be stopping, too.
+            // The node's clients must go in any case, and the other nodes may be stopping, too.
             tracing::debug!(why, "the lease of the stopping node has ended");
             return tracing::info!(clients, "left the view");
         }

@@ -105,7 +105,7 @@ pub struct Counters {
 /// A cluster node.
 #[derive(Debug)]
 pub struct ClusterNode {
-    /// Its settings.
+    /// The node's settings.
     pub settings: ClusterSettings,
     /// A random number that identifies this run.
     pub run: u64,
@@ -133,7 +133,7 @@ pub struct ClusterNode {
     condition: watch::Sender<Condition>,
     /// Signals that the stopping node has left the view, or has given up.
     left: Notify,
-    /// Its counters.
+    /// The node's counters.
     pub counters: Counters,
     /// How it differs from its peers.
     pub checks: PeerChecks,
@@ -324,7 +324,7 @@ impl ClusterNode {
     /// Sends a request to the core of a node, which may be this one.
     async fn call(&self, to: u64, request: request::Kind, time: Duration) -> Result<reply::Kind, PeerError> {
         if to == self.node() && matches!(request, request::Kind::Keys(_)) {
-            // It cannot be lost on its way, and repeating it would make a slow disk slower.
+            // The request cannot be lost on its way, and repeating it would make a slow disk slower.
             Ok(self.ask_core(request).await)
         } else if to == self.node() {
             tokio::time::timeout(time, self.ask_core(request)).await.map_err(|_| PeerError::Timeout(time))

@@ -107,7 +107,7 @@ impl ClusterNode {
         Box::pin(async move {
             // A node runs once. Requests that wait for the core end with this future.
             let Some(inbox) = lock(&self.inbox).take() else { return Ok(Ended::Removed) };
-            // They end with this future, even if it is dropped.
+            // The tasks end with this future, even if it is dropped.
             let mut running = Running(Vec::new());
             let tasks = self.tasks();
             // Until it has its membership, a node answers like a new one. Others would form an empty cluster while a member starts.
@@ -196,7 +196,7 @@ impl ClusterNode {
         if !is_only_voter(raft) {
             return false;
         }
-        // It then knows its whole log.
+        // The node then knows its whole log.
         raft.wait_until_leader().await;
         if !raft.has_applied(raft.role().last_log_index, APPLY_TIME_MAX).await {
             return false;

@@ -13,7 +13,7 @@ const PASSWORDS: [&str; 3] = ["requirepass", "masterauth", "primaryauth"];
 pub(super) struct Directive {
     pub(super) name: String,
     pub(super) values: Vec<String>,
-    /// Its source and name, for errors.
+    /// The directive's source and name, for errors.
     pub(super) place: String,
 }
 
@@ -38,7 +38,7 @@ impl Directive {
         ConfigError::Redis { place: self.place.clone(), what: what.to_owned() }
     }
 
-    /// Its only value.
+    /// The directive's only value.
     pub(super) fn value(&self) -> Result<&str, ConfigError> {
         match self.values.as_slice() {
             [value] => Ok(value),

@@ -14,7 +14,7 @@ use super::BackupHead;
 /// The first bytes of every backup.
 pub const SIGNATURE: &[u8; 16] = b"CARILLON BACKUP\n";
 
-/// It must grow with anything that an older version would restore wrongly, also with a new field.
+/// The version must grow with anything that an older version would restore wrongly, also with a new field.
 const VERSION: u32 = 1;
 
 /// Enough for the longest name with the longest value that a script can write, and less than a frame between nodes.
@@ -26,18 +26,18 @@ const NUMBER_BYTES: usize = 4;
 /// Why bytes are not a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    /// They lack the signature.
+    /// The bytes lack the signature.
     #[error("this is not a file of 'carillon backup'; if it is compressed, unpack it first")]
     Foreign,
-    /// They have this unknown version.
+    /// The bytes have this unknown version.
     #[error(
         "the backup has format {0}, and this version of Carillon reads format {VERSION}; use a newer one"
     )]
     Version(u32),
-    /// They are right only up to this position.
+    /// The bytes are right only up to this position.
     #[error("the backup is damaged after byte {0}; use another copy")]
     Damaged(u64),
-    /// They end at this position.
+    /// The bytes end at this position.
     #[error("the backup is incomplete: it ends after {0} bytes")]
     Truncated(u64),
 }

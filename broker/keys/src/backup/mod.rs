@@ -26,7 +26,7 @@ use crate::{
 /// What a backup has beside the keys.
 #[derive(Clone, Eq, PartialEq, prost::Message)]
 pub struct BackupHead {
-    /// Its time, in milliseconds since 1970.
+    /// The backup's time, in milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub now_ms: u64,
     /// The number of keys that had not expired.

@@ -98,7 +98,7 @@ impl Keyspace {
         while self.sizes.string_bytes > bytes_max {
             let strings = || self.items().filter(|item| item.string_bytes() > 0);
             let is_long = |item: &Item| length(item) > self.limits.string_bytes_max / LONG_PART;
-            // It may be that of the present request. It goes only if there is no other, or if it is larger than what this removes.
+            // The newest string may be that of the present request. It goes only if there is no other, or if it is larger than what this removes.
             let newest = strings().map(|item| item.revision).max().filter(|_| strings().nth(1).is_some());
             let is_too_large = |item: &Item| length(item) > self.limits.string_bytes_max - bytes_max;
             let (dated, others): (Vec<_>, Vec<_>) = strings()

@@ -221,7 +221,7 @@ mod tests {
         assert!(keys.counts().evicted.strings >= 10);
     }
 
-    /// It wrote gigabytes on all nodes before the limits were checked.
+    /// A script once wrote gigabytes on all nodes before the limits were checked.
     #[test]
     fn a_script_writes_a_limited_number_of_bytes() {
         let script = "for i=1,9000 do redis.call('xadd',KEYS[1],'*','f',ARGV[1]) end";

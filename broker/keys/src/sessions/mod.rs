@@ -42,7 +42,7 @@ pub struct SessionCommand {
     /// A digest of the client's secret.
     #[prost(fixed64, tag = "1")]
     session: u64,
-    /// It rises with each connection of the client.
+    /// The generation rises with each connection of the client.
     #[prost(uint64, tag = "2")]
     generation: u64,
     #[prost(uint64, tag = "3")]
@@ -73,11 +73,11 @@ struct Answered {
 /// What has happened to a command so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum History<'a> {
-    /// It can run: no change of its session has run from this number on.
+    /// The command can run: no change of its session has run from this number on.
     New,
-    /// It may have run, with this reply if that is still stored.
+    /// The command may have run, with this reply if that is still stored.
     Past(Option<&'a [u8]>),
-    /// Its client has a newer connection.
+    /// The command's client has a newer connection.
     Replaced,
 }
 

@@ -52,7 +52,7 @@ pub(super) enum End {
     Unknown,
     /// The completion is in progress.
     Asked(Questions),
-    /// It has failed, and the node is about to be fenced.
+    /// The completion has failed, and the node is about to be fenced.
     Failed,
     /// All messages are here.
     Reached,
@@ -82,11 +82,11 @@ struct Witness {
 enum Said {
     /// No answer yet.
     Nothing,
-    /// It has never had any of the messages.
+    /// The peer has never had any of the messages.
     None,
-    /// It has all messages up to this number.
+    /// The peer has all messages up to this number.
     Through(u64),
-    /// It has messages up to this number, but not the first missing one.
+    /// The peer has messages up to this number, but not the first missing one.
     Forgotten(u64),
 }
 
@@ -242,7 +242,7 @@ impl Departed {
 impl<T> Exchange<T> {
     /// Stores the messages of an incarnation that has left the view, or that this node no longer receives.
     pub(super) fn depart(&mut self, key: NodeIncarnation, origin: Origin, now: Nanos) {
-        // It may have had clients of which nobody has heard yet.
+        // The departed node may have had clients of which nobody has heard yet.
         self.keep_recent(now);
         let Origin { inbound, seen_since, companions, voters_index, .. } = origin;
         if inbound.is_none() && self.departed.contains_key(&key) {

@@ -43,7 +43,7 @@ impl Holdings {
                 origin.node
             ));
         }
-        // It does not name an origin whose messages it has completed, or that had left when it entered.
+        // The member does not name an origin whose messages it has completed, or that had left when it entered.
         // It has all its own messages, also those without a reply.
         let is_lacked = |had: &&Stamp| {
             had.origin != origin(member)

@@ -100,7 +100,7 @@ struct Origin {
     later_voters: Option<(u64, u64)>,
     /// A new stream first repeats the acknowledgements after this number, which may be lost.
     repeats_after: Option<u64>,
-    /// Its last message whose publisher waits for the reply.
+    /// The origin's last message whose publisher waits for the reply.
     awaited: u64,
     frames: Frames,
 }

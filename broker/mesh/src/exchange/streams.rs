@@ -41,7 +41,7 @@ const GRACE_FOR_PATIENCE_MIN: Nanos = 5 * ACK_DELAY;
 pub struct PublishOptions {
     /// How it numbers this message.
     pub publication: Option<Publication>,
-    /// It continues without its reply.
+    /// The publisher continues without its reply.
     pub is_patient: bool,
     /// If the publisher has sent the message before, the generation of its present connection. Otherwise 0.
     pub repeated_by: u64,

@@ -42,7 +42,7 @@ struct Peer {
     since: Nanos,
     /// The longest time that the majority has needed for a message, during the present lag of this peer.
     majority_time: Nanos,
-    /// It gets nothing more. Messages that it lacks may be dropped.
+    /// The peer gets nothing more. Messages that it lacks may be dropped.
     is_given_up: bool,
 }
 
@@ -245,7 +245,7 @@ impl<T> Outbound<T> {
         if first > next || first < held || peer.is_given_up {
             return None;
         }
-        // Its position can be ahead of its acknowledgements, but never behind them.
+        // The peer's position can be ahead of its acknowledgements, but never behind them.
         if first <= peer.acked {
             return None;
         }

@@ -9,7 +9,7 @@ use rustls::AlertDescription;
 /// Why communication with a peer failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PeerError {
-    /// Its name has no address.
+    /// The peer's name has no address.
     #[error("{name} has no address{}{reason}", if reason.is_empty() { "" } else { ": " })]
     NoAddress {
         /// The name.
@@ -92,10 +92,10 @@ pub enum StreamEnd {
 /// How a peer violates the protocol.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Violation {
-    /// It sends an invalid frame.
+    /// The peer sends an invalid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// It sends as another node.
+    /// The peer sends as another node.
     #[error("node {node} sends as node {sender}")]
     Sender {
         /// The peer.
@@ -103,7 +103,7 @@ pub enum Violation {
         /// The node that the stream names.
         sender: u64,
     },
-    /// It leaves out messages.
+    /// The peer leaves out messages.
     #[error("message {first} follows message {last}")]
     Gap {
         /// The last message that has arrived.
@@ -111,13 +111,13 @@ pub enum Violation {
         /// The next one.
         first: u64,
     },
-    /// It wants messages from a position that this node cannot have.
+    /// The peer wants messages from a position that this node cannot have.
     #[error("the peer cannot continue after message {0:?}")]
     Position(Option<u64>),
-    /// It acknowledges a message that does not exist.
+    /// The peer acknowledges a message that does not exist.
     #[error("the peer acknowledges message {0}, which was never sent")]
     Acknowledgement(u64),
-    /// It sends a stream, a request or an answer without a known content.
+    /// The peer sends a stream, a request or an answer without a known content.
     #[error("unknown or empty {0}")]
     Unknown(&'static str),
     /// The answer belongs to another request.

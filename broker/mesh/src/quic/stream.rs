@@ -46,11 +46,11 @@ const CHUNKS: usize = 32;
 /// The identity of a peer.
 #[derive(Clone, Debug)]
 pub struct PeerIdentity {
-    /// Its cluster; empty if it has none.
+    /// The peer's cluster; empty if it has none.
     pub cluster_id: String,
-    /// Its id; 0 if it has none.
+    /// The peer's id; 0 if it has none.
     pub node: u64,
-    /// Its name.
+    /// The peer's name.
     pub name: String,
     /// The host that it runs on; empty if unknown.
     pub machine: String,
@@ -185,7 +185,7 @@ impl Incoming {
         })
     }
 
-    /// Its address.
+    /// The peer's address.
     pub fn addr(&self) -> SocketAddr {
         self.connection.remote_address()
     }

@@ -169,7 +169,7 @@ async fn the_number_of_concurrent_handshakes_is_limited() {
             tokio::spawn(handshake);
         }
     });
-    // They never identify themselves, which is the last part of a handshake.
+    // These peers never identify themselves, which is the last part of a handshake.
     let silent = endpoint(&credentials);
     let connecting = (0..3 * HANDSHAKES_PER_ADDRESS_MAX).map(|_| silent.connect(addr).expect("can dial"));
     let connections = futures_util::future::join_all(connecting).await;

@@ -43,7 +43,7 @@ pub enum DiskError {
         .0.display()
     )]
     InUse(PathBuf),
-    /// It has an unknown format.
+    /// The folder has an unknown format.
     #[error(
         "the data folder {} has format {found:?}; this version supports formats up to {FORMAT_NEWEST}",
         path.display()
@@ -54,7 +54,7 @@ pub enum DiskError {
         /// The content of its format file.
         found: String,
     },
-    /// It is corrupt.
+    /// The folder is corrupt.
     #[error("the data folder {} is corrupt: {what}", path.display())]
     Corrupt {
         /// The folder.

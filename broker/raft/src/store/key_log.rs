@@ -22,7 +22,7 @@ use crate::{EncodedBatch, long_work};
 /// The users of a node without a cluster. Without this value there are none.
 pub const USERS_KEY: &[u8] = b"users";
 
-/// Its other values start like this.
+/// The log's other values start like this.
 pub(super) const PREFIX: &[u8] = b"keys/";
 const SNAPSHOT_KEY: &[u8] = b"keys/snapshot";
 const SNAPSHOT_PREFIX: &[u8] = b"keys/snapshot/";
@@ -128,7 +128,7 @@ impl KeyLog {
             if self.disk.space().try_admit(batch.encoded_len()).is_none() {
                 self.compact().await?;
                 if self.shortening.is_none() && !self.disk.space().budget().would_snapshot_help() {
-                    // It warns if the wait is long.
+                    // `admit` warns if the wait is long.
                     let _ = self.disk.space().admit(batch.encoded_len()).await;
                 }
                 tokio::time::sleep(SPACE_PAUSE).await;

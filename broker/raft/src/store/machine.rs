@@ -306,7 +306,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, StateCopy>>, io::Error> {
         let (meta, snapshot) = if self.has_started.load(Ordering::Relaxed) {
-            // It is for another node. The current state is as good as the last snapshot, and needs no disk.
+            // The snapshot is for another node. The current state is as good as the last snapshot, and needs no disk.
             let MachineBuilder { meta, copy, .. } = self.get_snapshot_builder().await;
             (meta, copy)
         } else {

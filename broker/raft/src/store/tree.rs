@@ -24,7 +24,7 @@ pub(super) fn keys_with_prefix<'a, T>(
 
 /// Why a store cannot be read.
 pub(super) enum Unread {
-    /// It is corrupt.
+    /// The store is corrupt.
     Corrupt(String),
     /// The system returned an error, and the data may be intact: it must not be set aside.
     Io(io::Error),

@@ -57,9 +57,9 @@ const MEASURE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) changes: Vec<Change>,
-    /// It goes to the store at once, so that it can be read when it is acknowledged.
+    /// The batch goes to the store at once, so that it can be read when it is acknowledged.
     pub(super) is_direct: bool,
-    /// It only measures the disk.
+    /// The batch only measures the disk.
     is_probe: bool,
 }
 

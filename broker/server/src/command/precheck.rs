@@ -53,7 +53,7 @@ pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
     if matches!(spec.id, CommandId::CarillonSubscribe | CommandId::CarillonAfter | CommandId::CarillonScript)
         && call.connection.relay.get().is_some()
     {
-        // It restores the connection of its client. The handler checks the rights to subscriptions and scripts.
+        // The relay restores the connection of its client. The handler checks the rights to subscriptions and scripts.
         return None;
     }
     if let Some(denied) = denial(call) {

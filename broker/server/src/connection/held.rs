@@ -18,7 +18,7 @@ pub(super) type HeldPublishes = VecDeque<HeldPublish>;
 
 #[derive(Debug)]
 pub(super) struct HeldPublish {
-    /// Its number among the requests in flight.
+    /// The publish's number among the requests in flight.
     number: u64,
     message: OwnedMessage,
     options: PublishOptions,

@@ -19,7 +19,7 @@ pub(super) struct Pending {
     pub(super) result: PendingResult,
     pub(super) wants_reply: bool,
     pub(super) bytes: usize,
-    /// Its start, if its time is measured.
+    /// The request's start, if its time is measured.
     pub(super) began: Option<Instant>,
     /// The number of its message in the shard's trail.
     pub(super) record: Option<u64>,

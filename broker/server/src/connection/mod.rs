@@ -85,7 +85,7 @@ pub(crate) struct Connection {
     pub(crate) stream: Stream,
     pub(crate) peer: String,
     pub(crate) local: Arc<str>,
-    /// It came to the address for Sentinel clients, and has its commands only.
+    /// The connection came to the address for Sentinel clients, and has its commands only.
     pub(crate) is_sentinel: bool,
     _address_slot: Option<AddressSlot>,
     pub(crate) session: RefCell<Session>,
@@ -96,21 +96,21 @@ pub(crate) struct Connection {
     pub(crate) publisher: Cell<Option<(u64, u64)>>,
     /// The bytes that the node has read from it.
     pub(crate) input_bytes: Cell<u64>,
-    /// Its task would read more input at once, also in the middle of a request.
+    /// The connection's task would read more input at once, also in the middle of a request.
     pub(crate) is_listening: Cell<bool>,
-    /// Its user has all rights, so that commands need no checks. False before authentication.
+    /// The connection's user has all rights, so that commands need no checks. False before authentication.
     pub(crate) is_unchecked: Cell<bool>,
     /// The socket accepts no more data, or a long reply pauses: the connection's task writes the rest.
     pub(crate) is_write_blocked: Cell<bool>,
-    /// It ends as soon as all its commands have their replies.
+    /// The connection ends as soon as all its commands have their replies.
     pub(crate) is_leaving: Cell<bool>,
-    /// Its task runs no commands until the client has read its output.
+    /// The connection's task runs no commands until the client has read its output.
     pub(crate) waits_for_room: Cell<bool>,
-    /// Its task has run all commands, and waits for more.
+    /// The connection's task has run all commands, and waits for more.
     pub(crate) waits_for_input: Cell<bool>,
     /// When its outbox exceeded the soft limit.
     pub(crate) slow_since: Cell<Option<Instant>>,
-    /// Its host may not have acknowledged all data.
+    /// The client's host may not have acknowledged all data.
     pub(crate) may_be_unacknowledged: Cell<bool>,
     /// Since when its host owes an acknowledgement.
     pub(crate) silent_since: Cell<Option<Instant>>,
@@ -140,7 +140,7 @@ pub(crate) struct Connection {
     /// After EXEC, messages for this client are held back until the publishes before this one have their replies.
     held_until: Cell<Option<u64>>,
     pub(crate) closing: Cell<Option<CloseReason>>,
-    /// It gets no more output, not even the rest of a message.
+    /// The client gets no more output, not even the rest of a message.
     pub(crate) is_cut_off: Cell<bool>,
     pub(crate) waker: RefCell<Option<Waker>>,
 }
@@ -360,7 +360,7 @@ impl Connection {
         });
     }
 
-    /// Its replies so far are being written.
+    /// The connection's replies so far are being written.
     pub(crate) fn note_written(&self) {
         self.patience.borrow_mut().written(self.requests_in_flight());
     }

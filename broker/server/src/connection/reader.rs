@@ -75,7 +75,7 @@ enum Stop {
     /// Too many replies are unread.
     ClientMustRead,
     Paused,
-    /// Its deliveries must be written before it causes more.
+    /// The connection's deliveries must be written before it causes more.
     TurnIsOver,
     /// Subscribers of its messages are far behind.
     SubscribersAreBehind(Instant),

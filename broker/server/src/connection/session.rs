@@ -23,9 +23,9 @@ use crate::{resume::session::Movable, shard::memory_account::AccountedBytes};
 pub(crate) struct Session {
     /// The user: initially the default user.
     pub(crate) user: Arc<User>,
-    /// It has authenticated, or did not have to at the start.
+    /// The client has authenticated, or did not have to at the start.
     pub(crate) is_authenticated: bool,
-    /// It belongs to the embedding program, which has all rights whatever the users are.
+    /// The client belongs to the embedding program, which has all rights whatever the users are.
     pub(crate) is_owner: bool,
     pub(crate) name: Vec<u8>,
     pub(crate) lib_name: Vec<u8>,
@@ -75,12 +75,12 @@ pub(crate) struct Queued {
     pub(crate) request: OwnedRequest,
     /// Boxed: few requests have one.
     pub(crate) publication: Option<Box<Publication>>,
-    /// Its number among the commands of a session; 0 if it needs none.
+    /// The command's number among the commands of a session; 0 if it needs none.
     pub(crate) number: u64,
 }
 
 impl Queued {
-    /// Its size in memory.
+    /// The command's size in memory.
     pub(crate) fn bytes(&self) -> usize {
         let publication = self.publication.as_deref().map_or(0, size_of_val);
         size_of::<Self>() - size_of::<OwnedRequest>() + self.request.bytes() + publication

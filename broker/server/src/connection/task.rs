@@ -36,7 +36,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     }
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
-    // Its changes are stored even if the client has left, and others may wait for the messages between them.
+    // The connection's changes are stored even if the client has left, and others may wait for the messages between them.
     while connection.has_held_publishes() {
         reader.wait_for_room().await;
     }

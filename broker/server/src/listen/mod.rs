@@ -68,7 +68,7 @@ pub struct ClientAddrs {
     pub sentinel: Option<SocketAddr>,
     /// The Unix socket.
     pub unix: Option<PathBuf>,
-    /// Its permissions, if they differ from the process's umask.
+    /// The Unix socket's permissions, if they differ from the process's umask.
     pub unix_mode: Option<u32>,
 }
 

@@ -148,7 +148,7 @@ impl Shard {
                 return Some(ReplayProgress::More(cursor));
             }
             let Ok(PublishRef { message, publication, .. }) = PublishRef::of_frame(&frame) else {
-                // It was decoded on arrival, so the ring is corrupt, and this message is lost.
+                // The frame was decoded on arrival, so the ring is corrupt, and this message is lost.
                 let gap = Gap { origin: stamp.origin, first: stamp.number, last: Some(stamp.number) };
                 hub.tell_gap(place.seat, &gap);
                 continue;

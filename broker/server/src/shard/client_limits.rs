@@ -172,7 +172,7 @@ impl Shard {
             "clients exceed the memory budget; disconnecting one of them"
         );
         self.cut_off(&largest, CloseReason::MemoryBudget);
-        // Its task removes the subscriptions step by step: all at once would delay others.
+        // The connection's task removes the subscriptions step by step: all at once would delay others.
         self.hub.borrow_mut().give_up(largest.seat);
         largest.drop_requests();
         true

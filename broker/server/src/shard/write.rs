@@ -139,7 +139,7 @@ mod tests {
                 let turns = (0..2048).try_for_each(|turn| {
                     shard.deliver_here(Message::new(b"c", &payload));
                     shard.flush(&mut Vec::new());
-                    // It begins to read when it is 16 MiB behind, and then keeps the pace.
+                    // The client begins to read when it is 16 MiB behind, and then keeps the pace.
                     if turn < 512 { Ok(()) } else { client.read_exact(&mut payload) }
                 });
                 sender.send(turns).unwrap();

@@ -29,7 +29,7 @@ impl<'a> Document<'a> {
         })
     }
 
-    /// Its other calls, by `RequestType`.
+    /// The classic adapter's other calls, by `RequestType`.
     pub(super) fn of_classic_request(&self) -> Option<Call> {
         let request = &self.root;
         let kind = request["type"].as_u64()?;

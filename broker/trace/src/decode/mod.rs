@@ -58,7 +58,7 @@ pub(crate) enum Role {
     OneWay,
     /// Each other server must send one response with this id.
     Request(String),
-    /// Its id is `None` if the node has not kept it.
+    /// The request's id is `None` if the node has not kept it.
     Response(Option<String>),
 }
 

@@ -53,7 +53,7 @@ pub struct Members {
 /// A member outside of the view.
 #[derive(Debug)]
 pub struct Absence {
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// For how long, at least.
     pub time: Duration,

@@ -19,7 +19,7 @@ const CLIENTS_MAX: usize = 200;
 /// Something that is wrong, or may be.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// Its kind in one word, for programs.
+    /// The finding's kind in one word, for programs.
     pub kind: String,
     /// The evidence, in sentences.
     pub seen: String,
@@ -27,7 +27,7 @@ pub struct Finding {
     pub at: Vec<String>,
     /// What to change.
     pub advice: String,
-    /// It can be intended, or is over.
+    /// The finding can be intended, or is over.
     #[serde(skip)]
     pub is_note: bool,
 }

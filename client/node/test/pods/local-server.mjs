@@ -46,7 +46,7 @@ export class LocalServer {
     this.carillon.sub.disconnect();
   }
 
-  /** Its clients can continue at another server. */
+  /** The server's clients can continue at another server. */
   close() {
     return (this.#stopped ??= this.io.close().then(() => this.carillon.close()));
   }

@@ -189,7 +189,7 @@ impl Connection {
 
     /// Returns whether anything has changed.
     fn read_requests(&mut self, context: &mut Context<'_>, now: Instant) -> bool {
-        // It reads ahead, to notice a client that leaves while its commands wait. During an outage of the Redis only the memory budget
+        // The sidecar reads ahead, to notice a client that leaves while its commands wait. During an outage of the Redis only the memory budget
         // limits that: a library may reconnect many times, and leave a copy of its commands each time. The same holds for a client
         // that writes its whole pipeline before it reads.
         let is_wanted = self.requests.needs_input()

@@ -27,7 +27,7 @@ pub(super) struct Requests {
     next: Option<(Command, Route)>,
     /// The server of the transaction in which the commands so far end, whether they have replies or not.
     transaction: Option<Place>,
-    /// They end after WATCH, so the next transaction belongs to the Redis.
+    /// The commands so far end after WATCH, so the next transaction belongs to the Redis.
     is_watching: bool,
     /// No command follows, for this reason.
     pub(super) end: Option<CloseReason>,

@@ -23,7 +23,7 @@ pub(super) enum Route {
     /// To the nodes, unless the Redis would reject it: the client then falls back to RESP2, as it does there.
     Hello,
     Redis,
-    /// It tests the connection: to the Redis if the client uses that, otherwise to the nodes.
+    /// The command tests the connection: to the Redis if the client uses that, otherwise to the nodes.
     Ping,
     /// Libraries send it when they connect: to the Redis, or to the nodes if that does not answer.
     Handshake,

@@ -58,12 +58,12 @@ enum Stage {
     /// The last reply will say whether there is a bridge.
     #[default]
     Asking,
-    /// It asks again at this time.
+    /// The tap asks again at this time.
     StandingBy(Instant),
-    /// It is subscribed, and drops messages until the bridge has handed over, or until this time.
+    /// The tap is subscribed, and drops messages until the bridge has handed over, or until this time.
     TakingOver(Instant),
     Subscribed,
-    /// It connects again at this time.
+    /// The tap connects again at this time.
     Rejected(Instant),
 }
 

@@ -40,12 +40,12 @@ const LASTING_FIELDS: [&str; 11] = [
 /// What kind of Redis a server is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Traits {
-    /// It asks for a password, and the check had none that works.
+    /// The server asks for a password, and the check had none that works.
     pub(super) needs_login: bool,
     /// The lasting lines of INFO.
     pub(super) info: Option<String>,
     rejects_info: bool,
-    /// Its error for HELLO 3.
+    /// The server's error for HELLO 3.
     pub(super) hello_error: Option<Vec<u8>>,
     pub(super) has_pubsub: bool,
 }

@@ -138,7 +138,7 @@ impl Redis {
         lock(&self.state).traits.as_ref().is_none_or(|traits| traits.has_pubsub)
     }
 
-    /// Its error for HELLO 3, once the first check has ended or is late.
+    /// The server's error for HELLO 3, once the first check has ended or is late.
     pub(crate) fn hello_error(&self) -> Poll<Option<Vec<u8>>> {
         match &*lock(&self.state) {
             State { condition: Condition::Checking, traits: None, .. }

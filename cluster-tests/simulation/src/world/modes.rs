@@ -105,7 +105,7 @@ fn of_host(settings: &WorldSettings, rng: &mut Rng, host: usize, at: Nanos) -> V
     if rng.u32(..4) > 0 {
         return vec![fault(at, settings.faults, kind)];
     }
-    // It comes and goes, also directly after elections.
+    // The fault comes and goes, also directly after elections.
     let mut next = at;
     let again = |_| {
         let (at, lasts) = (next, up_to(rng, 5 * SECOND));

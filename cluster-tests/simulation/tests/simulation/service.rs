@@ -94,7 +94,7 @@ fn a_restarted_node_is_not_blamed_for_a_slow_receiver() {
 #[test]
 fn a_death_while_two_nodes_join_fences_no_other() {
     let [dead, other] = FOLLOWERS;
-    // Its new process has links to the newcomers before it can replace the old one in the view.
+    // The dead node's new process has links to the newcomers before it can replace the old one in the view.
     let death = [fault(0, 500, Kill(vec![dead])), fault(0, 5000, Link(dead, other))];
     let arrivals = [3, 4].map(|host| fault(1000, 0, Arrive(host)));
     let growing = WorldSettings { first_hosts: 3, ..WorldSettings::of(5) };
@@ -170,7 +170,7 @@ fn a_stall_of_all_disks_fences_no_node() {
     }
 }
 
-/// Its replies wait for the dead node. The other voter, which had its messages, took them for lacked.
+/// The sender's replies wait for the dead node. The other voter, which had its messages, took them for lacked.
 #[test]
 fn a_congested_sender_keeps_its_lease_when_the_leader_dies_during_a_stall() {
     let [sender, other] = FOLLOWERS;

@@ -18,7 +18,7 @@ fn files(authority: &Authority) -> [String; 3] {
     ["ca.pem", "own.pem", "own.key"].map(|name| authority.path(name).display().to_string())
 }
 
-/// It asks for a client's certificate, unless `more` says otherwise.
+/// The Redis asks for a client's certificate, unless `more` says otherwise.
 fn redis_of(authority: &Authority, more: &str) -> Server {
     let [ca, cert, key] = files(authority);
     Server::redis_of_file(

@@ -121,7 +121,7 @@ fn the_primary_serves_while_sentinels_hang_or_are_gone() {
     let (node, primary) = (Server::carillon(&[]), Server::redis_of_file(SERVER, false));
     let sentinels = [(); 2].map(|()| sentinel_of(&primary, "keys"));
     sentinels[0].signal(Signal::STOP);
-    // They have the password of the Redis.
+    // The Sentinels have the password of the Redis.
     let sidecar = beside(
         &node,
         &format!("redis+sentinel://:keys@{},{}/shop", sentinels[0].addr, sentinels[1].addr),

@@ -96,9 +96,9 @@ impl Closed {
 /// A message as a subscriber received it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    /// Its publisher.
+    /// The message's publisher.
     pub publisher: usize,
-    /// Its sequence number.
+    /// The message's sequence number.
     pub sequence: usize,
     /// When it arrived.
     pub at: Instant,
@@ -123,7 +123,7 @@ pub struct Subscription {
     pub received: Vec<Receipt>,
     /// How it ended.
     pub closed: Closed,
-    /// It reads slowly on purpose: the times at which it reads say nothing about the node.
+    /// The subscriber reads slowly on purpose: the times at which it reads say nothing about the node.
     pub is_slow: bool,
 }
 
@@ -141,9 +141,9 @@ pub struct Period {
 /// A short period, and how long a thread that was ready to run had no processor in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stall {
-    /// Its beginning.
+    /// The stall's beginning.
     pub from: Instant,
-    /// Its end.
+    /// The stall's end.
     pub to: Instant,
     /// The wait of the thread that waited longest.
     pub lost: Duration,

@@ -64,7 +64,7 @@ pub enum NodeChoice {
 pub struct PublisherPlan {
     /// Which nodes it connects to.
     pub place: NodeChoice,
-    /// Its channels, used in turn.
+    /// The publisher's channels, used in turn.
     pub channels: Vec<String>,
     /// Pause between two messages; zero sends as fast as answers arrive.
     pub every: Duration,
@@ -197,7 +197,7 @@ impl Workload {
         workload
     }
 
-    /// Its progress.
+    /// The workload's progress.
     pub fn progress(&self) -> Progress {
         Progress {
             subscribed: self.counters.subscribed.load(Relaxed),

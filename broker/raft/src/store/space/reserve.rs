@@ -114,7 +114,7 @@ impl Reserve {
         os::free_bytes(&self.file).unwrap_or(UNLIMITED).min(UNLIMITED)
     }
 
-    /// Its own size and the free space.
+    /// The reserve's own size and the free space.
     pub(super) fn available(&self) -> u64 {
         self.bytes() + self.free()
     }

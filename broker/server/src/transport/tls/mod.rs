@@ -43,7 +43,7 @@ pub enum TlsError {
     /// A file is unreadable or invalid.
     #[error("{setting} {file}: {what}")]
     File {
-        /// Its setting.
+        /// The file's setting.
         setting: &'static str,
         /// The file.
         file: Contents,

@@ -75,7 +75,7 @@ async function askToRelease(
   pid: string,
   { holder, isOld }: Holder,
 ): Promise<'released' | 'silent' | undefined> {
-  // It has released the session before the claim.
+  // This server has released the session before the claim.
   if (holder === wire.uid) return 'released';
   const isAbsent = () =>
     peers.present().then(

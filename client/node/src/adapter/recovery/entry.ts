@@ -24,7 +24,7 @@ export interface Entry {
   except: Room[];
   /** Undefined for an event. */
   command: { type: Type; rooms: Room[]; isLocal: boolean } | undefined;
-  /** It has reached only the subscribers of its room. */
+  /** The event has reached only the subscribers of its room. */
   isRouted: boolean;
   /** See `body.ts`. Empty in a trace. */
   body: string;

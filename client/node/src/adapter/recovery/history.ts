@@ -17,7 +17,7 @@ export interface Interval {
   /** Rooms whose subscription was not confirmed, and the position at which it was, if that is within the interval. */
   pending?: Room[];
   confirmedAt?: Position;
-  /** It begins at the end of the connection. */
+  /** The interval begins at the end of the connection. */
   isAbsence?: true;
 }
 

@@ -11,7 +11,7 @@ const SHORT_BYTES_MAX = 8 * 1024;
 const EVENT_BYTES = 32;
 
 export interface LongReplay {
-  /** Its offsets begin with this. */
+  /** The replay's offsets begin with this. */
   id: string;
   /** The client's offset before the first attempt. */
   after: string;

@@ -40,7 +40,7 @@ struct Client {
     application: Application,
     session: Session,
     failover: Failover<Link>,
-    /// Its last connection, and the period when that was opened.
+    /// The client's last connection, and the period when that was opened.
     wire: Rc<RefCell<Wire>>,
     period: u64,
 }

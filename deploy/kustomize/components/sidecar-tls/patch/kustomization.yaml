@@ -15,7 +15,7 @@ patches:
             initContainers:
               - name: carillon-sidecar
                 env:
-                  # It must stay before the variable that uses it.
+                  # BROKERS must stay before the variable that uses it.
                   - name: BROKERS
                   - name: CARILLON_TO
                     value: rediss://$(BROKERS)
