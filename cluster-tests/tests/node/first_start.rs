@@ -3,11 +3,15 @@
 use std::{
     fs,
     io::Write as _,
+    net::TcpStream,
     path::Path,
     process::{Command, Stdio},
 };
 
-use carillon_cluster_tests::{PATIENCE, Running, Signal, carillon_binary, eventually, free_addr, run};
+use carillon_cluster_tests::{
+    PATIENCE, Running, Server, Signal, Wire, carillon_binary, eventually, free_addr, http, run,
+};
+use serde_json::Value;
 
 /// Starts the binary with the words of `line`, and a data folder.
 fn start(line: &str, folder: &Path) -> Running {
@@ -73,6 +77,37 @@ fn dev_continues_without_a_drained_node() {
     assert_eq!(sub.line(), "news hello\n");
     dev.signal(Signal::INT);
     assert_eq!(dev.code(), Some(0));
+}
+
+/// As in the README.
+#[test]
+fn the_demo_kills_the_node_of_the_visitors_application() {
+    let page = free_addr();
+    let mut demo = Running::start(&["demo", "--port", &page.port().to_string()]);
+    let printed: String = (0..8).map(|_| demo.line()).collect();
+    let (_, nodes) = printed.trim().split_once("carillon sidecar --to ").expect(&printed);
+    let nodes: Vec<_> = nodes.split(',').map(|node| node.parse().expect("an address")).collect();
+    let sidecar = Server::sidecar(&nodes, &[]);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe news");
+    let node_with = |field: &str, value: Value| {
+        let find = || {
+            let state: Value =
+                serde_json::from_str(&http::get_with(page, "/state", None, PATIENCE)?.1).ok()?;
+            state["cluster"]["nodes"].as_array()?.iter().position(|node| node[field] == value)
+        };
+        eventually(PATIENCE, find).expect(field)
+    };
+    let used = node_with("guests", 1.into());
+
+    let mut button = TcpStream::connect(page).expect("the page is served");
+    let headers = format!("Host: {page}\r\nContent-Type: application/json\r\nContent-Length: 6");
+    write!(button, "POST /fault HTTP/1.1\r\n{headers}\r\n\r\n\"kill\"").expect("sends");
+    assert_eq!(node_with("state", "killed".into()), used);
+    Wire::connect(sidecar.addr).say("publish news hello");
+    assert_eq!(subscriber.hear(1), "message news hello");
+    demo.signal(Signal::INT);
+    assert_eq!(demo.code(), Some(0));
 }
 
 #[test]

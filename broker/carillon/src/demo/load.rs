@@ -15,7 +15,7 @@ use super::{
     mistake::SERVER_CHANNELS,
 };
 
-const CHANNEL: &str = "demo";
+pub(super) const CHANNEL: &str = "demo";
 
 /// Between the events of one client. It waits for each reply, so this must exceed the grace period of 50 ms.
 const INTERVAL: Duration = Duration::from_millis(100);

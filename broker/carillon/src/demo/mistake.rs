@@ -1,4 +1,4 @@
-//! The demo's mistake: a worker emits with the default key, and the servers have another one.
+//! The demo's mistake: a worker emits with another key than the servers have.
 
 use std::{error::Error, net::SocketAddr};
 
@@ -9,8 +9,8 @@ use crate::cli::{AdminSettings, examine};
 /// With these subscriptions, the demo's clients are servers of Socket.IO with the key `shop`.
 pub(super) const SERVER_CHANNELS: [&str; 3] = ["shop#/#", "shop-request#/#", "shop-response#/#"];
 
-/// What `@socket.io/redis-emitter` publishes for `emit("order")`.
-const CHANNEL: &[u8] = b"socket.io#/#";
+/// What `@socket.io/redis-emitter` publishes for `emit("order")`. With the default key, it would reach the visitor's application.
+const CHANNEL: &[u8] = b"store#/#";
 const EVENT: &[u8] = b"\x93\xa7emitter\x83\xa4type\x02\xa4data\x91\xa5order\xa3nsp\xa1/\x83\xa5rooms\x90\xa5flags\x80\xa6except\x90";
 
 /// Makes the mistake at a node, and returns what `carillon doctor` prints there.

@@ -90,8 +90,10 @@ async fn show(port: u16) -> Result<(), DemoError> {
     let (faults, wanted) = mpsc::channel(1);
     let (scenes, scene) = watch::channel(stage.scene());
     print_line(&format!(
-        "Three nodes run, and three clients exchange events.\n\n  Open  http://{}/\n  Stop  Ctrl-C\n",
-        listener.local_addr()?
+        "Three nodes run, and three clients exchange events.\n\n  Open  http://{}/\n  Stop  Ctrl-C\n\n\
+         For your own application at redis://localhost:6379, run in another terminal:\n\n  carillon sidecar --to {}\n",
+        listener.local_addr()?,
+        stage.client_addrs().join(",")
     ));
     tokio::select! {
         served = axum::serve(listener, page::routes(scene, ledger, faults)) => Ok(served?),

@@ -12,7 +12,7 @@ use std::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{DemoError, NODES};
+use super::{DemoError, NODES, load};
 use crate::{
     cli::{AdminSettings, ask},
     dev::secret_file,
@@ -60,6 +60,8 @@ pub(super) struct NodeStatus {
     pub(super) name: &'static str,
     pub(super) state: NodeState,
     pub(super) connections: u64,
+    /// Subscribers of the visitor's own application.
+    pub(super) guests: usize,
     is_leader: bool,
     admin_addr: SocketAddr,
 }
@@ -102,8 +104,14 @@ impl NodeProcess {
             .stdin(Stdio::piped())
             // Ctrl-C reaches only the demo.
             .process_group(0);
-        let status =
-            NodeStatus { name, state: NodeState::Killed, connections: 0, is_leader: false, admin_addr };
+        let status = NodeStatus {
+            name,
+            state: NodeState::Killed,
+            connections: 0,
+            guests: 0,
+            is_leader: false,
+            admin_addr,
+        };
         Ok(Self { addr, status, command, child: None })
     }
 
@@ -122,12 +130,24 @@ impl NodeProcess {
             let _ = child.kill();
             let _ = child.wait();
         }
-        self.status =
-            NodeStatus { state: NodeState::Killed, connections: 0, is_leader: false, ..self.status };
+        self.status = NodeStatus {
+            state: NodeState::Killed,
+            connections: 0,
+            guests: 0,
+            is_leader: false,
+            ..self.status
+        };
     }
 
     pub(super) fn admin(&self) -> AdminSettings {
         AdminSettings { admin_addr: self.status.admin_addr, admin_token_file: None, json: true }
+    }
+
+    /// A page of the admin port; `null` if the node does not answer.
+    async fn page(&self, path: &'static str) -> Result<Value, DemoError> {
+        let admin = self.admin();
+        let answer = tokio::task::spawn_blocking(move || ask(&admin, path, None)).await?;
+        Ok(answer.ok().and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default())
     }
 
     /// Asks the node for its status.
@@ -136,9 +156,14 @@ impl NodeProcess {
         if let Some(exit) = child.try_wait()? {
             return Err(DemoError::NodeEnded(self.status.name, exit));
         }
-        let admin = self.admin();
-        let answer = tokio::task::spawn_blocking(move || ask(&admin, "/status", None)).await?;
-        let status: Value = answer.ok().and_then(|body| serde_json::from_str(&body).ok()).unwrap_or_default();
+        let (status, clients) = (self.page("/status").await?, self.page("/clients").await?);
+        let channels = clients["clients"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|client| client["names"].as_array());
+        self.status.guests =
+            channels.filter(|names| !names.is_empty() && !names.contains(&load::CHANNEL.into())).count();
         // A new cluster survives a fault only when all three nodes vote.
         let is_serving =
             status["role"] != "learner" && status["in_view"] == true && status["condition"] == "serving";

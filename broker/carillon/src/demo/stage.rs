@@ -143,13 +143,16 @@ impl Stage {
             && self.nodes.iter().all(|node| node.status.state == NodeState::Serving)
     }
 
-    /// Hits the nodes with the most clients. Rejects a second fault, which could cost the majority.
+    /// Hits the node of the visitor's application, or else that with the most clients. Rejects a second fault, which could cost the majority.
     fn cause(&mut self, fault: Fault) -> bool {
         if !self.is_whole() {
             return false;
         }
         let mut busiest: [usize; NODES] = std::array::from_fn(|index| index);
-        busiest.sort_by_key(|index| Reverse(self.nodes[*index].status.connections));
+        busiest.sort_by_key(|index| {
+            let NodeStatus { guests, connections, .. } = self.nodes[*index].status;
+            Reverse((guests, connections))
+        });
         let [one, other, _] = busiest.map(|index| self.nodes[index].status.name);
         self.diagnosis = None;
         match fault {
