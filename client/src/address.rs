@@ -228,7 +228,7 @@ fn parse(text: &str) -> Result<Address, &'static str> {
         return Err("it is empty; use host:port, and check that its variable is set");
     }
     // Everything before the last @ would become one password.
-    if text.split([',', ';', ' ', '\n']).skip(1).any(is_url) {
+    if text.split([',', ';', ' ', '\t', '\n']).skip(1).any(is_url) {
         return Err(SEVERAL);
     }
     let Some((scheme, rest)) = text.split_once("://") else {
@@ -238,13 +238,22 @@ fn parse(text: &str) -> Result<Address, &'static str> {
         return Ok(Address::new(tcp(text)?));
     };
     match &*scheme.to_ascii_lowercase() {
+        "redis" | "valkey" if asks_for_tls(rest) => {
+            Err("for TLS, use rediss:// instead of a parameter; otherwise remove that")
+        }
         "redis" | "valkey" => parse_redis(rest),
         "rediss" | "valkeys" => parse_redis(rest).map(Address::over_tls),
         "unix" if rest.contains('?') => Err("a Unix socket takes no parameters; give credentials separately"),
         "unix" if rest.starts_with('/') && rest.len() > 1 => Ok(Address::new(Endpoint::Unix(rest.into()))),
         "unix" => Err("a Unix socket needs an absolute path, as in unix:///run/carillon.sock"),
+        _ if scheme.starts_with(['"', '\'']) => Err("remove the quotes around it"),
         _ => Err("the scheme must be redis://, rediss:// or unix://"),
     }
+}
+
+fn asks_for_tls(rest: &str) -> bool {
+    let after_login = rest.rsplit('@').next().unwrap_or_default();
+    after_login.split(['?', '&']).skip(1).any(|name| name.starts_with("ssl") || name.starts_with("tls"))
 }
 
 fn parse_redis(rest: &str) -> Result<Address, &'static str> {
@@ -455,6 +464,7 @@ mod tests {
             "redis://:secret@broker/x",
             "redis://:secret@broker?db=x",
             "redis://ann:secret",
+            "redis://:secret@broker?ssl_cert_reqs=required",
             "redis://broker:x?password=a@secret",
             "redis://broker?password=a&secret",
             "redis://broker&password=secret",

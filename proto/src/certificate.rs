@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use rustls::{
-    Error,
+    Error, RootCertStore,
     crypto::ring::sign::any_supported_type,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     sign::{CertifiedKey, SigningKey},
@@ -19,7 +19,11 @@ const INTEGER: u8 = 0x02;
 pub fn read_all(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text::pem(file)).collect();
     let found = read.map_err(|_| "it is not valid PEM; copy it whole, with its first and its last line")?;
-    if found.is_empty() { Err("there is no certificate in it") } else { Ok(found) }
+    if found.is_empty() {
+        Err("there is no certificate in it; give one in PEM, not in DER or in the base64 of a Secret")
+    } else {
+        Ok(found)
+    }
 }
 
 /// The private key in a file.
@@ -67,6 +71,22 @@ pub fn with_key(
             }
         }),
     }
+}
+
+/// Rejects authorities of which the TLS library can check no signature.
+pub fn check_authorities(authorities: &RootCertStore) -> Result<(), &'static str> {
+    // RFC 5480: the identifier of secp521r1, 1.3.132.0.35.
+    const P_521: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
+    if authorities
+        .roots
+        .iter()
+        .all(|root| memchr::memmem::find(&root.subject_public_key_info, &P_521).is_some())
+    {
+        return Err(
+            "the authority has a key with P-521, which Carillon lacks; use one with P-256, P-384, Ed25519 or RSA",
+        );
+    }
+    Ok(())
 }
 
 /// Rejects a certificate in DER that has version 1. The TLS library checks everything else.

@@ -74,7 +74,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Entry>, ConfigError> 
             return Err(ConfigError::Unknown { path, line, key: told_again(name), advice });
         };
         let origin = Origin::File { path: Arc::clone(&origin_path), line };
-        let Some(given) = given(value.get_ref()) else {
+        let Some(given) = given(row, value.get_ref()) else {
             let kind = value.get_ref().type_str().to_owned();
             return Err(wrong_value(row, &origin, &Given::Text(format!("a TOML {kind}"))));
         };
@@ -90,7 +90,14 @@ fn is_of_redis_conf(line: &str) -> bool {
     words.next().is_some_and(is_name) && words.next().is_some_and(|value| !value.starts_with('='))
 }
 
-fn given(value: &DeValue<'_>) -> Option<Given> {
+fn given(row: &Row, value: &DeValue<'_>) -> Option<Given> {
+    // The digits of a mode are octal already: 0o660 must not become 432.
+    if let DeValue::Integer(mode) = value
+        && mode.radix() == 8
+        && row.name.ends_with("-mode")
+    {
+        return Some(Given::Text(mode.as_str().to_owned()));
+    }
     if let DeValue::Array(items) = value {
         return items.iter().map(|item| scalar(item.get_ref())).collect::<Option<_>>().map(Given::List);
     }
@@ -167,6 +174,11 @@ mod tests {
     }
 
     #[test]
+    fn a_mode_in_octal_keeps_its_digits() {
+        assert_eq!(parse(&no_path(), "client-unix-mode = 0o660").expect("is right")[0].given.text(), "660");
+    }
+
+    #[test]
     fn an_unknown_key_is_reported_with_its_line_and_a_suggestion() {
         let told = |key: &str| error(&format!("# a comment\n{key} = 1\n"));
         assert_eq!(
@@ -199,8 +211,8 @@ mod tests {
     fn a_value_with_a_wrong_type_is_reported() {
         assert_eq!(
             error("lease-ms = 2.5"),
-            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number up to 4545, and above six times \
-             --election-ms plus a renewal of at most 150"
+            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number up to 4545, and about 150 or more above \
+             six times --election-ms"
         );
         assert!(error("[lease-ms]\na = 1").contains("a TOML table"));
     }

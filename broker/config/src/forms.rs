@@ -1,6 +1,6 @@
 //! The formats of text settings.
 
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 
 use super::{Form, LogFilter};
 
@@ -68,9 +68,18 @@ fn is_host_port(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok())
 }
 
-/// Whether the text has only the characters of DNS names and IP addresses. A node would wait for any other name for ever.
+/// Whether the text has the form of a DNS name or an IP address. A node would wait for any other name for ever.
 fn is_host(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || "-_.:[]%".contains(letter))
+    let is_label = |label: &str| {
+        !label.is_empty() && label.chars().all(|letter| letter.is_alphanumeric() || "-_".contains(letter))
+    };
+    let is_dns_name = text.strip_suffix('.').unwrap_or(text).split('.').all(is_label);
+    is_dns_name || begins_with_ipv6(text.strip_prefix('[').unwrap_or(text))
+}
+
+/// Whether the text is an IPv6 address up to its closing bracket or its zone.
+pub(super) fn begins_with_ipv6(text: &str) -> bool {
+    text.split([']', '%']).next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
 }
 
 #[cfg(test)]

@@ -16,17 +16,32 @@ const SAMPLE_HEAD: &str = "\
 const REFERENCE_HEAD: &str = "\
 # Settings
 
-The flag `--lease-ms`, the variable `CARILLON_LEASE_MS` and the key `lease-ms` in the file of `--config` are the same setting, in this order of
-precedence. An empty variable counts as not set. Sizes take units, such as `64KiB`; lists take commas. [The sample file](../deploy/carillon.toml) and
-`carillon serve --help` also give all ranges, and the reason for each default. `carillon check` prints the effective values and their sources.
+Most installations set only addresses and secrets. You can give each setting in three ways. A flag overrides a variable, which overrides the file:
 
-A node reloads its file when it changes and at SIGHUP, and rejects an invalid one as a whole. Settings marked **live** then take effect, and replace
-values of CONFIG SET; the log names the others. Files with secrets, certificates and users are reloaded, too. They can be UTF-8 or UTF-16, and white space
-around a password or token does not count.
+| as | example |
+|---|---|
+| a flag | `--recent-ms 30s` |
+| a variable; an empty one counts as not set | `CARILLON_RECENT_MS=30s` |
+| a line in the TOML file of `--config`. In Helm, a key under `settings` | `recent-ms = \"30s\"` |
 
-A variable in the first column holds the contents instead of a path. It is read at the start, and a file takes precedence.
+`carillon check` takes the same settings as a node, and prints each value with its source. Run it before you restart a node.
+[The sample file](../deploy/carillon.toml) and `carillon serve --help` give all ranges, and the reason for each default.
 
-`broker/config/src/table.rs` generates this page.
+| kind of value | examples |
+|---|---|
+| size | `256MiB`, `256Mi`, `256mb`, `1.5Gi`. A number without a unit is bytes, and `256m` is 256 million, as in Redis |
+| time | `500ms`, `15s`, `10m`, `1h`. A number without a unit has the unit that ends the setting's name |
+| switch | `true`, `yes`, `on`, `1`, and `false`, `no`, `off`, `0`. The flag alone means `true` |
+| list of addresses | `a:7379,b:7379`. Spaces, semicolons and a JSON list work, too |
+
+A node reloads its file when it changes, and at SIGHUP. Settings marked **live** then take effect, and replace values of CONFIG SET. For the others, the log
+asks for a restart. If the file is invalid, the node keeps all its present values.
+
+Files with secrets, certificates and users are reloaded, too. They can be UTF-8 or UTF-16, and white space around a password or token does not count.
+Some of these settings list a variable, such as `CARILLON_PASSWORD`, which holds the secret itself instead of a path. A node reads such a variable
+only at its start, and prefers the file if you give both.
+
+<!-- broker/config/src/table.rs generates this page. -->
 ";
 
 impl Configuration {

@@ -153,16 +153,33 @@ impl Row {
         }
     }
 
-    /// What to use instead of this invalid text. For a size without a unit, that includes the likely one.
+    /// What to use instead of this invalid text, with a hint at the likely mistake.
     pub(super) fn advice(&self, text: &str) -> String {
+        let hint = match self.kind {
+            Kind::Bytes { .. } => {
+                self.with_likely_unit(text).map(|size| format!("; did you mean {}?", told_again(&size)))
+            }
+            Kind::Number { .. }
+                if self.unit_ms().is_some()
+                    && text.starts_with(char::is_numeric)
+                    && text.ends_with(char::is_alphabetic) =>
+            {
+                Some("; the number can have one unit: ms, s, m or h".to_owned())
+            }
+            Kind::List(_) if spelling::entries(self, text).contains(&"") => {
+                Some("; an entry is empty: set its variable, or remove the extra comma or space".to_owned())
+            }
+            _ => None,
+        };
+        self.allowed() + &hint.unwrap_or_default()
+    }
+
+    /// The number with a unit that makes it a valid size. The unit of the default comes first.
+    fn with_likely_unit(&self, number: &str) -> Option<String> {
         let is_small = matches!(self.get(&Settings::default()), Value::Number(1..bytes::MIB));
         let units = if is_small { ["KiB", "MiB"] } else { ["MiB", "KiB"] };
-        let mut sizes = units.into_iter().map(|unit| format!("{}{unit}", text.trim()));
-        let is_size = matches!(self.kind, Kind::Bytes { .. });
-        match sizes.find(|size| is_size && self.parse(&Given::Text(size.clone())).is_some()) {
-            Some(size) => format!("{}; did you mean {}?", self.allowed(), told_again(&size)),
-            None => self.allowed(),
-        }
+        let mut sizes = units.into_iter().map(|unit| format!("{}{unit}", number.trim()));
+        sizes.find(|size| self.parse(&Given::Text(size.clone())).is_some())
     }
 
     /// The setting's description.

@@ -1,8 +1,6 @@
 //! Reads a value as people and their templates write it, for the strict parser of its [`Kind`].
 
-use std::net::Ipv6Addr;
-
-use super::{Given, Kind, Row, quantity};
+use super::{Given, Kind, Row, forms::begins_with_ipv6, quantity};
 
 const ON: [&str; 4] = ["true", "yes", "on", "1"];
 const OFF: [&str; 4] = ["false", "no", "off", "0"];
@@ -15,8 +13,7 @@ pub(super) fn plain(row: &Row, given: &Given) -> Given {
         // A path may begin or end with a space.
         (Kind::Path, _) | (_, Given::Contents(_)) => given.clone(),
         (_, Given::List(entries)) => list(entries.iter().map(String::as_str).collect()),
-        (Kind::List(_), Given::Text(text)) if row.name == "node-streams" => list(patterns(text.trim())),
-        (Kind::List(_), Given::Text(text)) => list(addresses(text.trim())),
+        (Kind::List(_), Given::Text(text)) => list(entries(row, text)),
         (_, Given::Text(text)) => Given::Text(single(row, text)),
     }
 }
@@ -41,11 +38,17 @@ fn single(row: &Row, text: &str) -> String {
 
 /// Splits at commas, semicolons and white space. An empty entry stays, and is refused: it often stands for a variable that is
 /// not set, and a shorter list of peers would form a smaller cluster.
-fn addresses(text: &str) -> Vec<&str> {
-    let is_ipv6 =
-        |inner: &str| inner.split([']', '%']).next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok());
+pub(super) fn entries<'a>(row: &Row, text: &'a str) -> Vec<&'a str> {
+    if row.name == "peers" && !text.contains([',', ';', '\n', '"']) && text.split(' ').any(str::is_empty) {
+        return text.split(' ').collect();
+    }
+    let text = text.trim();
     // JSON, YAML and Helm's templates put a list in brackets.
-    let list = in_brackets(text).filter(|inner| !is_ipv6(inner)).unwrap_or(text);
+    let list = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+        .filter(|inner| !begins_with_ipv6(inner))
+        .unwrap_or(text);
     let mut entries = Vec::new();
     for part in list.split([',', ';']).map(unquoted) {
         if part.is_empty() || part.starts_with("unix://") {
@@ -55,18 +58,6 @@ fn addresses(text: &str) -> Vec<&str> {
         }
     }
     entries
-}
-
-/// Splits only at commas, because a pattern can contain spaces and brackets.
-fn patterns(text: &str) -> Vec<&str> {
-    match in_brackets(text).filter(|inner| inner.trim_start().starts_with('"')) {
-        Some(json) => json.split(',').map(unquoted).collect(),
-        None => text.split(',').collect(),
-    }
-}
-
-fn in_brackets(text: &str) -> Option<&str> {
-    text.strip_prefix('[')?.strip_suffix(']')
 }
 
 fn unquoted(text: &str) -> &str {
@@ -95,7 +86,7 @@ mod tests {
             ("advertise-addr", &["udp://a:1"], "a:1"),
             ("to", &["[::1], [::2]", "[[::1] [::2]]"], "[::1],[::2]"),
             ("to", &["unix:///a b"], "unix:///a b"),
-            ("node-streams", &["[ab] c, d[ef]", r#"["[ab] c", "d[ef]"]"#], "[ab] c,d[ef]"),
+            ("node-streams", &["a-[12], b", "[a-[12] b]", "['a-[12]', 'b']"], "a-[12],b"),
         ] {
             for text in texts {
                 assert_eq!(read(name, text).as_deref(), Some(plain), "--{name} {text}");
@@ -124,7 +115,23 @@ mod tests {
         for (name, texts) in [
             (
                 "peers",
-                &["", "[]", "a:1,,c:3", "a:1,", "a:1 b", "tcp://a:1", "n1=a:1", "a:1|b:2", "a:x", ":1"][..],
+                &[
+                    "",
+                    "[]",
+                    "a:1,,c:3",
+                    "a:1,",
+                    "a:1 b",
+                    "tcp://a:1",
+                    "n1=a:1",
+                    "a:1|b:2",
+                    "a:x",
+                    ":1",
+                    "a:1  c:3",
+                    "a:1 b:2 ",
+                    ".svc:1",
+                    "a:1:1",
+                    "fd00::1",
+                ][..],
             ),
             ("dead-after-s", &["500ms", "1.5", "1.5s", "-1s"]),
             ("clients-max", &["15s"]),

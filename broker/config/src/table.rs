@@ -243,8 +243,8 @@ settings! {
         is_live: true,
     }
     /// Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued
-    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Requests
-    /// count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container.
+    /// transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. When incomplete
+    /// requests fill an eighth of the budget, the node reads large ones one after the other. 0 means half of the memory of the machine or container.
     clients_bytes_max: u64 = 0, {
         group: Group::Limits,
         used_by: UsedBy::Both,
@@ -339,14 +339,14 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Text(HOST_PORT),
     }
-    /// Addresses of the other nodes: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name
+    /// Addresses of the nodes, with or without this one: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name
     /// can stand for several nodes.
     peers: Vec<String> = Vec::new(), {
         group: Group::Cluster,
         kind: Kind::List(PEERS),
     }
-    /// Number of nodes that form a new cluster. The default is the number of other entries in `--peers`, plus this node. It
-    /// requires that all entries are IP addresses, or that the list contains this node's `--advertise-addr`.
+    /// Number of nodes that form a new cluster. The default is the number of other entries in `--peers`, plus this node. You
+    /// must set it if `--peers` has a DNS name, unless the list also contains this node's `--advertise-addr`.
     expect: Option<u32> = None, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: 64 },
@@ -398,7 +398,7 @@ settings! {
     lease_ms: u64 = 2_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
-        narrowed: Some("a whole number up to 4545, and above six times --election-ms plus a renewal of at most 150"),
+        narrowed: Some("a whole number up to 4545, and about 150 or more above six times --election-ms"),
         why: Some("long enough for a failed and a second election, and for a short pause of the network"),
     }
     /// Milliseconds of silence after which the leader removes a node from the view.
@@ -530,8 +530,8 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::Number { min: 0, max: MS_MAX },
     }
-    /// Patterns for the streams that stay at the nodes in spite of `--keys-at`, such as `socket.io` for the Streams adapter. So do that adapter's
-    /// sessions, and other keys that match. All pods of an application need the same value.
+    /// Patterns for the streams that stay at the nodes in spite of `--keys-at`, such as `socket.io` for the Streams adapter. That adapter's
+    /// sessions, and other keys that match, stay there, too. All pods of an application need the same value.
     node_streams: Vec<String> = Vec::new(), {
         used_by: UsedBy::Sidecar,
         kind: Kind::List(PATTERN),

@@ -131,7 +131,7 @@ impl Kind {
             Self::Bool => "true or false".to_owned(),
             Self::Number { min, max } => format!("a whole number from {min} to {max}"),
             Self::Bytes { min, max } => {
-                format!("bytes from {} to {}, as 65536, 64KiB or 1MiB", bytes::show(*min), bytes::show(*max))
+                format!("bytes from {} to {}", bytes::show(*min), bytes::show(*max))
             }
             Self::Addr => ADDR.allowed.to_owned(),
             Self::Path => "a path".to_owned(),

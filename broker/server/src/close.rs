@@ -69,7 +69,7 @@ reasons! {
     Fenced "fenced" ["lease-ms"]
         "The node could no longer guarantee delivery: its lease expired, it lacks messages, or the leader removed it."
     ReplyLost "reply_lost" []
-        "The client's change of keys has run, but its reply is unknown: the node was far behind the log, and got the result in a snapshot."
+        "The client's change of keys has run, but its reply is unknown: the node was far behind, and has copied all keys from another node instead of running the change."
     Replaced "replaced" []
         "The client has moved to another connection. The commands that were still on this one did not run here."
     UserRemoved "user_removed" ["acl-file"]

@@ -187,7 +187,7 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         ),
         Metric::gauge(
             "volume_nearly_full",
-            "1 if that is below the limits for keys, and the keys are near it",
+            "1 if the keys nearly fill the volume, and their limits allow more than it can hold",
             f64::from(u8::from(node.keys.is_volume_nearly_full())),
         ),
         Metric::gauge(

@@ -114,6 +114,12 @@ fn passwords(setting: &'static str, file: &Contents) -> Result<Vec<Vec<u8>>, Acc
     warn_of_encoding(setting, file, &password);
     Ok(match password {
         password if password.is_empty() => Vec::new(),
+        password if file.path().is_none() && saved.trim_ascii().contains(&b'\n') => {
+            tracing::warn!(
+                "{setting} {file} has several lines; clients can log in with all of them, or with only the first"
+            );
+            vec![password, saved.trim_ascii().to_vec()]
+        }
         password if password != as_saved && password == clean(as_saved) => vec![password, as_saved.to_vec()],
         password => vec![password],
     })

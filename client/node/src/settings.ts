@@ -66,7 +66,7 @@ export interface BrokerSettings {
   unauthenticatedInputBytesMax?: number | string;
   /** Bytes that may wait for a client that has not authenticated; above that the node disconnects it. 0 disables the limit. Default: `1KiB`. */
   unauthenticatedOutputBytesMax?: number | string;
-  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. Requests count twice until they fill an eighth of it; above that, large ones take turns. 0 means half of the memory of the machine or container. Default: `0`. */
+  /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. When incomplete requests fill an eighth of the budget, the node reads large ones one after the other. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
   /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value: at first 32 MiB. */
   stringsBytesMax?: number | string;
@@ -94,9 +94,9 @@ export interface BrokerSettings {
   peerAddr?: string;
   /** Host and port at which other nodes reach this one. The default is `peerAddr`. If that has the IP address 0.0.0.0 or `::`, the node uses its own address on the route to `peers`. */
   advertiseAddr?: string;
-  /** Addresses of the other nodes: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name can stand for several nodes. */
+  /** Addresses of the nodes, with or without this one: `host:port`, or `_service._udp.domain` for SRV records, separated by commas. A DNS name can stand for several nodes. */
   peers?: string | readonly string[];
-  /** Number of nodes that form a new cluster. The default is the number of other entries in `peers`, plus this node. It requires that all entries are IP addresses, or that the list contains this node's `advertiseAddr`. */
+  /** Number of nodes that form a new cluster. The default is the number of other entries in `peers`, plus this node. You must set it if `peers` has a DNS name, unless the list also contains this node's `advertiseAddr`. */
   expect?: number;
   /** Name of the host that this node runs on. If voters share a host whose loss would leave no majority, `carillon status` and the metric `carillon_critical_host` report it. */
   machine?: string;

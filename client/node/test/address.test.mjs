@@ -37,6 +37,10 @@ test('a URL has the same parts as in ioredis', () => {
   }
 });
 
+test('the schemes of Valkey mean the same as those of Redis', () => {
+  assert.deepEqual(parseAddresses('valkey://:x@a/3,valkeys://b', {}), parseAddresses('redis://:x@a/3,rediss://b', {}));
+});
+
 test('a list keeps commas in passwords, and has one database', () => {
   const parse = (list) => parseAddresses(list, {}).map(({ host, password = '-', database }) => `${host} ${password} ${database}`);
   assert.deepEqual(parse('a:1, redis://:x,y@b/3,c,redis://d?password=x,y'), ['a - 3', 'b x,y 3', 'c - 3', 'd x,y 3']);

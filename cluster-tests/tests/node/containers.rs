@@ -62,8 +62,9 @@ fn health_checks_with_a_timeout_a_url_or_a_pipe_pass() {
         ("-t 9.5 -3 -a hush ping", &[][..], "", "PONG\n"),
         (&format!("-u redis://hush@{} ping", node.addr), &[], "", "PONG\n"),
         (&format!("-u valkey://default:hush@{}/0 ping", node.addr), &[], "", "PONG\n"),
-        ("ping", &[("VALKEYCLI_AUTH", "hush")], "", "PONG\n"),
-        ("-a hush", &[], "ping\n", "PONG\n"),
+        ("ping", &[("REDISCLI_AUTH", ""), ("VALKEYCLI_AUTH", "hush")], "", "PONG\n"),
+        ("-a hush", &[], "ping\nquit\n", "PONG\n"),
+        (&format!("-u redis://default@{} -a hush ping", node.addr), &[], "", "PONG\n"),
         ("", &[], "AUTH hush\r\n\necho 'a b'", "OK\na b\n"),
     ] {
         let line = format!("redis-cli -p {} {options}", node.addr.port());
@@ -115,6 +116,17 @@ fn a_password_with_a_line_end_works_on_all_sides() {
     let mut operator = Wire::connect(node);
     assert_eq!(operator.say("auth hush;acl setuser default >next <hush"), "OK;OK");
     assert!(matches!(operator.ask(&["auth", "hush\n"]), Value::Error(_)));
+}
+
+/// As from `openssl rand -base64 64`.
+#[test]
+fn a_password_in_a_variable_may_have_two_lines() {
+    let (folder, addr) = (tempfile::tempdir().expect("a folder"), free_addr());
+    let serve =
+        format!("serve --client-addr {addr} --admin-addr 127.0.0.1:0 --data-dir {}", folder.path().display());
+    let mut node = Running::start_with(&words(&serve), &[("CARILLON_PASSWORD", "hush\nmore\n")]);
+    node.errors_until(&["ready for clients"]);
+    assert_eq!(Wire::connect(addr).ask(&["auth", "hush\nmore\n"]), Value::Simple("OK".into()));
 }
 
 #[test]

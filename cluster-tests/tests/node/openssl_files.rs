@@ -119,7 +119,14 @@ fn an_unusable_key_or_chain_is_named_with_the_cure() {
     let locked_as_before = openssl("genrsa -traditional -aes256 -passout pass:hush 2048");
     let p521 = openssl("ecparam -genkey -name secp521r1");
 
-    let addr = free_addr();
+    let (addr, p521_ca) = (free_addr(), openssl(&format!("req -x509 -subj /CN=ca -key {}", path(&p521))));
+    let line = format!(
+        "check --peer-addr {addr} --peer-ca-file {} --peer-cert-file {cert} --peer-key-file {key}",
+        path(&p521_ca)
+    );
+    let errors = run(&line.split(' ').collect::<Vec<_>>(), &[], b"").errors;
+    assert!(errors.contains("the authority has a key with P-521"), "{errors}");
+
     for (cert, key, blamed, cure) in [
         (&cert, path(&locked), path(&locked), "has a passphrase; remove it"),
         (&cert, path(&locked_as_before), path(&locked_as_before), "has a passphrase; remove it"),

@@ -35,8 +35,8 @@ pub struct RedisCliArgs {
     /// User name.
     #[arg(long)]
     user: Option<String>,
-    /// Password. The variable can also be `VALKEYCLI_AUTH`.
-    #[arg(short = 'a', long, env = "REDISCLI_AUTH", hide_env_values = true, allow_hyphen_values = true)]
+    /// Password. The default is that of the URL, of `VALKEYCLI_AUTH`, or of `REDISCLI_AUTH`.
+    #[arg(short = 'a', long, allow_hyphen_values = true)]
     pass: Option<String>,
     /// Number of the database.
     #[arg(short = 'n')]
@@ -95,11 +95,13 @@ impl RedisCliArgs {
         {
             address.endpoint = Endpoint::Tls { name: self.sni.as_ref().unwrap_or(&host).clone(), host, port };
         }
-        if let Some(password) = self.pass.clone().or_else(|| std::env::var("VALKEYCLI_AUTH").ok()) {
-            address.credentials.get_or_insert_with(|| {
-                Credentials::new(password).for_user(self.user.as_deref().unwrap_or("default"))
-            });
-        }
+        let variable = |name| std::env::var(name).ok().filter(|password| !password.is_empty());
+        let (url_user, url_password) =
+            address.credentials.map(|login| (login.username, login.password)).unzip();
+        let password =
+            self.pass.clone().or(url_password).or(variable("VALKEYCLI_AUTH")).or(variable("REDISCLI_AUTH"));
+        let user = self.user.clone().or(url_user.flatten()).unwrap_or_else(|| "default".to_owned());
+        address.credentials = password.map(|password| Credentials::new(password).for_user(user));
         address.database = self.database.or(address.database);
         Ok(address)
     }
@@ -127,7 +129,11 @@ impl RedisCliArgs {
                 "there is no prompt; give a command, such as ping, as arguments or through a pipe",
             ));
         }
-        let lines = input.lines().filter(|line| !line.trim().is_empty());
+        let lines = input
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .take_while(|line| !line.eq_ignore_ascii_case("quit"));
         lines
             .map(|line| {
                 split_words(line.as_bytes()).ok_or_else(|| usage("a quote in the input is not closed"))
@@ -135,19 +141,27 @@ impl RedisCliArgs {
             .collect()
     }
 
-    /// Sends a command, and connects first if needed.
-    async fn ask(&self, open: &mut Option<Connection>, command: &[Vec<u8>]) -> Result<Value, CliError> {
-        if let Some(connection) = open {
-            return Ok(connection.request(command).await?);
-        }
+    async fn connect(&self, login: Option<Credentials>) -> Result<Connection, CliError> {
         let (mut address, mut settings) = (self.address()?, ConnectionSettings::default());
-        // The handshake of a connection already needs the password.
-        address.credentials = login_of(command).or(address.credentials);
+        address.credentials = login.or(address.credentials);
         let timeout = self.timeout.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         settings.connect_time_max =
             timeout.filter(|time| !time.is_zero()).unwrap_or(settings.connect_time_max);
-        let connection = Connection::open_over(&self.network()?, &address, settings).await?;
-        Ok(open.insert(connection).request(command).await?)
+        Ok(Connection::open_over(&self.network()?, &address, settings).await?)
+    }
+
+    /// Sends a command, and connects first if needed.
+    async fn ask(&self, open: &mut Option<Connection>, command: &[Vec<u8>]) -> Result<Value, CliError> {
+        // A connection logs in only in its handshake.
+        if let login @ Some(_) = login_of(command) {
+            *open = Some(self.connect(login).await?);
+            return Ok(Value::Simple("OK".to_owned()));
+        }
+        let connection = match open {
+            Some(connection) => connection,
+            None => open.insert(self.connect(None).await?),
+        };
+        Ok(connection.request(command).await?)
     }
 }
 

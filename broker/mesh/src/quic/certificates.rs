@@ -63,6 +63,8 @@ impl Credentials {
         name: String,
     ) -> Result<Self, CredentialsError> {
         let roots = ca.authorities().map_err(|what| wrong("--peer-ca-file", ca, what))?;
+        certificate::check_authorities(&roots)
+            .map_err(|what| wrong("--peer-ca-file", ca, what.to_owned()))?;
         let wrong_cert = |what| wrong("--peer-cert-file", cert, what);
         let chain = cert.chain().map_err(wrong_cert)?;
         let private = key.private_key().map_err(|what| wrong("--peer-key-file", key, what))?;

@@ -99,9 +99,11 @@ impl FromStr for KeysAt {
                 };
                 Self::of_sentinels(scheme, rest).map_err(|problem| format!("{problem}; {FORM}"))
             }
-            _ if Address::split(text).len() > 1 && !text.contains(",password=") => Err(format!(
-                "it names several servers; give only the primary, or its Sentinels, for which {FORM}"
-            )),
+            _ if Address::split(text).iter().skip(1).any(|more| more.parse::<Address>().is_ok()) => {
+                Err(format!(
+                    "it names several servers; give only the primary, or its Sentinels, for which {FORM}"
+                ))
+            }
             _ => text.parse().map(Self::of_server).map_err(|error| error.to_string()),
         }
     }

@@ -183,5 +183,8 @@ fn password(file: &Contents) -> Result<String, String> {
     let text =
         String::from_utf8(bytes.map_err(|error| error.to_string())?).map_err(|_| "save it as UTF-8")?;
     let line = text.lines().next().ok_or("it is empty; write the password into its first line")?;
+    if !is_file && text.ends_with(['\n', '\r']) {
+        tracing::warn!("the password {file} has a line end; remove that if the server rejects the login");
+    }
     Ok(if is_file { line.trim_ascii().to_owned() } else { text })
 }
