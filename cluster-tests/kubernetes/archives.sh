@@ -17,6 +17,7 @@ add_chat chat "$repository/deploy/examples/socketio-chat"
 cp "$repository/cluster-tests/tests/kube/unchanged.mjs" chat/app
 node_redis=$(jq --raw-output .version "$repository/cluster-tests/compat/node_modules/redis6/package.json")
 (cd chat/app && npm install --no-save --omit dev --no-audit --no-fund "redis@$node_redis" > /dev/null)
+add_program chat redis-server
 build_chat_image chat carillon-chat
 add_program pause sleep
 printf 'USER 65535\nENTRYPOINT ["sleep", "infinity"]\n' | build_image pause pause

@@ -20,7 +20,8 @@ BEFORE_VERSION = {
     "deploy/examples/bridge.yaml": r"image: carillon:",
     "deploy/examples/kubernetes-chat/chat.yaml": r"image: carillon-chat:",
     "deploy/README.md": r"/carillon(?:-chat)?:|newTag: |\n  tag: |\n    version: ",
-    "docs/OPERATION.md": r"image: carillon:",
+    "docs/OPERATION.md": r"image: carillon:|  \d {8}",
+    "docs/TUTORIAL.md": r"/carillon:|\n  tag: |  0 {8}",
     "docs/INSTALL.md": r"carillon[-_:]",
 }
 

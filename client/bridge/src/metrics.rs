@@ -53,7 +53,10 @@ impl Metrics {
     }
 
     pub(crate) fn set_role(&self, role: Role) {
-        self.is_active.set((role == Role::Active).into());
+        let is_active = i64::from(role == Role::Active);
+        if self.is_active.set(is_active) != is_active {
+            tracing::info!(role = role.name(), "this bridge has a new role");
+        }
     }
 }
 

@@ -18,5 +18,6 @@ mod rollouts;
 mod runbooks;
 mod scaling;
 mod stage;
+mod tutorial;
 mod unchanged;
 mod users;
