@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Process, Wire};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Process, Wire, command};
 
 use crate::ms;
 
@@ -63,6 +63,38 @@ fn a_flood_on_a_lossy_link_waits_at_its_own_connection() {
         assert_eq!(node.metric("carillon_fences_total"), Some(0.0));
         assert!(!node.log().contains("the lease supports"));
     }
+}
+
+/// The interrupted link stayed slow for seconds, so its node fell behind the other one.
+#[test]
+fn a_burst_after_a_short_interruption_removes_no_node() {
+    const BURST: usize = 48;
+    let path = link(40, 0.0, 0);
+    // The link must outlast the interruption, also on a busy machine.
+    let mut cluster =
+        Cluster::prepare(ClusterSettings { link_idle: ms(2000), ..ClusterSettings::with_default_times(3) });
+    cluster.network.set_all(path);
+    cluster.start();
+    let sender = cluster.wait_for_leader(&[0, 1, 2]);
+    let receiver = (sender + 1) % 3;
+    let [mut publisher, mut subscriber] =
+        [sender, receiver].map(|node| Wire::connect(cluster.nodes[node].client));
+    subscriber.say("subscribe last");
+
+    cluster.network.set_both(sender, receiver, Path::CUT);
+    let end = Instant::now() + ms(400);
+    while Instant::now() < end {
+        publisher.ask(&["publish", "small", &"x".repeat(4096)]);
+    }
+    cluster.network.set_all(path);
+    publisher.say("publish last before");
+    assert_eq!(subscriber.hear(1), "message last before");
+
+    publisher.send(&command(&["publish", "large", &"x".repeat(256 * 1024)]).repeat(BURST));
+    publisher.hear(BURST);
+    publisher.say("publish last after");
+    assert_eq!(subscriber.hear(1), "message last after");
+    assert_eq!(cluster.nodes[receiver].metric("carillon_fences_total"), Some(0.0));
 }
 
 #[test]
