@@ -139,6 +139,7 @@ fn assert_nothing_was_lost(mut users: Users) {
 }
 
 #[test]
+#[ignore = "./test.sh release runs it"]
 fn the_tutorial_moves_an_application_without_loss() {
     let stage = Stage::with_volumes(3);
     stage.kube.kubectl(&format!("label namespace {} pod-security.kubernetes.io/enforce-", stage.kube.name));
