@@ -39,6 +39,7 @@ fn single(row: &Row, text: &str) -> String {
 /// Splits at commas, semicolons and white space. An empty entry stays, and is refused: it often stands for a variable that is
 /// not set, and a shorter list of peers would form a smaller cluster.
 pub(super) fn entries<'a>(row: &Row, text: &'a str) -> Vec<&'a str> {
+    // Where spaces are the only separator, a spare one is such an empty entry.
     if row.name == "peers" && !text.contains([',', ';', '\n', '"']) && text.split(' ').any(str::is_empty) {
         return text.split(' ').collect();
     }

@@ -84,7 +84,7 @@ settings! {
         group: Group::Clients,
         kind: Kind::Path,
     }
-    /// File with the password of the default user in its first line. Users that ACL has changed take precedence.
+    /// File with the password of the default user in its first line. It has no effect after ACL SETUSER has changed that user.
     password_file: Option<Contents> = None, {
         group: Group::Clients,
         kind: Kind::Path,
@@ -261,7 +261,7 @@ settings! {
         kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
         redis: Some("maxmemory"),
     }
-    /// Above `--strings-bytes-max`, `evict` removes the strings that did not change for the longest time, and `refuse` answers new ones
+    /// Above `--strings-bytes-max`, `evict` removes large and old strings, and `refuse` answers new ones
     /// with an error. It also holds for the whole cluster: at first `evict`.
     strings_when_full: Option<StringsWhenFull> = None, {
         group: Group::Limits,
@@ -289,7 +289,7 @@ settings! {
         why: Some("each receives a copy of every command"),
         is_live: true,
     }
-    /// Name of the node, unique in its cluster. Without it, `carillon serve` joins a cluster under the name of its host, and keeps
+    /// Name of the node, unique in its cluster. The default is for a node that runs alone. In a cluster, `carillon serve` takes the name of its host, and keeps
     /// that name in its data folder.
     name: String = "carillon".to_owned(), {
         group: Group::Node,
@@ -405,10 +405,10 @@ settings! {
     eviction_ms: u64 = 3_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
-        narrowed: Some("a whole number up to 4999 that exceeds --lease-ms by 10 % and by 200"),
+        narrowed: Some("a whole number up to 4999 that exceeds --lease-ms by 10 % or by 200, whichever is more"),
         why: Some("longer than the lease, with a margin for clock drift"),
     }
-    /// Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer one, which tolerates disk syncs of
+    /// Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer timeout, which tolerates disk syncs of
     /// up to 200 ms.
     election_ms: u64 = 150, {
         group: Group::Cluster,

@@ -99,7 +99,7 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
             async |State(data): State<Arc<S>>, file: Body| {
                 data.restore(file.into_data_stream()).await.map(Json)
             },
-            "restores the backup in the request's body; 409 if nothing has changed",
+            "restores the backup in the request's body; 409 if it is refused, and the old data stays",
         ),
         Route::get(
             "/rescue",

@@ -25,8 +25,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("carillon_bridge");
         let crossed = "Messages published at a broker for the clients of the other one";
         registry.register("messages", crossed, self.crossed.clone());
-        let lost =
-            "Messages that may not have reached a broker, by reason; for the reason gap, interruptions";
+        let lost = "Messages that may not have reached a broker, by reason. The reason gap counts interruptions, not messages";
         registry.register("lost", lost, self.lost.clone());
         let waiting = "Bytes of messages that a broker has not delivered yet";
         registry.register("waiting_bytes", waiting, self.waiting.clone());

@@ -22,7 +22,7 @@ export interface BrokerSettings {
   tlsClientAuth?: 'no' | 'optional' | 'required';
   /** File with the users, in Redis's format. Without it, the nodes of a cluster store the users together, in their data folders. */
   aclFile?: string;
-  /** File with the password of the default user in its first line. Users that ACL has changed take precedence. */
+  /** File with the password of the default user in its first line. It has no effect after ACL SETUSER has changed that user. */
   passwordFile?: string | Uint8Array;
   /** File with a second valid password in its first line, for the time of a password change. The file may be missing. */
   previousPasswordFile?: string | Uint8Array;
@@ -70,7 +70,7 @@ export interface BrokerSettings {
   clientsBytesMax?: number | string;
   /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value: at first 32 MiB. */
   stringsBytesMax?: number | string;
-  /** Above `stringsBytesMax`, `evict` removes the strings that did not change for the longest time, and `refuse` answers new ones with an error. It also holds for the whole cluster: at first `evict`. */
+  /** Above `stringsBytesMax`, `evict` removes large and old strings, and `refuse` answers new ones with an error. It also holds for the whole cluster: at first `evict`. */
   stringsWhenFull?: 'evict' | 'refuse';
   /** Memory for all streams, in bytes. Above it, the longest lose their oldest entries. It also holds for the whole cluster: at first 32 MiB. */
   streamsBytesMax?: number | string;
@@ -78,7 +78,7 @@ export interface BrokerSettings {
   transactionBytesMax?: number | string;
   /** Maximum number of clients in MONITOR mode. Default: `10`. */
   monitorsMax?: number;
-  /** Name of the node, unique in its cluster. Without it, `carillon serve` joins a cluster under the name of its host, and keeps that name in its data folder. Default: `carillon`. */
+  /** Name of the node, unique in its cluster. The default is for a node that runs alone. In a cluster, `carillon serve` takes the name of its host, and keeps that name in its data folder. Default: `carillon`. */
   name?: string;
   /** Data folder. The node creates it if it is missing. Default: `carillon-data`. */
   dataDir?: string;
@@ -118,7 +118,7 @@ export interface BrokerSettings {
   leaseMs?: number | string;
   /** Milliseconds of silence after which the leader removes a node from the view. Default: `3500`. */
   evictionMs?: number | string;
-  /** Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer one, which tolerates disk syncs of up to 200 ms. Default: `150`. */
+  /** Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer timeout, which tolerates disk syncs of up to 200 ms. Default: `150`. */
   electionMs?: number | string;
   /** Grace period: milliseconds for which a PUBLISH waits for a node that does not answer. Default: `50`. */
   graceMs?: number | string;

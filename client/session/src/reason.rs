@@ -6,11 +6,11 @@ labelled! {
     /// Why the connection of a client has ended.
     CloseReason {
         ClientClosed "client_closed" "the client closed the connection, or sent QUIT"
-        Abandoned "abandoned" "the client left while its commands waited for a server; they are not sent again"
-        Gap "gap" "the client has missed messages that no server can send again"
+        Abandoned "abandoned" "the client left while its commands waited for a node or the Redis; they are not sent again"
+        Gap "gap" "the client has missed messages that no node can send again"
         NoNode "no_node" "no node has served the client for `--patience-s`"
         ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"
-        NotRestored "not_restored" "a server rejected the client's login, database or subscriptions"
+        NotRestored "not_restored" "a node or the Redis rejected the client's login, database or subscriptions"
         RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection"
         ProtocolError "protocol_error" "the client sent data that is not RESP"
         SlowClient "slow_client" "the client's buffer was full, and it read nothing for `--outbox-soft-s`"
