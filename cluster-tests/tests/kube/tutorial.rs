@@ -1,4 +1,5 @@
-//! Executes `docs/TUTORIAL.md`: writes its files, runs its commands, and compares their output. Only Docker's commands are left out.
+//! Executes `docs/TUTORIAL.md`: writes its files, runs its commands, and compares their output.
+//! Docker's commands and the values for monitoring are left out.
 
 use std::{fs, os::unix::fs::symlink, process::Command, time::Duration};
 

@@ -66,6 +66,12 @@ pub(super) struct NodeStatus {
     admin_addr: SocketAddr,
 }
 
+impl NodeStatus {
+    fn killed(name: &'static str, admin_addr: SocketAddr) -> Self {
+        Self { name, state: NodeState::Killed, connections: 0, guests: 0, is_leader: false, admin_addr }
+    }
+}
+
 /// Killed when dropped.
 pub(super) struct NodeProcess {
     /// For clients with TCP, and for peers with UDP.
@@ -104,14 +110,7 @@ impl NodeProcess {
             .stdin(Stdio::piped())
             // Ctrl-C reaches only the demo.
             .process_group(0);
-        let status = NodeStatus {
-            name,
-            state: NodeState::Killed,
-            connections: 0,
-            guests: 0,
-            is_leader: false,
-            admin_addr,
-        };
+        let status = NodeStatus::killed(name, admin_addr);
         Ok(Self { addr, status, command, child: None })
     }
 
@@ -130,13 +129,7 @@ impl NodeProcess {
             let _ = child.kill();
             let _ = child.wait();
         }
-        self.status = NodeStatus {
-            state: NodeState::Killed,
-            connections: 0,
-            guests: 0,
-            is_leader: false,
-            ..self.status
-        };
+        self.status = NodeStatus::killed(self.status.name, self.status.admin_addr);
     }
 
     pub(super) fn admin(&self) -> AdminSettings {
