@@ -68,6 +68,18 @@ fn a_flood_on_a_lossy_link_waits_at_its_own_connection() {
 /// The interrupted link stayed slow for seconds, so its node fell behind the other one.
 #[test]
 fn a_burst_after_a_short_interruption_removes_no_node() {
+    burst_after(&[ms(400)], 1);
+}
+
+/// These cuts are so short that QUIC sees only some lost packets.
+#[test]
+fn a_burst_after_losses_at_moderate_traffic_removes_no_node() {
+    burst_after(&[ms(40)], 6);
+    burst_after(&[ms(40); 3], 6);
+}
+
+/// Cuts one link for these times while a client publishes `in_flight` messages at a time, and then sends a burst.
+fn burst_after(cuts: &[Duration], in_flight: usize) {
     const BURST: usize = 48;
     let path = link(40, 0.0, 0);
     // The link must outlast the interruption, also on a busy machine.
@@ -81,12 +93,19 @@ fn a_burst_after_a_short_interruption_removes_no_node() {
         [sender, receiver].map(|node| Wire::connect(cluster.nodes[node].client));
     subscriber.say("subscribe last");
 
-    cluster.network.set_both(sender, receiver, Path::CUT);
-    let end = Instant::now() + ms(400);
-    while Instant::now() < end {
-        publisher.ask(&["publish", "small", &"x".repeat(4096)]);
+    let mut publish_for = |time| {
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            publisher.send(&command(&["publish", "small", &"x".repeat(4096)]).repeat(in_flight));
+            publisher.hear(in_flight);
+        }
+    };
+    for &cut in cuts {
+        publish_for(ms(300));
+        cluster.network.set_both(sender, receiver, Path::CUT);
+        publish_for(cut);
+        cluster.network.set_all(path);
     }
-    cluster.network.set_all(path);
     publisher.say("publish last before");
     assert_eq!(subscriber.hear(1), "message last before");
 

@@ -4,8 +4,8 @@
 //! grows, or it loses many packets. Without a loss, nothing differs from CUBIC.
 //!
 //! After a loss, CUBIC takes the present window for the link's capacity, and needs many seconds to grow beyond it. If that window was small only
-//! for lack of traffic, the next burst makes a healthy node look slow, and the cluster removes it. So the losses of a quiet link do not count,
-//! and an interrupted link starts over like a new one.
+//! for lack of traffic, the next burst makes a healthy node look slow, and the cluster removes it. So a link that has paused since its last
+//! loss shrinks its window, but lets it double again in each round trip. If that link is really full, it loses again without a pause.
 
 use std::{
     any::Any,
@@ -25,8 +25,11 @@ const RECENT_BYTES: u64 = 512 * 1024;
 /// A link has a queue if its round trip has grown by half, and by more than a node's rest between two turns.
 const QUEUE_MIN: Duration = Duration::from_millis(2);
 
-/// A link was interrupted or idle if no acknowledgement has come for this long, beyond two round trips.
-const SILENCE_MIN: Duration = Duration::from_millis(100);
+/// Ten packets. A peer acknowledges fewer than four only after 25 ms, so CUBIC's own minimum of two would stall.
+const WINDOW_BYTES_MIN: u64 = 12_000;
+
+/// The part of the window that remains after a loss, as in CUBIC.
+const KEPT_PERCENT: u64 = 70;
 
 /// Creates the controller of each link.
 #[derive(Debug)]
@@ -34,7 +37,7 @@ pub(super) struct Congestion;
 
 impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(TolerantCubic::new(now, mtu))
+        Box::new(TolerantCubic::new(now, mtu, WINDOW_BYTES_MIN))
     }
 }
 
@@ -43,40 +46,33 @@ struct TolerantCubic {
     has_queue: bool,
     arrived_bytes: u64,
     lost_bytes: u64,
-    /// The bytes in the acknowledgement that is being read.
-    acked_bytes: u64,
-    /// Less than the smallest window was in flight, so a smaller window would have prevented no loss.
-    is_quiet: bool,
+    /// The link has run out of data since `last_loss`.
+    has_paused: bool,
+    /// When the window last shrank. Packets from before then belong to the same loss.
+    last_loss: Instant,
     mtu: u16,
-    last_ack: Instant,
-    /// The first acknowledgement after the last silence.
-    silence_end: Instant,
 }
 
 impl TolerantCubic {
-    fn new(now: Instant, mtu: u16) -> Self {
-        let cubic = Arc::new(CubicConfig::default()).build(now, mtu);
+    /// Starts with this window, and with no estimate of the capacity.
+    fn new(now: Instant, mtu: u16, window: u64) -> Self {
+        let mut config = CubicConfig::default();
+        config.initial_window(window.max(WINDOW_BYTES_MIN));
         Self {
-            cubic,
+            cubic: Arc::new(config).build(now, mtu),
             has_queue: false,
             arrived_bytes: RECENT_BYTES / 2,
             lost_bytes: 0,
-            acked_bytes: 0,
-            is_quiet: false,
+            has_paused: false,
+            last_loss: now,
             mtu,
-            last_ack: now,
-            silence_end: now,
         }
     }
 }
 
 impl Controller for TolerantCubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        if now - std::mem::replace(&mut self.last_ack, now) > 2 * rtt.get() + SILENCE_MIN {
-            self.silence_end = now;
-        }
         self.has_queue = rtt.get() > rtt.min() + (rtt.min() / 2).max(QUEUE_MIN);
-        self.acked_bytes += bytes;
         self.arrived_bytes += bytes;
         if self.arrived_bytes > RECENT_BYTES {
             (self.arrived_bytes, self.lost_bytes) = (self.arrived_bytes / 2, self.lost_bytes / 2);
@@ -84,18 +80,22 @@ impl Controller for TolerantCubic {
         self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
     }
 
-    fn on_end_acks(&mut self, _: Instant, in_flight: u64, _: bool, _: Option<u64>) {
-        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < self.initial_window();
+    fn on_end_acks(&mut self, _: Instant, _: u64, app_limited: bool, _: Option<u64>) {
+        self.has_paused |= app_limited;
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         self.lost_bytes = (self.lost_bytes + lost_bytes).min(self.arrived_bytes / LOST_PART * 2);
         // Without lost bytes, a router has reported congestion (ECN).
         let counts = lost_bytes == 0 || self.has_queue || self.lost_bytes > self.arrived_bytes / LOST_PART;
-        if is_persistent || counts && sent < self.silence_end {
-            *self = Self::new(now, self.mtu);
-        } else if counts && !self.is_quiet {
-            self.cubic.on_congestion_event(now, sent, is_persistent, lost_bytes);
+        let shrinks = counts && sent > self.last_loss;
+        if is_persistent {
+            *self = Self::new(now, self.mtu, WINDOW_BYTES_MIN);
+        } else if shrinks && self.has_paused {
+            *self = Self::new(now, self.mtu, self.window() * KEPT_PERCENT / 100);
+        } else if shrinks {
+            self.last_loss = now;
+            self.cubic.on_congestion_event(now, sent, false, lost_bytes);
         }
     }
 
@@ -104,9 +104,8 @@ impl Controller for TolerantCubic {
         self.cubic.on_mtu_update(mtu);
     }
 
-    /// A peer acknowledges fewer than four packets only after 25 ms, so a smaller window than the first one would stall.
     fn window(&self) -> u64 {
-        self.cubic.window().max(self.initial_window())
+        self.cubic.window().max(WINDOW_BYTES_MIN)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -114,7 +113,7 @@ impl Controller for TolerantCubic {
     }
 
     fn initial_window(&self) -> u64 {
-        self.cubic.initial_window()
+        WINDOW_BYTES_MIN
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
@@ -126,41 +125,50 @@ impl Controller for TolerantCubic {
 mod tests {
     use super::*;
 
+    const WINDOW: u64 = 100_000;
+
+    fn link() -> TolerantCubic {
+        TolerantCubic::new(Instant::now(), 1200, WINDOW)
+    }
+
+    /// Loses packets that were sent after the last loss.
+    fn lose(link: &mut TolerantCubic, bytes: u64) {
+        let now = link.last_loss + Duration::from_secs(1);
+        link.on_congestion_event(now, now, false, bytes);
+    }
+
+    fn knows_capacity(link: &TolerantCubic) -> bool {
+        link.cubic.metrics().ssthresh != Some(u64::MAX)
+    }
+
     #[test]
     fn only_scattered_losses_without_a_queue_are_ignored() {
         let shrinks = |has_queue, lost_bytes| {
-            let now = Instant::now();
-            let mut link = TolerantCubic::new(now, 1200);
-            link.has_queue = has_queue;
-            link.on_congestion_event(now, now, false, lost_bytes);
-            link.cubic.window() < link.initial_window()
+            let mut link = TolerantCubic { has_queue, ..link() };
+            lose(&mut link, lost_bytes);
+            link.window() < WINDOW
         };
         assert!(!shrinks(false, 1200));
         assert!(shrinks(true, 1200) && shrinks(false, 20_000) && shrinks(false, 0));
     }
 
     #[test]
-    fn a_loss_on_a_quiet_link_does_not_limit_the_next_burst() {
-        for (in_flight, shrinks) in [(300, false), (30_000, true)] {
-            let now = Instant::now();
-            let mut link = TolerantCubic { has_queue: true, ..TolerantCubic::new(now, 1200) };
-            link.on_end_acks(now, in_flight, true, None);
-            link.on_congestion_event(now, now, false, 200);
-            assert_eq!(link.cubic.window() < link.initial_window(), shrinks);
+    fn only_a_second_loss_without_a_pause_limits_the_next_burst() {
+        let mut link = link();
+        for (pauses, window) in [(true, 70_000), (false, 49_000), (true, 34_300)] {
+            link.on_end_acks(link.last_loss, 0, pauses, None);
+            lose(&mut link, 20_000);
+            // More packets of the same loss.
+            link.on_congestion_event(link.last_loss, link.last_loss, false, 20_000);
+            assert_eq!((link.window(), knows_capacity(&link)), (window, !pauses));
         }
     }
 
     #[test]
     fn an_interrupted_link_starts_over() {
-        for is_persistent in [true, false] {
-            let (sent, mut config) = (Instant::now(), CubicConfig::default());
-            let (now, new) = (sent + SILENCE_MIN, TolerantCubic::new(sent, 1200));
-            config.initial_window(1 << 20);
-            let cubic = Arc::new(config).build(sent, 1200);
-            let mut link =
-                TolerantCubic { cubic, silence_end: if is_persistent { sent } else { now }, ..new };
-            link.on_congestion_event(now, sent, is_persistent, 20_000);
-            assert_eq!(link.cubic.window(), new.cubic.window());
-        }
+        let mut link = link();
+        lose(&mut link, 20_000);
+        link.on_congestion_event(link.last_loss, link.last_loss, true, 20_000);
+        assert_eq!((link.window(), knows_capacity(&link)), (WINDOW_BYTES_MIN, false));
     }
 }
