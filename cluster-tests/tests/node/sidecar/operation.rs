@@ -1,5 +1,11 @@
 //! Starting, stopping, configuring and observing a sidecar.
 
+use std::{
+    io::{self, Write as _},
+    net::TcpListener,
+    thread,
+};
+
 use carillon_cluster_tests::{
     Authority, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run,
 };
@@ -57,6 +63,20 @@ fn without_a_node_it_closes_a_client_after_its_patience() {
     client.tell("publish a 1");
     expect_close(&sidecar, &mut client, "no_node");
     wait_for_readiness(&sidecar, 503, "no node of Carillon; name the nodes in --to");
+}
+
+#[test]
+fn a_node_that_is_too_old_is_not_called_a_redis() {
+    let old = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let addr = old.local_addr().expect("an address");
+    thread::spawn(move || {
+        for mut socket in old.incoming().flatten() {
+            // The sidecar may have left already.
+            let _ = socket.write_all(b"-ERR unknown subcommand 'RELAY'. Try CARILLON HELP.\r\n");
+            let _ = io::copy(&mut socket, &mut io::sink());
+        }
+    });
+    wait_for_readiness(&Server::sidecar(&[addr], &[]), 503, "needs nodes of the sidecar's version");
 }
 
 #[test]
