@@ -108,8 +108,8 @@ export class Judge {
     const moves = (await this.#moves()) - movesBefore;
     if (fault.moves) this.#emptied.add(node);
     if (fault.moves && moves === 0) this.#unmoved.push(name);
-    const pauseMs = Math.max(...this.#applications.map((application) => application.takePauseMs()));
-    return `${name}: ${moves} moves, longest pause ${pauseMs} ms`;
+    const pauses = this.#applications.map((application) => `${application.takePauseMs()} (${application.name})`);
+    return `${name}: ${moves} moves, longest pauses in ms: ${pauses.join(', ')}`;
   }
 
   /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */

@@ -33,8 +33,8 @@ try {
       countMs.push(performance.now() - askedMs);
     }
   }
-  printHead(['servers killed', 'wrong a second later', 'ms until right, maximum', 'ms for a count, p50', 'p99']);
-  printRow([kills * servers, rightMs.filter((ms) => ms > 1_000).length, ...[Math.max(...rightMs), percentile(countMs, 0.5), percentile(countMs, 0.99)].map((ms) => ms.toFixed(1))]);
+  printHead(['servers killed', 'ms until right, maximum', 'ms for a count, p50', 'p99']);
+  printRow([kills * servers, ...[Math.max(...rightMs), percentile(countMs, 0.5), percentile(countMs, 0.99)].map((ms) => ms.toFixed(1))]);
 } finally {
   await Promise.all(readers.map((reader) => reader.stop()));
   await cluster.stop();
