@@ -211,8 +211,7 @@ mod tests {
     fn a_value_with_a_wrong_type_is_reported() {
         assert_eq!(
             error("lease-ms = 2.5"),
-            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number up to 4545, and about 150 or more above \
-             six times --election-ms"
+            "carillon.toml:1: lease-ms 'a TOML float' is invalid; use a whole number from about 6 × --election-ms + 150 up to 4545"
         );
         assert!(error("[lease-ms]\na = 1").contains("a TOML table"));
     }

@@ -398,7 +398,7 @@ settings! {
     lease_ms: u64 = 2_500, {
         group: Group::Cluster,
         kind: Kind::Number { min: 1, max: MS_MAX },
-        narrowed: Some("a whole number up to 4545, and about 150 or more above six times --election-ms"),
+        narrowed: Some("a whole number from about 6 × --election-ms + 150 up to 4545"),
         why: Some("long enough for a failed and a second election, and for a short pause of the network"),
     }
     /// Milliseconds of silence after which the leader removes a node from the view.
@@ -408,8 +408,8 @@ settings! {
         narrowed: Some("a whole number up to 4999 that exceeds --lease-ms by 10 % or by 200, whichever is more"),
         why: Some("longer than the lease, with a margin for clock drift"),
     }
-    /// Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer timeout, which tolerates disk syncs of
-    /// up to 200 ms.
+    /// Minimum number of milliseconds for which a node waits for a silent leader before it starts an election. A node waits longer if
+    /// --lease-ms leaves time for that, so that a slow disk causes no election.
     election_ms: u64 = 150, {
         group: Group::Cluster,
         kind: Kind::Number { min: 3, max: MS_MAX },

@@ -118,7 +118,7 @@ export interface BrokerSettings {
   leaseMs?: number | string;
   /** Milliseconds of silence after which the leader removes a node from the view. Default: `3500`. */
   evictionMs?: number | string;
-  /** Minimum election timeout in milliseconds. If the lease allows it, a node uses a longer timeout, which tolerates disk syncs of up to 200 ms. Default: `150`. */
+  /** Minimum number of milliseconds for which a node waits for a silent leader before it starts an election. A node waits longer if --lease-ms leaves time for that, so that a slow disk causes no election. Default: `150`. */
   electionMs?: number | string;
   /** Grace period: milliseconds for which a PUBLISH waits for a node that does not answer. Default: `50`. */
   graceMs?: number | string;
