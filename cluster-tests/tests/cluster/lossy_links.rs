@@ -100,8 +100,9 @@ fn burst_after(cuts: &[Duration], in_flight: usize) {
             publisher.hear(in_flight);
         }
     };
+    publish_for(ms(200));
     for &cut in cuts {
-        publish_for(ms(300));
+        publish_for(ms(80));
         cluster.network.set_both(sender, receiver, Path::CUT);
         publish_for(cut);
         cluster.network.set_all(path);
@@ -114,6 +115,21 @@ fn burst_after(cuts: &[Duration], in_flight: usize) {
     publisher.say("publish last after");
     assert_eq!(subscriber.hear(1), "message last after");
     assert_eq!(cluster.nodes[receiver].metric("carillon_fences_total"), Some(0.0));
+}
+
+/// A link that forgot its capacity in each pause would lose a third of its datagrams here.
+#[test]
+fn repeated_bursts_do_not_keep_overflowing_a_thin_link() {
+    const BURST: usize = 8;
+    let cluster = form(link(30, 0.0, 20));
+    let mut publisher = Wire::connect(cluster.nodes[0].client);
+    for _ in 0..30 {
+        publisher.send(&command(&["publish", "large", &"x".repeat(64 * 1024)]).repeat(BURST));
+        publisher.hear(BURST);
+    }
+    let counts = cluster.network.totals();
+    eprintln!("{counts:?}");
+    assert!(counts.lost < counts.passed / 6);
 }
 
 #[test]

@@ -4,8 +4,8 @@
 //! grows, or it loses many packets. Without a loss, nothing differs from CUBIC.
 //!
 //! After a loss, CUBIC takes the present window for the link's capacity, and needs many seconds to grow beyond it. If that window was small only
-//! for lack of traffic, the next burst makes a healthy node look slow, and the cluster removes it. So a link that has paused since its last
-//! loss shrinks its window, but lets it double again in each round trip. If that link is really full, it loses again without a pause.
+//! for lack of traffic, the next burst makes a healthy node look slow, and the cluster removes it. So the losses of a quiet link do not count,
+//! an interrupted link starts over like a new one, and a few losses after a calm time shrink the window without limiting its growth.
 
 use std::{
     any::Any,
@@ -28,6 +28,13 @@ const QUEUE_MIN: Duration = Duration::from_millis(2);
 /// Ten packets. A peer acknowledges fewer than four only after 25 ms, so CUBIC's own minimum of two would stall.
 const WINDOW_BYTES_MIN: u64 = 12_000;
 
+/// A link was interrupted or idle if no acknowledgement has come for this long, beyond two round trips.
+const SILENCE_MIN: Duration = Duration::from_millis(100);
+
+/// This many losses after a calm time may be accidents. A link that is really full overflows once more for each of them.
+const ACCIDENTS_MAX: u8 = 3;
+const CALM_MIN: Duration = Duration::from_secs(10);
+
 /// The part of the window that remains after a loss, as in CUBIC.
 const KEPT_PERCENT: u64 = 70;
 
@@ -46,8 +53,15 @@ struct TolerantCubic {
     has_queue: bool,
     arrived_bytes: u64,
     lost_bytes: u64,
-    /// The link has run out of data since `last_loss`.
-    has_paused: bool,
+    /// The bytes in the acknowledgement that is being read.
+    acked_bytes: u64,
+    /// Less than the smallest window was in flight, so a smaller window would have prevented no loss.
+    is_quiet: bool,
+    last_ack: Instant,
+    /// The first acknowledgement after the last silence.
+    silence_end: Instant,
+    /// Losses that were taken for accidents since the last calm time.
+    accidents: u8,
     /// When the window last shrank. Packets from before then belong to the same loss.
     last_loss: Instant,
     mtu: u16,
@@ -63,7 +77,11 @@ impl TolerantCubic {
             has_queue: false,
             arrived_bytes: RECENT_BYTES / 2,
             lost_bytes: 0,
-            has_paused: false,
+            acked_bytes: 0,
+            is_quiet: false,
+            last_ack: now,
+            silence_end: now,
+            accidents: 0,
             last_loss: now,
             mtu,
         }
@@ -72,27 +90,36 @@ impl TolerantCubic {
 
 impl Controller for TolerantCubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
+        if now - std::mem::replace(&mut self.last_ack, now) > 2 * rtt.get() + SILENCE_MIN {
+            self.silence_end = now;
+        }
         self.has_queue = rtt.get() > rtt.min() + (rtt.min() / 2).max(QUEUE_MIN);
+        self.acked_bytes += bytes;
         self.arrived_bytes += bytes;
         if self.arrived_bytes > RECENT_BYTES {
             (self.arrived_bytes, self.lost_bytes) = (self.arrived_bytes / 2, self.lost_bytes / 2);
         }
-        self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
+        // Older packets would undo the shrinking.
+        if sent > self.last_loss {
+            self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
+        }
     }
 
-    fn on_end_acks(&mut self, _: Instant, _: u64, app_limited: bool, _: Option<u64>) {
-        self.has_paused |= app_limited;
+    fn on_end_acks(&mut self, _: Instant, in_flight: u64, _: bool, _: Option<u64>) {
+        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < WINDOW_BYTES_MIN;
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         self.lost_bytes = (self.lost_bytes + lost_bytes).min(self.arrived_bytes / LOST_PART * 2);
         // Without lost bytes, a router has reported congestion (ECN).
         let counts = lost_bytes == 0 || self.has_queue || self.lost_bytes > self.arrived_bytes / LOST_PART;
-        let shrinks = counts && sent > self.last_loss;
-        if is_persistent {
-            *self = Self::new(now, self.mtu, WINDOW_BYTES_MIN);
-        } else if shrinks && self.has_paused {
-            *self = Self::new(now, self.mtu, self.window() * KEPT_PERCENT / 100);
+        let shrinks = counts && !self.is_quiet && sent > self.last_loss;
+        let accidents = if now - self.last_loss < CALM_MIN { self.accidents } else { 0 };
+        if is_persistent || shrinks && sent < self.silence_end {
+            *self = Self { accidents, ..Self::new(now, self.mtu, WINDOW_BYTES_MIN) };
+        } else if shrinks && accidents < ACCIDENTS_MAX {
+            let window = self.window() * KEPT_PERCENT / 100;
+            *self = Self { accidents: accidents + 1, ..Self::new(now, self.mtu, window) };
         } else if shrinks {
             self.last_loss = now;
             self.cubic.on_congestion_event(now, sent, false, lost_bytes);
@@ -153,22 +180,37 @@ mod tests {
     }
 
     #[test]
-    fn only_a_second_loss_without_a_pause_limits_the_next_burst() {
-        let mut link = link();
-        for (pauses, window) in [(true, 70_000), (false, 49_000), (true, 34_300)] {
-            link.on_end_acks(link.last_loss, 0, pauses, None);
-            lose(&mut link, 20_000);
-            // More packets of the same loss.
-            link.on_congestion_event(link.last_loss, link.last_loss, false, 20_000);
-            assert_eq!((link.window(), knows_capacity(&link)), (window, !pauses));
+    fn a_loss_on_a_quiet_link_does_not_limit_the_next_burst() {
+        for (in_flight, shrinks) in [(300, false), (30_000, true)] {
+            let mut link = TolerantCubic { has_queue: true, ..link() };
+            link.on_end_acks(link.last_loss, in_flight, true, None);
+            lose(&mut link, 200);
+            assert_eq!(link.window() < WINDOW, shrinks);
         }
     }
 
     #[test]
-    fn an_interrupted_link_starts_over() {
+    fn only_repeated_losses_limit_the_next_burst() {
         let mut link = link();
-        lose(&mut link, 20_000);
-        link.on_congestion_event(link.last_loss, link.last_loss, true, 20_000);
-        assert_eq!((link.window(), knows_capacity(&link)), (WINDOW_BYTES_MIN, false));
+        for expected in [(70_000, false), (49_000, false), (34_300, false), (24_010, true)] {
+            lose(&mut link, 20_000);
+            // More packets of the same loss.
+            link.on_congestion_event(link.last_loss, link.last_loss, false, 20_000);
+            assert_eq!((link.window(), knows_capacity(&link)), expected);
+        }
+        let later = link.last_loss + CALM_MIN;
+        link.on_congestion_event(later, later, false, 20_000);
+        assert!(!knows_capacity(&link));
+    }
+
+    #[test]
+    fn an_interrupted_link_starts_over() {
+        for is_persistent in [true, false] {
+            let mut link = link();
+            let (sent, now) = (link.last_loss + SILENCE_MIN, link.last_loss + 2 * SILENCE_MIN);
+            link.silence_end = if is_persistent { sent } else { now };
+            link.on_congestion_event(now, sent, is_persistent, 20_000);
+            assert_eq!((link.window(), knows_capacity(&link)), (WINDOW_BYTES_MIN, false));
+        }
     }
 }
