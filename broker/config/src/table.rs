@@ -440,9 +440,9 @@ settings! {
         kind: Kind::Number { min: 0, max: S_MAX },
         why: Some("a machine that restarts returns earlier"),
     }
-    /// The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it. If new
-    /// nodes have replaced the majority of the voters, the node starts over, and forms a new cluster with them. Streams and sessions are then
-    /// lost.
+    /// The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it.
+    /// Restarting the nodes one by one keeps all keys. If a majority is lost at once, the remaining nodes form a new, empty cluster with
+    /// the replacements.
     ephemeral: bool = false, {
         group: Group::Cluster,
         kind: Kind::Bool,

@@ -128,7 +128,7 @@ export interface BrokerSettings {
   unackedBytesMax?: number | string;
   /** Seconds of absence after which the cluster removes a node permanently. Default: `600`. */
   deadAfterS?: number | string;
-  /** The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it. If new nodes have replaced the majority of the voters, the node starts over, and forms a new cluster with them. Streams and sessions are then lost. Default: `false`. */
+  /** The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it. Restarting the nodes one by one keeps all keys. If a majority is lost at once, the remaining nodes form a new, empty cluster with the replacements. Default: `false`. */
   ephemeral?: boolean;
   /** Milliseconds over which a stopping node disconnects its clients, so that they do not all reconnect at once. Default: `2000`. */
   drainMs?: number | string;
