@@ -1,11 +1,13 @@
-// What the benchmarks of keys share: the servers beside Carillon, and the cost of processes.
+// What the benchmarks share: the servers beside Carillon, and the cost of processes.
 
-import { execFileSync, spawn } from 'node:child_process';
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { carillonBinary } from '../compat/lib/binary.mjs';
 import { eventually } from '../compat/lib/wait.mjs';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -35,6 +37,13 @@ export async function servers(ports, commands) {
     rmSync(folder, { recursive: true });
   };
   return { pids: children.map(({ pid }) => pid), stop };
+}
+
+/** The results of `carillon bench` for the servers on these ports. Fails if a message is lost. */
+export async function bench(ports, flags) {
+  const addresses = ports.map((port) => `127.0.0.1:${port}`).join();
+  const { stdout } = await promisify(execFile)(carillonBinary(), ['bench', '--json', '--server', addresses, ...flags].map(String));
+  return JSON.parse(stdout).targets[0];
 }
 
 /** Processor time of these processes in microseconds. */

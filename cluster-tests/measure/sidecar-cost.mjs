@@ -10,7 +10,7 @@ import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
-import { carillonBinary } from '../compat/lib/binary.mjs';
+import { bench } from './benchmark.mjs';
 import { Broker } from '../compat/lib/broker.mjs';
 import { freePort } from '../compat/lib/ports.mjs';
 import { Program } from '../compat/lib/program.mjs';
@@ -81,10 +81,9 @@ async function startHaproxy(folder, target) {
   return Object.assign(haproxy, { port });
 }
 
-/** One round of `carillon bench`, which fails if a message is lost. It measures the process that has the port. */
+/** One round, which measures the process that has the port. */
 async function measure({ port, pid }, flags) {
-  const { stdout } = await run(carillonBinary(), ['bench', '--json', '--server', `127.0.0.1:${port}`, '--pids', pid, ...flags].map(String));
-  return JSON.parse(stdout).targets[0].median;
+  return (await bench([port], ['--pids', pid, ...flags])).median;
 }
 
 async function compare(title, paths, { rounds, seconds, subscribers }, flags) {

@@ -1,9 +1,6 @@
 // Measures what three nodes need at each rate of messages, with and without --flush-interval-ms. Takes two minutes: `node sizing.mjs`.
 
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
-import { median } from './benchmark.mjs';
-import { carillonBinary } from '../compat/lib/binary.mjs';
+import { bench, median } from './benchmark.mjs';
 import { Cluster } from '../compat/lib/cluster.mjs';
 
 const ROUNDS = 3;
@@ -11,9 +8,8 @@ const LOADS = ['--rate=1000', '--rate=5000', '--rate=20000', '--rate=100000', '-
 const SETTINGS = [[], ['--flush-interval-ms=5']];
 
 async function measure({ nodes }, load) {
-  const servers = nodes.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join();
-  const { stdout } = await promisify(execFile)(carillonBinary(), ['bench', '--json', `--server=${servers}`, '--publishers=3', '--seconds=2', load]);
-  const [{ delivered_per_s: rate, cpu_us_per_delivered: cost, latency, machine }] = JSON.parse(stdout).targets[0].rounds;
+  const { rounds } = await bench(nodes.map(({ clientPort }) => clientPort), ['--publishers=3', '--seconds=2', load]);
+  const [{ delivered_per_s: rate, cpu_us_per_delivered: cost, latency, machine }] = rounds;
   return { rate, cores: (rate * cost) / 1e6, p50: latency.p50_us / 1e3, mib: machine.server_rss_bytes_max / 2 ** 20 };
 }
 
