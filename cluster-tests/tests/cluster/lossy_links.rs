@@ -128,8 +128,7 @@ fn repeated_bursts_do_not_keep_overflowing_a_thin_link() {
         publisher.hear(BURST);
     }
     let counts = cluster.network.totals();
-    eprintln!("{counts:?}");
-    assert!(counts.lost < counts.passed / 6);
+    assert!(counts.lost < counts.passed / 6, "{counts:?}");
 }
 
 #[test]
