@@ -79,6 +79,8 @@ pub struct Doctor {
     checkups: BTreeMap<String, (Micros, Checkup)>,
     /// What was wrong with the nodes at the start.
     of_nodes: Vec<Finding>,
+    /// The members outside of the view.
+    absent: Vec<String>,
     /// When a node was last in the view whose records are missing.
     departure: Micros,
     next_round: Micros,
@@ -86,6 +88,11 @@ pub struct Doctor {
 
 impl Observer for Doctor {
     fn set_nodes(&mut self, nodes: &[(String, bool)], now: Duration) {
+        let absent = nodes.iter().filter(|(_, is_in_view)| !is_in_view).map(|(name, _)| name);
+        if absent.clone().any(|name| !self.absent.contains(name)) {
+            self.departure = micros(now);
+        }
+        self.absent = absent.cloned().collect();
         self.merge.set_nodes(nodes, now);
     }
 
@@ -118,7 +125,8 @@ impl Doctor {
             traffic: Traffic::default(),
             checkups: BTreeMap::new(),
             of_nodes: members.findings(),
-            departure: last_departure(members, 0),
+            absent: members.absent.iter().map(|one| one.name.clone()).collect(),
+            departure: members.absent.iter().map(|one| -micros(one.time)).max().unwrap_or(Micros::MIN),
             next_round: 0,
         }
     }
@@ -140,8 +148,7 @@ impl Doctor {
     }
 
     /// The result, with the state of the nodes at the end.
-    pub fn report(mut self, members: &Members, now: Duration) -> Report {
-        self.departure = last_departure(members, micros(now));
+    pub fn report(self, members: &Members, now: Duration) -> Report {
         let until = self.merge.progress().min(micros(now));
         let (of_clients, mut seen) = self.examine(until, true);
         let mut all = members.findings();
@@ -205,8 +212,4 @@ impl Doctor {
         });
         reason.or_else(|| Some("nodes or subscriptions have changed faster than the doctor reads".to_owned()))
     }
-}
-
-fn last_departure(members: &Members, now: Micros) -> Micros {
-    members.absent.iter().map(|one| now - micros(one.time)).max().unwrap_or(Micros::MIN)
 }

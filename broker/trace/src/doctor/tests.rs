@@ -62,7 +62,18 @@ impl Script {
         self.publish(server, "key-response#/#", r#"{"requestId":"r"}"#, ms);
     }
 
+    fn emit(&mut self, server: usize, ms: i64) {
+        let event = json!([format!("{server:06}"), {"type": 2, "data": []}]);
+        self.publish(server, "key#/#", &event.to_string(), ms);
+    }
+
     fn report(&self) -> Report {
+        self.report_with(&[], &self.members)
+    }
+
+    /// The `absent` nodes are outside of the view while the doctor reads.
+    fn report_with(&self, absent: &[&str], at_end: &Members) -> Report {
+        let nodes: Vec<_> = absent.iter().chain(&["a"]).map(|&name| (name.to_owned(), name == "a")).collect();
         let (mut doctor, mut now) = (Doctor::new(&self.members), Duration::ZERO);
         let client = |id: usize| TraceClient {
             id: id as u64,
@@ -76,7 +87,7 @@ impl Script {
                 let records = all.records.iter().skip(first as usize).filter(|record| record.at_us <= now_us);
                 TrailPart { first, records: records.cloned().collect(), ..*all }
             };
-            doctor.set_nodes(&[("a".to_owned(), true)], now);
+            doctor.set_nodes(&nodes, now);
             for question in doctor.questions(now) {
                 let messages = question.request.messages_from.map(|from| rest(&self.messages, from));
                 let changes = rest(&self.changes, question.request.changes_from);
@@ -87,10 +98,11 @@ impl Script {
                     changes,
                     ..TracePage::default()
                 };
-                doctor.take(Answer { question, page: Ok(page), asked: now, arrived: now });
+                let page = if question.node == "a" { Ok(page) } else { Err("has no link to this node") };
+                doctor.take(Answer { question, page, asked: now, arrived: now });
             }
         }
-        doctor.report(&self.members, now)
+        doctor.report(at_end, now)
     }
 
     fn findings(&self) -> Vec<String> {
@@ -124,7 +136,7 @@ fn a_late_or_unknown_response_and_a_deploy_are_no_findings() {
         |script| {
             script.members.absent.push(Absence {
                 name: "b".to_owned(),
-                time: Duration::from_millis(5500),
+                time: Duration::from_millis(500),
                 has_left: true,
             });
         },
@@ -197,15 +209,25 @@ fn a_timeout_that_is_over_or_of_another_call_is_not_hidden() {
 fn a_server_that_emits_while_it_stops_is_a_note() {
     let mut script = Script::new(&["x", "y"]);
     script.change(2, true, -29_000);
-    for server in [2, 3] {
-        script.publish(
-            server,
-            "key#/#",
-            &json!([format!("{server:06}"), {"type": 2, "data": []}]).to_string(),
-            -500,
-        );
-    }
+    script.emit(2, -500);
+    script.emit(3, -500);
     assert_eq!(script.findings(), ["not_subscribed :13"]);
     script.messages.records.pop();
     assert_eq!((script.findings().len(), &*script.report().notes[0].kind), (0, "not_subscribed"));
+}
+
+#[test]
+fn a_node_that_returns_just_before_the_report_has_still_lost_its_records() {
+    // The subscriptions of this server may have been at node b.
+    let findings = |absent_ms: Option<u64>| {
+        let mut script = Script::new(&["x", "y"]);
+        script.emit(2, -3000);
+        let at_end = Members { nodes: script.members.nodes.clone(), absent: Vec::new() };
+        let absence = |ms| Absence { name: "b".to_owned(), time: Duration::from_millis(ms), has_left: true };
+        script.members.absent.extend(absent_ms.map(absence));
+        script.report_with(&["b"], &at_end).findings.len()
+    };
+    assert_eq!(findings(Some(4000)), 1, "the node has left before the event");
+    assert_eq!(findings(Some(2000)), 0, "the node has left after the event");
+    assert_eq!(findings(None), 0, "the node has left after the doctor's start");
 }
