@@ -255,20 +255,21 @@ settings! {
         redis: Some("maxmemory-clients"),
     }
     /// Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps
-    /// its last value: at first 32 MiB.
+    /// its last value. A new cluster has 32 MiB.
     strings_bytes_max: Option<u64> = None, {
         group: Group::Limits,
         kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
         redis: Some("maxmemory"),
     }
     /// Above `--strings-bytes-max`, `evict` removes large and old strings, and `refuse` answers new ones
-    /// with an error. It also holds for the whole cluster: at first `evict`.
+    /// with an error. The value applies to the whole cluster, and a new cluster has `evict`.
     strings_when_full: Option<StringsWhenFull> = None, {
         group: Group::Limits,
         kind: Kind::Choice(&["evict", "refuse"]),
         redis: Some("maxmemory-policy"),
     }
-    /// Memory for all streams, in bytes. Above it, the longest lose their oldest entries. It also holds for the whole cluster: at first 32 MiB.
+    /// Memory for all streams, in bytes. Above it, the longest lose their oldest entries.
+    /// The value applies to the whole cluster, and a new cluster has 32 MiB.
     streams_bytes_max: Option<u64> = None, {
         group: Group::Limits,
         kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
@@ -416,7 +417,7 @@ settings! {
         narrowed: Some("a whole number from 3 to what --lease-ms allows"),
         why: Some("with the default lease, a new leader is elected within a second, with any disk"),
     }
-    /// Grace period: milliseconds for which a PUBLISH waits for a node that does not answer.
+    /// Grace period: milliseconds for which a PUBLISH waits for all nodes. After that, a majority is enough for its reply.
     grace_ms: u64 = 50, {
         group: Group::Cluster,
         kind: Kind::Number { min: 0, max: MS_MAX },
@@ -530,8 +531,8 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::Number { min: 0, max: MS_MAX },
     }
-    /// Patterns for the streams that stay at the nodes in spite of `--keys-at`, such as `socket.io` for the Streams adapter. That adapter's
-    /// sessions, and other keys that match, stay there, too. All pods of an application need the same value.
+    /// Patterns for the streams that stay at the nodes in spite of `--keys-at`, such as `socket.io` for the Streams adapter. All keys that
+    /// match stay there. So do that adapter's sessions, which need no pattern. All pods of an application need the same value.
     node_streams: Vec<String> = Vec::new(), {
         used_by: UsedBy::Sidecar,
         kind: Kind::List(PATTERN),

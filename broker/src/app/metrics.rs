@@ -187,7 +187,7 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         ),
         Metric::gauge(
             "volume_nearly_full",
-            "1 if the keys nearly fill the volume, and their limits allow more than it can hold",
+            "1 if the keys will soon reach the size that the volume can hold",
             f64::from(u8::from(node.keys.is_volume_nearly_full())),
         ),
         Metric::gauge(
@@ -197,7 +197,7 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         ),
         Metric::gauge(
             "session_reply_bytes",
-            "Their replies, which are stored for a move",
+            "Size of the replies that are stored in case a client changes its node",
             reply_bytes as f64,
         ),
         Metric::gauge("streams", "Streams", streams as f64),
@@ -320,7 +320,7 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
         ),
         Metric::gauge(
             "disk_sync_seconds_max",
-            "The slowest sync of the disk that still lets a new leader be elected before leases expire",
+            "Limit for a sync of the disk: above it, leases can expire during an election",
             disk_sync_max,
         ),
         Metric::counter("views", "Views installed", count(&counters.views)),

@@ -23,11 +23,11 @@ impl Metrics {
     /// The metrics in the text format of [OpenMetrics](https://prometheus.io/docs/specs/om/open_metrics_spec/).
     pub fn to_text(&self) -> String {
         let mut registry = Registry::with_prefix("carillon_bridge");
-        let crossed = "Messages published at a broker for the clients of the other one";
+        let crossed = "Messages that the bridge has carried to this broker";
         registry.register("messages", crossed, self.crossed.clone());
         let lost = "Messages that may not have reached a broker, by reason. The reason gap counts interruptions, not messages";
         registry.register("lost", lost, self.lost.clone());
-        let waiting = "Bytes of messages that a broker has not delivered yet";
+        let waiting = "Bytes of messages that are on their way to this broker";
         registry.register("waiting_bytes", waiting, self.waiting.clone());
         let is_active = "Whether this bridge publishes; 0 while another one does";
         registry.register("active", is_active, self.is_active.clone());

@@ -68,11 +68,11 @@ export interface BrokerSettings {
   unauthenticatedOutputBytesMax?: number | string;
   /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. When incomplete requests fill an eighth of the budget, the node reads large ones one after the other. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
-  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value: at first 32 MiB. */
+  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value. A new cluster has 32 MiB. */
   stringsBytesMax?: number | string;
-  /** Above `stringsBytesMax`, `evict` removes large and old strings, and `refuse` answers new ones with an error. It also holds for the whole cluster: at first `evict`. */
+  /** Above `stringsBytesMax`, `evict` removes large and old strings, and `refuse` answers new ones with an error. The value applies to the whole cluster, and a new cluster has `evict`. */
   stringsWhenFull?: 'evict' | 'refuse';
-  /** Memory for all streams, in bytes. Above it, the longest lose their oldest entries. It also holds for the whole cluster: at first 32 MiB. */
+  /** Memory for all streams, in bytes. Above it, the longest lose their oldest entries. The value applies to the whole cluster, and a new cluster has 32 MiB. */
   streamsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;
@@ -120,7 +120,7 @@ export interface BrokerSettings {
   evictionMs?: number | string;
   /** Minimum number of milliseconds for which a node waits for a silent leader before it starts an election. A node waits longer if --lease-ms leaves time for that, so that a slow disk causes no election. Default: `150`. */
   electionMs?: number | string;
-  /** Grace period: milliseconds for which a PUBLISH waits for a node that does not answer. Default: `50`. */
+  /** Grace period: milliseconds for which a PUBLISH waits for all nodes. After that, a majority is enough for its reply. Default: `50`. */
   graceMs?: number | string;
   /** Milliseconds of silence after which the link between two nodes counts as broken. Default: `600`. */
   linkIdleMs?: number | string;
