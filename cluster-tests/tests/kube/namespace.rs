@@ -12,7 +12,7 @@ use std::{
 };
 
 use carillon_cluster_tests::http;
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::{pod::Pod, program::run};
@@ -154,9 +154,11 @@ impl Namespace {
     /// Deletes pods without a grace period. `--force` would still give them SIGTERM and two seconds.
     pub(crate) fn kill(&self, pods: &[Pod]) {
         let names: Vec<&str> = pods.iter().map(Pod::name).collect();
+        // The search for a process can be slow, and a deleted pod gets SIGTERM after three seconds.
+        let processes: Vec<_> = pods.iter().map(Pod::pid).collect();
         self.kubectl(&format!("delete pod {} --wait=false", names.join(" ")));
-        for pod in pods {
-            pod.signal(Signal::KILL);
+        for process in processes {
+            kill_process(process, Signal::KILL).expect("the pod still waits in preStop");
         }
         for pod in pods {
             assert_eq!(self.end_of(pod).exit_code(), Some(137), "{} was killed", pod.name());

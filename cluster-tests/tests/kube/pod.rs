@@ -81,18 +81,20 @@ impl Pod {
     }
 
     /// The first process of its container. Only the cluster's processes are visible here.
-    pub(crate) fn pid(&self) -> i32 {
+    pub(crate) fn pid(&self) -> Pid {
         let (_, id) = text(&self.container()["containerID"]).split_once("://").expect("it has a container");
         let entries = fs::read_dir("/proc").expect("processes").flatten();
         let mut pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let is_inside = |pid: &i32| {
             fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|groups| groups.contains(id))
         };
-        pids.find(is_inside).unwrap_or_else(|| panic!("{} has no process", self.name()))
+        pids.find(is_inside)
+            .and_then(Pid::from_raw)
+            .unwrap_or_else(|| panic!("{} has no process", self.name()))
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.pid()).expect("positive"), signal).expect("it runs");
+        kill_process(self.pid(), signal).expect("it runs");
     }
 
     /// Adds a rule of nftables for the packets that it receives.
