@@ -120,7 +120,7 @@ fn a_silent_server_is_named_by_its_host_or_with_the_doubt() {
     let mut script = Script::new(&["x", "x", "x"]);
     assert_eq!(script.findings(), ["silent_server x:1 x:2"]);
     assert!(script.report().findings[0].seen.ends_with("only 1 of these 2; the rest responded from x:11."));
-    script.publish(1, "key#/#", r#"["000001",{"type":2,"data":["chat"]},{}]"#, 2000);
+    script.emit(1, 2000);
     assert_eq!(script.findings(), ["silent_server x:2"]);
 }
 
