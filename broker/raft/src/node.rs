@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -11,7 +14,7 @@ use carillon_keys::NodeKeys;
 use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use openraft::{
-    ChangeMembers, Config, EntryPayload, LogId, Membership, ReadPolicy, ServerState, SnapshotPolicy,
+    ChangeMembers, Config, EntryPayload, Membership, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::watch::WatchReceiver as _,
     errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError},
     raft::Precondition,
@@ -78,6 +81,7 @@ pub struct RaftNode {
     sync_times: SyncTimes,
     pub(super) space: Space,
     log: LogReach,
+    applied_index: Arc<AtomicU64>,
     long_entries: Arc<LongEntries>,
     pub(super) logs: Arc<DurableLogs>,
     own_log: Arc<Mutex<OwnLog>>,
@@ -136,6 +140,7 @@ impl RaftNode {
             let log = LogStore::open(disk)?.with_ballot(network.ballot.clone());
             log.check(machine.applied())?;
             let (has_started, long_entries) = (machine.has_started(), Arc::clone(&machine.long_entries));
+            let applied_index = Arc::clone(&machine.applied_index);
             let views = Arc::new(Mutex::new(Some(views)));
             let logs = network.logs();
             logs.follow(state.clone());
@@ -163,6 +168,7 @@ impl RaftNode {
                 sync_times,
                 space,
                 log: reach,
+                applied_index,
                 long_entries,
                 logs,
                 own_log,
@@ -377,8 +383,7 @@ impl RaftNode {
         if self.long_entries.hold_up_the_log(Instant::now()) {
             return self.log.synced().min(self.log.committed());
         }
-        let applied = self.raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, LogId::index);
-        self.log.synced().min(applied)
+        self.log.synced().min(self.applied_index.load(Ordering::Acquire))
     }
 
     /// The leader has accepted this process into the view, after comparing its log with what the cluster knows of it.

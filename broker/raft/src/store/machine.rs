@@ -4,7 +4,7 @@ use std::{
     io,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -109,6 +109,8 @@ impl Snapshots {
 pub struct StateMachine {
     snapshots: Arc<Mutex<Snapshots>>,
     applied: Option<LogId>,
+    /// The index of `applied`, for other tasks. openraft's metrics change only at the end of a backlog, which can take seconds.
+    pub(crate) applied_index: Arc<AtomicU64>,
     membership: StoredMembership,
     state: watch::Sender<Arc<ClusterState>>,
     /// All views in order. Readers of the state alone can miss some.
@@ -142,6 +144,7 @@ impl StateMachine {
         let machine = Self {
             snapshots: Arc::new(Mutex::new(snapshots)),
             applied: meta.last_log_id,
+            applied_index: Arc::new(meta.last_log_id.map_or(0, |last| last.index()).into()),
             membership: meta.last_membership,
             state,
             views,
@@ -163,6 +166,11 @@ impl StateMachine {
     /// The last applied entry.
     pub(crate) fn applied(&self) -> Option<LogId> {
         self.applied
+    }
+
+    fn note_applied(&mut self, last: Option<LogId>) {
+        self.applied = last;
+        self.applied_index.store(last.map_or(0, |last| last.index()), Ordering::Release);
     }
 
     /// Set it when openraft has started with this state machine.
@@ -263,7 +271,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     outcome
                 }
             };
-            self.applied = Some(log_id);
+            self.note_applied(Some(log_id));
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
@@ -297,10 +305,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         })
         .await?;
         self.is_installing.store(false, Ordering::Relaxed);
-        self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let before = self.state.send_replace(Arc::new(state)).view.epoch;
         self.tell_view(before);
+        self.note_applied(meta.last_log_id);
         Ok(())
     }
 

@@ -17,7 +17,10 @@ use carillon_raft::{
     Unanswered, store::Disk,
 };
 use carillon_system::Tasks;
-use futures_util::{StreamExt as _, future::BoxFuture};
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, try_join_all},
+};
 use openraft::{
     RaftNetworkFactory as _, Vote,
     async_runtime::watch::WatchReceiver as _,
@@ -97,6 +100,27 @@ async fn ask((node, keys): &(RaftNode, NodeKeys), request: &str) -> String {
     }
     let reply = answered.await.expect("it is applied");
     reply.expect("this run has proposed it").reply.escape_ascii().to_string()
+}
+
+/// A follower reported no progress until the end of its backlog, and was evicted for a lag that it did not have.
+#[tokio::test]
+async fn progress_within_a_backlog_is_reported() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (node, keys) = start(folder.path(), 10).await;
+    let mut decoder = RequestDecoder::new(1 << 20);
+    let (request, _) = decoder.decode(b"incr n\r\n").expect("it is valid").expect("it is complete");
+    let (report, reports) = mpsc::channel();
+    for _ in 0..20 {
+        // Runs while the entry is being applied.
+        let (node, report) = (node.clone(), report.clone());
+        let answer = Box::new(move |_| report.send(node.applied()).expect("the test waits"));
+        keys.propose(0, Protocol::Resp2, answer, |me, number| Proposal::new(me, number, request));
+    }
+    let before = node.applied();
+    let batches = keys.unapplied(1 << 20).into_iter().map(|proposal| Batch::new(1_000, vec![proposal]));
+    let writes = batches.map(|batch| node.write(Command::Keys(EncodedBatch(batch.encode_to_vec().into()))));
+    try_join_all(writes).await.expect("they are written");
+    assert_eq!(reports.try_iter().collect::<Vec<_>>(), (before..before + 20).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread")]
