@@ -50,7 +50,7 @@ fn save(admin: SocketAddr, folder: &Path) -> String {
 fn sample_backup(megabytes: u32) -> Vec<u8> {
     let (source, folder) = (Server::carillon(&[]), tempfile::tempdir().expect("a folder"));
     store_sample(source.addr);
-    repeat(&mut Wire::connect(source.addr), megabytes, "'setrange', n, 1000, 'v'");
+    repeat(&mut Wire::connect(source.addr), &[], megabytes, "'setrange', n, 1000, 'v'");
     fs::read(save(source.admin, folder.path())).expect("it is written")
 }
 
@@ -210,7 +210,7 @@ fn back_up_under_load(megabytes: u32, delay_ms_max: u64) {
     let (node, folder) = (&cluster.nodes[0], cluster.folder());
     let (mut wire, admin) = (Wire::connect(node.client), node.admin);
     assert_eq!(wire.say("config set maxmemory 1gb"), "OK");
-    repeat(&mut wire, megabytes, "'setrange', n, 1000, 'v'");
+    repeat(&mut wire, &cluster.client_addrs(), megabytes, "'setrange', n, 1000, 'v'");
     let mut count = || wire.ask(&["eval", "for n = 1, 100 do redis.call('incr', 'c' .. n) end", "0"]);
     count();
     let _load = EntryLoad::start(&cluster.client_addrs(), 200_000);

@@ -1,14 +1,24 @@
 //! Commands whose work grows with the keys.
 
+use std::net::SocketAddr;
+
 use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Wire};
 
 use crate::ms;
 
 /// Runs a command a thousand times in each script, with a number as `n`.
-pub(crate) fn repeat(wire: &mut Wire, thousands: u32, command: &str) {
+///
+/// Keeps to the pace of the slowest of `nodes`. They share this machine's cores unevenly, and one that falls far behind is evicted.
+pub(crate) fn repeat(wire: &mut Wire, nodes: &[SocketAddr], thousands: u32, command: &str) {
     let script = format!("for n = ARGV[1] * 1000 + 1, ARGV[1] * 1000 + 1000 do redis.call({command}) end");
     for thousand in 0..thousands {
         wire.ask(&["eval", &script, "0", &thousand.to_string()]);
+        if thousand % 50 == 49 {
+            for node in nodes {
+                // A read waits until its node has applied all earlier changes.
+                assert_eq!(Wire::connect(*node).say("exists nothing"), "0");
+            }
+        }
     }
 }
 
@@ -21,9 +31,9 @@ fn nothing_stops_with(thousands: u32) {
     let (mut wire, count) = (Wire::connect(node.client), thousands * 1000);
     wire.socket.set_read_timeout(Some(ms(120_000))).expect("a timeout");
     assert_eq!(wire.say("config set maxmemory 1gb maxmemory-streams 1gb"), "OK");
-    repeat(&mut wire, thousands, "'set', n, 'v'");
+    repeat(&mut wire, &cluster.client_addrs(), thousands, "'set', n, 'v'");
     wire.say("select 1");
-    repeat(&mut wire, thousands, "'xadd', 's', n, 'f', 'v'");
+    repeat(&mut wire, &cluster.client_addrs(), thousands, "'xadd', 's', n, 'f', 'v'");
     let terms = || cluster.status(0).map(|status| (status.term, status.epoch));
     let (before, last_entry) = (terms(), format!("{count}-0 *2 $1 f $1 v"));
     for (requests, end) in [
