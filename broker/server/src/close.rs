@@ -55,7 +55,7 @@ reasons! {
     Idle "idle" ["client-idle-s"]
         "The client was silent for the whole idle time and has no subscriptions."
     MemoryBudget "memory_budget" ["clients-bytes-max"]
-        "All clients together exceeded the memory budget. The node first disconnects clients that have not authenticated or have stopped in the middle of a request, then the one with the most unread data, or with the largest request if requests take most of the memory."
+        "All clients together exceeded the memory budget. The node first disconnects clients that have not authenticated or have stopped in the middle of a request. If that is not enough, it looks at what takes more memory, unread data or requests, and disconnects the client that has the most of that."
     TooManyClients "too_many_clients" ["clients-max"]
         "Rejected: `clients-max` reached."
     AddressLimit "address_limit" ["clients-per-address-max"]
@@ -69,7 +69,7 @@ reasons! {
     Fenced "fenced" ["lease-ms"]
         "The node could no longer guarantee delivery: its lease expired, it lacks messages, or the leader removed it."
     ReplyLost "reply_lost" []
-        "The client's change of keys has run, but its reply is unknown: the node was far behind, and has copied all keys from another node instead of running the change."
+        "The client's change of keys has taken effect, so do not repeat it. Only its reply is lost: this node was far behind, and has caught up by copying the keys from another node."
     Replaced "replaced" []
         "The client has moved to another connection. The commands that were still on this one did not run here."
     UserRemoved "user_removed" ["acl-file"]

@@ -86,7 +86,7 @@ fn of_node(node: &Node) -> Vec<Metric> {
         ),
         Metric::gauge(
             "outbox_bytes_largest",
-            "Size of the largest outbox",
+            "The most unread data that waits for one client",
             node.stats.iter().map(|stats| stats.largest_outbox.load(Ordering::Relaxed)).max().unwrap_or(0)
                 as f64,
         ),
@@ -98,7 +98,7 @@ fn of_node(node: &Node) -> Vec<Metric> {
         Metric::counter("errors", "Commands answered with an error", node.total(|stats| stats.errors.get())),
         Metric::counter(
             "reads_slowed",
-            "Reads that were delayed because a client repeats rejected commands",
+            "Times that the node has slowed down a client that repeats rejected commands",
             node.total(|stats| stats.slowed.get()),
         ),
         Metric::family(
@@ -119,7 +119,7 @@ fn of_node(node: &Node) -> Vec<Metric> {
         ),
         Metric::counter(
             "shard_rests",
-            "Sleeps of busy shards, of up to 2 ms, in which messages gather",
+            "Times that a busy shard has waited up to 2 ms to send more messages at once; normal under load",
             node.total(|stats| stats.rests.get()),
         ),
         Metric::counter("reads", "Reads from clients' sockets", node.total(|stats| stats.reads.get())),
@@ -169,7 +169,11 @@ fn of_resuming(node: &Node) -> [Metric; 2] {
             "How long a client can be away without a gap, at the present traffic",
             seconds,
         ),
-        Metric::gauge("resumable_seconds_max", "The same with little traffic: `--recent-ms`", seconds_max),
+        Metric::gauge(
+            "resumable_seconds_max",
+            "How long a client can be away without a gap, with little traffic: `--recent-ms`",
+            seconds_max,
+        ),
     ]
 }
 
@@ -192,7 +196,7 @@ fn of_keys(node: &Node) -> Vec<Metric> {
         ),
         Metric::gauge(
             "sessions",
-            "Clients with a session whose changes of keys the cluster remembers",
+            "Clients whose last changes of keys the cluster remembers, so that none runs twice after a failover",
             sessions as f64,
         ),
         Metric::gauge(
@@ -323,7 +327,7 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
             "Limit for a sync of the disk: above it, leases can expire during an election",
             disk_sync_max,
         ),
-        Metric::counter("views", "Views installed", count(&counters.views)),
+        Metric::counter("views", "Changes of the view that this node has seen", count(&counters.views)),
         Metric::counter("fences", "Times that this node was fenced", count(&counters.fences)),
         Metric::counter(
             "evictions",
@@ -352,7 +356,7 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
         Metric::family(
             "peer_lag_seconds",
             "Age of the oldest message that a peer has not acknowledged; \
-             at the eviction time the peer must leave the view",
+             if it reaches `--eviction-ms`, the peer must leave the view",
             Kind::Gauge,
             of_peers(|lag| lag.time as f64 / 1e9),
         ),

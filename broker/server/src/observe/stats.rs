@@ -104,7 +104,7 @@ pub struct ShardStats {
     pub rests: Counter,
     /// Clients whose sockets accepted no more data at the last check, once a second.
     pub blocked: AtomicU64,
-    /// Size of the largest outbox at that time.
+    /// The most unread data that waits for one client at that time.
     pub largest_outbox: AtomicU64,
     /// Subscriptions of the shard's clients at that time.
     pub subscriptions: AtomicU64,

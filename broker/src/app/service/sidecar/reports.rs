@@ -59,7 +59,7 @@ impl Observed for Sidecar {
             ),
             Metric::counter(
                 "sidecar_redis_interruptions",
-                "Times that a subscriber stopped getting the messages of the Redis",
+                "Times that a subscriber stopped getting messages that arise in the Redis of `--keys-at`, such as keyspace notifications",
                 stats.redis_interruptions.get(),
             ),
         ];
