@@ -15,6 +15,7 @@ import { LoneRedis, Node } from './node.mjs';
 import { freePort } from './ports.mjs';
 import { RespConnection } from './resp.mjs';
 import { Sidecar, throughSidecar } from './sidecar.mjs';
+import { eventually } from './wait.mjs';
 
 /** 'redis' or 'carillon': the broker that the results belong to. */
 export const brokerName = process.env.BROKER === 'redis' ? 'redis' : 'carillon';
@@ -61,8 +62,16 @@ export class Broker {
 
   /** SIGKILL and a new process on the same port and folder: clients have to reconnect. */
   async restart() {
+    const gaps = this.#sidecar && (await this.#sidecar.gaps()) + (await this.#subscribers());
     await this.kill();
     await this.launch();
+    if (!this.#sidecar) return;
+    // Behind a sidecar, subscribers first work again, and are closed two seconds later.
+    await eventually(`the sidecar has reported ${gaps} gaps`, async () => (await this.#sidecar.gaps()) >= gaps, { timeoutMs: 12_000 });
+  }
+
+  async #subscribers() {
+    return String(await this.command('CLIENT', 'LIST', 'TYPE', 'pubsub')).split('\n').filter(Boolean).length;
   }
 
   async stop() {

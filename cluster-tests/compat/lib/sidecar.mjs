@@ -31,10 +31,21 @@ export class Sidecar extends Program {
   }
 
   /** How often its connections have moved to another node, for any cause. */
-  async moves() {
+  moves() {
+    return this.#sumOf('moves_total');
+  }
+
+  /** How many subscribers it has closed because they had missed messages. */
+  gaps() {
+    return this.#sumOf('closed_total{reason="gap"}');
+  }
+
+  /** The sum of the metrics that start like this. */
+  async #sumOf(start) {
     this.assertRunning();
     const page = await (await fetch(`http://${this.#adminAddr}/metrics`)).text();
-    return [...page.matchAll(/^carillon_sidecar_moves_total\{.*\} (\S+)$/gm)].reduce((sum, [, count]) => sum + Number(count), 0);
+    const lines = page.split('\n').filter((line) => line.startsWith(`carillon_sidecar_${start}`));
+    return lines.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
   }
 
   assertRunning() {
