@@ -69,7 +69,7 @@ reasons! {
     Fenced "fenced" ["lease-ms"]
         "The node could no longer guarantee delivery: its lease expired, it lacks messages, or the leader removed it."
     ReplyLost "reply_lost" []
-        "The client's change of keys has taken effect, so do not repeat it. Only its reply is lost: this node was far behind, and has caught up by copying the keys from another node."
+        "The client's change of keys has run at the other nodes, so check the key before you repeat it. The reply is lost because this node was far behind, and has caught up by copying the keys from another node."
     Replaced "replaced" []
         "The client has moved to another connection. The commands that were still on this one did not run here."
     UserRemoved "user_removed" ["acl-file"]
