@@ -45,6 +45,8 @@ pub(super) async fn run(
             let key_bytes = keys.read(Keyspace::snapshot_bytes);
             (Positions { in_snapshot, removed, with_members, key_bytes }, index(now.last_applied.as_ref()))
         };
+        // Before the claim ends, so that changes keep waiting for the space.
+        space.note_replaced_entries(at.removed < at.in_snapshot);
         if at.in_snapshot != latest {
             (latest, since, claim) = (at.in_snapshot, Instant::now(), None);
         }

@@ -33,6 +33,8 @@ pub(crate) struct Budget {
     pub(super) waiting: u64,
     /// The number of removals on their way.
     pub(super) removals: u64,
+    /// Whether the log still has entries that the latest snapshot replaces.
+    pub(super) has_replaced_entries: bool,
     /// The largest change that waits for space.
     pub(super) refused: u64,
     /// A snapshot of the present keys.
@@ -81,7 +83,8 @@ impl Budget {
 
     /// Whether the log takes changes of this size now. If no snapshot can help, only a deletion can, so changes may use its space.
     pub(super) fn admits(&self, bytes: u64) -> bool {
-        let is_help_coming = self.promised > 0 || self.removals > 0 || self.would_snapshot_help();
+        let is_help_coming =
+            self.promised > 0 || self.has_replaced_entries || self.removals > 0 || self.would_snapshot_help();
         self.has_for_log(bytes) || !is_help_coming && self.has(LAST_FLOOR + bytes)
     }
 }
@@ -115,6 +118,14 @@ mod tests {
         let budget = Budget { available: 20 * MIB, used: 100 * MIB, keys: 60 * MIB, ..Budget::default() };
         assert!(budget.admits(100) && !budget.would_snapshot_help());
         assert!(Budget { keys: 0, ..budget }.would_snapshot_help());
+    }
+
+    /// Meanwhile no second snapshot fits. That counted as hopeless, so changes took the space that the next one needed.
+    #[test]
+    fn changes_wait_between_a_snapshot_and_the_removal_of_its_entries() {
+        let budget = Budget { available: 6 * MIB, used: 30 * MIB, keys: 7 * MIB, ..Budget::default() };
+        assert!(budget.is_short() && budget.admits(200_000));
+        assert!(!Budget { has_replaced_entries: true, ..budget }.admits(200_000));
     }
 
     #[test]

@@ -194,6 +194,11 @@ impl Space {
         Ok(Claim { space: self.clone(), waiting: 0, promised })
     }
 
+    /// Records whether the log still has entries that the latest snapshot replaces. Their removal will free space.
+    pub(crate) fn note_replaced_entries(&self, has_some: bool) {
+        lock(&self.0.budget).has_replaced_entries = has_some;
+    }
+
     /// A part of a snapshot is on its way to the disk.
     pub(super) fn note_part(&self, bytes: usize) {
         let budget = &mut *lock(&self.0.budget);
