@@ -17,6 +17,9 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// Stands for origins that a node may not know. No incarnation has the number 0.
+    pub const UNKNOWN: Self = Self { node: 0, incarnation: 0 };
+
     /// The log of a cluster, which numbers the messages of scripts. `id` distinguishes it from that of another cluster. No node has its number.
     pub fn of_log(id: u64) -> Self {
         Self { node: u64::MAX, incarnation: id & !OF_LOG }
@@ -129,9 +132,11 @@ pub struct Cursor {
     pub epoch: u64,
     /// The next message of each origin.
     pub next: BTreeMap<Origin, u64>,
+    /// The replay has begun: the node has fetched what it can, and has reported the gaps of unknown size.
+    pub has_begun: bool,
 }
 
-/// Some recent messages, in the order in which they arrived at the node.
+/// Some recent messages, in the order of a replay.
 #[derive(Clone, Debug, Default)]
 pub struct Recent {
     /// Missing messages before them.
@@ -140,15 +145,14 @@ pub struct Recent {
     pub frames: Vec<(Stamp, Bytes)>,
     /// The node's position, if no messages follow.
     pub end: Option<Position>,
-    /// The node does not have the cursor's view yet. All other fields are empty: the node could later mistake
-    /// messages before the cursor for new ones.
+    /// The node does not have the cursor's view yet, or asks other nodes for messages that it lacks. All other fields are empty.
     pub is_early: bool,
 }
 
 impl From<Position> for Cursor {
     fn from(position: Position) -> Self {
         let next = position.seen.iter().map(|stamp| (stamp.origin, stamp.number.saturating_add(1)));
-        Self { epoch: position.epoch, next: next.collect() }
+        Self { epoch: position.epoch, next: next.collect(), has_begun: false }
     }
 }
 

@@ -32,13 +32,15 @@ pub type OnApplied = Box<dyn FnOnce(Option<Applied>) + Send>;
 /// A client that waits for the newest keys. It gets the time of the leader.
 pub type WaitingReader = oneshot::Sender<u64>;
 
-/// What the log has for the subscribers of a serving node, beside the messages in the results of its own proposals.
+/// What the log has for the subscribers of a node, beside the messages in the results of its own proposals.
 #[derive(Debug)]
 pub enum LogEvent {
     /// The node begins to serve. Its log continues after this message.
     Serving(Option<Stamp>),
     /// The next messages.
     Published(Vec<ScriptMessage>),
+    /// The next messages while the node does not serve. Subscribers that resume later need them.
+    Unserved(Vec<ScriptMessage>),
     /// A snapshot has replaced the messages up to this one.
     Snapshot(Option<Stamp>),
 }
@@ -361,8 +363,9 @@ impl NodeKeys {
             self.0.grown.send_modify(|batches| *batches += 1);
         }
         let mut clients = lock(&self.0.clients);
-        if clients.served.is_some() && !published.is_empty() {
-            (self.0.on_event)(LogEvent::Published(published));
+        if !published.is_empty() {
+            let event = if clients.served.is_some() { LogEvent::Published } else { LogEvent::Unserved };
+            (self.0.on_event)(event(published));
         }
         if clients.me != me {
             return;

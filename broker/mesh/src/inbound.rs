@@ -63,10 +63,10 @@ impl Inbound {
     }
 
     /// Stores the next message and returns its number. It had `receivers` subscribers so far, and `shards_left`
-    /// shards have not reported their number. `arrival` is its number among the messages of all origins.
-    pub fn push(&mut self, frame: Bytes, arrival: u64, receivers: u64, shards_left: u32) -> u64 {
+    /// shards have not reported their number. `order` is its place among the messages of all origins.
+    pub fn push(&mut self, frame: Bytes, order: u64, receivers: u64, shards_left: u32) -> u64 {
         self.unacked.push_back((receivers, shards_left));
-        let number = self.ring.push(frame, arrival);
+        let number = self.ring.push(frame, order);
         self.ring.forget_above(self.ring_bytes_max);
         self.forget_counts();
         number
@@ -114,9 +114,8 @@ impl Inbound {
         &mut self.ring
     }
 
-    /// The frames from `first` on, for another node that lacks them; `None` if they were dropped.
-    pub fn frames_from(&self, first: u64) -> Option<impl Iterator<Item = &Bytes>> {
-        self.ring.from(first)
+    pub(crate) fn into_ring(self) -> Ring {
+        self.ring
     }
 
     /// Drops messages when they are two to three times as old as the ring's time.
@@ -174,12 +173,12 @@ mod tests {
         for _ in 0..3 {
             inbound.push(FRAME, 0, 0, 0);
         }
-        assert!(inbound.frames_from(1).is_none());
-        assert_eq!(inbound.frames_from(2).map(Iterator::count), Some(2));
+        assert!(inbound.ring().get(1).is_none());
+        assert_eq!((inbound.ring().first(), inbound.ring().next()), (2, 4));
         for now in [100, 150, 200, 300] {
             inbound.age(now);
         }
-        assert!(inbound.frames_from(3).is_none(), "older than two ticks");
+        assert!(inbound.ring().get(3).is_none(), "older than two ticks");
         assert_eq!(inbound.last(), 3);
     }
 }

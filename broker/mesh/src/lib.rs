@@ -16,7 +16,7 @@ use crate::retention::Age;
 pub use crate::retention::RecentBounds;
 pub use exchange::{
     Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, Holdings, Installed, LossReason, NO_NODE,
-    NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, origin,
+    NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, SavedHistory, epoch_of, origin,
 };
 pub use inbound::{Arrival, Inbound};
 pub use links::Links;

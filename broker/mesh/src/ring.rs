@@ -7,6 +7,8 @@ use bytes::Bytes;
 /// Consecutive frames with their sequence numbers. The owner limits their size.
 #[derive(Debug)]
 pub struct Ring {
+    /// Sequence number of the first frame that it ever had.
+    start: u64,
     /// Sequence number of the first stored frame.
     first: u64,
     frames: VecDeque<Entry>,
@@ -21,8 +23,8 @@ pub struct Ring {
 #[derive(Debug)]
 struct Entry {
     frame: Bytes,
-    /// Its number among the messages of all origins, in order of arrival.
-    arrival: u64,
+    /// Its place among the messages of all origins.
+    order: u64,
 }
 
 /// The size of an [`Entry`], with spare capacity. Tiny messages would otherwise use many times the limit.
@@ -46,12 +48,17 @@ pub(crate) fn fit<T>(queue: &mut VecDeque<T>, more: usize) {
 impl Ring {
     /// An empty ring whose first frame will be number `first`.
     pub fn new(first: u64) -> Self {
-        Self { first, frames: VecDeque::new(), bytes: 0, needed: first, needed_bytes: 0 }
+        Self { start: first, first, frames: VecDeque::new(), bytes: 0, needed: first, needed_bytes: 0 }
     }
 
     /// The sequence number of the oldest frame, or of the next if there is none.
     pub fn first(&self) -> u64 {
         self.first
+    }
+
+    /// The number after the last frame that it has dropped; 0 if it has dropped none.
+    pub fn dropped_before(&self) -> u64 {
+        if self.first > self.start { self.first } else { 0 }
     }
 
     /// The sequence number of the next frame.
@@ -79,9 +86,9 @@ impl Ring {
         self.bytes - self.needed_bytes
     }
 
-    /// The arrival number of the oldest frame, if it is stored only for resuming clients.
+    /// The order of the oldest frame, if it is stored only for resuming clients.
     pub fn oldest_recent(&self) -> Option<u64> {
-        self.frames.front().filter(|_| self.first < self.needed).map(|oldest| oldest.arrival)
+        self.frames.front().filter(|_| self.first < self.needed).map(|oldest| oldest.order)
     }
 
     /// Every node has the frames before number `needed`.
@@ -92,20 +99,14 @@ impl Ring {
         }
     }
 
-    /// Appends a frame and returns its sequence number. `arrival` is its number among the messages of all
+    /// Appends a frame and returns its sequence number. `order` is its place among the messages of all
     /// origins.
-    pub fn push(&mut self, frame: Bytes, arrival: u64) -> u64 {
+    pub fn push(&mut self, frame: Bytes, order: u64) -> u64 {
         self.bytes += held_bytes(&frame);
         self.needed_bytes += held_bytes(&frame);
         fit(&mut self.frames, 1);
-        self.frames.push_back(Entry { frame, arrival });
+        self.frames.push_back(Entry { frame, order });
         self.next() - 1
-    }
-
-    /// The frames from number `from` on; `None` if some were dropped.
-    pub fn from(&self, from: u64) -> Option<impl Iterator<Item = &Bytes>> {
-        let skipped = from.checked_sub(self.first)?;
-        Some(self.frames.iter().skip(skipped as usize).map(|held| &held.frame))
     }
 
     /// The frame with this number.
@@ -113,9 +114,9 @@ impl Ring {
         self.held(number).map(|held| &held.frame)
     }
 
-    /// The arrival number of a frame.
-    pub fn arrival(&self, number: u64) -> Option<u64> {
-        self.held(number).map(|held| held.arrival)
+    /// The order of a frame.
+    pub fn order(&self, number: u64) -> Option<u64> {
+        self.held(number).map(|held| held.order)
     }
 
     fn held(&self, number: u64) -> Option<&Entry> {
@@ -128,9 +129,20 @@ impl Ring {
         fit(&mut self.frames, 0);
     }
 
-    /// Drops the frames that are stored only for resuming clients, and have arrived before this number.
-    pub fn forget_recent_before(&mut self, arrival: u64) {
-        let earlier = self.frames.partition_point(|held| held.arrival < arrival) as u64;
+    /// Drops the frames from number `next` on.
+    pub fn truncate(&mut self, next: u64) {
+        while self.next() > next
+            && let Some(Entry { frame, .. }) = self.frames.pop_back()
+        {
+            self.bytes -= held_bytes(&frame);
+            self.needed_bytes -= if self.next() >= self.needed { held_bytes(&frame) } else { 0 };
+        }
+        self.needed = self.needed.min(self.next());
+    }
+
+    /// Drops the frames that are stored only for resuming clients, and come before this order.
+    pub fn forget_recent_before(&mut self, order: u64) {
+        let earlier = self.frames.partition_point(|held| held.order < order) as u64;
         self.forget_before(self.needed.min(self.first + earlier));
     }
 
@@ -180,10 +192,12 @@ mod tests {
         ring.forget_above(300);
         assert_eq!((ring.first(), ring.next(), ring.bytes()), (7, 10, 300));
         assert_eq!((ring.needed(), ring.needed_bytes()), (7, 300));
-        assert!(ring.from(6).is_none(), "6 is gone");
-        assert_eq!(ring.from(8).unwrap().map(|frame| frame[0]).collect::<Vec<_>>(), [8, 9]);
+        assert_eq!((ring.dropped_before(), Ring::new(5).dropped_before()), (7, 0));
         assert_eq!(ring.get(9).unwrap()[0], 9);
-        assert_eq!(ring.arrival(9), Some(109));
+        assert_eq!(ring.order(9), Some(109));
         assert!(ring.get(10).is_none() && ring.get(6).is_none());
+        ring.release_before(9);
+        ring.truncate(8);
+        assert_eq!((ring.next(), ring.bytes(), ring.needed(), ring.needed_bytes()), (8, 100, 8, 0));
     }
 }

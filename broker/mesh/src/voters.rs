@@ -29,6 +29,12 @@ impl Voters {
         voters
     }
 
+    /// The configurations of both.
+    #[must_use]
+    pub fn with(&self, other: &Self) -> Self {
+        Self::new(self.configurations.iter().chain(&other.configurations).cloned())
+    }
+
     /// The same voters, defined by the log entry with this index.
     #[must_use]
     pub fn at(self, index: u64) -> Self {

@@ -70,6 +70,7 @@ fn main() -> ExitCode {
         total.completions += tally.completions;
         total.entries += tally.entries;
         total.through_sidecar += tally.through_sidecar;
+        total.gaps += tally.gaps;
         events += world.events;
         seconds += world.now() / SECOND;
         if let Some(violation) = world.judge.violation() {
@@ -87,7 +88,7 @@ fn main() -> ExitCode {
     let elapsed = start.elapsed().as_secs_f64();
     println!(
         "{} seeds: {} faults, {} messages published, {} answered, {} delivered, {} completions, {} entries, \
-         {} replies and messages through the sidecar; {} simulated hours, \
+         {} replies and messages through the sidecar, {} gaps; {} simulated hours, \
          {events} events in {elapsed:.1} s: {} failed{}",
         cli.seeds.end - cli.seeds.start,
         total.faults,
@@ -97,6 +98,7 @@ fn main() -> ExitCode {
         total.completions,
         total.entries,
         total.through_sidecar,
+        total.gaps,
         seconds / 3600,
         failed.len(),
         if failed.is_empty() {

@@ -4,7 +4,7 @@
 //! there with [`DataStart`] and one [`Publish`] for each sequence number, without gaps. The receiver sends
 //! [`Ack`]s in the other direction.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
     skip_field,
@@ -63,6 +63,9 @@ pub struct DataStart {
     /// As `voters`, for the messages after `last`.
     #[prost(uint64, tag = "5")]
     pub voters_after_last: u64,
+    /// The highest [`Publish::order`] that the origin knows.
+    #[prost(uint64, tag = "6")]
+    pub clock: u64,
 }
 
 /// One message.
@@ -96,6 +99,9 @@ pub struct Publish {
     /// If the publisher has sent this message before, the generation of its present connection. Otherwise 0.
     #[prost(uint64, tag = "9")]
     pub repeated_by: u64,
+    /// The message's place in a replay: higher than that of every message which its origin knew (a Lamport clock). 0 from version 0.3.0.
+    #[prost(fixed64, tag = "10")]
+    pub order: u64,
 }
 
 /// A [`Publish`] whose bytes stay in the frame. Nodes decode one for each message.
@@ -113,6 +119,8 @@ pub struct PublishRef<'a> {
     pub is_patient: bool,
     /// See [`Publish::repeated_by`].
     pub repeated_by: u64,
+    /// See [`Publish::order`].
+    pub order: u64,
 }
 
 impl<'a> PublishRef<'a> {
@@ -124,7 +132,7 @@ impl<'a> PublishRef<'a> {
 
     /// Decodes the content of a frame, without its length. Skips fields of later versions.
     pub fn decode(mut content: &'a [u8]) -> Result<Self, FrameError> {
-        let (mut message, mut voters, mut stable) = (Message::default(), 0, 0);
+        let (mut message, mut voters, mut stable, mut order) = (Message::default(), 0, 0, 0);
         let (mut publisher, mut number, mut is_patient, mut repeated_by) = (0, 0, false, 0);
         while !content.is_empty() {
             match decode_key(&mut content)? {
@@ -137,11 +145,14 @@ impl<'a> PublishRef<'a> {
                 (7, WireType::Varint) => stable = decode_varint(&mut content)?,
                 (8, WireType::Varint) => is_patient = decode_varint(&mut content)? != 0,
                 (9, WireType::Varint) => repeated_by = decode_varint(&mut content)?,
+                (10, WireType::SixtyFourBit) => {
+                    order = content.try_get_u64_le().map_err(|_| FrameError::LongField)?;
+                }
                 (tag, wire_type) => skip_field(wire_type, tag, &mut content, DecodeContext::default())?,
             }
         }
         let publication = (publisher != 0).then_some(Publication { publisher, number });
-        Ok(Self { message, voters, publication, stable, is_patient, repeated_by })
+        Ok(Self { message, voters, publication, stable, is_patient, repeated_by, order })
     }
 }
 
@@ -176,6 +187,7 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
         stable,
         is_patient,
         repeated_by,
+        order,
     } = *publish;
     let is_shard = kind == ChannelKind::Shard;
     let flag_len = if is_shard { 2 } else { 0 };
@@ -189,7 +201,8 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
         0 => 0,
         len => 1 + encoded_len_varint(len as u64) + len,
     };
-    let len = flag_len + field_len(channel) + field_len(payload) + numbers_len;
+    let order_len = if order == 0 { 0 } else { 9 };
+    let len = flag_len + field_len(channel) + field_len(payload) + numbers_len + order_len;
     buffer.reserve(len + encoded_len_varint(len as u64));
     encode_varint(len as u64, buffer);
     if is_shard {
@@ -207,6 +220,10 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
         encode_key(tag, WireType::Varint, buffer);
         encode_varint(number, buffer);
     });
+    if order != 0 {
+        encode_key(10, WireType::SixtyFourBit, buffer);
+        buffer.put_u64_le(order);
+    }
 }
 
 #[cfg(test)]
@@ -235,6 +252,7 @@ mod tests {
                 stable,
                 is_patient,
                 repeated_by,
+                order: voters,
             };
             encode_publish(&borrowed, &mut buffer);
             assert_eq!(PublishRef::of_frame(&buffer), Ok(borrowed));
@@ -249,6 +267,7 @@ mod tests {
                 stable,
                 is_patient,
                 repeated_by,
+                order: voters,
             };
             assert_eq!(buffer, encode_frame(&message));
         }
@@ -268,10 +287,10 @@ mod tests {
         /// Any bytes give the same message as with prost, or an error. Prost also rejects a field whose type differs from the
         /// schema.
         #[test]
-        fn a_publish_is_decoded_like_with_prost(bytes in proptest::collection::vec(0_u8..64, 0..24)) {
-            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient, repeated_by }) = Publish::decode(&*bytes) {
+        fn a_publish_is_decoded_like_with_prost(bytes in proptest::collection::vec(0_u8..84, 0..24)) {
+            if let Ok(Publish { is_shard, channel, payload, voters, publisher, publication, stable, is_patient, repeated_by, order }) = Publish::decode(&*bytes) {
                 let publication = (publisher != 0).then_some(Publication { publisher, number: publication });
-                let message = PublishRef { message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload }, voters, publication, stable, is_patient, repeated_by };
+                let message = PublishRef { message: Message { kind: ChannelKind::of(is_shard), channel: &channel, payload: &payload }, voters, publication, stable, is_patient, repeated_by, order };
                 proptest::prop_assert_eq!(PublishRef::decode(&bytes), Ok(message));
             }
         }

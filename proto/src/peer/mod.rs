@@ -7,6 +7,7 @@
 mod data;
 mod frame;
 mod hello;
+mod history;
 mod keys;
 mod leases;
 mod rpc;
@@ -18,6 +19,9 @@ mod users;
 pub use data::{Ack, DataOpen, DataPosition, DataStart, Publish, PublishRef, encode_publish};
 pub use frame::{FrameError, FrameReader, encode_frame, encode_frame_to};
 pub use hello::{Hello, Verdict, Welcome, verdict};
+pub use history::{
+    HistoryFetchRequest, HistoryReply, HistoryRequest, MessageRange, OriginRecord, StoredMessages,
+};
 pub use keys::{KeysReply, KeysRequest};
 pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
 pub use rpc::{
@@ -31,7 +35,10 @@ pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, Tr
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 11;
+pub const VERSION: u32 = 12;
+
+/// The first version that answers questions about its history.
+pub const VERSION_WITH_HISTORY: u32 = 12;
 
 /// The first version that keeps the sessions of clients.
 pub const VERSION_WITH_SESSIONS: u32 = 11;

@@ -56,7 +56,7 @@ pub struct ClientBytes {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PeerRequest {
     /// The question.
-    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "request::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub kind: Option<request::Kind>,
 }
 
@@ -113,6 +113,12 @@ pub mod request {
         /// Asks a voter when it has last vouched for this incarnation.
         #[prost(message, tag = "16")]
         LastVouch(crate::peer::Incarnation),
+        /// Asks what the node's history contains.
+        #[prost(message, tag = "17")]
+        History(crate::peer::HistoryRequest),
+        /// Asks for messages of its history.
+        #[prost(message, tag = "18")]
+        HistoryFetch(crate::peer::HistoryFetchRequest),
     }
 }
 
@@ -120,7 +126,10 @@ pub mod request {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Reply {
     /// The content.
-    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(
+        oneof = "reply::Kind",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+    )]
     pub kind: Option<reply::Kind>,
 }
 
@@ -180,6 +189,12 @@ pub mod reply {
         /// Records for a trace.
         #[prost(message, boxed, tag = "17")]
         Trace(Box<crate::peer::TracePage>),
+        /// What the node's history contains.
+        #[prost(message, tag = "18")]
+        History(crate::peer::HistoryReply),
+        /// Messages of its history.
+        #[prost(message, tag = "19")]
+        Stored(crate::peer::StoredMessages),
     }
 }
 
@@ -596,6 +611,9 @@ pub struct CompletionQueryReply {
     /// The next sequence number that the node may still deliver, also of an origin in the view. 0 if there is none.
     #[prost(uint64, tag = "3")]
     pub awaited: u64,
+    /// The node's own last message. No node that has left its view has acknowledged a later one.
+    #[prost(message, optional, tag = "4")]
+    pub published: Option<crate::peer::LastMessage>,
 }
 
 /// Asks for missing messages.

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use carillon_mesh::{PlaneCommand, quic::PeerIdentity};
+use carillon_mesh::{PlaneCommand, epoch_of, quic::PeerIdentity};
 use carillon_proto::peer::{
-    CompletionQueryRequest, DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal,
-    WhoReply, query_request, reply, request,
+    DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal, WhoReply, query_request,
+    reply, request,
 };
 use carillon_raft::serve_rpc;
 use carillon_system::clock::unix_ms;
@@ -63,12 +63,10 @@ impl ClusterNode {
                 }
             }
             request::Kind::Query(query) => self.answer_query(query).await,
-            request::Kind::CompletionQuery(query) => self.answer_completion_query(query).await,
-            request::Kind::CompletionFetch(fetch) => {
-                let (answer, wait) = oneshot::channel();
-                let _ = self.plane.send(PlaneCommand::CompletionFetch(fetch, answer));
-                reply::Kind::CompletionFetch(wait.await.unwrap_or_default())
-            }
+            request::Kind::CompletionQuery(_)
+            | request::Kind::CompletionFetch(_)
+            | request::Kind::History(_)
+            | request::Kind::HistoryFetch(_) => self.ask_plane(request).await,
             request::Kind::Lease(_)
             | request::Kind::Enter(_)
             | request::Kind::Leave(_)
@@ -146,18 +144,15 @@ impl ClusterNode {
         }
     }
 
-    async fn answer_completion_query(&self, query: CompletionQueryRequest) -> reply::Kind {
+    async fn ask_plane(&self, request: request::Kind) -> reply::Kind {
         let mut progress = self.progress.clone();
-        let installed = progress.wait_for(|progress| progress.epoch >= query.epoch);
+        let installed = progress.wait_for(|progress| progress.epoch >= epoch_of(&request));
         if !matches!(tokio::time::timeout(VIEW_TIME_MAX, installed).await, Ok(Ok(_))) {
             return refuse(Refusal::temporary("this node does not have that view yet"));
         }
         let (answer, wait) = oneshot::channel();
-        let _ = self.plane.send(PlaneCommand::CompletionQuery(query, answer));
-        match wait.await {
-            Ok(held) => reply::Kind::CompletionQuery(held),
-            Err(_) => refuse(Refusal::temporary("this node is stopping")),
-        }
+        let _ = self.plane.send(PlaneCommand::Question(request, answer));
+        wait.await.unwrap_or_else(|_| refuse(Refusal::temporary("this node is stopping")))
     }
 }
 

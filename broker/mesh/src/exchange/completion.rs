@@ -18,49 +18,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use carillon_proto::peer::{LastMessage, MessageRange};
 
-use super::{Exchange, NodeIncarnation, Origin};
+use super::{Exchange, NodeIncarnation, Origin, origin};
 use crate::{Inbound, Nanos, Voters};
 
 /// Pause before a node that did not answer is asked again.
 pub(super) const PAUSE: Nanos = 20_000_000;
 
 /// Longest such pause. It doubles each time.
-const PAUSE_MAX: Nanos = 320_000_000;
+pub(super) const PAUSE_MAX: Nanos = 320_000_000;
 
 /// Size of the messages in one answer.
 const FETCH_BYTES: usize = 1024 * 1024;
 
-/// A departed incarnation, stored for nodes that lack some of its messages.
+/// A departed incarnation whose messages may be incomplete. Positions must contain it: without it, they say that it has ended.
 #[derive(Debug)]
 pub(super) struct Departed {
-    pub(super) inbound: Option<Inbound>,
+    pub(super) inbound: Inbound,
     since: Nanos,
-    /// The first view in which this node knew it.
-    pub(super) seen_since: u64,
-    pub(super) end: End,
+    /// `None` when the completion has failed, and the node is about to be fenced.
+    questions: Option<Questions>,
     /// The nodes that were in a view with it: only they can have its messages.
     companions: BTreeSet<u64>,
     /// The voters of which a majority had to have a message before its publisher got a reply.
-    voters: Voters,
-}
-
-/// What is known about the end of a departed incarnation.
-#[derive(Debug)]
-pub(super) enum End {
-    /// This node was fenced. It no longer receives its messages, and does not complete them.
-    Unknown,
-    /// The completion is in progress.
-    Asked(Questions),
-    /// The completion has failed, and the node is about to be fenced.
-    Failed,
-    /// All messages are here.
-    Reached,
+    pub(super) voters: Voters,
 }
 
 /// The state of a completion.
 #[derive(Debug, Default)]
-pub(super) struct Questions {
+struct Questions {
     /// The asked nodes with their answers.
     asked: BTreeMap<u64, Witness>,
     /// Number of messages from other nodes.
@@ -129,7 +116,7 @@ pub struct Ask {
     pub by: u64,
     /// The asked node.
     pub to: u64,
-    /// The departed incarnation.
+    /// The origin, if the question is about one.
     pub about: NodeIncarnation,
     /// The epoch of the view in which it is asked.
     pub epoch: u64,
@@ -144,6 +131,10 @@ pub enum AskFor {
     Held,
     /// The messages from this number on.
     Messages(u64),
+    /// For [a catch-up](super::catch_up): what the node's history contains.
+    History,
+    /// For a catch-up: these messages.
+    Stored(MessageRange),
 }
 
 /// Why messages of a departed node are lost to this node.
@@ -172,27 +163,6 @@ pub enum CompletionStep {
 }
 
 impl Departed {
-    /// Whether the clients of this node may lack messages. Positions must then contain the origin: without it, they say that it has ended.
-    pub(super) fn is_incomplete(&self) -> bool {
-        matches!(self.end, End::Asked(_) | End::Failed)
-    }
-
-    /// Stops the completion.
-    pub(super) fn stop_asking(&mut self) {
-        if self.is_incomplete() {
-            self.end = End::Unknown;
-        }
-    }
-
-    /// Whether it is older than `time`. A completion in progress keeps it young.
-    pub(super) fn is_older_than(&self, time: Nanos, now: Nanos) -> bool {
-        !self.is_incomplete() && now.saturating_sub(self.since) >= time
-    }
-
-    fn last(&self) -> Option<u64> {
-        self.inbound.as_ref().map(Inbound::last)
-    }
-
     /// Whether the nodes that were in a view with it, except this one and those whose answer is `is_counted`, may be a majority of the voters.
     fn may_be_majority(&self, me: u64, questions: &Questions, is_counted: impl Fn(u64) -> bool) -> bool {
         let is_here = |node: u64| {
@@ -205,17 +175,14 @@ impl Departed {
 
     /// Notices when this node has every message with a reply. That stays true when the view changes.
     fn note_answered(&mut self, me: u64) {
-        let (End::Asked(questions), Some(last)) = (&self.end, self.last()) else { return };
+        let (Some(questions), last) = (&self.questions, self.inbound.last()) else { return };
         let has_answered = !self.may_be_majority(me, questions, |through| through <= last);
-        if let End::Asked(questions) = &mut self.end {
-            questions.has_answered |= has_answered;
-        }
+        self.questions.iter_mut().for_each(|questions| questions.has_answered |= has_answered);
     }
 
     /// The result of the completion at `now`; `None` if it is in progress.
     fn verdict(&self, key: NodeIncarnation, me: u64, deadline: Nanos, now: Nanos) -> Option<CompletionStep> {
-        let End::Asked(questions) = &self.end else { return None };
-        let last = self.last()?;
+        let (questions, last) = (self.questions.as_ref()?, self.inbound.last());
         let unanswered = |node: &u64| {
             let is_over = now >= deadline && !questions.has_answered;
             is_over.then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)))
@@ -240,21 +207,23 @@ impl Departed {
 }
 
 impl<T> Exchange<T> {
-    /// Stores the messages of an incarnation that has left the view, or that this node no longer receives.
+    /// Starts to ask the nodes that were in the view with a departed incarnation and still are: the current
+    /// origins.
     pub(super) fn depart(&mut self, key: NodeIncarnation, origin: Origin, now: Nanos) {
         // The departed node may have had clients of which nobody has heard yet.
-        self.keep_recent(now);
-        let Origin { inbound, seen_since, companions, voters_index, .. } = origin;
-        if inbound.is_none() && self.departed.contains_key(&key) {
-            return;
-        }
+        self.expect_clients(now);
+        // A node that does not serve yet owes these messages only to resuming clients.
+        let Origin { inbound: Some(inbound), companions, voters_index, .. } = origin else { return };
         let voters = self.voters_since(voters_index);
-        let departed = Departed { inbound, since: now, seen_since, end: End::Unknown, companions, voters };
-        self.departed.insert(key, departed);
+        let witness =
+            |incarnation| Witness { incarnation, said: Said::Nothing, due: Some(now), pause: PAUSE };
+        let asked = self.origins.keys().map(|(node, incarnation)| (*node, witness(*incarnation))).collect();
+        let questions = Some(Questions { asked, ..Questions::default() });
+        self.departed.insert(key, Departed { inbound, since: now, questions, companions, voters });
     }
 
     /// The voters from which an origin can have got replies: those that it last reported, and later ones. They have the index of the oldest.
-    fn voters_since(&self, reported: u64) -> Voters {
+    pub(super) fn voters_since(&self, reported: u64) -> Voters {
         let before = self.voters_before.iter().map(|(voters, _)| voters);
         // A node starts without voters, and a new learner changes only their index.
         let differ = |voters: &Voters| {
@@ -272,22 +241,9 @@ impl<T> Exchange<T> {
         open.map(|(departed, _)| departed.voters.index()).fold(self.voters_since(reported).index(), u64::min)
     }
 
-    /// Starts to ask the nodes that were in the view with a departed incarnation and still are: the current
-    /// origins.
-    pub(super) fn ask_about(&mut self, key: NodeIncarnation, now: Nanos) {
-        let witness =
-            |incarnation| Witness { incarnation, said: Said::Nothing, due: Some(now), pause: PAUSE };
-        let others = self.origins.keys().map(|(node, incarnation)| (*node, witness(*incarnation)));
-        let asked = others.collect();
-        if let Some(departed) = self.departed.get_mut(&key) {
-            departed.end = End::Asked(Questions { asked, ..Questions::default() });
-        }
-    }
-
     /// After a change of the view, asks the remaining nodes again.
     pub(super) fn ask_again(&mut self, now: Nanos) {
-        for departed in self.departed.values_mut() {
-            let End::Asked(questions) = &mut departed.end else { continue };
+        for questions in self.departed.values_mut().filter_map(|departed| departed.questions.as_mut()) {
             questions.asked.retain(|node, witness| self.view.has(*node, witness.incarnation));
             for witness in questions.asked.values_mut() {
                 *witness = Witness { said: Said::Nothing, due: Some(now), pause: PAUSE, ..*witness };
@@ -303,29 +259,39 @@ impl<T> Exchange<T> {
         for (key, departed) in &mut self.departed {
             departed.note_answered(me);
             if let Some(step) = departed.verdict(*key, me, departed.since + time, now) {
-                departed.end =
-                    if matches!(step, CompletionStep::Complete(..)) { End::Reached } else { End::Failed };
+                departed.questions = None;
                 steps.push(step);
                 continue;
             }
-            let last = departed.last().unwrap_or_default();
-            let End::Asked(questions) = &mut departed.end else { continue };
+            let (Some(questions), last) = (&mut departed.questions, departed.inbound.last()) else {
+                continue;
+            };
             let due: Vec<_> = questions.next(last).filter(|(_, _, due)| *due <= now).collect();
             for (to, what, _) in due {
                 questions.asked.get_mut(&to).into_iter().for_each(|witness| witness.due = None);
                 steps.push(CompletionStep::Ask(Ask { by, to, about: *key, epoch, what }));
             }
         }
+        for step in &steps {
+            if let CompletionStep::Complete(key, _) = step
+                && let Some(Departed { inbound, voters, .. }) = self.departed.remove(key)
+                && let Some(record) = self.history.keep(origin(*key), inbound.into_ring(), voters, now)
+            {
+                record.end = record.acked;
+            }
+        }
+        steps.extend(self.advance_catch_up(now).into_iter().map(CompletionStep::Ask));
         steps
     }
 
     /// When to call [`advance`](Self::advance) again without a change.
-    pub fn next_ask(&self) -> Option<Nanos> {
+    pub fn next_ask(&self, now: Nanos) -> Option<Nanos> {
         self.completions()
             .flat_map(|(departed, questions)| {
-                let due = questions.next(departed.last().unwrap_or_default()).map(|(_, _, due)| due);
+                let due = questions.next(departed.inbound.last()).map(|(_, _, due)| due);
                 due.chain((!questions.has_answered).then(|| departed.since + self.settings.completion()))
             })
+            .chain(self.catch_up_questions(now).into_iter().map(|(_, due)| due))
             .min()
     }
 
@@ -335,7 +301,7 @@ impl<T> Exchange<T> {
             questions.has_answered && now.saturating_sub(departed.since) >= self.settings.eviction
         };
         self.completions().filter(is_late).flat_map(|(departed, questions)| {
-            let last = departed.last().unwrap_or_default();
+            let last = departed.inbound.last();
             let is_failing =
                 move |witness: &Witness| witness.question(last).is_some() && witness.pause > PAUSE;
             let failing = questions.asked.iter().filter(move |(_, witness)| is_failing(witness));
@@ -344,10 +310,22 @@ impl<T> Exchange<T> {
     }
 
     fn completions(&self) -> impl Iterator<Item = (&Departed, &Questions)> {
-        self.departed.values().filter_map(|departed| match &departed.end {
-            End::Asked(questions) => Some((departed, questions)),
-            End::Unknown | End::Failed | End::Reached => None,
-        })
+        self.departed.values().filter_map(|departed| Some((departed, departed.questions.as_ref()?)))
+    }
+
+    /// A member has published up to here when it has the present view. The nodes outside of that view have acknowledged nothing later.
+    pub(super) fn take_published(
+        &mut self,
+        ask: &Ask,
+        LastMessage { origin: node, incarnation, last }: LastMessage,
+    ) {
+        if ask.epoch == self.view.epoch
+            && self.view.has(node, incarnation)
+            && let Some(record) = self.history.records.get_mut(&origin((node, incarnation)))
+        {
+            (record.companions, record.acked_by_others) =
+                (self.view.members.keys().copied().collect(), Some(last));
+        }
     }
 
     /// A node has reported which messages it has.
@@ -380,10 +358,8 @@ impl<T> Exchange<T> {
         if (ask.by, ask.epoch) != (self.incarnation, self.view.epoch) {
             return None;
         }
-        match &mut self.departed.get_mut(&ask.about)?.end {
-            End::Asked(questions) => questions.asked.get_mut(&ask.to).filter(|witness| witness.due.is_none()),
-            End::Unknown | End::Failed | End::Reached => None,
-        }
+        let questions = self.departed.get_mut(&ask.about)?.questions.as_mut()?;
+        questions.asked.get_mut(&ask.to).filter(|witness| witness.due.is_none())
     }
 
     /// Whether message `number` from another node is the next missing one. If so, deliver it and pass it to
@@ -394,20 +370,18 @@ impl<T> Exchange<T> {
         if (ask.by, ask.epoch) != (self.incarnation, self.view.epoch) {
             return false;
         }
-        self.departed.get(&ask.about).is_some_and(|departed| {
-            matches!(departed.end, End::Asked(_)) && departed.last().is_some_and(|last| number == last + 1)
-        })
+        self.departed
+            .get(&ask.about)
+            .is_some_and(|departed| departed.questions.is_some() && number == departed.inbound.last() + 1)
     }
 
     /// Stores a message of a departed incarnation that came from another node and has been delivered.
-    pub(super) fn keep_missing(&mut self, key: NodeIncarnation, frame: Bytes) {
-        let arrival = self.next_arrival(&frame);
-        let Some(Departed { inbound: Some(inbound), end: End::Asked(questions), .. }) =
-            self.departed.get_mut(&key)
-        else {
+    pub(super) fn keep_missing(&mut self, key: NodeIncarnation, frame: Bytes, order: u64) {
+        let order = self.make_room(&frame, order);
+        let Some(Departed { inbound, questions: Some(questions), .. }) = self.departed.get_mut(&key) else {
             return;
         };
-        inbound.push(frame, arrival, 0, 0);
+        inbound.push(frame, order, 0, 0);
         questions.taken += 1;
         // A node that entered late lacks the first missing message, but may be the only one with the following ones.
         for witness in questions.asked.values_mut() {
@@ -419,18 +393,13 @@ impl<T> Exchange<T> {
 
     /// The messages of a departed incarnation that this node has.
     pub fn holds(&self, key: NodeIncarnation) -> Held {
-        Held { last: self.departed.get(&key).and_then(Departed::last) }
+        Held { last: self.acked(origin(key)) }
     }
 
-    /// The messages of a departed incarnation from `first` on, or the first part of them; `None` if they are
-    /// not here.
-    pub(super) fn missing(&self, key: NodeIncarnation, first: u64) -> Option<Vec<Bytes>> {
-        let mut bytes = 0;
-        let frames = self.departed.get(&key)?.inbound.as_ref()?.frames_from(first)?.take_while(|frame| {
-            let is_first = bytes == 0;
-            bytes += frame.len();
-            is_first || bytes <= FETCH_BYTES
-        });
-        Some(frames.cloned().collect())
+    /// The messages of a departed incarnation from `first` on, or the first part of them; none if they are not here. Those of a catch-up do not
+    /// count, because the other remaining nodes may never get them.
+    pub(super) fn missing(&self, key: NodeIncarnation, first: u64) -> Vec<Bytes> {
+        let last = self.holds(key).last.unwrap_or_default();
+        self.messages(origin(key), MessageRange { first, last }, FETCH_BYTES).frames
     }
 }

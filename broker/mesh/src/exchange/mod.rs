@@ -1,13 +1,17 @@
-//! The exchange of messages between the nodes of a view: publishing, receiving, and completing the messages
-//! of departed nodes. Pure: the data plane (`../plane`) and the simulation use the same code.
+//! The exchange of messages between the nodes of a view: publishing, receiving, completing the messages
+//! of departed nodes, and the history for resuming clients. Pure: the data plane (`../plane`) and the simulation use the same code.
 
+mod catch_up;
 mod completion;
 mod events;
 mod frames;
 mod from_log;
+mod history;
 mod holdings;
 mod recent;
 mod repeats;
+mod saved;
+mod stored;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -18,15 +22,18 @@ use bytes::Bytes;
 use carillon_proto::position::Position;
 
 use super::{Age, Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
+use catch_up::CatchUp;
 use completion::Departed;
 pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
 pub use events::{PlaneEvent, PlaneProgress};
 use frames::Frames;
 use from_log::FromLog;
+use history::History;
 pub use holdings::Holdings;
 pub use recent::{NO_NODE, origin};
 use repeats::Repeats;
-pub use streams::PublishOptions;
+pub use saved::SavedHistory;
+pub use streams::{PublishOptions, epoch_of};
 
 /// An incarnation of a node: the node's id and the number of the incarnation.
 pub type NodeIncarnation = (u64, u64);
@@ -38,6 +45,9 @@ const RING_EXTRA: usize = 2;
 /// After this fraction of the limit for unacknowledged messages, a node reports which of its messages are stable, and drops recent ones
 /// above their limit. Doing both for each message would cost more.
 const RING_STEPS: usize = 32;
+
+/// The clock of a node begins each view at a multiple of this. A message therefore follows those of earlier views, even if its node has missed them.
+const ORDERS_OF_AN_EPOCH: u64 = 1 << 40;
 
 /// Limits and times of the exchange.
 #[derive(Clone, Copy, Debug)]
@@ -90,8 +100,6 @@ impl ExchangeSettings {
 struct Origin {
     /// `None` until its first number is known.
     inbound: Option<Inbound>,
-    /// The first view in which this node knew it.
-    seen_since: u64,
     /// The nodes that were in a view with it: only they can have its messages.
     companions: BTreeSet<u64>,
     /// Log index of the voters of which a majority must have the following messages; 0 if unknown.
@@ -165,16 +173,22 @@ pub struct Exchange<T> {
     outbound: Outbound<T>,
     /// The first view that contains this incarnation.
     in_since: u64,
-    /// Number of messages of all origins that have arrived.
-    arrivals: u64,
-    /// Until when a client may want to resume.
+    /// The highest [order](carillon_proto::peer::Publish::order) that this node knows.
+    clock: u64,
+    /// Until when a client is expected to resume.
+    clients_until: Nanos,
+    /// The same, or a departed node may have had such a client.
     recent_until: Nanos,
-    /// The age of the arrivals, for the time after that.
+    /// The age of the messages, for the time after that.
     unwanted: Age,
     /// What this incarnation had at earlier times, for its [`Holdings`]. The oldest first.
     held_before: VecDeque<(Nanos, Position)>,
     origins: BTreeMap<NodeIncarnation, Origin>,
+    /// The completions that have not succeeded yet.
     departed: BTreeMap<NodeIncarnation, Departed>,
+    history: History,
+    /// `None` while no client needs messages that this node lacks.
+    catch_up: Option<CatchUp>,
     /// `None` before the first message of a script.
     from_log: Option<FromLog>,
     /// This incarnation serves, and may skip no such message.
@@ -202,12 +216,15 @@ impl<T> Exchange<T> {
             frames: Frames::default(),
             outbound: Outbound::new(0, settings),
             in_since: 0,
-            arrivals: 0,
+            clock: 0,
+            clients_until: 0,
             recent_until: 0,
             unwanted: Age::new(1, settings.lease),
             held_before: VecDeque::new(),
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
+            history: History::new(settings.stored_time()),
+            catch_up: None,
             from_log: None,
             follows_log: false,
             repeats: Repeats::default(),
@@ -249,19 +266,36 @@ impl<T> Exchange<T> {
         self.outbound.set_round_trips(links);
     }
 
-    /// Starts a new incarnation of this node, or none with 0. Drops the state of the previous one, except for
-    /// messages that others may lack. All streams must end first. The present view may already contain the new incarnation.
+    /// Starts a new incarnation of this node, or none with 0. The messages of the previous one stay in the history. All streams must end first. The
+    /// present view may already contain the new incarnation.
     pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) -> Installed {
-        (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
-        self.outbound = Outbound::new(node, self.settings);
-        self.held_before.clear();
-        (self.from_log, self.follows_log) = (None, false);
-        self.repeats = Repeats::default();
-        for (key, origin) in std::mem::take(&mut self.origins) {
-            self.depart(key, origin, now);
+        let outbound = std::mem::replace(&mut self.outbound, Outbound::new(node, self.settings));
+        if self.in_since != 0 {
+            self.history.doubt(&self.voters);
+            if let Some(own) =
+                self.history.keep(origin(self.me()), outbound.into_answered(), Voters::default(), now)
+            {
+                own.end = own.acked;
+            }
         }
-        // The new incarnation cannot know whether the completions of the old one would have been complete.
-        self.departed.values_mut().for_each(Departed::stop_asking);
+        // The new incarnation continues no stream and no completion: it may have missed views and messages in between.
+        let present = std::mem::take(&mut self.origins).into_iter();
+        let mut rings: Vec<_> = present
+            .filter_map(|(key, origin)| Some((key, origin.inbound?, self.voters_since(origin.voters_index))))
+            .collect();
+        rings.extend(
+            std::mem::take(&mut self.departed)
+                .into_iter()
+                .map(|(key, departed)| (key, departed.inbound, departed.voters)),
+        );
+        for (key, inbound, voters) in rings {
+            self.history.keep(origin(key), inbound.into_ring(), voters, now);
+            self.expect_clients(now);
+        }
+        (self.node, self.incarnation, self.in_since, self.voters_reported) = (node, incarnation, 0, 0);
+        self.held_before.clear();
+        (self.follows_log, self.catch_up) = (false, None);
+        self.repeats = Repeats::default();
         self.install(self.view.clone(), self.voters.clone(), now)
     }
 
@@ -285,6 +319,11 @@ impl<T> Exchange<T> {
         let was_in = self.is_in();
         let is_new_view = view.epoch > self.view.epoch;
         self.view = view;
+        self.history.follow(&self.view, &self.voters);
+        self.clock = self.clock.max(self.view.epoch.saturating_mul(ORDERS_OF_AN_EPOCH));
+        if is_new_view {
+            self.catch_up = None;
+        }
         if self.incarnation == 0 || !self.view.has(self.node, self.incarnation) {
             return installed;
         }
@@ -292,17 +331,14 @@ impl<T> Exchange<T> {
         // lost. The other members of that view were there before it, too.
         if self.in_since == 0 {
             self.in_since = self.view.epoch;
+            self.history.remember_after(self.in_since - 1);
         }
         self.outbound.install(&self.view, self.voters.clone(), now);
         let is_gone = |(node, incarnation): &NodeIncarnation| !self.view.has(*node, *incarnation);
         installed.left = self.origins.keys().copied().filter(is_gone).collect();
         for key in &installed.left {
             let Some(origin) = self.origins.remove(key) else { continue };
-            let has_started = origin.inbound.is_some();
             self.depart(*key, origin, now);
-            if has_started {
-                self.ask_about(*key, now);
-            }
         }
         if is_new_view {
             self.ask_again(now);
@@ -320,7 +356,6 @@ impl<T> Exchange<T> {
                 let inbound = was_in.then(|| inbound(1, &self.settings));
                 Origin {
                     inbound,
-                    seen_since: self.view.epoch,
                     companions: BTreeSet::new(),
                     voters_index: if was_in { self.voters_at_entry } else { 0 },
                     later_voters: None,
@@ -349,8 +384,8 @@ impl<T> Exchange<T> {
             self.unreported_bytes = 0;
         }
         self.unreported_bytes += held_bytes(&frame);
-        let arrival = self.next_arrival(&frame);
-        Some(self.outbound.publish(frame, arrival, ticket, now))
+        let order = self.make_room(&frame, 0);
+        Some(self.outbound.publish(frame, order, ticket, now))
     }
 
     /// What to report with the next message.
@@ -441,10 +476,10 @@ impl<T> Exchange<T> {
 
     /// Stores the next message of an origin. It had `receivers` subscribers so far, and `shards_left` shards have
     /// not reported their number.
-    fn keep(&mut self, key: NodeIncarnation, frame: Bytes, receivers: u64, shards_left: u32) {
-        let arrival = self.next_arrival(&frame);
+    fn keep(&mut self, key: NodeIncarnation, frame: Bytes, order: u64, (receivers, shards_left): (u64, u32)) {
+        let order = self.make_room(&frame, order);
         if let Some(inbound) = self.inbound_mut(key) {
-            inbound.push(frame, arrival, receivers, shards_left);
+            inbound.push(frame, order, receivers, shards_left);
         }
     }
 
@@ -464,8 +499,10 @@ impl<T> Exchange<T> {
         self.has_hurried = false;
         self.trim();
         self.forget_unwanted(now);
-        let (stored_time, ring_time) = (2 * self.settings.stored_time(), self.settings.ring_time);
-        self.departed.retain(|_, departed| !departed.is_older_than(stored_time, now));
+        self.forget_idle_catch_up(now);
+        let (next_order, ring_time) = (self.is_complete().then_some(self.clock + 1), self.settings.ring_time);
+        self.history
+            .tick(now, next_order, |origin| self.departed.contains_key(&(origin.node, origin.incarnation)));
         // Earlier voters count until each origin has announced later ones. For an origin that announces none, the time must do.
         let announced =
             self.origins.values().map(|origin| origin.voters_index).filter(|index| *index > 0).min();

@@ -3,19 +3,19 @@
 //! A client sends its last number of each origin, and the epoch of its view. An origin that it does not list
 //! either entered a later view, so that the client has seen nothing of it, or had ended before. The first
 //! view in which this node knew the origin distinguishes the two cases, because incarnations never return.
+//!
+//! A replay merges the origins by the [order](carillon_proto::peer::Publish::order) of their messages, which is the same at every node. It does not matter
+//! when, or from which node, a message has arrived here.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use carillon_proto::{
     peer::PublishRef,
-    position::{Cursor, Gap, Origin, Position, Recent, Stamp},
+    position::{Cursor, Gap, Origin, Position, Publication, Recent, Stamp},
 };
 
-use super::{
-    Exchange, FromLog, NodeIncarnation,
-    completion::{Departed, End},
-};
+use super::{Exchange, FromLog, NodeIncarnation, stored::Stored};
 use crate::{Inbound, Nanos, Ring, ring::held_bytes};
 
 /// Messages in one step, so that a client that was away for long does not delay others.
@@ -38,12 +38,9 @@ pub fn origin(key: NodeIncarnation) -> Origin {
 impl<T> Exchange<T> {
     /// The position with each origin that has not ended.
     pub fn position(&self) -> Position {
-        let departed = self.departed.iter().filter(|(_, departed)| departed.is_incomplete());
-        let departed = departed.map(|(key, departed)| (key, &departed.inbound));
-        let present = self.origins.iter().map(|(key, origin)| (key, &origin.inbound));
-        let others = departed
-            .chain(present)
-            .filter_map(|(key, inbound)| Some((origin(*key), inbound.as_ref().map(Inbound::last)?)));
+        let departed = self.departed.iter().map(|(key, departed)| (key, &departed.inbound));
+        let present = self.origins.iter().filter_map(|(key, origin)| Some((key, origin.inbound.as_ref()?)));
+        let others = departed.chain(present).map(|(key, inbound)| (origin(*key), inbound.last()));
         let own = (origin(self.me()), self.outbound.last());
         let last: BTreeMap<Origin, u64> = others.chain([own]).collect();
         let seen = last.into_iter().map(|(origin, number)| Stamp { origin, number });
@@ -54,75 +51,64 @@ impl<T> Exchange<T> {
     }
 
     /// The next recent messages after `cursor`, which is advanced. Repeat the call until the result has an
-    /// end.
-    pub fn recent(&self, cursor: &mut Cursor) -> Recent {
-        let rings = self.rings();
-        let has_any = cursor.next.keys().any(|origin| rings.contains_key(origin));
+    /// end. After an early result, [`advance`](Self::advance) may have questions for other nodes.
+    pub fn recent(&mut self, cursor: &mut Cursor, now: Nanos) -> Recent {
+        let has_any = cursor.next.keys().any(|origin| self.history.records.contains_key(origin));
         if self.node == NO_NODE && !has_any {
             // The position comes from an earlier run of this single node, or from a cluster with its own
             // epochs. In a cluster, this case would look like a client whose origins have all left, which has
             // received the earlier messages.
             cursor.epoch = 0;
         }
-        if self.is_behind(cursor, has_any) {
+        let mut wanted = cursor.clone();
+        for (origin, _) in self.history.records.iter().filter(|(_, record)| cursor.epoch < record.since) {
+            wanted.next.entry(*origin).or_insert(1);
+        }
+        if self.is_behind(cursor, has_any) || !cursor.has_begun && self.waits_for_catch_up(&wanted, now) {
             return Recent { is_early: true, ..Recent::default() };
         }
-        let mut recent = Recent::default();
-        cursor.next.retain(|origin, next| {
-            let is_known = rings.contains_key(origin);
-            // The very first message of the log may not have arrived here yet.
-            let is_on_its_way = origin.is_log() && has_any;
-            if !is_known && !is_on_its_way {
-                recent.gaps.push(Gap { origin: *origin, first: *next, last: None });
-            }
-            is_known || is_on_its_way
-        });
-        for (origin, (ring, seen_since)) in &rings {
-            if cursor.epoch < *seen_since {
-                cursor.next.entry(*origin).or_insert(1);
-            }
-            let Some(next) = cursor.next.get_mut(origin) else { continue };
-            if *next < ring.first() {
-                recent.gaps.push(Gap { origin: *origin, first: *next, last: Some(ring.first() - 1) });
-                *next = ring.first();
-            }
+        let stored: Origins<'_> =
+            wanted.next.keys().filter_map(|origin| Some((*origin, self.stored(*origin)?))).collect();
+        let mut recent = Recent { gaps: skip_gaps(&stored, &mut wanted, has_any), ..Recent::default() };
+        if recent.gaps.is_empty() && cursor.epoch < self.history.complete_after() {
+            recent.gaps.push(Gap { origin: Origin::UNKNOWN, first: 1, last: None });
         }
+        *cursor = Cursor { epoch: self.view.epoch, next: wanted.next, has_begun: true };
         let mut bytes = 0;
         while recent.frames.len() < FRAMES_MAX && bytes < BYTES_MAX {
-            let Some((stamp, frame)) = next_to_come(&rings, cursor) else {
+            let Some((stamp, frame)) = next_to_come(&stored, cursor) else {
                 recent.end = Some(self.position());
                 break;
             };
             bytes += frame.len();
-            if self.repeats.is_empty() || !self.was_late(frame, rings[&stamp.origin].0.arrival(stamp.number))
-            {
+            if self.repeats.is_empty() || !self.is_late(frame, cursor) {
                 recent.frames.push((stamp, frame.clone()));
             }
-            if let Some(next) = cursor.next.get_mut(&stamp.origin) {
-                *next += 1;
-            }
+            cursor.next.insert(stamp.origin, stamp.number + 1);
         }
         recent
     }
 
-    /// Whether a stored message was [not delivered](super::repeats), because its publisher had already repeated it.
-    fn was_late(&self, frame: &[u8], arrival: Option<u64>) -> bool {
+    /// Whether a message is the [late copy](super::repeats) of one that its publisher has repeated before the cursor.
+    fn is_late(&self, frame: &[u8], cursor: &Cursor) -> bool {
+        let has_passed =
+            |stamp: Stamp| cursor.next.get(&stamp.origin).is_some_and(|next| *next > stamp.number);
         PublishRef::of_frame(frame).is_ok_and(|publish| {
-            let known = publish.publication.zip(arrival);
-            known.is_some_and(|(publication, arrival)| {
-                self.repeats.is_late(publication, publish.repeated_by, arrival)
-            })
+            publish
+                .publication
+                .is_some_and(|known| self.repeats.is_late(known, publish.repeated_by, has_passed))
         })
     }
 
-    /// Makes room for a message that is about to be stored. Returns its number among the messages of all origins.
-    pub(super) fn next_arrival(&mut self, frame: &Bytes) -> u64 {
+    /// Makes room for a message that is about to be stored, and returns its order. With an `order` of 0, it follows all known messages.
+    pub(super) fn make_room(&mut self, frame: &Bytes, order: u64) -> u64 {
         self.untrimmed_bytes += held_bytes(frame);
         if self.untrimmed_bytes >= self.settings.step_bytes() {
             self.trim();
         }
-        self.arrivals += 1;
-        self.arrivals
+        let order = if order == 0 { self.clock + 1 } else { order };
+        self.clock = self.clock.max(order);
+        order
     }
 
     /// Drops the oldest messages that are stored only for resuming clients, until those of all origins together are within their
@@ -131,9 +117,13 @@ impl<T> Exchange<T> {
         self.earlier_bytes += std::mem::take(&mut self.untrimmed_bytes) as u64;
         let bytes: usize = self.rings_mut().map(|ring| ring.recent_bytes()).sum();
         let mut excess = bytes.saturating_sub(self.settings.recent.bytes_max);
+        if excess == 0 {
+            return;
+        }
+        let mut rings: Vec<&mut Ring> = self.rings_mut().collect();
         while excess > 0 {
-            let dated = self.rings_mut().filter_map(|ring| Some((ring.oldest_recent()?, ring)));
-            let Some((_, oldest)) = dated.min_by_key(|(arrival, _)| *arrival) else { return };
+            let dated = rings.iter_mut().filter_map(|ring| Some((ring.oldest_recent()?, ring)));
+            let Some((_, oldest)) = dated.min_by_key(|(order, _)| *order) else { return };
             excess = excess.saturating_sub(oldest.forget_one().unwrap_or_default());
         }
     }
@@ -145,23 +135,30 @@ impl<T> Exchange<T> {
 
     /// A client may have got a position: recent messages stay for their whole time.
     pub fn keep_recent(&mut self, now: Nanos) {
+        self.expect_clients(now);
+        self.clients_until = self.recent_until;
+    }
+
+    /// The same without evidence of such a client. That is no reason to [save](Self::save) messages.
+    pub(super) fn expect_clients(&mut self, now: Nanos) {
         self.recent_until = now + DEMAND_TIME + 3 * self.settings.stored_time();
     }
 
     /// Without such clients, drops recent messages after two to three leases. News of the first one takes two at most: one to the leader, and
     /// one from it.
     pub(super) fn forget_unwanted(&mut self, now: Nanos) {
-        let old = self.unwanted.tick(now, self.arrivals + 1);
+        let old = self.unwanted.tick(now, self.clock + 1);
         if let Some(old) = old.filter(|_| now >= self.recent_until) {
             self.rings_mut().for_each(|ring| ring.forget_recent_before(old));
         }
     }
 
     fn rings_mut(&mut self) -> impl Iterator<Item = &mut Ring> {
-        let departed = self.departed.values_mut().filter_map(|departed| departed.inbound.as_mut());
+        let departed = self.departed.values_mut().map(|departed| &mut departed.inbound);
         let present = self.origins.values_mut().filter_map(|origin| origin.inbound.as_mut());
         let from_log = self.from_log.as_mut().map(|log| &mut log.ring);
-        departed.chain(present).map(Inbound::ring_mut).chain([self.outbound.ring_mut()]).chain(from_log)
+        let growing = departed.chain(present).map(Inbound::ring_mut).chain([self.outbound.ring_mut()]);
+        growing.chain(from_log).chain(self.history.rings_mut())
     }
 
     /// Whether the client must wait until this node has the client's view: messages that arrive here
@@ -174,40 +171,56 @@ impl<T> Exchange<T> {
             return true;
         }
         // An origin of the client's view that the client does not list had ended there.
-        let is_past = |(key, departed): (&NodeIncarnation, &Departed)| {
-            departed.is_incomplete()
-                && cursor.epoch >= departed.seen_since
-                && !cursor.next.contains_key(&origin(*key))
+        let is_past = |departed: Origin| {
+            !cursor.next.contains_key(&departed)
+                && self.history.records.get(&departed).is_some_and(|record| cursor.epoch >= record.since)
         };
-        self.departed.iter().any(is_past)
-    }
-
-    /// The ring of each origin, and the first view in which it was known.
-    fn rings(&self) -> BTreeMap<Origin, (&Ring, u64)> {
-        // After fencing, the later messages of these origins are unknown.
-        let departed = self.departed.iter().filter(|(_, departed)| !matches!(departed.end, End::Unknown));
-        let departed = departed.map(|(key, departed)| (key, &departed.inbound, departed.seen_since));
-        let present = self.origins.iter().map(|(key, origin)| (key, &origin.inbound, origin.seen_since));
-        let others = departed.chain(present);
-        let held = others
-            .filter_map(|(key, inbound, since)| Some((origin(*key), (inbound.as_ref()?.ring(), since))));
-        let own = (origin(self.me()), (self.outbound.ring(), self.in_since));
-        // The log never ends: a client that does not list it has seen nothing of it.
-        let from_log = self.from_log.as_ref().map(|log| (log.origin, (&log.ring, u64::MAX)));
-        held.chain([own]).chain(from_log).collect()
+        !self.is_complete() || self.departed.keys().copied().map(origin).any(is_past)
     }
 }
 
-/// Of the next messages of all origins, the one that arrived first at this node. A message that answers
-/// another one therefore follows it.
-fn next_to_come<'a>(
-    rings: &BTreeMap<Origin, (&'a Ring, u64)>,
-    cursor: &Cursor,
-) -> Option<(Stamp, &'a Bytes)> {
-    let next = cursor.next.iter().filter_map(|(origin, number)| {
-        let (ring, _) = rings.get(origin)?;
-        Some((ring.arrival(*number)?, *ring, Stamp { origin: *origin, number: *number }))
+/// The messages of the origins of a cursor.
+type Origins<'a> = BTreeMap<Origin, Stored<'a>>;
+
+/// Returns the gaps after a cursor, and moves it past those of a known size. A gap of unknown size follows the stored messages.
+fn skip_gaps(origins: &Origins<'_>, cursor: &mut Cursor, has_any: bool) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    cursor.next.retain(|&origin, next| {
+        let Some(stored) = origins.get(&origin) else {
+            // The very first message of the log may not have arrived here yet.
+            let is_on_its_way = origin.is_log() && has_any;
+            gaps.extend((!is_on_its_way).then_some(Gap { origin, first: *next, last: None }));
+            return is_on_its_way;
+        };
+        let last = stored.last().min(stored.end.unwrap_or(u64::MAX));
+        // A client learns of a gap before the messages, so it cannot get those before a hole.
+        if let Some(hole) = stored.holes(*next, last).last() {
+            gaps.push(Gap { origin, first: *next, last: Some(hole.last) });
+            *next = hole.last + 1;
+        }
+        let first = (last + 1).max(*next);
+        if !cursor.has_begun && stored.end.is_none_or(|end| first <= end) {
+            gaps.push(Gap { origin, first, last: None });
+        }
+        true
     });
-    let (_, ring, stamp) = next.min_by_key(|(arrival, ..)| *arrival)?;
-    Some((stamp, ring.get(stamp.number)?))
+    gaps
+}
+
+/// Of the next messages of all origins, the one with the lowest order. A message therefore follows the earlier ones of its publisher, and the one that
+/// it answers.
+fn next_to_come<'a>(origins: &Origins<'a>, cursor: &Cursor) -> Option<(Stamp, &'a Bytes)> {
+    let next_of = |origin: Origin| {
+        let (stored, number) = (origins.get(&origin)?, *cursor.next.get(&origin)?);
+        let (frame, order) = stored.get(number).filter(|_| stored.end.is_none_or(|end| number <= end))?;
+        Some((order, Stamp { origin, number }, frame))
+    };
+    let (_, stamp, frame) = origins.keys().copied().filter_map(next_of).min_by_key(|(order, ..)| *order)?;
+    // Each node orders the messages of the log by itself. The copy from a script's own node comes before the client's next PUBLISH.
+    let has_log = origins.last_key_value().is_some_and(|(origin, _)| origin.is_log());
+    let copy = has_log
+        .then(|| PublishRef::of_frame(frame).ok()?.publication.and_then(Publication::in_log))
+        .flatten();
+    let due = copy.and_then(|copy| next_of(copy.origin).filter(|(_, next, _)| next.number <= copy.number));
+    Some(due.map_or((stamp, frame), |(_, stamp, frame)| (stamp, frame)))
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use carillon_proto::position::Publication;
+use carillon_proto::position::{Publication, Stamp};
 
 use crate::Nanos;
 
@@ -20,8 +20,8 @@ const MOVES_OF_A_PUBLISHER: usize = 8;
 #[derive(Debug)]
 struct Move {
     numbers: RangeInclusive<u64>,
-    /// The number of messages that this node had before the last of them.
-    arrivals: u64,
+    /// The last of them.
+    last: Stamp,
     /// `None` until the next tick.
     until: Option<Nanos>,
 }
@@ -35,37 +35,37 @@ impl Repeats {
         self.0.is_empty()
     }
 
-    /// Records a message that follows `arrivals` others. Returns whether to deliver it.
+    /// Records a message. Returns whether to deliver it.
     #[inline]
-    pub(super) fn admit(
-        &mut self,
-        publication: Option<Publication>,
-        repeated_by: u64,
-        arrivals: u64,
-    ) -> bool {
+    pub(super) fn admit(&mut self, publication: Option<Publication>, repeated_by: u64, stamp: Stamp) -> bool {
         let Some(publication) = publication else { return true };
         if repeated_by > 0 {
-            self.note(publication, repeated_by, arrivals);
+            self.note(publication, repeated_by, stamp);
         }
-        self.is_empty() || !self.is_late(publication, repeated_by, arrivals + 1)
+        self.is_empty() || !self.is_late(publication, repeated_by, |_| true)
     }
 
     #[cold]
-    fn note(&mut self, Publication { publisher, number }: Publication, generation: u64, arrivals: u64) {
+    fn note(&mut self, Publication { publisher, number }: Publication, generation: u64, last: Stamp) {
         let first = match self.0.get(&(publisher, generation)) {
             Some(known) => *known.numbers.start(),
             None if self.0.len() >= MOVES_MAX => return,
             None => number,
         };
-        self.0.insert((publisher, generation), Move { numbers: first..=number, arrivals, until: None });
+        self.0.insert((publisher, generation), Move { numbers: first..=number, last, until: None });
     }
 
-    /// Whether a newer connection had repeated a message before this arrival of it.
-    pub(super) fn is_late(&self, publication: Publication, repeated_by: u64, arrival: u64) -> bool {
+    /// Whether a newer connection has repeated a message, and the subscriber `has_passed` the last of its repetitions.
+    pub(super) fn is_late(
+        &self,
+        publication: Publication,
+        repeated_by: u64,
+        has_passed: impl Fn(Stamp) -> bool,
+    ) -> bool {
         let Publication { publisher, number } = publication;
         let moves = self.0.range((publisher, repeated_by)..=(publisher, u64::MAX));
         moves.rev().take(MOVES_OF_A_PUBLISHER).any(|((_, generation), newer)| {
-            *generation > repeated_by && newer.numbers.contains(&number) && newer.arrivals < arrival
+            *generation > repeated_by && newer.numbers.contains(&number) && has_passed(newer.last)
         })
     }
 
@@ -81,13 +81,15 @@ mod tests {
     #[test]
     fn only_a_copy_from_an_older_connection_is_dropped() {
         let mut repeats = Repeats::default();
-        let mut admit = |publisher, number, by| repeats.admit(Some(Publication { publisher, number }), by, 9);
+        let stamp = Stamp { origin: crate::origin((1, 1)), number: 9 };
+        let mut admit =
+            |publisher, number, by| repeats.admit(Some(Publication { publisher, number }), by, stamp);
         assert!(admit(1, 5, 3) && admit(1, 6, 3));
         assert!(!admit(1, 5, 0) && !admit(1, 6, 2));
         assert!(admit(1, 4, 0), "it had its reply, so nobody repeats it");
         assert!(admit(1, 7, 0) && admit(2, 5, 0) && admit(1, 6, 4));
         assert!(
-            !repeats.is_late(Publication { publisher: 1, number: 5 }, 0, 9),
+            !repeats.is_late(Publication { publisher: 1, number: 5 }, 0, |_| false),
             "a replay needs the first copy"
         );
         repeats.tick(0);

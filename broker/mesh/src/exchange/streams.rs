@@ -8,23 +8,20 @@
 //! | [`send`](Exchange::send) | `Publish` → | [`receive`](Exchange::receive) |
 //! | [`take_ack`](Exchange::take_ack) | ← `Ack` | [`next_ack`](Exchange::next_ack) |
 //!
-//! Each error ends the stream, and the origin opens another one. Questions about departed nodes are requests of their own.
+//! Each error ends the stream, and the origin opens another one. Questions about departed nodes and about the history are requests of their own.
 
 use bytes::Bytes;
 use carillon_proto::{
     message::Message,
     peer::{
         Ack, CompletionFetchReply, CompletionFetchRequest, CompletionQueryReply, CompletionQueryRequest,
-        DataOpen, DataPosition, DataStart, PublishRef, reply, request,
+        DataOpen, DataPosition, DataStart, HistoryFetchRequest, HistoryRequest, Incarnation, LastMessage,
+        PublishRef, Refusal, reply, request,
     },
     position::{Label, Publication, Stamp},
 };
 
-use super::{
-    Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport,
-    completion::{Departed, PAUSE},
-    origin,
-};
+use super::{Ask, AskFor, Exchange, Held, NodeIncarnation, Origin, OriginReport, completion::PAUSE, origin};
 use crate::{
     Arrival, Inbound, Nanos,
     quic::{PeerError, StreamEnd, Violation},
@@ -80,7 +77,14 @@ impl<T> Exchange<T> {
         let position = position.has_started.then_some(position.last);
         let (first, acked) = self.resume(to, position).ok_or(Violation::Position(position))?;
         let (last, voters_after_last) = (self.outbound.last(), self.voters.index());
-        Ok(DataStart { first, acked: Some(acked), voters: self.voters_from(first), last, voters_after_last })
+        Ok(DataStart {
+            first,
+            acked: Some(acked),
+            voters: self.voters_from(first),
+            last,
+            voters_after_last,
+            clock: self.clock,
+        })
     }
 
     /// An origin says where it continues.
@@ -92,6 +96,11 @@ impl<T> Exchange<T> {
             });
         }
         self.note_report(from, OriginReport { voters: start.voters, stable: 0 });
+        self.clock = self.clock.max(start.clock);
+        if let Some(record) = self.history.records.get_mut(&origin(from)) {
+            // The origin has a view with this node, so it knows of all earlier departures.
+            record.acked_by_others.get_or_insert(start.last);
+        }
         if let Some(origin) = self.origins.get_mut(&from) {
             origin.repeats_after = Some(start.acked.unwrap_or(u64::MAX));
             origin.later_voters =
@@ -110,8 +119,16 @@ impl<T> Exchange<T> {
     ) -> Option<u64> {
         let OriginReport { voters, stable } = self.report();
         let is_patient = is_patient && self.settings.grace >= GRACE_FOR_PATIENCE_MIN;
-        let frame =
-            self.frames.encode(&PublishRef { message, voters, publication, stable, is_patient, repeated_by });
+        let order = self.clock + 1;
+        let frame = self.frames.encode(&PublishRef {
+            message,
+            voters,
+            publication,
+            stable,
+            is_patient,
+            repeated_by,
+            order,
+        });
         self.sends_until = now + ACK_DELAY;
         self.publish(frame, ticket, now)
     }
@@ -138,14 +155,14 @@ impl<T> Exchange<T> {
         }
         let message = PublishRef::of_frame(&frame)?;
         let label = self.label(Stamp { origin: origin(from), number }, &message, &frame)?;
-        let (receivers, shards_left) = deliver(&message, label);
+        let (counted, order) = (deliver(&message, label), message.order);
         self.note_report(from, OriginReport { voters: message.voters, stable: message.stable });
         let origin = self.origins.get_mut(&from).ok_or(StreamEnd::NotInView)?;
         if !message.is_patient {
             origin.awaited = number;
         }
         let frame = origin.frames.compact(frame);
-        self.keep(from, frame, receivers, shards_left);
+        self.keep(from, frame, order, counted);
         Ok(())
     }
 
@@ -154,9 +171,7 @@ impl<T> Exchange<T> {
     pub fn label_own(&mut self, number: u64, options: PublishOptions) -> Option<Label> {
         let PublishOptions { publication, repeated_by, .. } = options;
         let stamp = Stamp { origin: origin(self.me()), number };
-        self.repeats
-            .admit(publication, repeated_by, self.arrivals - 1)
-            .then_some(Label { stamp, publication })
+        self.repeats.admit(publication, repeated_by, stamp).then_some(Label { stamp, publication })
     }
 
     /// Until when acknowledgements may wait for this node's next message, if they may. A node that rarely publishes would only wake up once more.
@@ -189,27 +204,39 @@ impl<T> Exchange<T> {
         }
     }
 
+    /// Answers the [question](Ask::request) of another node. [Its view](epoch_of) must be installed.
+    pub fn answer(&self, request: &request::Kind) -> reply::Kind {
+        match request {
+            request::Kind::CompletionQuery(query) => reply::Kind::CompletionQuery(self.answer_query(query)),
+            request::Kind::CompletionFetch(fetch) => reply::Kind::CompletionFetch(self.answer_fetch(fetch)),
+            request::Kind::History(_) => reply::Kind::History(self.answer_history()),
+            request::Kind::HistoryFetch(fetch) => reply::Kind::Stored(self.answer_history_fetch(fetch)),
+            _ => reply::Kind::Refusal(Refusal::lasting("the data plane does not answer this request")),
+        }
+    }
+
     /// Which messages of a departed node are here. The view of the request must be installed.
     pub fn answer_query(&self, request: &CompletionQueryRequest) -> CompletionQueryReply {
         let key = (request.origin, request.incarnation);
         let Held { last } = self.holds(key);
-        let is_open =
-            self.origins.contains_key(&key) || self.departed.get(&key).is_some_and(Departed::is_incomplete);
-        let next = self.inbound(key).map(Inbound::last).or(last).unwrap_or_default() + 1;
+        let is_open = self.origins.contains_key(&key) || self.departed.contains_key(&key);
+        let published =
+            LastMessage { origin: self.node, incarnation: self.incarnation, last: self.outbound.last() };
         CompletionQueryReply {
             has_started: last.is_some(),
             last: last.unwrap_or_default(),
-            awaited: if is_open { next } else { 0 },
+            awaited: if is_open { last.unwrap_or_default() + 1 } else { 0 },
+            published: self.is_in().then_some(published),
         }
     }
 
     /// Messages of a departed node; none if they were dropped.
-    pub fn answer_fetch(&self, request: &CompletionFetchRequest) -> CompletionFetchReply {
+    fn answer_fetch(&self, request: &CompletionFetchRequest) -> CompletionFetchReply {
         let frames = self.missing((request.origin, request.incarnation), request.first);
-        CompletionFetchReply { first: request.first, frames: frames.unwrap_or_default() }
+        CompletionFetchReply { first: request.first, frames }
     }
 
-    /// Processes the reply to a question about a departed node, or its absence. `deliver` gets each missing message with its number and label.
+    /// Processes the reply to a question, or its absence. `deliver` gets each missing message of a completion with its number and label.
     pub fn take_reply(
         &mut self,
         ask: &Ask,
@@ -219,7 +246,13 @@ impl<T> Exchange<T> {
         mut deliver: impl FnMut(u64, Message<'_>, Option<Label>),
     ) {
         match reply {
-            Some(reply::Kind::CompletionQuery(CompletionQueryReply { has_started, last, .. })) => {
+            reply if matches!(ask.what, AskFor::History | AskFor::Stored(_)) => {
+                self.take_catch_up_reply(ask, reply, now);
+            }
+            Some(reply::Kind::CompletionQuery(CompletionQueryReply {
+                has_started, last, published, ..
+            })) => {
+                published.into_iter().for_each(|published| self.take_published(ask, published));
                 self.take_held(ask, Held { last: has_started.then_some(last) }, now);
             }
             Some(reply::Kind::CompletionFetch(CompletionFetchReply { first, frames }))
@@ -237,13 +270,23 @@ impl<T> Exchange<T> {
                             return self.given(ask, true, now + PAUSE);
                         };
                         deliver(number, message.message, label);
-                        self.keep_missing(ask.about, frame);
+                        let order = message.order;
+                        self.keep_missing(ask.about, frame, order);
                     }
                 }
                 self.given(ask, has_given, now);
             }
             _ => self.unanswered(ask, now),
         }
+    }
+}
+
+/// The view that a node must have installed before it answers a question.
+pub fn epoch_of(request: &request::Kind) -> u64 {
+    match request {
+        request::Kind::CompletionQuery(CompletionQueryRequest { epoch, .. })
+        | request::Kind::History(HistoryRequest { epoch }) => *epoch,
+        _ => 0,
     }
 }
 
@@ -260,6 +303,11 @@ impl Ask {
             AskFor::Messages(first) => {
                 request::Kind::CompletionFetch(CompletionFetchRequest { origin, incarnation, first })
             }
+            AskFor::History => request::Kind::History(HistoryRequest { epoch: self.epoch }),
+            AskFor::Stored(range) => request::Kind::HistoryFetch(HistoryFetchRequest {
+                origin: Incarnation { node: origin, incarnation },
+                range,
+            }),
         }
     }
 }

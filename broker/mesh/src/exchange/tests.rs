@@ -34,7 +34,7 @@ fn one_of_three(voters: Voters, messages_of_3: u64) -> Exchange<u32> {
     assert!(exchange.start((2, 20), 1));
     exchange.install(view(5, &[(1, 10), (2, 20), (3, 30)]), voters, 0);
     for _ in 0..messages_of_3 {
-        exchange.keep((3, 30), Bytes::from_static(b"x"), 0, 0);
+        exchange.keep((3, 30), Bytes::from_static(b"x"), 0, (0, 0));
     }
     exchange
 }
@@ -59,11 +59,11 @@ fn missing_messages_are_taken_from_another_survivor() {
     assert_eq!(ask.what, AskFor::Messages(3));
     for number in [3, 4] {
         assert!(exchange.is_missing(&ask, number));
-        exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
+        exchange.keep_missing((3, 30), Bytes::from_static(b"y"), 0);
     }
     exchange.given(&ask, true, 2);
     assert_eq!(exchange.advance(2), [CompletionStep::Complete((3, 30), 2)]);
-    assert_eq!((exchange.holds((3, 30)).last, exchange.next_ask()), (Some(4), None));
+    assert_eq!((exchange.holds((3, 30)).last, exchange.next_ask(0)), (Some(4), None));
 }
 
 /// The answer to a request to enter was lost. The node requested another incarnation, and then the log added
@@ -102,7 +102,7 @@ fn an_unfinished_completion_never_expires() {
     exchange.install(view(6, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 0);
     let ask = asks(&mut exchange, 0)[0];
     exchange.unanswered(&ask, 1);
-    assert_eq!(exchange.next_ask(), Some(1 + 20_000_000));
+    assert_eq!(exchange.next_ask(0), Some(1 + 20_000_000));
     let limit = EVICTION + EVICTION / 2;
     exchange.tick(limit - 1);
     let ask = asks(&mut exchange, limit - 1)[0];
@@ -135,7 +135,7 @@ fn messages_are_completed_although_another_node_is_silent() {
     exchange.take_held(&asked[1], Held { last: Some(1) }, 1);
     let ask = asks(&mut exchange, 1)[0];
     assert_eq!((ask.to, ask.what), (4, AskFor::Messages(1)));
-    exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
+    exchange.keep_missing((3, 30), Bytes::from_static(b"y"), 0);
     exchange.given(&ask, true, 2);
     let ask = asks(&mut exchange, 30_000_000)[0];
     exchange.take_held(&ask, Held { last: Some(0) }, 30_000_000);
@@ -223,7 +223,7 @@ fn former_voters_end_when_the_backlog_of_a_quiet_origin_has_arrived() {
     let start = DataStart { first: 1, last: 2, voters_after_last: 9, ..DataStart::default() };
     exchange.start_stream((3, 30), &start).expect("there is no gap");
     for oldest in [4, 9] {
-        exchange.keep((3, 30), Bytes::from_static(b"x"), 0, 0);
+        exchange.keep((3, 30), Bytes::from_static(b"x"), 0, (0, 0));
         exchange.tick(1);
         assert_eq!(exchange.holdings(1).oldest_voters, oldest);
     }
@@ -311,14 +311,14 @@ fn a_client_ahead_of_a_completion_waits_for_it() {
     let mut exchange = one_of_three([1, 2, 3].into(), 2);
     exchange.install(view(6, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 0);
     let past = Position { epoch: 6, seen: vec![stamp((1, 10), 0), stamp((2, 20), 0)] };
-    assert!(exchange.recent(&mut Cursor::from(past.clone())).is_early);
+    assert!(exchange.recent(&mut Cursor::from(past.clone()), 0).is_early);
     let names_it = Position { seen: [past.seen.clone(), vec![stamp((3, 30), 1)]].concat(), ..past.clone() };
-    let recent = exchange.recent(&mut Cursor::from(names_it));
+    let recent = exchange.recent(&mut Cursor::from(names_it), 0);
     assert_eq!((recent.is_early, recent.frames.len()), (false, 1), "it has not come to the end of it");
     let ask = asks(&mut exchange, 0)[0];
     exchange.take_held(&ask, Held { last: Some(2) }, 1);
     exchange.advance(1);
-    let recent = exchange.recent(&mut Cursor::from(past));
+    let recent = exchange.recent(&mut Cursor::from(past), 0);
     assert_eq!((recent.is_early, recent.frames.len()), (false, 0));
 }
 
@@ -330,10 +330,10 @@ fn a_fence_aborts_a_completion() {
     let ask = asks(&mut exchange, 0)[0];
     exchange.begin(1, 11, 1);
     exchange.take_held(&ask, Held { last: Some(2) }, 1);
-    assert_eq!((exchange.advance(1), exchange.next_ask()), (Vec::new(), None));
+    assert_eq!((exchange.advance(1), exchange.next_ask(0)), (Vec::new(), None));
     exchange.install(view(7, &[(1, 11), (2, 20)]), [1, 2, 3].into(), 2);
     let position = Position { epoch: 6, seen: vec![stamp((3, 30), 1)] };
-    let recent = exchange.recent(&mut Cursor::from(position));
+    let recent = exchange.recent(&mut Cursor::from(position), 0);
     assert_eq!((recent.gaps[0].first, recent.gaps[0].last), (2, None));
     assert_eq!(exchange.holds((3, 30)).last, Some(2), "others may still have what is here");
 }
@@ -441,7 +441,7 @@ fn recent_messages_of_all_origins_share_a_limit() {
     let stable = |stable| OriginReport { voters: 0, stable };
     for number in 1..=100 {
         exchange.publish(frame(), 0, 0);
-        exchange.keep((2, 20), frame(), 0, 0);
+        exchange.keep((2, 20), frame(), 0, (0, 0));
         assert!(exchange.ack((2, 20), number, &[0]) && exchange.ack((3, 30), number, &[0]));
         exchange.complete(0, &mut Vec::new());
     }
@@ -453,7 +453,7 @@ fn recent_messages_of_all_origins_share_a_limit() {
     exchange.tick(0);
     assert_eq!(stored(&exchange), [4096 / size, 0, 4096 / size], "node 3 may lack messages of node 2");
     exchange.note_report((2, 20), stable(100));
-    exchange.keep((3, 30), frame(), 0, 0);
+    exchange.keep((3, 30), frame(), 0, (0, 0));
     exchange.tick(0);
     assert_eq!(stored(&exchange), [16, 1, 16], "the oldest are dropped first");
 }
@@ -498,7 +498,7 @@ fn missing_messages_are_combined_from_two_survivors() {
         let ask = asks(&mut exchange, 0)[0];
         assert_eq!((ask.to, ask.what), (node, AskFor::Messages(number)));
         if has_it {
-            exchange.keep_missing((3, 30), Bytes::from_static(b"y"));
+            exchange.keep_missing((3, 30), Bytes::from_static(b"y"), 0);
         }
         exchange.given(&ask, has_it, 0);
     }
@@ -542,7 +542,7 @@ fn with_a_short_grace_period_every_message_is_acknowledged_at_once() {
 /// How many messages of node 3 are left after some ticks, if every node has the first two of three.
 fn left_after(seconds: u64, change: impl FnOnce(&mut Exchange<u32>)) -> u64 {
     let mut exchange = one_of_three([1, 2, 3].into(), 0);
-    (0..3).for_each(|_| exchange.keep((3, 30), Bytes::from_static(b"x"), 0, 0));
+    (0..3).for_each(|_| exchange.keep((3, 30), Bytes::from_static(b"x"), 0, (0, 0)));
     exchange.note_report((3, 30), OriginReport { voters: 0, stable: 2 });
     change(&mut exchange);
     (0..=4 * seconds).for_each(|tick| exchange.tick(tick * 250_000_000));

@@ -154,11 +154,11 @@ impl<T> Outbound<T> {
         self.wait = self.settings.grace + times.filter(|time| *time <= ROUND_TRIP_MAX).max().unwrap_or(0);
     }
 
-    /// Numbers and stores a message. Returns its number. `arrival` is its number among the messages of all
+    /// Numbers and stores a message. Returns its number. `order` is its place among the messages of all
     /// origins.
-    pub fn publish(&mut self, frame: Bytes, arrival: u64, ticket: T, now: Nanos) -> u64 {
+    pub fn publish(&mut self, frame: Bytes, order: u64, ticket: T, now: Nanos) -> u64 {
         self.pending.push_back(Pending { ticket, receivers: 0, published: now });
-        self.ring.push(frame, arrival)
+        self.ring.push(frame, order)
     }
 
     /// The stored messages. Those without a reply, and those that a peer lacks, are needed.
@@ -168,6 +168,12 @@ impl<T> Outbound<T> {
 
     pub(crate) fn ring_mut(&mut self) -> &mut Ring {
         &mut self.ring
+    }
+
+    /// The messages with a reply. Publishers with a session repeat the others at their next node.
+    pub(crate) fn into_answered(mut self) -> Ring {
+        self.ring.truncate(self.first_unanswered());
+        self.ring
     }
 
     /// All peers have the messages up to this number. Unlike in the [`ring`](Self::ring), peers that are given

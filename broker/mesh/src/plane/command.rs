@@ -2,16 +2,23 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use carillon_proto::peer::{
-    CompletionFetchReply, CompletionFetchRequest, CompletionQueryReply, CompletionQueryRequest, DataOpen,
-};
+use carillon_proto::peer::{DataOpen, reply, request};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::{Holdings, Lag, NodeIncarnation, PlaneEvent, PlaneProgress, View, Voters, quic::Channel};
+use crate::{
+    Holdings, Lag, NodeIncarnation, PlaneEvent, PlaneProgress, SavedHistory, View, Voters, quic::Channel,
+};
 
 /// A command to the data plane.
 #[derive(Debug)]
 pub enum PlaneCommand {
+    /// Continue with the history of the previous process. It comes before all other commands.
+    Restore {
+        /// This node.
+        node: u64,
+        /// The history.
+        history: Box<SavedHistory>,
+    },
     /// Start a new incarnation of this node.
     Begin {
         /// This node.
@@ -39,10 +46,8 @@ pub enum PlaneCommand {
         /// The stream.
         channel: Channel,
     },
-    /// Asks which messages of a departed node are here. Answered when the view of the question is installed.
-    CompletionQuery(CompletionQueryRequest, oneshot::Sender<CompletionQueryReply>),
-    /// Asks for messages of a departed node; the answer is empty if they were dropped.
-    CompletionFetch(CompletionFetchRequest, oneshot::Sender<CompletionFetchReply>),
+    /// Another node asks about messages. See [`Exchange::answer`](crate::Exchange::answer).
+    Question(request::Kind, oneshot::Sender<reply::Kind>),
     /// Asks for statistics.
     Report(oneshot::Sender<PlaneReport>),
 }

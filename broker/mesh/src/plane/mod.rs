@@ -3,8 +3,8 @@
 //! It runs on the thread of the first shard, and needs no locks. Other threads send it [`PlaneCommand`]s.
 
 mod command;
-mod departed;
 mod everywhere;
+mod questions;
 mod receive;
 mod send;
 mod single_node;
@@ -32,7 +32,9 @@ use tokio::sync::{Notify, mpsc};
 
 pub use self::command::{PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
 use self::streams::Streams;
-use super::{Answered, Exchange, ExchangeSettings, Links, Nanos, NodeIncarnation, PublishOptions, origin};
+use super::{
+    Answered, Exchange, ExchangeSettings, Links, Nanos, NodeIncarnation, PublishOptions, SavedHistory, origin,
+};
 
 /// The shard on whose thread the data plane runs. It reaches all clients of the node. A delivery must not call the data plane.
 pub trait FirstShard: Debug + 'static {
@@ -122,7 +124,7 @@ pub struct Plane<S: FirstShard> {
     /// When they leave without one.
     release: Cell<Option<Nanos>>,
     release_changed: Notify,
-    /// Signals that there may be questions about departed nodes.
+    /// Signals that there may be questions for other nodes.
     asks: Notify,
     outlet: PlaneOutlet,
 }
@@ -142,7 +144,7 @@ impl<S: FirstShard> Plane<S> {
             tasks.spawn_local_endless("deadlines of messages", Rc::clone(&plane).keep_deadlines()),
             tasks.spawn_local_endless("held acknowledgements", Rc::clone(&plane).release_acks()),
             tasks.spawn_local_endless("tick of the data plane", Rc::clone(&plane).tick()),
-            tasks.spawn_local_endless("messages of departed nodes", Rc::clone(&plane).complete_departed()),
+            tasks.spawn_local_endless("missing messages", Rc::clone(&plane).ask_peers()),
         ];
         let executing = Rc::clone(&plane);
         tasks.spawn_local("data plane", async move {
@@ -223,6 +225,11 @@ impl<S: FirstShard> Plane<S> {
         is_first
     }
 
+    /// See [`Exchange::keep_from_log`].
+    pub fn keep_from_log(&self, message: Message<'_>, stamp: Stamp) {
+        self.state.borrow_mut().exchange.keep_from_log(message, stamp);
+    }
+
     /// See [`Exchange::continue_log_after`].
     pub fn continue_log_after(&self, last: Option<Stamp>) -> bool {
         self.state.borrow_mut().exchange.continue_log_after(last)
@@ -301,7 +308,21 @@ impl<S: FirstShard> Plane<S> {
     /// The next recent messages after `cursor`, which is advanced. Repeat the call until the result has an
     /// end.
     pub fn recent(&self, cursor: &mut Cursor) -> Recent {
-        self.state.borrow().exchange.recent(cursor)
+        let recent = self.state.borrow_mut().exchange.recent(cursor, clock::now_ns());
+        if recent.is_early {
+            self.asks.notify_one();
+        }
+        recent
+    }
+
+    /// Ends the data plane. See [`Exchange::save`].
+    pub fn save(self: &Rc<Self>) -> Option<SavedHistory> {
+        self.fence();
+        let exchange = &mut self.state.borrow_mut().exchange;
+        if self.shard.take_demand_for_recent() {
+            exchange.keep_recent(clock::now_ns());
+        }
+        exchange.save(clock::now_ns())
     }
 
     /// Sends a changed position to the clients that want message numbers.
@@ -366,6 +387,9 @@ impl<S: FirstShard> Plane<S> {
     async fn execute(self: &Rc<Self>, mut commands: mpsc::UnboundedReceiver<PlaneCommand>) {
         while let Some(command) = commands.recv().await {
             match command {
+                PlaneCommand::Restore { node, history } => {
+                    self.state.borrow_mut().exchange.restore(node, *history, clock::now_ns());
+                }
                 PlaneCommand::Begin { node, incarnation } => self.begin(node, incarnation),
                 PlaneCommand::Install { view, voters, voters_at_entry } => {
                     self.state.borrow_mut().exchange.set_voters_at_entry(voters_at_entry);
@@ -380,11 +404,8 @@ impl<S: FirstShard> Plane<S> {
                     let receive = Rc::clone(self).receive_from(open, channel);
                     self.shard.tasks().spawn_local("messages of a peer", receive);
                 }
-                PlaneCommand::CompletionQuery(request, answer) => {
-                    let _ = answer.send(self.state.borrow().exchange.answer_query(&request));
-                }
-                PlaneCommand::CompletionFetch(request, answer) => {
-                    let _ = answer.send(self.state.borrow().exchange.answer_fetch(&request));
+                PlaneCommand::Question(request, answer) => {
+                    let _ = answer.send(self.state.borrow().exchange.answer(&request));
                 }
                 PlaneCommand::Report(answer) => {
                     let _ = answer.send(self.report());

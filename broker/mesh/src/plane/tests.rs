@@ -191,7 +191,7 @@ fn a_single_node_replays_recent_messages() {
     runtime.expect("a runtime").block_on(async {
         let clients = Clients { wants_numbers: true, ..Clients::default() };
         let (answered, numbered) = (Rc::clone(&clients.answered), Rc::clone(&clients.numbered));
-        let plane = Plane::of_single_node(Rc::new(clients), SETTINGS, 7);
+        let plane = Plane::of_single_node(Rc::new(clients), SETTINGS, 7, None);
         let position = plane.position();
         for (ticket, payload) in [(1, "a"), (2, "b"), (3, "c")] {
             plane.publish(Message::new(b"news", payload.as_bytes()), PublishOptions::default(), ticket);
@@ -217,7 +217,7 @@ fn a_single_node_replays_recent_messages() {
         let ahead = Position { epoch: 2, ..position.clone() };
         assert!(plane.recent(&mut Cursor::from(ahead)).is_early);
         // After a restart: the messages of this run are available, those of the earlier one are unknown.
-        let plane = Plane::of_single_node(Rc::new(Clients::default()), SETTINGS, 8);
+        let plane = Plane::of_single_node(Rc::new(Clients::default()), SETTINGS, 8, None);
         plane.publish(Message::new(b"news", b"d"), PublishOptions::default(), 5);
         let recent = plane.recent(&mut Cursor::from(position));
         assert_eq!((recent.gaps[0].first, recent.gaps[0].last), (1, None));

@@ -9,7 +9,7 @@ use super::{FirstShard, Plane, streams::Streams};
 use crate::{Holdings, Installed, NodeIncarnation, View, Voters};
 
 impl<S: FirstShard> Plane<S> {
-    /// Drops the state of the previous incarnation, except for messages that others may lack.
+    /// Ends the previous incarnation. Its messages stay in the history.
     pub(super) fn begin(self: &Rc<Self>, node: u64, incarnation: u64) {
         let installed = {
             let mut state = self.state.borrow_mut();

@@ -74,7 +74,7 @@ impl Shard {
         let (answer, answered) = oneshot::channel();
         let place = Recipient { shard: self.index, seat: connection.seat, client: connection.id };
         self.node.on_shard(0, move |first| {
-            first.start_single_node_plane();
+            first.start_single_node_plane(None);
             let plane = first.plane.borrow().clone();
             let Some(plane) = plane else { return };
             let (cursor, recent) = match cursor {

@@ -9,12 +9,13 @@ use crate::{connection::reader::Reader, subscriptions::change};
 /// Unread output above which the replay waits.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
 
-/// How long the node waits for a view that the client already knows from another node. After a much longer
-/// time, the node is evicted.
+/// How long the node waits for a view that the client already knows, and for the messages of other nodes. After that, another node may serve the
+/// client better.
 const EARLY_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// First interval of the checks for that view. It doubles each time: thousands of clients may wait.
-const EARLY_PAUSE: Duration = Duration::from_millis(10);
+/// First and last interval of the checks for them. It doubles each time: thousands of clients may wait.
+const EARLY_PAUSE: Duration = Duration::from_millis(5);
+const EARLY_PAUSE_MAX: Duration = Duration::from_millis(320);
 
 /// A request of CARILLON SUBSCRIBE.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ pub(crate) struct Replay {
 pub(crate) enum ReplayProgress {
     /// More messages follow from this cursor.
     More(Cursor),
-    /// The node does not have the client's view yet.
+    /// The node does not have the client's view or messages yet.
     Early(Cursor),
     /// The client has all missed messages, and gets new ones.
     Done,
@@ -63,9 +64,9 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
             ReplayProgress::Early(same) if began.elapsed() < EARLY_TIME_MAX => {
                 (cursor, is_first) = (Some(same), true);
                 tokio::time::sleep(pause).await;
-                pause *= 2;
+                pause = (2 * pause).min(EARLY_PAUSE_MAX);
             }
-            ReplayProgress::Early(_) => break "the position has a newer view than this node".to_owned(),
+            ReplayProgress::Early(_) => break "this node has not caught up with the position".to_owned(),
             ReplayProgress::Done => return Some(b"+OK\r\n".to_vec()),
             ReplayProgress::Missing(origins) => {
                 break format!("messages of {origins} origins are no longer stored");

@@ -73,6 +73,13 @@ impl Shard {
         let lacks_some = |last| plane.as_ref().is_some_and(|plane| plane.continue_log_after(last));
         match event {
             LogEvent::Published(messages) => _ = self.publish_from_log(&messages, Ticket::Log),
+            LogEvent::Unserved(messages) => {
+                for ScriptMessage { publish, stamp } in &messages {
+                    if let (Some(plane), Some(stamp)) = (&plane, stamp) {
+                        plane.keep_from_log(publish.as_message(), *stamp);
+                    }
+                }
+            }
             LogEvent::Serving(last) => {
                 lacks_some(last);
                 let is_start = !self.has_served.replace(true);

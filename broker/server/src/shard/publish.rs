@@ -7,15 +7,39 @@ use std::{
 };
 
 use carillon_hub::{Message, OwnedMessage, Seat};
-use carillon_mesh::{ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions};
+use carillon_mesh::{
+    ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions, SavedHistory,
+};
 use carillon_proto::position::{Label, Position, Stamp};
 use carillon_system::Tasks;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     Node, Shard,
     shard::inbox::{Envelope, Ticket},
 };
+
+impl Node {
+    /// Starts the data plane of a single node with the history of its last run. Clients must not be accepted before.
+    pub async fn continue_history(&self, history: SavedHistory) {
+        let (done, started) = oneshot::channel();
+        self.on_shard(0, move |first| {
+            first.start_single_node_plane(Some(history));
+            let _ = done.send(());
+        });
+        let _ = started.await;
+    }
+
+    /// Ends the data plane. Returns its history, if a client may want it.
+    pub async fn end_plane(&self) -> Option<SavedHistory> {
+        let (done, saved) = oneshot::channel();
+        self.on_shard(0, move |first| {
+            let plane = first.plane.borrow().clone();
+            let _ = done.send(plane.and_then(|plane| plane.save()));
+        });
+        saved.await.ok()?
+    }
+}
 
 impl Shard {
     /// Sends a message to every subscriber of the node. Returns the number of receivers on this shard, and
@@ -127,7 +151,7 @@ impl Shard {
     }
 
     /// Starts the data plane of a single node, unless there is one. Only on the first shard.
-    pub(crate) fn start_single_node_plane(self: &Rc<Self>) {
+    pub(crate) fn start_single_node_plane(self: &Rc<Self>, history: Option<SavedHistory>) {
         if let Some(settings) = self.node.single_node_plane.get()
             && !self.node.has_plane.load(Ordering::SeqCst)
         {
@@ -135,6 +159,7 @@ impl Shard {
                 Rc::clone(self),
                 *settings,
                 rand::random_range(1..u64::MAX),
+                history,
             )));
             self.node.has_plane.store(true, Ordering::SeqCst);
         }

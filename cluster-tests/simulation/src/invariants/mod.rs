@@ -7,6 +7,7 @@ mod disks;
 mod entries;
 mod fencing;
 mod flapping;
+mod gaps;
 mod keeping_up;
 mod leases;
 mod links;
@@ -18,7 +19,7 @@ mod waits;
 
 use std::fmt;
 
-use carillon_mesh::{NodeIncarnation, View};
+use carillon_mesh::{NodeIncarnation, View, Voters};
 use carillon_proto::position::{Gap, Origin, Position, Stamp};
 
 use crate::{
@@ -32,6 +33,8 @@ use disks::OlderDisks;
 use entries::Entries;
 pub(crate) use entries::LATE;
 use flapping::Fences;
+use gaps::Gaps;
+pub(crate) use gaps::ReportedGap;
 use keeping_up::KeepingUp;
 use leases::Leases;
 use links::Links;
@@ -77,6 +80,8 @@ pub struct Tally {
     pub through_sidecar: u64,
     /// Counts that have found their subscriber.
     pub counts: u64,
+    /// Gaps that nodes have reported to resuming clients.
+    pub gaps: u64,
 }
 
 /// Checks all invariants. Stops with the first violation.
@@ -90,6 +95,7 @@ pub struct Judge {
     pub tally: Tally,
     deliveries: Deliveries,
     positions: Positions,
+    gaps: Gaps,
     leases: Leases,
     completions: Completions,
     links: Links,
@@ -110,6 +116,7 @@ impl Judge {
             tally: Tally::default(),
             deliveries: Deliveries::new(settings),
             positions: Positions::new(settings.hosts),
+            gaps: Gaps::new(settings),
             leases: Leases::new(settings),
             completions: Completions::default(),
             links: Links::new(settings),
@@ -174,6 +181,7 @@ impl Judge {
 
     pub(crate) fn opened(&mut self, at: Nanos, host: usize, node: u64) {
         self.deliveries.opened(at, host, node);
+        self.gaps.opened(at, node);
         let result = self.older_disks.opened(node);
         self.verdict(at, "disks", result);
     }
@@ -189,10 +197,39 @@ impl Judge {
         self.verdict(at, "service", self.service.closed(at, host));
     }
 
-    pub(crate) fn published(&mut self, at: Nanos, host: usize, origin: NodeIncarnation, number: u64) {
+    /// A message needs this much memory at each node.
+    pub(crate) fn published(&mut self, at: Nanos, origin: NodeIncarnation, number: u64, bytes: usize) {
         self.tally.published += 1;
-        let _ = host;
         self.deliveries.published(at, origin, number);
+        self.gaps.published(at, bytes);
+    }
+
+    pub(crate) fn installed(&mut self, at: Nanos, view: &View) {
+        self.gaps.installed(at, view);
+    }
+
+    /// Called once a second for each running node.
+    pub(crate) fn runs(&mut self, at: Nanos, voters: &Voters, is_in_view: bool) {
+        self.gaps.runs(at, voters, is_in_view);
+    }
+
+    /// A node has lost its memory.
+    pub(crate) fn crashed(&mut self, node: u64) {
+        self.gaps.crashed(node);
+    }
+
+    /// A node has a fault, or does not run.
+    pub(crate) fn troubled(&mut self, at: Nanos, node: u64) {
+        self.gaps.troubled(at, node);
+    }
+
+    pub(crate) fn reported_gap(&mut self, at: Nanos, reported: ReportedGap) {
+        self.tally.gaps += 1;
+        let Gap { origin, first, .. } = reported.gap;
+        let result = self.gaps.reported(at, reported, self.sent_at((origin.node, origin.incarnation), first));
+        if !self.is_excused {
+            self.verdict(at, "gaps", result);
+        }
     }
 
     /// When a message was published, if it was.

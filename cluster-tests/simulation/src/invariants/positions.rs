@@ -1,6 +1,6 @@
 //! A resuming client gets each message once, in the order of its origin, and is informed of every gap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use carillon_proto::position::{Gap, Origin, Position, Stamp};
 
@@ -14,8 +14,8 @@ pub(super) struct Positions {
 struct Heard {
     /// The highest number of each origin.
     last: BTreeMap<Origin, u64>,
-    /// Origins with an unknown number of missing messages, as reported to the client.
-    unknown: BTreeSet<Origin>,
+    /// Origins with an unknown number of missing messages, as reported to the client, each with the first of them.
+    unknown: BTreeMap<Origin, u64>,
 }
 
 impl Positions {
@@ -30,8 +30,9 @@ impl Positions {
     pub(super) fn got(&mut self, client: usize, stamp: Stamp) -> Result<(), String> {
         let heard = &mut self.clients[client];
         let last = heard.last.insert(stamp.origin, stamp.number).unwrap_or_default();
-        let is_unknown = heard.unknown.remove(&stamp.origin);
         let Stamp { origin, number } = stamp;
+        let is_unknown = heard.unknown.get(&origin).is_some_and(|first| *first <= number)
+            && heard.unknown.remove(&origin).is_some();
         if number <= last {
             return Err(format!("client {client} got message {number} of {origin} twice; it had {last}"));
         }
@@ -49,7 +50,7 @@ impl Positions {
                 *known = last.max(*known);
             }
             None => {
-                heard.unknown.insert(gap.origin);
+                heard.unknown.insert(gap.origin, gap.first);
             }
         }
     }
@@ -69,7 +70,7 @@ impl Positions {
         for origin in over {
             let Some(last) = heard.last.remove(&origin) else { continue };
             let answered = last_answered(&origin);
-            if last < answered && !heard.unknown.remove(&origin) {
+            if last < answered && heard.unknown.remove(&origin).is_none_or(|first| first > last + 1) {
                 return Err(format!(
                     "client {client} received {origin} up to {last}, messages up to {answered} were answered, but its node says that there are no more"
                 ));
@@ -78,7 +79,7 @@ impl Positions {
         for Stamp { origin, number } in &position.seen {
             let last = heard.last.get(origin).copied().unwrap_or_default();
             if *number > last {
-                if !heard.unknown.contains(origin) {
+                if !heard.unknown.contains_key(origin) {
                     return Err(format!(
                         "client {client} received {origin} up to {last}, but its node says {number}"
                     ));

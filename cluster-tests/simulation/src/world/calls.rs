@@ -86,13 +86,12 @@ impl World {
             self.check_echo(host, request);
         }
         match request {
-            request::Kind::CompletionQuery(query) => {
-                self.hosts[host].running().queries.push((asker, query));
+            request::Kind::CompletionQuery(_)
+            | request::Kind::CompletionFetch(_)
+            | request::Kind::History(_)
+            | request::Kind::HistoryFetch(_) => {
+                self.hosts[host].running().queries.push((asker, request));
                 self.answer_queries(host);
-            }
-            request::Kind::CompletionFetch(fetch) => {
-                let frames = self.hosts[host].running().exchange.answer_fetch(&fetch);
-                self.reply(host, asker, reply::Kind::CompletionFetch(frames));
             }
             request => self.input(host, Input::Request(asker, request)),
         }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use carillon_mesh::{NodeIncarnation, origin};
 use carillon_proto::position::{Cursor, Gap, Origin, Position, Recent, Stamp};
 
-use super::World;
+use super::{NodeEvent, World};
+use crate::invariants::ReportedGap;
 
 /// A client that is subscribed to everything, with the state of `docs/RESUME.md`.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ impl Client {
 
     fn cursor(&self) -> Cursor {
         let next = self.next.iter().map(|(origin, last)| (*origin, last + 1));
-        Cursor { epoch: self.epoch, next: next.collect() }
+        Cursor { epoch: self.epoch, next: next.collect(), has_begun: false }
     }
 }
 
@@ -108,8 +109,7 @@ impl World {
         let Some(host) = self.clients[index].host else { return };
         let Some(mut cursor) = self.clients[index].replays.take() else { return };
         loop {
-            let Some(process) = &self.hosts[host].process else { return };
-            let Recent { gaps, frames, end, is_early } = process.exchange.recent(&mut cursor);
+            let Recent { gaps, frames, end, is_early } = self.recent(host, &mut cursor);
             if is_early {
                 self.clients[index].replays = Some(cursor);
                 return;
@@ -124,6 +124,19 @@ impl World {
                 return self.take_position(index, &position);
             }
         }
+    }
+
+    /// The next step of a replay.
+    pub(super) fn recent(&mut self, host: usize, cursor: &mut Cursor) -> Recent {
+        let (by, epoch, local) = (self.hosts[host].id, cursor.epoch, self.local(host));
+        let recent = self.hosts[host].running().exchange.recent(cursor, local);
+        if recent.is_early {
+            self.set_timer(host, NodeEvent::Advance, Some(local));
+        }
+        for &gap in &recent.gaps {
+            self.judge.reported_gap(self.now, ReportedGap { by, gap, epoch });
+        }
+        recent
     }
 
     pub(super) fn deliver_to_clients(&mut self, host: usize, key: NodeIncarnation, number: u64) {

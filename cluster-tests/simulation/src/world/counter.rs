@@ -83,6 +83,16 @@ impl World {
                 LogEvent::Published(messages) => {
                     messages.iter().for_each(|message| self.publish_from_log(host, message));
                 }
+                LogEvent::Unserved(messages) => {
+                    let exchange = &mut self.hosts[host].running().exchange;
+                    for ScriptMessage { publish, stamp } in &messages {
+                        exchange.keep_from_log(
+                            publish.as_message(),
+                            stamp.expect("all nodes have the newest rules"),
+                        );
+                    }
+                    self.pass_unserved(host);
+                }
                 LogEvent::Serving(last) | LogEvent::Snapshot(last) => {
                     let process = self.hosts[host].running();
                     if process.exchange.continue_log_after(last) {
@@ -92,6 +102,13 @@ impl World {
                 }
             }
         }
+    }
+
+    /// A node without subscribers has kept messages of the log for later ones.
+    pub(super) fn pass_unserved(&mut self, host: usize) {
+        let process = self.hosts[host].running();
+        let last = process.exchange.position().seen.into_iter().find(|stamp| stamp.origin.is_log());
+        process.subscriber.heard = last.map(|last| last.number);
     }
 
     fn publish_from_log(&mut self, host: usize, ScriptMessage { publish, stamp }: &ScriptMessage) {
@@ -107,7 +124,7 @@ impl World {
         let Some(is_first) =
             process.exchange.send_from_log(publish.as_message(), stamp, false, self.now, local)
         else {
-            return;
+            return self.pass_unserved(host);
         };
         let number = process.exchange.outbound().last();
         self.hear(host, is_first.then(|| stamp.into()));

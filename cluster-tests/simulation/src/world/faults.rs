@@ -4,6 +4,7 @@ use carillon_cluster::Input;
 
 use super::{
     Happening, SETTLING, World,
+    host::Process,
     script::{Fault, FaultKind, Impairment, Moment, Way},
 };
 use crate::{
@@ -55,6 +56,7 @@ impl World {
         self.active.faults.push(index);
         for host in kind.hosts(self.hosts.len()) {
             self.hosts[host].faults += 1;
+            self.judge.troubled(self.now, self.hosts[host].id);
         }
         self.queue.push(self.now + lasts, (None, Happening::End(index)));
         self.judge.fault(&kind);
@@ -320,6 +322,15 @@ impl World {
 
     /// Checks the whole world once a second.
     pub(super) fn look(&mut self) {
+        for host in &self.hosts {
+            let is_late = host.id != 0 && self.raft.still_applies_late(self.now, host.id);
+            if host.faults > 0 || !host.is_alive || is_late {
+                self.judge.troubled(self.now, host.id);
+            }
+            if let Some(Process { exchange, .. }) = &host.process {
+                self.judge.runs(self.now, exchange.voters(), exchange.progress().is_complete);
+            }
+        }
         self.move_clients();
         let open = |host: &usize| self.hosts[*host].process.as_ref().is_some_and(|process| process.is_open);
         let serving: Vec<usize> = (0..self.hosts.len()).filter(open).collect();

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_cluster::{Core, CoreSettings, Input, PendingWrite};
 use carillon_keys::NodeKeys;
-use carillon_mesh::{Exchange, Holdings, Nanos as LocalNanos, NodeIncarnation};
-use carillon_proto::peer::{CompletionQueryRequest, DataOpen};
+use carillon_mesh::{Exchange, Holdings, Nanos as LocalNanos, NodeIncarnation, SavedHistory};
+use carillon_proto::peer::{DataOpen, request};
 use carillon_raft::{ClusterState, DurableLogs, Outcome, OwnLog, Role};
 use fastrand::Rng;
 
@@ -34,6 +34,8 @@ pub(super) struct Host {
     /// The end of its last pause.
     pub(super) runs_since: Nanos,
     pub(super) process: Option<Process>,
+    /// What its last process has left in the data folder.
+    pub(super) saved: Option<SavedHistory>,
     /// Number of active faults.
     pub(super) faults: u32,
     /// Whether its clients are silent.
@@ -66,6 +68,7 @@ impl Host {
             pause: Pause::default(),
             runs_since: 0,
             process: None,
+            saved: None,
             faults: 0,
             is_quiet: false,
             load: 1,
@@ -133,7 +136,7 @@ pub(super) struct Process {
     pub(super) streams: u64,
     /// Streams and questions of others that wait for a view.
     pub(super) early: Vec<(StreamId, DataOpen)>,
-    pub(super) queries: Vec<(Asker, CompletionQueryRequest)>,
+    pub(super) queries: Vec<(Asker, request::Kind)>,
     pub(super) keys: NodeKeys,
     pub(super) subscriber: Subscriber,
     /// The entry for which the core waits.

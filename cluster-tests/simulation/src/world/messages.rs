@@ -1,9 +1,10 @@
 //! Publishers and subscribers around the broker's [`Exchange`](carillon_mesh::Exchange), and what the judge learns about them.
 
+use bytes::Bytes;
 use carillon_cluster::Input;
 use carillon_mesh::{
     Ask, CompletionStep, Holdings, Installed, LossReason, NodeIncarnation, PlaneEvent, PublishOptions, View,
-    Voters,
+    Voters, epoch_of,
 };
 use carillon_proto::{message::Message, peer::reply};
 
@@ -13,11 +14,14 @@ use crate::{MILLISECOND, Nanos, SECOND, trace_line};
 /// The content of all simulated messages. Only its length matters.
 static CONTENT: [u8; 4096] = [0; 4096];
 
+/// What a node counts for a stored message besides its frame.
+const ENTRY_BYTES: usize = 64;
+
 /// Timeout for an answer about a departed node.
 const ANSWER_TIME_MAX: Nanos = SECOND;
 
 impl World {
-    /// Drops the state of the previous incarnation.
+    /// Ends the previous incarnation.
     pub(super) fn begin_exchange(&mut self, host: usize, incarnation: u64) {
         self.hosts[host].full_since = None;
         let (id, local, process) = (self.hosts[host].id, self.local(host), self.hosts[host].running());
@@ -29,6 +33,7 @@ impl World {
     }
 
     pub(super) fn install(&mut self, host: usize, view: View, voters: Voters) {
+        self.judge.installed(self.now, &view);
         let (local, process) = (self.local(host), self.hosts[host].running());
         if voters.index() != process.exchange.voters().index() {
             process.voters_since = self.now;
@@ -84,8 +89,11 @@ impl World {
 
     /// The exchange has given a message of this node its number.
     pub(super) fn published(&mut self, host: usize, number: u64) {
-        let origin = self.hosts[host].running().exchange.me();
-        self.judge.published(self.now, host, origin, number);
+        let exchange = &self.hosts[host].running().exchange;
+        let (origin, bytes) = (exchange.me(), exchange.outbound().frame(number).map_or(0, Bytes::len));
+        // The message of a script is also stored for the log.
+        let copies = if self.settings.has_counter { 2 } else { 1 };
+        self.judge.published(self.now, origin, number, copies * (bytes + ENTRY_BYTES));
         self.deliver(host, origin, number);
         self.acknowledge_all(host);
         self.send_messages(host);
@@ -225,7 +233,7 @@ impl World {
                 }
             }
         }
-        let next = self.hosts[host].running().exchange.next_ask();
+        let next = self.hosts[host].running().exchange.next_ask(local);
         self.set_timer(host, NodeEvent::Advance, next);
     }
 
@@ -243,14 +251,15 @@ impl World {
         })
     }
 
-    /// Answers the questions about departed nodes whose view is installed.
+    /// Answers the questions about messages whose view is installed.
     pub(super) fn answer_queries(&mut self, host: usize) {
         let process = self.hosts[host].running();
-        let due = process.queries.extract_if(.., |(_, query)| query.epoch <= process.exchange.view().epoch);
-        for (asker, held) in
-            due.map(|(asker, query)| (asker, process.exchange.answer_query(&query))).collect::<Vec<_>>()
+        let due =
+            process.queries.extract_if(.., |(_, query)| epoch_of(query) <= process.exchange.view().epoch);
+        for (asker, reply) in
+            due.map(|(asker, query)| (asker, process.exchange.answer(&query))).collect::<Vec<_>>()
         {
-            self.reply(host, asker, reply::Kind::CompletionQuery(held));
+            self.reply(host, asker, reply);
         }
     }
 

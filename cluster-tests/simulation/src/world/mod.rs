@@ -73,6 +73,8 @@ pub struct WorldSettings {
     pub has_sessions: bool,
     /// One bit for each host that must serve all the time.
     pub spared: u64,
+    /// No fault takes all copies of a message, so nothing excuses a gap.
+    pub loses_nothing: bool,
 }
 
 impl WorldSettings {
@@ -145,6 +147,7 @@ impl WorldSettings {
             has_counter: false,
             has_sessions: false,
             spared: 0,
+            loses_nothing: false,
         }
     }
 

@@ -24,12 +24,14 @@ pub enum Mode {
     Shrinking,
     /// As `mixed`, with applications behind a sidecar, whose connections fail, too. Each command must run once.
     Sessions,
+    /// The majority is cut off, paused or stopped for up to 20 s, and at most one node crashes. No client may get a gap.
+    Outages,
 }
 
 impl Mode {
     /// Every mode.
-    pub const ALL: [Self; 5] =
-        [Self::Mixed, Self::HealthyMajority, Self::NoCulprit, Self::Shrinking, Self::Sessions];
+    pub const ALL: [Self; 6] =
+        [Self::Mixed, Self::HealthyMajority, Self::NoCulprit, Self::Shrinking, Self::Sessions, Self::Outages];
 
     /// The cluster and the faults of a seed. `hosts` overrides the number of hosts.
     pub fn plan(self, seed: u64, hosts: Option<usize>) -> (WorldSettings, Vec<Fault>) {
@@ -46,6 +48,7 @@ impl Mode {
             Self::HealthyMajority if rng.u32(..8) == 0 => without_disks(&mut settings, rng),
             Self::HealthyMajority => of_minority(&mut settings, rng),
             Self::Shrinking => shrinking(&mut settings, rng),
+            Self::Outages => outages(&mut settings, rng),
             _ => of_all(&mut settings, rng),
         };
         faults.sort_by_key(|fault| fault.at);
@@ -167,6 +170,43 @@ fn shrinking(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
     for &host in stopping {
         let kind = if is_final { FaultKind::Retire(vec![host]) } else { FaultKind::Leave(host) };
         faults.push(fault(start + up_to(rng, 2 * SECOND), settings.faults, kind));
+    }
+    faults
+}
+
+/// Two outages of the majority, perhaps while one more node is dead. The second one can begin before all nodes serve again.
+fn outages(settings: &mut WorldSettings, rng: &mut Rng) -> Vec<Fault> {
+    (settings.faults, settings.loses_nothing) = (55 * SECOND, true);
+    (settings.has_sessions, settings.has_counter) =
+        [(true, false), (false, true), (false, false)][rng.usize(..3)];
+    settings.exchange.recent.bytes_max = 1 << 20;
+    let (mut faults, mut at) = (Vec::new(), QUIET + below(rng, 4 * SECOND));
+    let mut ends = vec![settings.faults];
+    for _ in 0..2 {
+        // Two hosts could be a majority of the voters, and serve without the others.
+        let count = settings.hosts - rng.usize(..2);
+        let (hosts, kind, lasts) =
+            (rng.choose_multiple(0..settings.hosts, count), rng.u32(..3), rng.u64(SECOND..20 * SECOND));
+        for host in hosts {
+            let kind = match kind {
+                0 => FaultKind::Impaired(host, Way::Both, Impairment::Cut),
+                1 => FaultKind::Pause(vec![host]),
+                _ => FaultKind::Leave(host),
+            };
+            faults.push(fault(
+                at + up_to(rng, 500 * MILLISECOND),
+                lasts + up_to(rng, 500 * MILLISECOND),
+                kind,
+            ));
+        }
+        ends.push(at + lasts);
+        at += lasts + SECOND + below(rng, 5 * SECOND);
+    }
+    if rng.bool() {
+        // If it returned during an outage, it could form a majority without the only other node that has its last messages.
+        let end = ends[rng.usize(..ends.len())];
+        let dies = rng.u64(QUIET..end);
+        faults.push(fault(dies, end - dies, FaultKind::Kill(vec![victim(settings, rng)])));
     }
     faults
 }

@@ -64,7 +64,12 @@ impl World {
         let id = self.hosts[host].id;
         trace_line!(self.trace, self.now, id, "starts on host {host}");
         let log_end = self.raft.log_len(id).saturating_sub(1);
-        self.hosts[host].process = Some(Process::new(id, host, log_end, &self.settings));
+        let mut process = Process::new(id, host, log_end, &self.settings);
+        if let Some(saved) = self.hosts[host].saved.take() {
+            process.exchange.restore(id, saved, self.local(host));
+        }
+        self.hosts[host].process = Some(process);
+        self.pass_unserved(host);
         self.update_links(host);
     }
 
@@ -98,7 +103,9 @@ impl World {
     /// Ends a process that has tried to leave the view. If the leader has agreed to a final departure, the cluster must not need its disk.
     pub(super) fn stop(&mut self, host: usize, is_confirmed: bool) {
         let is_final = self.hosts[host].running().leaves_for_good == Some(true);
-        self.kill(host);
+        let local = self.local(host);
+        self.hosts[host].saved = self.hosts[host].running().exchange.save(local);
+        self.end_process(host);
         if is_final && is_confirmed {
             self.forget_disk(host);
         }
@@ -109,9 +116,13 @@ impl World {
 
     /// Kills the process on a host.
     pub(super) fn kill(&mut self, host: usize) {
-        if !self.hosts[host].is_alive {
-            return;
+        if self.hosts[host].is_alive {
+            self.judge.crashed(self.hosts[host].id);
+            self.end_process(host);
         }
+    }
+
+    fn end_process(&mut self, host: usize) {
         let id = self.hosts[host].id;
         trace_line!(self.trace, self.now, id, "dies");
         self.close_clients(host);
@@ -128,7 +139,8 @@ impl World {
 
     /// Erases the disk of a dead process.
     pub(super) fn forget_disk(&mut self, host: usize) {
-        self.hosts[host].id = 0;
+        self.hosts[host].saved = None;
+        self.judge.crashed(std::mem::take(&mut self.hosts[host].id));
     }
 
     /// The nodes with links to a host.

@@ -127,7 +127,7 @@ pub(super) fn session(call: &Call<'_>) -> Flow {
     // After a restart, publishers can return before their subscribers. The next command waits until the node keeps messages for them.
     let (start, started) = oneshot::channel();
     shard.node.on_shard(0, move |first| {
-        first.start_single_node_plane();
+        first.start_single_node_plane(None);
         let _ = start.send(());
     });
     Flow::defer(async move {

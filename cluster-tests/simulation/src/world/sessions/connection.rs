@@ -277,7 +277,7 @@ impl Connection {
         let mut cursor = Cursor::from(Position { epoch: number(position[0]), seen });
         let (mut gaps, mut labels) = (0, Vec::new());
         let end = loop {
-            let recent = world.hosts[self.host].running().exchange.recent(&mut cursor);
+            let recent = world.recent(self.host, &mut cursor);
             if recent.is_early {
                 return false;
             }

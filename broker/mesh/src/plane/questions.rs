@@ -1,17 +1,16 @@
-//! Asks other nodes for messages of departed ones. `../exchange/completion.rs` decides what to ask, and when
-//! the completion is over.
+//! Asks other nodes for messages. `../exchange/completion.rs` and `catch_up.rs` decide what to ask.
 
 use std::{
     rc::Rc,
     time::{Duration, Instant},
 };
 
-use carillon_proto::peer::reply;
+use carillon_proto::peer::{HistoryReply, VERSION_WITH_HISTORY, reply};
 use carillon_system::clock;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 
 use super::{FirstShard, Plane};
-use crate::{Ask, CompletionStep, PlaneEvent};
+use crate::{Ask, AskFor, CompletionStep, PlaneEvent};
 
 /// Timeout for an answer. The asked node waits for the view of the question.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
@@ -20,8 +19,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 const FAR: Duration = Duration::from_secs(3600);
 
 impl<S: FirstShard> Plane<S> {
-    /// Completes the messages of all departed nodes.
-    pub(super) async fn complete_departed(self: Rc<Self>) {
+    /// Completes the messages of all departed nodes, and fetches what resuming clients need.
+    pub(super) async fn ask_peers(self: Rc<Self>) {
         let mut asked = FuturesUnordered::new();
         loop {
             let steps = self.state.borrow_mut().exchange.advance(clock::now_ns());
@@ -40,7 +39,7 @@ impl<S: FirstShard> Plane<S> {
                     }
                 }
             }
-            let next = self.state.borrow().exchange.next_ask();
+            let next = self.state.borrow().exchange.next_ask(clock::now_ns());
             let wait = next.map_or(FAR, |at| Duration::from_nanos(at.saturating_sub(clock::now_ns())));
             tokio::select! {
                 Some((ask, answer)) = asked.next() => self.take_reply(&ask, answer),
@@ -52,13 +51,16 @@ impl<S: FirstShard> Plane<S> {
 
     async fn ask(&self, ask: Ask) -> (Ask, Option<reply::Kind>) {
         let Some(link) = self.links.get(ask.to) else { return (ask, None) };
+        if ask.what == AskFor::History && link.peer.version < VERSION_WITH_HISTORY {
+            return (ask, Some(reply::Kind::History(HistoryReply::default())));
+        }
         match link.call(ask.request(), ANSWER_TIME_MAX).await {
             Ok(answer) => (ask, Some(answer)),
             Err(error) => {
                 tracing::debug!(
                     peer = ask.to,
                     %error,
-                    "no answer from a peer about the messages of a departed node",
+                    "no answer from a peer about missing messages",
                 );
                 (ask, None)
             }

@@ -1,0 +1,242 @@
+//! The catch-up: a node fetches the part of the history that it lacks, when a resuming client needs it.
+//!
+//! The node asks the other members what their history contains, and fetches from any of them. Of an origin that has left, it must also know the last
+//! message with a reply. The origin's own node knows that, and so does a node that has completed it. Otherwise the node needs answers
+//! that leave no majority of the voters which could have a later message.
+//!
+//! A client gets a gap only when every node has answered, or has been silent for the eviction time.
+
+use std::collections::BTreeMap;
+
+use carillon_proto::{
+    peer::{HistoryReply, MessageRange, OriginRecord, reply},
+    position::{Cursor, Origin},
+};
+
+use super::{
+    Ask, AskFor, Exchange,
+    completion::{PAUSE, PAUSE_MAX},
+    stored::{from_wire, to_wire, voters_from_wire},
+};
+use crate::{Nanos, Voters};
+
+/// The answers of an idle catch-up are outdated after this many eviction times. A silent node then gets another chance.
+const IDLE_MAX: u64 = 3;
+
+/// A catch-up. It belongs to one view.
+#[derive(Debug, Default)]
+pub(super) struct CatchUp {
+    peers: BTreeMap<u64, Peer>,
+    /// The first message of each origin that a client needs.
+    wanted: BTreeMap<Origin, u64>,
+    /// A request for messages has no answer yet. There is one at a time, so that the streams keep their bandwidth.
+    is_fetching: bool,
+    /// The time of the last question.
+    asked: Nanos,
+}
+
+#[derive(Debug)]
+struct Peer {
+    history: Option<HistoryReply>,
+    /// When it may get the next question; `None` while an answer is pending.
+    due: Option<Nanos>,
+    pause: Nanos,
+    /// When nobody waits for it any longer, unless it answers before.
+    deadline: Nanos,
+}
+
+impl Peer {
+    fn record(&self, origin: Origin) -> Option<&OriginRecord> {
+        record_of(self.history.as_ref()?, origin)
+    }
+
+    /// The first of these messages that it has.
+    fn offer(&self, origin: Origin, holes: &[MessageRange]) -> Option<MessageRange> {
+        let stored = &self.record(origin)?.stored;
+        let common = holes.iter().flat_map(|hole| {
+            stored.iter().map(|range| MessageRange {
+                first: range.first.max(hole.first),
+                last: range.last.min(hole.last),
+            })
+        });
+        common.into_iter().find(|range| range.first <= range.last)
+    }
+}
+
+impl CatchUp {
+    fn awaited(&self, now: Nanos) -> impl Iterator<Item = (u64, &Peer)> {
+        self.peers.iter().filter(move |(_, peer)| now < peer.deadline).map(|(node, peer)| (*node, peer))
+    }
+}
+
+fn record_of(history: &HistoryReply, origin: Origin) -> Option<&OriginRecord> {
+    history.origins.iter().find(|record| record.origin == to_wire(origin))
+}
+
+/// The lowest number that no majority exceeds. A voter without a number may exceed any.
+fn bound(voters: &Voters, number: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+    let is_bound =
+        |bound: &u64| !voters.have_majority_of_any(|voter| number(voter).is_none_or(|own| own > *bound));
+    voters.all().iter().filter_map(|voter| number(*voter)).filter(is_bound).min()
+}
+
+/// A number after which no message of a departed origin has got a reply, if these answers prove one.
+fn end_of(origin: Origin, since: u64, histories: &BTreeMap<u64, &HistoryReply>) -> Option<u64> {
+    let records: Vec<&OriginRecord> =
+        histories.values().filter_map(|history| record_of(history, origin)).collect();
+    let acked = |voter: u64| {
+        let by_itself = histories.get(&voter).and_then(|history| match record_of(history, origin) {
+            Some(record) => record.acked,
+            None => history.remembers_after.filter(|epoch| *epoch < since).map(|_| 0),
+        });
+        let without_it = records.iter().filter(|record| !record.companions.contains(&voter));
+        without_it.filter_map(|record| record.acked_by_others).chain(by_itself).min()
+    };
+    let voters = voters_from_wire(records.iter().flat_map(|record| &record.voters));
+    records.iter().filter_map(|record| record.end).chain(bound(&voters, acked)).min()
+}
+
+impl<T> Exchange<T> {
+    /// Whether a replay from this cursor must wait for other nodes. If so, [`advance`](Self::advance) has the questions.
+    pub(super) fn waits_for_catch_up(&mut self, cursor: &Cursor, now: Nanos) -> bool {
+        let lacks_origins = cursor.epoch.max(self.history.forgotten) < self.history.complete_after();
+        let is_unknown = |origin: &Origin| !origin.is_log() && !self.history.records.contains_key(origin);
+        let holes: Vec<_> =
+            cursor.next.iter().map(|(origin, next)| (*origin, self.holes(*origin, *next))).collect();
+        if !lacks_origins && holes.iter().all(|(origin, holes)| holes.is_empty() && !is_unknown(origin)) {
+            return false;
+        }
+        let Some(catch_up) = &mut self.catch_up else {
+            self.catch_up = Some(CatchUp { asked: now, ..CatchUp::default() });
+            // The node's own history can be enough, for example that of the only voter.
+            self.combine_histories(now);
+            return self.waits_for_catch_up(cursor, now);
+        };
+        for (origin, first) in
+            holes.iter().filter_map(|(origin, holes)| Some((*origin, holes.first()?.first)))
+        {
+            catch_up.wanted.entry(origin).and_modify(|wanted| *wanted = first.min(*wanted)).or_insert(first);
+        }
+        let may_help = |peer: &Peer| {
+            peer.history.is_none() || holes.iter().any(|(origin, holes)| peer.offer(*origin, holes).is_some())
+        };
+        catch_up.awaited(now).any(|(_, peer)| may_help(peer))
+    }
+
+    /// The missing messages of an origin from `next` on, except those beyond the limits. Without a known end, the last hole has none.
+    fn holes(&self, origin: Origin, next: u64) -> Vec<MessageRange> {
+        let Some(stored) = self.stored(origin) else { return Vec::new() };
+        stored.holes(next.max(stored.dropped_before), stored.end.unwrap_or(u64::MAX))
+    }
+
+    /// The next questions, with their times.
+    pub(super) fn catch_up_questions(&self, now: Nanos) -> Vec<(Ask, Nanos)> {
+        let Some(catch_up) = &self.catch_up else { return Vec::new() };
+        let ask = |to, about: Origin, what| Ask {
+            by: self.incarnation,
+            to,
+            about: (about.node, about.incarnation),
+            epoch: self.view.epoch,
+            what,
+        };
+        let silent = catch_up.awaited(now).filter(|(_, peer)| peer.history.is_none());
+        let histories =
+            silent.filter_map(|(node, peer)| Some((ask(node, Origin::UNKNOWN, AskFor::History), peer.due?)));
+        let fetch = catch_up.wanted.iter().filter(|_| !catch_up.is_fetching).find_map(|(origin, first)| {
+            let holes = self.holes(*origin, *first);
+            let offers = catch_up
+                .awaited(now)
+                .filter_map(|(node, peer)| Some((node, peer, peer.offer(*origin, &holes)?)));
+            // After a failure, another node has its turn.
+            let (node, peer, range) = offers.min_by_key(|(_, peer, range)| (peer.pause, range.first))?;
+            Some((ask(node, *origin, AskFor::Stored(range)), peer.due?))
+        });
+        histories.chain(fetch).collect()
+    }
+
+    /// The questions that are due.
+    pub(super) fn advance_catch_up(&mut self, now: Nanos) -> Vec<Ask> {
+        let due = self.catch_up_questions(now).into_iter().filter(|(_, due)| *due <= now);
+        let asks: Vec<Ask> = due.map(|(ask, _)| ask).collect();
+        let Some(catch_up) = &mut self.catch_up else { return asks };
+        for ask in &asks {
+            catch_up.is_fetching |= ask.what != AskFor::History;
+            catch_up.asked = now;
+            catch_up.peers.entry(ask.to).and_modify(|peer| {
+                (peer.due, peer.deadline) = (None, peer.deadline.min(now + self.settings.eviction));
+            });
+        }
+        asks
+    }
+
+    /// Processes the reply to one of these questions, or its absence.
+    pub(super) fn take_catch_up_reply(&mut self, ask: &Ask, reply: Option<reply::Kind>, now: Nanos) {
+        let is_current = (ask.by, ask.epoch) == (self.incarnation, self.view.epoch);
+        let Some(catch_up) = self.catch_up.as_mut().filter(|_| is_current) else { return };
+        catch_up.is_fetching &= ask.what == AskFor::History;
+        let Some(peer) = catch_up.peers.get_mut(&ask.to) else { return };
+        let answered = (Some(now), PAUSE, Nanos::MAX);
+        match (ask.what, reply) {
+            (AskFor::History, Some(reply::Kind::History(history))) => {
+                peer.history = Some(history);
+                (peer.due, peer.pause, peer.deadline) = answered;
+                self.combine_histories(now);
+            }
+            (AskFor::Stored(range), Some(reply::Kind::Stored(messages))) if messages.first == range.first => {
+                (peer.due, peer.pause, peer.deadline) = answered;
+                if messages.frames.is_empty() || messages.orders.len() != messages.frames.len() {
+                    // The peer has dropped some since its first answer. Its next one says which are left.
+                    peer.history = None;
+                } else {
+                    self.add_messages(messages);
+                }
+            }
+            _ => (peer.due, peer.pause) = (Some(now + peer.pause), (2 * peer.pause).min(PAUSE_MAX)),
+        }
+    }
+
+    /// Learns the origins of the other nodes, the ends that all answers together prove, and which nodes to ask.
+    fn combine_histories(&mut self, now: Nanos) {
+        let own = self.answer_history();
+        let peers = self.catch_up.iter().flat_map(|catch_up| &catch_up.peers);
+        let histories: BTreeMap<u64, &HistoryReply> = peers
+            .filter_map(|(node, peer)| Some((*node, peer.history.as_ref()?)))
+            .chain([(self.node, &own)])
+            .collect();
+        let past = histories
+            .values()
+            .flat_map(|history| &history.origins)
+            .filter(|record| record.since <= self.view.epoch);
+        for record in past {
+            let until = record.until.unwrap_or(u64::MAX).min(self.view.epoch - 1);
+            if until > self.history.forgotten {
+                self.history.learn(from_wire(record.origin), record.since, Some(until));
+            }
+        }
+        let voters = voters_from_wire(histories.values().flat_map(|history| &history.voters));
+        let remembered = bound(&voters, |voter| histories.get(&voter)?.remembers_after);
+        let complete_after =
+            histories.values().filter_map(|history| history.complete_after).chain(remembered);
+        complete_after.for_each(|epoch| self.history.note_complete_after(epoch));
+        for (origin, record) in self.history.records.iter_mut().filter(|(_, record)| record.until.is_some()) {
+            record.end = end_of(*origin, record.since, &histories);
+        }
+        // A voter can be outside of the view, and still have its memory.
+        let records = histories.values().flat_map(|history| &history.origins);
+        let voters = voters.with(&voters_from_wire(records.flat_map(|record| &record.voters)));
+        let Some(catch_up) = &mut self.catch_up else { return };
+        let deadline = now + self.settings.eviction;
+        for node in self.view.members.keys().chain(voters.all()).filter(|node| **node != self.node) {
+            catch_up.peers.entry(*node).or_insert(Peer {
+                history: None,
+                due: Some(now),
+                pause: PAUSE,
+                deadline,
+            });
+        }
+    }
+
+    pub(super) fn forget_idle_catch_up(&mut self, now: Nanos) {
+        self.catch_up.take_if(|catch_up| now >= catch_up.asked + IDLE_MAX * self.settings.eviction);
+    }
+}
