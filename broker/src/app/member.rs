@@ -9,19 +9,20 @@ use std::{
 use carillon_cluster::{ClusterNode, ClusterSettings, Ended, Identity, LeaseTimes, endpoint_keys, own_addr};
 use carillon_config::Settings;
 use carillon_mesh::{
-    ExchangeSettings, Links, PlaneOutlet, RecentBounds,
+    ExchangeSettings, Links, PlaneCommand, PlaneOutlet, RecentBounds,
     quic::{Credentials, EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint},
 };
 use carillon_raft::{
     LeaseBudget, RaftTimes,
-    store::{Disk, DiskError, replace_folder},
+    store::{Disk, DiskError, HistoryFile, replace_folder},
 };
 use carillon_server::{Listeners, Node, ReservedPorts};
 use carillon_system::lock::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::app::{
-    RunError, census::ClusterCensus, clients::NodeClients, cluster_users::ClusterUsers, recorder::Recorder,
+    RunError, census::ClusterCensus, clients::NodeClients, cluster_users::ClusterUsers, history,
+    recorder::Recorder,
 };
 
 /// Pause before a removed member starts again as a new one, to avoid a tight loop.
@@ -41,6 +42,8 @@ pub(super) struct MemberNode {
     /// Whether the client port is open.
     pub(super) port: watch::Sender<bool>,
     credentials: Mutex<Arc<Credentials>>,
+    /// The place for the history of the present data plane.
+    pub(super) history_file: Mutex<Option<HistoryFile>>,
     /// Set if the membership ends for a rescue. It gets the next identity.
     rescue: Mutex<Option<oneshot::Sender<Identity>>>,
 }
@@ -71,6 +74,7 @@ impl MemberNode {
             cluster,
             port,
             credentials: Mutex::new(Arc::new(credentials)),
+            history_file: Mutex::default(),
             rescue: Mutex::default(),
         }
     }
@@ -87,7 +91,7 @@ impl MemberNode {
             };
             let path = disk.path().to_owned();
             self.forget_cluster();
-            drop(disk);
+            drop((lock(&self.history_file).take(), disk));
             is_again = true;
             let rescue = lock(&self.rescue).take();
             if let Some(done) = rescue {
@@ -132,6 +136,10 @@ impl MemberNode {
         let (outlet, mut inlet) = PlaneOutlet::new();
         let (of_plane, exchange) = (Arc::clone(&links), exchange_settings(settings));
         self.node.on_shard(0, move |shard| shard.start_plane(of_plane, exchange, receiver, outlet));
+        if let Some((identity, history)) = Identity::load(disk)?.zip(history::load(disk)) {
+            let _ = commands.send(PlaneCommand::Restore { node: identity.node, history: Box::new(history) });
+        }
+        *lock(&self.history_file) = Some(disk.history_file());
         let cluster = ClusterNode::new(
             of_cluster,
             rand::random(),

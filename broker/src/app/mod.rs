@@ -7,6 +7,7 @@ mod cluster_thread;
 mod cluster_users;
 mod data_api;
 mod embedded;
+mod history;
 mod in_process;
 mod member;
 mod metrics;

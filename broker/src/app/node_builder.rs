@@ -8,7 +8,7 @@ use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
 use carillon_raft::store::{Disk, DiskError, KeyLog, replace_folder};
 use carillon_server::{ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts};
-use carillon_system::Contents;
+use carillon_system::{Contents, lock::lock};
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
@@ -19,6 +19,7 @@ use crate::{
         admin_api::AdminApi,
         cluster_thread::ClusterThread,
         data_api::BACKUPS_MAX,
+        history,
         member::{self, MemberNode},
         ports,
         recorder::Recorder,
@@ -111,6 +112,9 @@ impl Prepared {
             let key_log = if is_member { None } else { Some(open_keys(&settings, &disk, &node)?) };
             let shards = node.start()?;
             let stop_on_drop = StopOnDrop(Arc::clone(&node));
+            if !is_member && let Some(history) = history::load(&disk) {
+                node.continue_history(history).await;
+            }
             users.follow_restore(&node.keys).await;
             tracing::info!(
                 name = settings.name,
@@ -173,6 +177,7 @@ impl Prepared {
                 ..
             } = self;
             let member = admin_api.member.clone();
+            let history_file = member.is_none().then(|| disk.history_file());
             let of_recorder = Arc::clone(&admin_api);
             let tasks = &node.tasks;
             let recording = tasks.spawn("history of metrics", async move {
@@ -188,10 +193,10 @@ impl Prepared {
             });
             let mut cluster = None;
             let serving = async {
-                match (member, ports) {
+                match (&member, ports) {
                     (Some(member), ClientPorts::Reserved(ports)) => {
                         let cluster =
-                            cluster.insert(ClusterThread::start(Arc::clone(&member), settings, disk)?);
+                            cluster.insert(ClusterThread::start(Arc::clone(member), settings, disk)?);
                         tokio::select! {
                             ended = cluster.ended() => ended,
                             ended = member.keep_port(&ports) => ended.map_err(RunError::from),
@@ -230,6 +235,10 @@ impl Prepared {
             );
             node.stop();
             node.close_clients(Duration::ZERO).await;
+            let history_file = history_file.or_else(|| lock(&member?.history_file).take());
+            if let Some(file) = history_file.filter(|_| result.is_ok()) {
+                history::save(&node, file).await;
+            }
             node.end();
             let joined = join(shards).await;
             // These tasks run until the node has ended, unless the disk has failed.

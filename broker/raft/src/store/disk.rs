@@ -9,16 +9,18 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use carillon_keys::Rules;
 use carillon_system::lock::lock;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{oneshot, watch};
 
 use super::{
+    history_file::{self, HistoryFile},
     journal::{Change, JOURNAL_BYTES, Journal},
     layout::{
-        ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_NEWEST, FORMAT_WITHOUT_JOURNAL, JOURNAL_FILE,
-        LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, write_format,
+        ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_NEWEST, FORMAT_WITHOUT_JOURNAL, HISTORY_FILE,
+        JOURNAL_FILE, LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, write_format,
     },
     private,
     segments::{SegmentError, Segments, StoredValues},
@@ -92,11 +94,13 @@ pub struct Disk {
     writer: Arc<Writer>,
     /// The content of the store when the folder was opened, without what was taken.
     found: Arc<Mutex<Found>>,
+    /// The content of the history file then, until it is taken.
+    history: Arc<Mutex<Option<Bytes>>>,
     values: StoredValues,
     times: SyncTimes,
     space: Space,
     /// Locked as long as the folder is open.
-    _lock: Arc<File>,
+    lock: Arc<File>,
 }
 
 impl Disk {
@@ -109,12 +113,14 @@ impl Disk {
     pub fn open_for(path: &Path, is_member: bool) -> Result<Self, DiskError> {
         let io_error = |source| DiskError::Io { path: path.to_owned(), source };
         private::create_folder(path).map_err(io_error)?;
-        let lock = private::create_file(&path.join(LOCK_FILE)).map_err(io_error)?;
+        let lock = private::options().open(path.join(LOCK_FILE)).map_err(io_error)?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => DiskError::InUse(path.to_owned()),
             TryLockError::Error(source) => io_error(source),
         })?;
         let found_format = check_format(path)?;
+        // Before anything needs space.
+        let history = history_file::take(path, &lock).map_err(io_error)?;
         let space = Space::open(path, is_member, (ROOM_BYTES + JOURNAL_BYTES) as u64).map_err(io_error)?;
         if found_format.is_none() {
             space.spend(0, || write_format(path, FORMAT)).map_err(io_error)?;
@@ -185,10 +191,11 @@ impl Disk {
             path: path.to_owned(),
             writer: Arc::new(writer),
             found: Arc::new(Mutex::new(found)),
+            history: Arc::new(Mutex::new(history)),
             values,
             times,
             space,
-            _lock: lock,
+            lock,
         })
     }
 
@@ -202,6 +209,16 @@ impl Disk {
     /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// What the last run has written to the [`HistoryFile`].
+    pub fn take_history(&self) -> Option<Bytes> {
+        lock(&self.history).take()
+    }
+
+    /// The file for the next run.
+    pub fn history_file(&self) -> HistoryFile {
+        HistoryFile { path: self.path.join(HISTORY_FILE), lock: Arc::clone(&self.lock) }
     }
 
     pub(crate) fn space(&self) -> &Space {

@@ -24,6 +24,8 @@ pub(super) const LOCK_FILE: &str = "lock";
 /// The numbers of the last acknowledged batch, and of the last one that the store has synced.
 pub(super) const SYNCED_FILE: &str = "synced";
 pub(super) const JOURNAL_FILE: &str = "journal";
+/// Exists only between a stop in order and the next start.
+pub(super) const HISTORY_FILE: &str = "history";
 /// Occupies the space that the folder will need.
 pub(super) const RESERVE_FILE: &str = "reserve";
 /// Further files of the reserve start like this.

@@ -8,6 +8,7 @@
 
 mod aside;
 mod disk;
+mod history_file;
 mod journal;
 mod key_log;
 mod key_snapshots;
@@ -25,6 +26,7 @@ mod writer;
 
 pub use aside::{is_in_use, replace_folder, set_aside};
 pub use disk::{Disk, DiskError};
+pub use history_file::HistoryFile;
 pub use key_log::{KeyLog, USERS_KEY};
 pub use log::{LogReach, LogStore};
 #[cfg(test)]
