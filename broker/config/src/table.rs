@@ -369,7 +369,7 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Path,
     }
-    /// Has no effect: a node always rejects nodes from before version 0.2.0.
+    /// Has no effect: a node always rejects nodes from before the previous release.
     refuse_old_peers: bool = false, {
         group: Group::Cluster,
         kind: Kind::Bool,

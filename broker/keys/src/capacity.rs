@@ -8,7 +8,7 @@ use carillon_proto::{
 };
 
 use crate::{
-    Batch, KeyError, Keyspace, Proposal, Rules,
+    Batch, KeyError, Keyspace, Proposal,
     item::{Item, KEY_BYTES},
     limits::adds_to_strings,
 };
@@ -31,7 +31,7 @@ impl Batch {
     pub fn within(mut self, capacity: u64, keys: &Keyspace) -> Self {
         let steps = self.proposals.iter().filter_map(|proposal| proposal.restore.as_ref());
         if capacity < steps.map(|step| keys.bytes_with(step)).fold(keys.capacity_needed(), u64::max) {
-            (self.capacity, self.rules) = (Some(capacity), Rules::Fourth.into());
+            self.capacity = Some(capacity);
             let bytes_max = (capacity as usize / CHANGE_PART).max(ALWAYS_BYTES);
             for proposal in self.proposals.iter_mut().filter(|proposal| proposal.requests.len() > bytes_max) {
                 proposal.shorten(bytes_max);
@@ -163,7 +163,6 @@ mod tests {
     fn only_what_adds_to_the_strings_fails() {
         let replica = &mut Replica::new(LIMITS);
         ask(replica, 64 * MIB, "mset n 1 a VVVVVVVV b V");
-        assert_eq!(replica.rules(), Rules::Third, "the last release can still apply the log");
         for adds in
             ["set c v", "append n 1", "copy b c", "mset n 2 c v", "incr c", "rename b bb", "del b;set c v"]
         {

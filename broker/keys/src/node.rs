@@ -3,10 +3,7 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex},
 };
 
 use carillon_proto::{position::Stamp, resp::Protocol};
@@ -94,8 +91,6 @@ struct Shared {
     asked: Notify,
     has_lone_readers: Notify,
     authority: Mutex<Option<ReadAuthority>>,
-    /// No member of the cluster is too old for sessions.
-    allows_sessions: AtomicBool,
     capacity: Mutex<Option<u64>>,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
@@ -130,7 +125,6 @@ impl NodeKeys {
             asked: Notify::new(),
             has_lone_readers: Notify::new(),
             authority: Mutex::default(),
-            allows_sessions: AtomicBool::new(true),
             capacity: Mutex::default(),
             grown: watch::Sender::new(0),
             on_event: Box::new(on_event),
@@ -307,19 +301,9 @@ impl NodeKeys {
         self.readable().rules()
     }
 
-    /// Sets whether all members can apply entries with sessions. After the first such entry, the others are rejected.
-    pub fn allow_sessions(&self, is_allowed: bool) {
-        self.0.allows_sessions.store(is_allowed, Relaxed);
-    }
-
-    /// The period with which clients date their commands; 0 while the cluster cannot keep sessions.
+    /// The period with which clients date their commands.
     pub fn period(&self) -> u64 {
-        if self.allows_sessions() { self.read(|keys| keys.sessions.period()) } else { 0 }
-    }
-
-    /// Whether all members have the fourth rules.
-    pub fn allows_sessions(&self) -> bool {
-        self.0.allows_sessions.load(Relaxed) || self.rules() >= Rules::Fourth
+        self.read(|keys| keys.sessions.period())
     }
 
     /// The size of keys that the volume of this node can hold; `None` before it is measured.

@@ -206,9 +206,9 @@ impl Proposal {
 const SHORT_BATCH_BYTES: usize = 32 * 1024;
 
 impl Batch {
-    /// With the rules that the proposals need.
+    /// With the rules of this version.
     pub fn new(now_ms: u64, proposals: Vec<Proposal>) -> Self {
-        Self { now_ms, rules: Rules::needed_by(&proposals).into(), proposals, capacity: None }
+        Self { now_ms, rules: Rules::NEWEST.into(), proposals, capacity: None }
     }
 
     /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.

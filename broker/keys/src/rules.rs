@@ -2,7 +2,7 @@
 
 use carillon_proto::command::{CommandId as Id, CommandSpec};
 
-use crate::{KeyError, Proposal};
+use crate::KeyError;
 
 /// The commands of [`Rules::First`].
 const FIRST_COMMANDS: &[Id] = &[
@@ -63,18 +63,6 @@ pub enum Rules {
 impl Rules {
     /// The rules of this version.
     pub const NEWEST: Self = Self::Fourth;
-
-    /// The rules of a new batch. A cluster that has not needed the fourth can still go back to the last release.
-    pub fn needed_by(proposals: &[Proposal]) -> Self {
-        if proposals
-            .iter()
-            .any(|proposal| proposal.session.is_some() || proposal.begins_watch || proposal.restore.is_some())
-        {
-            Self::Fourth
-        } else {
-            Self::Third
-        }
-    }
 
     /// Fails unless these rules have the command.
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {

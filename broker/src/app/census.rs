@@ -101,7 +101,7 @@ impl ClusterCensus {
 
 fn list_query(kind: SubscriptionKind, pattern: Bytes, as_digests: bool) -> QueryRequest {
     let what = Some(query_request::What::Matching(pattern));
-    QueryRequest { kind: number_of(kind), what, in_parts: true, as_digests, ..QueryRequest::default() }
+    QueryRequest { kind: number_of(kind), what, as_digests, ..QueryRequest::default() }
 }
 
 /// All parts of a node's list; `None` if it is too long.

@@ -18,11 +18,6 @@ pub(super) async fn run(
 ) -> Result<(BackupHead, Vec<String>), DataError> {
     let (node, mut decoder) = (&api.node, BackupDecoder::default());
     let (_, present) = api.newest_data().await?;
-    if !node.keys.allows_sessions() {
-        return Err("a restore needs a newer version on every node; complete the upgrade first"
-            .to_owned()
-            .into());
-    }
     let Some(Record::Head(mut head)) = next_record(&mut decoder, file).await? else {
         return Err(BackupError::Foreign.to_string().into());
     };

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Fields 98 (a number) and 99 (a string), which no message of this build has.
 const UNKNOWN_FIELDS: [u8; 9] = [0x90, 0x06, 0x01, 0x9a, 0x06, 0x03, b'n', b'e', b'w'];
 
-const WAYS_TO_UPGRADE: &str = "upgrade all nodes to version 0.2.0 first, or stop all nodes";
+const WAYS_TO_UPGRADE: &str = "upgrade all nodes to version 0.3.0 first, or stop all nodes";
 
 /// The settings of a node of this build, and its address for peers.
 fn node_settings(data: &Path, secret: &Path) -> (Settings, SocketAddr) {
@@ -198,14 +198,7 @@ async fn only_members_get_names_or_their_digests() {
     };
     let question = |as_digests| {
         let what = Some(query_request::What::Matching("a*".into()));
-        request::Kind::Query(QueryRequest {
-            of: None,
-            wants_roster: false,
-            kind: 0,
-            what,
-            in_parts: true,
-            as_digests,
-        })
+        request::Kind::Query(QueryRequest { of: None, wants_roster: false, kind: 0, what, as_digests })
     };
     let refused = stranger.call(question(false), PATIENCE).await;
     assert!(matches!(refused, Err(PeerError::Refused(_))), "{refused:?}");

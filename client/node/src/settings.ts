@@ -104,7 +104,7 @@ export interface BrokerSettings {
   clusterSecretFile?: string | Uint8Array;
   /** File with a second valid cluster secret, for the time of a change of the secret. The file may be missing or empty. */
   previousClusterSecretFile?: string | Uint8Array;
-  /** Has no effect: a node always rejects nodes from before version 0.2.0. Default: `false`. */
+  /** Has no effect: a node always rejects nodes from before the previous release. Default: `false`. */
   refuseOldPeers?: boolean;
   /** PEM file with the authorities that sign the certificates of the nodes, instead of a cluster secret. */
   peerCaFile?: string | Uint8Array;

@@ -5,6 +5,8 @@ use std::{net::SocketAddr, path::Path, process::Command};
 use carillon_cluster_tests::{Cluster, ClusterSettings, Server, Wire};
 use carillon_proto::resp::Value;
 
+use crate::backups::operate;
+
 /// A released version, with its data format.
 struct Release {
     commit: &'static str,
@@ -15,6 +17,7 @@ const FIRST: Release = Release { commit: "e017cde", format: 1 };
 const SECOND: Release = Release { commit: "1f8025e", format: 4 };
 const V0_1_0: Release = Release { commit: "6584c1d", format: 5 };
 const V0_2_0: Release = Release { commit: "7db205e", format: 6 };
+const V0_3_0: Release = Release { commit: "e2f00cb", format: 7 };
 
 fn unpack(release: &Release, folder: &Path) {
     let archive = format!("{}/released/data-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), release.commit);
@@ -63,6 +66,9 @@ fn assert_whole(release: &Release, addr: SocketAddr) {
             client.ask(&["config", "get", "maxmemory"]),
             Value::Array([text("maxmemory"), text("67108864")].into())
         );
+    }
+    if release.format >= V0_3_0.format {
+        assert_eq!(client.ask(&["get", "numbered"]), text("30"));
     }
 }
 
@@ -123,6 +129,11 @@ fn data_of_a_single_node_of_0_2_0_opens_whole() {
 }
 
 #[test]
+fn data_of_a_single_node_of_0_3_0_opens_whole() {
+    opens_alone(&V0_3_0);
+}
+
+#[test]
 fn data_of_a_cluster_of_e017cde_opens_whole() {
     opens_as_a_cluster(&FIRST);
 }
@@ -142,10 +153,24 @@ fn data_of_a_cluster_of_0_2_0_opens_whole() {
     opens_as_a_cluster(&V0_2_0);
 }
 
+#[test]
+fn data_of_a_cluster_of_0_3_0_opens_whole() {
+    opens_as_a_cluster(&V0_3_0);
+}
+
+#[test]
+fn a_backup_of_0_3_0_is_restored_whole() {
+    let server = Server::carillon(&[]);
+    let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/released/backup-e2f00cb.bin");
+    let restored = operate(server.admin, &["restore", backup, "--force"], b"");
+    assert_eq!(restored.code, Some(0), "{restored:?}");
+    assert_whole(&V0_3_0, server.addr);
+}
+
 /// The upgrade that stops all nodes. The log has older rules for keys, and says nothing about the new version of the absent node.
 #[test]
 fn a_majority_with_old_folders_takes_new_commands_before_the_rest_returns() {
-    for release in [FIRST, SECOND, V0_1_0] {
+    for release in [FIRST, SECOND, V0_1_0, V0_2_0] {
         let mut cluster = prepare(&release);
         (0..2).for_each(|node| cluster.nodes[node].start());
         cluster.wait_until_serving(&[0, 1]);
@@ -171,7 +196,7 @@ fn an_older_member_does_not_take_the_name_of_its_host() {
 
 #[test]
 fn data_of_a_single_node_of_each_release_begins_a_cluster() {
-    for release in [FIRST, SECOND, V0_1_0, V0_2_0] {
+    for release in [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0] {
         let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
         let folder = cluster.folder().join("released");
         std::fs::create_dir(&folder).unwrap();
@@ -184,7 +209,7 @@ fn data_of_a_single_node_of_each_release_begins_a_cluster() {
 
 #[test]
 fn the_last_folder_of_a_cluster_of_each_release_is_rescued_whole() {
-    let clusters = [FIRST, SECOND, V0_1_0, V0_2_0].map(|release| {
+    let clusters = [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0].map(|release| {
         let mut cluster = prepare(&release);
         cluster.nodes[1].start();
         (release, cluster)

@@ -40,17 +40,11 @@ pub const VERSION: u32 = 12;
 /// The first version that answers questions about its history.
 pub const VERSION_WITH_HISTORY: u32 = 12;
 
-/// The first version that keeps the sessions of clients.
-pub const VERSION_WITH_SESSIONS: u32 = 11;
-
-/// The first version in which both nodes choose the same one of two simultaneous connections.
-pub const VERSION_WITH_LINK_RANKS: u32 = 11;
-
 /// The oldest protocol version that this build supports: that of the release before it.
-pub const VERSION_OLDEST: u32 = 10;
+pub const VERSION_OLDEST: u32 = 11;
 
 /// The first release with [`VERSION_OLDEST`].
-pub const RELEASE_OLDEST: &str = "0.2.0";
+pub const RELEASE_OLDEST: &str = "0.3.0";
 
 /// The name under which QUIC negotiates the protocol (ALPN, RFC 7301). It changes only with the handshake.
 pub const ALPN: &[u8] = b"carillon-peer/2";

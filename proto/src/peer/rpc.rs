@@ -35,11 +35,7 @@ pub mod stream_head {
 
 /// Begins the connection of a client.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct ClientOpen {
-    /// Always set: version 0.2.0 sends `answered` only then.
-    #[prost(bool, tag = "1")]
-    pub wants_answered: bool,
-}
+pub struct ClientOpen {}
 
 /// A part of what a client and its node say to each other, in RESP.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -253,7 +249,7 @@ pub struct WhoReply {
     /// The address for other nodes.
     #[prost(string, tag = "5")]
     pub addr: String,
-    /// The node's time, in milliseconds since 1970; 0 from version 0.2.0.
+    /// The node's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub now_ms: u64,
     /// A number that is equal on nodes with the same cluster secret; 0 without a secret.
@@ -491,9 +487,6 @@ pub struct QueryRequest {
     /// The question.
     #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7")]
     pub what: Option<query_request::What>,
-    /// Always set: version 0.2.0 sends names in parts, each a [`Reply`], only then.
-    #[prost(bool, tag = "10")]
-    pub in_parts: bool,
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
     pub as_digests: bool,

@@ -239,8 +239,7 @@ fn change_keys<A>(
         return Err("the sender is not in the view".to_owned());
     }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    // The last release does not know capacities.
-    let capacity = if keys.allows_sessions() { leader.capacity(cx.facts) } else { u64::MAX };
+    let capacity = leader.capacity(cx.facts);
     let batch = keys.read(|keys| Batch::new(unix_ms, proposals).within(capacity, keys));
     let encoded = if batch.capacity.is_some() {
         batch.encode_to_vec()

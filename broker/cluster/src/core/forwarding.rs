@@ -3,7 +3,7 @@
 
 use std::{fmt::Display, time::Duration};
 
-use carillon_keys::{Batch, Rules, WaitingReader};
+use carillon_keys::{Batch, WaitingReader};
 use carillon_mesh::{Nanos, quic::PeerError};
 use carillon_proto::peer::{KeysReply, KeysRequest, reply, request};
 use carillon_raft::transfer_time_max;
@@ -83,10 +83,7 @@ impl Forwarding {
             return;
         }
         let Some(leader) = role.leader else { return self.fail("no leader is known", now) };
-        // A member that has just gone back to the last release may lead. It does not know which rules a session needs.
-        let rules =
-            Some(Rules::needed_by(&proposals)).filter(|rules| *rules > Rules::Third).unwrap_or_default();
-        let batch = Batch { proposals, rules: rules.into(), ..Batch::default() }.encode_to_vec();
+        let batch = Batch { proposals, ..Batch::default() }.encode_to_vec();
         (self.stage, self.began, self.bytes) = (Stage::Asked(leader), now, batch.len());
         self.number += 1;
         cx.outputs.push(Output::Ask {

@@ -17,7 +17,6 @@ use super::{
     lifecycle::{Action, LeaseQuestion, Lifecycle},
     link_watch::LinkWatch,
     questions,
-    versions::Versions,
     views::from_wire,
     vouching::Vouches,
 };
@@ -33,7 +32,6 @@ pub struct Core {
     /// A snapshot has brought this view. The next answer of the leader may bring those before it.
     after_gap: Option<View>,
     links: LinkWatch,
-    versions: Versions,
     vouches: Vouches,
     change_times: ChangeTimes,
     /// `None` while another node leads.
@@ -56,7 +54,6 @@ impl Core {
             views: Views::default(),
             after_gap: None,
             links: LinkWatch::default(),
-            versions: Versions::default(),
             vouches: Vouches::default(),
             change_times: ChangeTimes::default(),
             leader: None,
@@ -81,7 +78,6 @@ impl Core {
         Leader::follow_role(&mut self.leader, &mut self.slowness, cx);
         self.vouches.start(facts.now);
         self.views.follow_voters(cx);
-        self.versions.follow(settings.node, facts);
         self.take(input, cx);
         if self.events.is_empty() {
             self.events.push_back(Event::Wake);

@@ -27,7 +27,6 @@ mod reports;
 mod slow_leader;
 #[cfg(test)]
 mod tests;
-mod versions;
 mod views;
 mod vouching;
 

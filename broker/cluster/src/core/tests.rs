@@ -245,7 +245,7 @@ fn change(proposals: Vec<Proposal>) -> Input<()> {
 }
 
 #[test]
-fn an_entry_has_the_third_rules_also_while_a_member_is_absent() {
+fn an_entry_has_the_newest_rules_also_while_a_member_is_absent() {
     for applied in [None, Some(Rules::First), Some(Rules::Second)] {
         let batch = |rules: Rules| Batch {
             now_ms: 99,
@@ -259,7 +259,7 @@ fn an_entry_has_the_third_rules_also_while_a_member_is_absent() {
         let (LogChange::State(Command::Keys(entry)), _) = leader.writes(change(proposals(10))) else {
             panic!("it writes no keys")
         };
-        assert_eq!(Batch::decode(entry.0), Ok(batch(Rules::Third)));
+        assert_eq!(Batch::decode(entry.0), Ok(batch(Rules::NEWEST)));
     }
 }
 

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_keys::Rules;
 use carillon_mesh::{
     PlaneCommand,
     quic::{
@@ -15,8 +14,7 @@ use carillon_mesh::{
     },
 };
 use carillon_proto::peer::{
-    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, VERSION_WITH_SESSIONS, query_request, request,
-    stream_head,
+    PeerRequest, QueryRequest, Refusal, Reply, StreamHead, query_request, request, stream_head,
 };
 use carillon_raft::serve_rpc;
 use carillon_system::lock::lock;
@@ -188,7 +186,6 @@ impl ClusterNode {
                 hello.node
             )));
         }
-        self.check_version(version)?;
         if hello.node != 0 && self.knows_as_removed(hello.node) {
             return Err(Refusal {
                 is_removed: true,
@@ -196,21 +193,6 @@ impl ClusterNode {
             });
         }
         Ok(version)
-    }
-
-    /// Rejects a node that cannot apply the log as the others do.
-    fn check_version(&self, version: u32) -> Result<(), Refusal> {
-        if version < VERSION_WITH_SESSIONS && self.clients.keys().rules() >= Rules::Fourth {
-            return Err(Refusal::lasting(
-                "this cluster keeps sessions of clients, and the connecting node's version would run their commands twice; upgrade it",
-            ));
-        }
-        Ok(())
-    }
-
-    /// Closes a link to such a node. Returns whether it is one.
-    fn close_if_outdated(&self, link: &Link) -> bool {
-        self.check_version(link.peer.version).inspect_err(|refusal| link.close(&refusal.text)).is_err()
     }
 
     fn knows_as_removed(&self, node: u64) -> bool {
@@ -339,7 +321,6 @@ impl ClusterNode {
         let logged = Arc::new(Mutex::new(BTreeSet::<(String, String)>::new()));
         loop {
             self.close_links_of_removed();
-            self.links.all().iter().for_each(|link| _ = self.close_if_outdated(link));
             let mut wanted = self.addrs_without_link();
             let knows_members = self.state().is_some_and(|state| state.members.contains_key(&self.node()));
             let pause = if knows_members && wanted.is_empty() { ROUND_WHEN_LINKED } else { ROUND };
@@ -463,7 +444,7 @@ impl ClusterNode {
             link.close("a node cannot connect to itself");
             return Ok(None);
         }
-        Ok(Some(link).filter(|link| !self.close_if_outdated(link)))
+        Ok(Some(link))
     }
 
     /// The answer may also be that this node was removed from the cluster.

@@ -8,9 +8,7 @@ use std::{
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_mesh::{Nanos, NodeIncarnation, quic::Link};
-use carillon_proto::peer::{
-    Counts, Incarnation, Names, QueryRequest, VERSION_WITH_SESSIONS, query_request, reply, request,
-};
+use carillon_proto::peer::{Counts, Incarnation, Names, QueryRequest, query_request, reply, request};
 use carillon_system::{clock, lock::lock};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{sleep, timeout};
@@ -150,13 +148,12 @@ impl ClusterNode {
                 // The fault may be between this node and the member only.
                 let mut others = self.peers_in_view();
                 others.retain(|link| link.peer.node != node);
-                let unasked = others.extract_if(.., |link| link.peer.version < VERSION_WITH_SESSIONS).count();
                 let answers = join_all(others.iter().map(|link| self.ask_peer(link, member, question))).await;
                 if let Some(counts) = answers.iter().flatten().find(|counts| !counts.is_gone) {
                     return counts.clone();
                 }
                 let is_silent = self.links.lost(node).is_some_and(|(_, at)| self.is_lease_over(at));
-                if own.is_some() && answers.iter().all(Option::is_some) && (unasked == 0 || !is_silent) {
+                if own.is_some() && answers.iter().all(Option::is_some) {
                     lock(&self.census).note_gone(
                         member,
                         clock::now_ns().saturating_sub(if is_silent { HEAD_START } else { 0 }),

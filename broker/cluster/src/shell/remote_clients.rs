@@ -51,9 +51,7 @@ impl ClusterNode {
     async fn send_requests(&self, end: &NodeEnd, addr: &str) -> Result<(), PeerError> {
         let link = self.visit(addr).await?;
         let mut channel = link.open().await?;
-        channel
-            .send(&StreamHead { kind: Some(stream_head::Kind::Client(ClientOpen { wants_answered: true })) })
-            .await?;
+        channel.send(&StreamHead { kind: Some(stream_head::Kind::Client(ClientOpen {})) }).await?;
         let Channel { mut sender, mut receiver } = channel;
         // Numbers of parts.
         let (sent, answered) = (AtomicU64::new(0), AtomicU64::new(0));

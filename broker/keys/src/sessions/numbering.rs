@@ -11,7 +11,7 @@ use super::{
     Answered, History, SessionCommand, repeat_reply,
     session::{REPLY_BYTES, fingerprint, unknown_outcome},
 };
-use crate::{NodeKeys, View};
+use crate::View;
 
 /// Limit for the replies that a change takes into the log. Fingerprints of further reads may take as much again.
 const ANSWERED_BYTES_MAX: usize = 64 * 1024;
@@ -88,12 +88,8 @@ impl Numbering {
     }
 
     /// The error for the present command, if it must not go into the log.
-    pub fn objection(&self, keys: &NodeKeys) -> Option<&'static str> {
-        let is_unsupported = self.period > 0 && !keys.allows_sessions();
-        if self.is_untraceable() || is_unsupported && self.is_repeated() {
-            return Some(UNKNOWN_OUTCOME);
-        }
-        is_unsupported.then_some("TRYAGAIN a node that is too old for sessions has just joined the cluster")
+    pub fn objection(&self) -> Option<&'static str> {
+        self.is_untraceable().then_some(UNKNOWN_OUTCOME)
     }
 
     /// Applies `CARILLON CONFIRM`.
@@ -113,7 +109,7 @@ impl Numbering {
             self.answered.drain(reads).map(|read| REPLY_BYTES + read.reply.len()).sum::<usize>();
     }
 
-    /// Identifies the present command for its proposal; `None` while the cluster keeps no sessions.
+    /// Identifies the present command for its proposal; `None` if its client knows no period.
     pub fn for_log(&mut self, protocol: Protocol, is_read: bool) -> Option<SessionCommand> {
         let answered = std::mem::take(&mut self.answered).into();
         self.answered_bytes = 0;

@@ -4,7 +4,7 @@ use carillon_proto::{
 };
 
 use super::*;
-use crate::{Batch, KeyLimits, Proposal, Proposer, Replica, Rules};
+use crate::{Batch, KeyLimits, Proposal, Proposer, Replica};
 
 const LIMITS: KeyLimits = KeyLimits { stream_bytes_max: 1 << 20, string_bytes_max: 1 << 30, streams_max: 1 };
 
@@ -188,15 +188,5 @@ fn the_number_of_sessions_is_limited() {
         let (session, period) = (number.reverse_bits(), sessions.period());
         sessions.record(&SessionCommand { session, period, number: 1, ..Default::default() }, b":1\r\n", 1);
         assert!(sessions.len() <= 2 * PERIOD_SESSIONS_MAX);
-    }
-}
-
-#[test]
-fn only_a_session_needs_the_fourth_rules() {
-    let (mut log, mut on) = (Log::new(), connection(7, 1));
-    for (period, rules) in [(0, Rules::Third), (1, Rules::Fourth)] {
-        on.confirm(1, period);
-        log.propose(&mut on, "incr n");
-        assert_eq!(log.replica.rules(), rules);
     }
 }

@@ -18,7 +18,7 @@ use super::{CredentialsError, certificates::provider};
 /// The name in the nodes' certificates.
 pub(super) const NAME: &str = "carillon";
 
-/// The name of the authority. Nodes of version 0.2.0 choose their certificate by it.
+/// The name of the authority. All versions must derive the same certificate.
 const AUTHORITY_NAME: &str = "carillon cluster 2";
 
 /// Distinguishes this use of the secret from others. It is not random, because all nodes must derive the same

@@ -11,8 +11,7 @@ use carillon_proto::{
     limits::{HANDSHAKE_BYTES_MAX, PEER_FRAME_BYTES_MAX},
     peer::{
         FrameError, FrameReader, Hello, PeerRequest, RaftRequest, Refusal, Reply, StreamHead, VERSION,
-        VERSION_OLDEST, VERSION_WITH_LINK_RANKS, Verdict, Welcome, encode_frame, reply, request, stream_head,
-        verdict,
+        VERSION_OLDEST, Verdict, Welcome, encode_frame, reply, request, stream_head, verdict,
     },
 };
 use carillon_system::lock::lock;
@@ -235,8 +234,7 @@ impl Link {
     pub(crate) fn replaces(&self, earlier: &Self) -> bool {
         let are_rivals = !earlier.is_closed()
             && earlier.peer.run == self.peer.run
-            && self.since < earlier.since + SIMULTANEOUS_TIME
-            && self.peer.version >= VERSION_WITH_LINK_RANKS;
+            && self.since < earlier.since + SIMULTANEOUS_TIME;
         !are_rivals || self.rank() > earlier.rank()
     }
 

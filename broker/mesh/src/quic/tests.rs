@@ -5,8 +5,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_proto::peer::{
-    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, VERSION_WITH_LINK_RANKS, Welcome, WhoReply, reply,
-    request,
+    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, Welcome, WhoReply, reply, request,
 };
 use carillon_system::Contents;
 use carillon_system::Tasks;
@@ -134,7 +133,7 @@ async fn the_first_handshake_is_refused_with_the_way_to_upgrade() {
         refused = dialling => refused.to_string(),
         () = accepting => unreachable!(),
     };
-    assert!(refused.contains("to version 0.2.0 first, or stop all nodes"), "{refused}");
+    assert!(refused.contains("to version 0.3.0 first, or stop all nodes"), "{refused}");
 }
 
 #[tokio::test]
@@ -220,14 +219,12 @@ async fn nodes_that_dial_each_other_keep_the_same_link() {
 }
 
 #[tokio::test]
-async fn a_restarted_or_older_peer_keeps_its_newest_link() {
+async fn a_restarted_peer_keeps_its_newest_link() {
     let credentials = with_secret();
     let (left, right) = (endpoint(&credentials), endpoint(&credentials));
-    for (run, version) in [(2, VERSION), (1, VERSION_WITH_LINK_RANKS - 1)] {
-        let (one, _other_end) = connect(&left, &right, 1, version).await;
-        let (other, _other_end) = connect(&left, &right, run, version).await;
-        assert!(one.replaces(&other) && other.replaces(&one), "the rank does not matter");
-    }
+    let (one, _other_end) = connect(&left, &right, 1, VERSION).await;
+    let (other, _other_end) = connect(&left, &right, 2, VERSION).await;
+    assert!(one.replaces(&other) && other.replaces(&one), "the rank does not matter");
 }
 
 #[tokio::test]

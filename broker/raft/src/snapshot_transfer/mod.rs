@@ -47,12 +47,12 @@ pub(super) struct KeysPart {
     number: u64,
     #[prost(bytes = "bytes", tag = "3")]
     part: Bytes,
-    /// The size of all keys. Version 0.2.0 does not send it.
-    #[prost(uint64, optional, tag = "4")]
-    total_bytes: Option<u64>,
+    /// The size of all keys.
+    #[prost(uint64, required, tag = "4")]
+    total_bytes: u64,
 }
 
-/// The answer to a part. Version 0.2.0 gives and expects `null` instead, and needs each part once and in order.
+/// The answer to a part.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Receipt {
     Taken,

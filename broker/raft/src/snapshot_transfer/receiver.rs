@@ -23,7 +23,7 @@ const MISSING: &str = "parts of the snapshot are missing; send it again";
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct SnapshotProgress {
     bytes: u64,
-    total_bytes: Option<u64>,
+    total_bytes: u64,
 }
 
 /// The keys that the leader is sending.
@@ -47,22 +47,20 @@ struct Transfer {
 
 impl ReceivedKeys {
     /// Adds a part, and returns the answer for its sender.
-    pub(crate) async fn add(&self, part: KeysPart, space: &Space) -> Result<Option<Receipt>, String> {
-        let total_bytes = part.total_bytes;
-        if let Some(bytes) = total_bytes.filter(|_| part.number == 0)
-            && let Err(reason) = space.claim_snapshot(bytes)
+    pub(crate) async fn add(&self, part: KeysPart, space: &Space) -> Result<Receipt, String> {
+        if part.number == 0
+            && let Err(reason) = space.claim_snapshot(part.total_bytes)
         {
-            return Ok(Some(Receipt::Refused(reason)));
+            return Ok(Receipt::Refused(reason));
         }
         let mut transfer = Arc::clone(&self.transfer).lock_owned().await;
         let added = long_work::run(move || Ok(Transfer::add(&mut transfer, part))).await;
         match added.map_err(|error| error.to_string())? {
             Ok(progress) => {
                 *lock(&self.progress) = Some((Instant::now(), progress));
-                Ok(total_bytes.map(|_| Receipt::Taken))
+                Ok(Receipt::Taken)
             }
-            Err(reason) if total_bytes.is_some() => Ok(Some(Receipt::Refused(reason))),
-            Err(reason) => Err(reason),
+            Err(reason) => Ok(Receipt::Refused(reason)),
         }
     }
 

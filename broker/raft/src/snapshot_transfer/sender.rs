@@ -31,25 +31,18 @@ pub(crate) async fn send_keys(client: &Client, keys: Replica) -> Result<SentKeys
     });
     let send = async move {
         let mut sent = SentKeys { transfer: rand::random(), parts: 0 };
-        let (mut under_way, mut window, mut can_repeat) = (FuturesOrdered::new(), 1, false);
+        let (mut under_way, mut window) = (FuturesOrdered::new(), 1);
         loop {
             while under_way.len() < window
                 && let Some(part) = parts.recv().await
             {
-                let part = KeysPart {
-                    transfer: sent.transfer,
-                    number: sent.parts,
-                    part: part.into(),
-                    total_bytes: Some(total_bytes),
-                };
-                under_way.push_back(send_part(client, part, can_repeat));
+                let part =
+                    KeysPart { transfer: sent.transfer, number: sent.parts, part: part.into(), total_bytes };
+                under_way.push_back(send_part(client, part));
                 sent.parts += 1;
             }
             let Some(result) = under_way.next().await else { return Ok::<_, RPCError<TypeConfig>>(sent) };
-            if let Some(took) = result? {
-                can_repeat = true;
-                window = if took < QUICK_PART { window + 1 } else { window / 2 }.clamp(1, WINDOW_MAX);
-            }
+            window = if result? < QUICK_PART { window + 1 } else { window / 2 }.clamp(1, WINDOW_MAX);
             if sent.parts == 1 {
                 tracing::info!(node = client.target, total_bytes, "sending a snapshot of the keys");
             }
@@ -61,21 +54,16 @@ pub(crate) async fn send_keys(client: &Client, keys: Replica) -> Result<SentKeys
     Ok(sent)
 }
 
-/// Returns how long it took; `None` if the node is too old for a [`Receipt`].
-async fn send_part(
-    client: &Client,
-    part: KeysPart,
-    can_repeat: bool,
-) -> Result<Option<Duration>, RPCError<TypeConfig>> {
+/// Returns how long it took. A node that is out of reach from the first part on gets no further attempt.
+async fn send_part(client: &Client, part: KeysPart) -> Result<Duration, RPCError<TypeConfig>> {
     let began = Instant::now();
     loop {
         match client.send("snapshot_keys", part.encode_to_vec(), Vec::new(), PART_TIME_MAX).await {
-            Ok(None) => return Ok(None),
-            Ok(Some(Receipt::Taken)) => return Ok(Some(began.elapsed())),
-            Ok(Some(Receipt::Refused(reason))) => {
+            Ok(Receipt::Taken) => return Ok(began.elapsed()),
+            Ok(Receipt::Refused(reason)) => {
                 return Err(Unreachable::new(&io::Error::other(reason)).into());
             }
-            Err(RPCError::Unreachable(_)) if can_repeat && began.elapsed() < PART_TIME_MAX => {
+            Err(RPCError::Unreachable(_)) if part.number > 0 && began.elapsed() < PART_TIME_MAX => {
                 tokio::time::sleep(PAUSE).await;
             }
             Err(error) => return Err(error),

@@ -94,9 +94,9 @@ mod tests {
     /// Runs a node, which leaves this content if it stops in order. Returns what it has found.
     fn run(folder: &Path, leaves: Option<&str>) -> Option<Bytes> {
         let disk = Disk::open(folder).unwrap();
-        leaves.iter().for_each(|content| {
-            disk.history_file().write([content.as_bytes().to_vec()].into_iter()).unwrap()
-        });
+        if let Some(content) = leaves {
+            disk.history_file().write([content.into()].into_iter()).unwrap();
+        }
         disk.take_history()
     }
 

@@ -245,7 +245,7 @@ mod tests {
     #[tokio::test]
     async fn older_versions_reject_a_folder_with_newer_rules() {
         let folder = tempfile::tempdir().unwrap();
-        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "6\n"), (3, false, "6\n")] {
+        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "7\n"), (3, false, "7\n")] {
             let mut log =
                 KeyLog::open(&Disk::open(folder.path()).unwrap(), &NodeKeys::default(), incarnation).unwrap();
             if changes {

@@ -3,10 +3,9 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
-use carillon_acl::User;
-use carillon_keys::{KeyError, NOSCRIPT, Proposal, Rules, database};
+use carillon_keys::{KeyError, NOSCRIPT, Proposal, database};
 use carillon_proto::{command, resp::Value};
-use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script, old::OldScript};
+use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script};
 use carillon_system::clock::unix_time;
 
 use crate::{
@@ -183,14 +182,6 @@ async fn wait_until_next_may_go(reader: &Reader<'_>) {
     while !reader.connection.is_closing() && (reader.connection.has_many_in_flight() || is_plane_full()) {
         reader.wait_for_room().await;
     }
-}
-
-/// Whether a user has the rights for a script that uses keys. Until the log has the third rules, a leader of version 0.2.0 may choose the
-/// old interpreter, which takes some comments for commands.
-pub(crate) fn may_run_in_log(shard: &Shard, user: &User, script: &Script) -> bool {
-    let old =
-        (shard.node.keys.rules() < Rules::Third).then(|| OldScript::compile(&script.source).ok()).flatten();
-    user.may_run_anywhere(&script.commands) && old.is_none_or(|old| user.may_run_anywhere(&old.commands))
 }
 
 /// Why the client's user may not run this command of a script.

@@ -377,12 +377,8 @@ impl Connection {
             let text = format!("ERR a change of {bytes} bytes; the limit is {CHANGE_BYTES_MAX}");
             return self.reply_error(shard, text);
         }
-        let objection = self
-            .session
-            .borrow()
-            .movable
-            .as_ref()
-            .and_then(|movable| movable.numbering.objection(&shard.node.keys));
+        let objection =
+            self.session.borrow().movable.as_ref().and_then(|movable| movable.numbering.objection());
         if let Some(text) = objection {
             return self.reply_error(shard, text);
         }

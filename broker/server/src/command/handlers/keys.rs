@@ -24,7 +24,6 @@ use crate::{
         pipeline::{reply_bytes, script_result_bytes},
         precheck::denial,
         read,
-        script::may_run_in_log,
     },
     connection::{Connection, in_flight::Kind, session::Queued},
     observe::{monitor, shown::Shown},
@@ -109,7 +108,7 @@ pub(super) fn memory_usage(call: &Call<'_>) -> Flow {
 /// [WATCH](https://redis.io/docs/latest/commands/watch/).
 pub(super) fn watch(call: &Call<'_>) -> Flow {
     let keys = &call.shard.node.keys;
-    let needs_rules = keys.rules() < Rules::Fourth && keys.allows_sessions();
+    let needs_rules = keys.rules() < Rules::Fourth;
     if let Some(now_ms) = read::time_if_newest(call).filter(|_| !needs_rules) {
         return call.reply_encoded(watch_at(call.shard, call.connection, call.request, now_ms));
     }
@@ -188,7 +187,7 @@ pub(crate) fn run_script(
     is_read_only: bool,
 ) {
     let user = Arc::clone(&connection.session.borrow().user);
-    let is_denied = !connection.is_unchecked.get() && !may_run_in_log(shard, &user, script);
+    let is_denied = !connection.is_unchecked.get() && !user.may_run_anywhere(&script.commands);
     let denied = "NOPERM Scripts with keys need the right to all keys, to each command in the script, and to all channels if they publish";
     let name = if is_read_only { "EVAL_RO" } else { "EVAL" };
     let count = keys.len().to_string().into();
