@@ -19,8 +19,8 @@ rm -f results/rows.jsonl results/compat.json
 
 # Every suite runs, even after another one has failed: the table must show everything that works.
 failed=0
-GLOBIGNORE=./discovery.test.mjs:./silent-node.test.mjs:./sidecar-faults.test.mjs
-alone=(silent-node.test.mjs sidecar-faults.test.mjs)
+GLOBIGNORE=./discovery.test.mjs:./silent-node.test.mjs:./sidecar-faults.test.mjs:./outages.test.mjs
+alone=(silent-node.test.mjs sidecar-faults.test.mjs outages.test.mjs)
 if [[ ${COMPAT_CLIENTS-} == main ]]; then
   GLOBIGNORE+=:./bridge.test.mjs
 else
@@ -28,7 +28,7 @@ else
   alone+=(beside-redis.test.mjs discovery.test.mjs)
 fi
 node --test --test-concurrency=2 --test-reporter=../not-checked/reporter.mjs ./*.test.mjs || failed=1
-# These suites need the machine for themselves. Two measure milliseconds, one runs thirty processes. In the last, ioredis can lose its
+# These suites need the machine for themselves. Two measure milliseconds, two run up to thirty processes. In the last, ioredis can lose its
 # sharded subscriptions for good if reconnecting takes seconds.
 node --test --test-concurrency=1 --test-reporter=../not-checked/reporter.mjs "${alone[@]}" || failed=1
 PYTHONPATH=../python .venv/bin/pytest -p not_checked -q python || failed=1

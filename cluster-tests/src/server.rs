@@ -212,7 +212,7 @@ impl Server {
         self.process.kill();
     }
 
-    /// Starts it again on the same port, after [`kill`](Self::kill).
+    /// Starts it again on the same port, after [`kill`](Self::kill) or [`stop`](Self::stop).
     pub fn start_again(&mut self) {
         self.process = Process::listening(&mut self.command, self.addr).expect("it starts as it did before");
     }
@@ -224,6 +224,11 @@ impl Server {
 
     /// Sends SIGTERM and waits until it exits. Returns whether it succeeded.
     pub fn terminate(mut self) -> bool {
+        self.stop()
+    }
+
+    /// The same for a server that may start again.
+    pub fn stop(&mut self) -> bool {
         self.signal(Signal::TERM);
         self.process.0.wait().is_ok_and(|status| status.success())
     }

@@ -63,6 +63,11 @@ export class Cluster {
     this.#links.isolate(node.peerPort);
   }
 
+  /** Interrupts the links between all nodes. */
+  isolateAll() {
+    this.#links.isolateAll();
+  }
+
   /** Interrupts the link between two nodes. Both still reach the third. */
   cutLink(one, other) {
     this.#links.cut(one.peerPort, other.peerPort);

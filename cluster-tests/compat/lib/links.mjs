@@ -5,6 +5,9 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { Worker, parentPort, workerData } from 'node:worker_threads';
 
+/** In place of a port: every node. */
+const ANY = 1;
+
 export class Links {
   #thread;
   /** The real ports of the two ends of the cut link. The same port twice cuts all links of its node; zeros cut none. */
@@ -21,6 +24,10 @@ export class Links {
   /** Interrupts both directions between a node and all others. Their clients still reach them. */
   isolate(target) {
     this.cut(target, target);
+  }
+
+  isolateAll() {
+    this.cut(ANY, ANY);
   }
 
   /** Interrupts both directions between two nodes. */
@@ -40,7 +47,7 @@ export class Links {
 
 /** The target sees one address for each node that sends, as behind a NAT. */
 async function relay(port, target, cut) {
-  const isCut = (sender) => [0, 1].every((end) => [sender, target].includes(Atomics.load(cut, end)));
+  const isCut = (sender) => [0, 1].every((end) => [sender, target, ANY].includes(Atomics.load(cut, end)));
   const own = createSocket('udp4').bind(port, '127.0.0.1');
   await once(own, 'listening');
   const senders = new Map();

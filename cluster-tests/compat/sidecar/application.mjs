@@ -52,10 +52,10 @@ export class Application {
     this.#firstSockets = new Map(this.#processes.map(({ pid }) => [pid, socketsOf(pid)]));
   }
 
-  /** `rate` is the maximum number of events a second of each instance. */
-  startTicking(rate) {
+  /** `rate` is the maximum number of events a second of each instance. Unless it `asks`, the application only sends events. */
+  startTicking(rate, { asks = true } = {}) {
     this.#ticking = setInterval(() => this.#isBusy || this.#emit(++this.emitted), 1_000 / rate);
-    if (this.#instances[0].answers) this.#asking = setInterval(() => this.#ask(), QUESTION_INTERVAL_MS);
+    if (asks && this.#instances[0].answers) this.#asking = setInterval(() => this.#ask(), QUESTION_INTERVAL_MS);
   }
 
   stopTicking() {

@@ -78,6 +78,12 @@ pub enum Fault {
     /// The link between two nodes is cut, and then the first node crashes: only other nodes have the messages
     /// that it has answered.
     CutAndKill(usize, usize),
+    /// No node reaches another one.
+    Apart,
+    /// SIGSTOP for a majority; SIGCONT at the end.
+    StopMost(Vec<usize>),
+    /// SIGTERM for a majority at once; started again at the end.
+    TerminateMost(Vec<usize>),
 }
 
 impl Fault {
@@ -107,6 +113,9 @@ impl Fault {
             Self::Throttle(..) => "little processor time",
             Self::Panic(_) => "panic",
             Self::CutAndKill(..) => "link cut, then kill",
+            Self::Apart => "cut of all links",
+            Self::StopMost(_) => "pause of a majority",
+            Self::TerminateMost(_) => "stop of a majority",
         }
     }
 
@@ -117,9 +126,10 @@ impl Fault {
         let mut several: Vec<usize> = (0..nodes).collect();
         random.shuffle(&mut several);
         let minority = several[..random.usize(1..=(nodes - 1) / 2)].to_vec();
-        match random.u32(0..162) {
+        let majority = several[..random.usize(nodes / 2 + 1..=nodes)].to_vec();
+        match random.u32(0..180) {
             0..16 => Self::Kill(minority),
-            16..22 => Self::Kill(several[..random.usize(nodes / 2 + 1..=nodes)].to_vec()),
+            16..22 => Self::Kill(majority),
             22..30 => Self::Terminate(one),
             30..44 => Self::Stop(one),
             44..48 => Self::Wipe(one),
@@ -144,6 +154,9 @@ impl Fault {
             140..144 if can.preload => Self::Stall(Duration::from_millis(random.u64(STALLED_SYNC_MS))),
             144..148 if can.preload => Self::Stall(SlowDisk::HUNG),
             148..154 => Self::Flood(several[..random.usize(1..=nodes)].to_vec()),
+            154..160 => Self::Apart,
+            160..166 => Self::StopMost(majority),
+            166..172 => Self::TerminateMost(majority),
             _ => Self::CutAndKill(one, other),
         }
     }
@@ -190,7 +203,7 @@ impl Fault {
     /// The nodes whose processes it affects.
     fn processes(&self) -> Vec<usize> {
         match self {
-            Self::Kill(nodes) => nodes.clone(),
+            Self::Kill(nodes) | Self::StopMost(nodes) | Self::TerminateMost(nodes) => nodes.clone(),
             Self::Terminate(node)
             | Self::Stop(node)
             | Self::Wipe(node)
@@ -204,10 +217,23 @@ impl Fault {
         }
     }
 
+    /// Whether a node may lose its memory.
+    pub fn may_crash(&self) -> bool {
+        matches!(
+            self,
+            Self::Kill(_)
+                | Self::Wipe(_)
+                | Self::Corrupt(_)
+                | Self::FullDisk(..)
+                | Self::Panic(_)
+                | Self::CutAndKill(..)
+        )
+    }
+
     /// The nodes that may have to disconnect their clients because of it; `None` if all may. Of the two ends of a link, either may.
     pub fn culprits(&self) -> Option<Vec<usize>> {
         Some(match self {
-            Self::Bad(_) => return None,
+            Self::Bad(_) | Self::Apart => return None,
             Self::Far(_) | Self::Stall(_) | Self::Flood(_) | Self::SlowDisks(..) => Vec::new(),
             Self::Part(nodes) => nodes.clone(),
             Self::OneWay(one, other) | Self::Link(one, other) => vec![*one, *other],
@@ -246,6 +272,7 @@ impl Fault {
     pub fn goes_with(&self, other: &Self) -> bool {
         let is_rare = |fault: &Self| {
             matches!(fault, Self::Wipe(_) | Self::Corrupt(_) | Self::Stall(_) | Self::Flood(_))
+                || matches!(fault, Self::Apart | Self::StopMost(_) | Self::TerminateMost(_))
                 || matches!(fault, Self::Kill(nodes) if nodes.len() > 1)
         };
         let others = other.processes();
@@ -295,6 +322,9 @@ impl Fault {
                 assert_eq!(code, Some(0), "SIGTERM ends with success");
             }
             Self::Stop(node) => cluster.stop(*node),
+            Self::Apart => cluster.network.set_all(cut),
+            Self::StopMost(nodes) => nodes.iter().for_each(|node| cluster.stop(*node)),
+            Self::TerminateMost(nodes) => cluster.terminate_at_once(nodes),
             Self::Wipe(node) => {
                 cluster.nodes[*node].kill();
                 cluster.nodes[*node].wipe();
@@ -337,6 +367,7 @@ impl Fault {
     pub fn end(&self, cluster: &mut Cluster) {
         match self {
             Self::Stop(node) => cluster.go_on(*node),
+            Self::StopMost(nodes) => nodes.iter().for_each(|node| cluster.go_on(*node)),
             Self::HungDisk(node) => cluster.nodes[*node].set_sync_delay(Duration::ZERO),
             Self::Throttle(node, _) => cluster.nodes[*node].set_throttle(None),
             Self::FullDisk(full, leaving) => {

@@ -1,6 +1,7 @@
 //! Random faults in rounds, with clients under load and a check after each round.
 
 mod fault;
+mod gaps;
 mod ledger;
 mod resize;
 mod service;
@@ -13,6 +14,7 @@ use std::{
 };
 
 pub use fault::{Can, Fault};
+use gaps::Gaps;
 use ledger::Ledger;
 use service::Service;
 pub use setting::ChaosSettings;
@@ -89,6 +91,7 @@ pub struct Chaos {
     has_large_messages: bool,
     /// Healthy nodes that were fenced in this round, explained.
     outages: Vec<String>,
+    gaps: Gaps,
     /// Statistics so far.
     pub tally: Tally,
     start: Instant,
@@ -134,6 +137,7 @@ impl Chaos {
             flood: None,
             has_large_messages: false,
             outages: Vec::new(),
+            gaps: Gaps::default(),
             tally,
             start,
         }
@@ -154,6 +158,9 @@ impl Chaos {
     pub fn round(&mut self) -> Option<String> {
         let (publishers, subscribers) = setting::clients(&mut self.random, self.settings.nodes);
         self.has_large_messages = publishers.iter().any(|plan| plan.payload_bytes == setting::LARGE_BYTES);
+        self.gaps = Gaps::with_load(
+            publishers.iter().map(|plan| plan.payload_bytes as f64 / plan.every.as_secs_f64()).sum(),
+        );
         let start = Instant::now();
         self.cluster.stopped.clear();
         self.cluster.overloaded.clear();
@@ -183,12 +190,17 @@ impl Chaos {
         history.stopped.clone_from(&self.cluster.stopped);
         history.overloaded.clone_from(&self.cluster.overloaded);
         self.tally.rounds += 1;
+        let needless = self.gaps.judge(&positions.heard(), &self.cluster.settings);
+        self.tally.violations += needless.len();
         let (of_positions, sent) = positions.finish_with_sent();
         history.slow_elsewhere = self.slow_answers(&sent);
         drop(entries);
         let problems = self.judge(&history, start).into_iter().chain(self.tally.add_entries(ledger.judge()));
-        let all: Vec<String> =
-            problems.chain(self.judge_positions(&of_positions)).chain(self.outages.drain(..)).collect();
+        let all: Vec<String> = problems
+            .chain(self.judge_positions(&of_positions))
+            .chain(needless)
+            .chain(self.outages.drain(..))
+            .collect();
         (!all.is_empty()).then(|| all.join("\n"))
     }
 
@@ -249,6 +261,9 @@ impl Chaos {
     fn end_faults(&mut self, have_stopped: &[usize]) {
         self.flood = None;
         let (mut faults, to) = (std::mem::take(&mut self.faults), Instant::now());
+        let lasted = faults.first().map(|(_, from)| to - *from).unwrap_or_default();
+        let kinds: Vec<&Fault> = faults.iter().map(|(fault, _)| fault).collect();
+        self.gaps.note(&kinds, lasted, have_stopped.len(), self.settings.nodes);
         self.random.shuffle(&mut faults);
         let (nodes, has_second) = (self.cluster.nodes.len(), faults.len() + have_stopped.len() > 1);
         for (fault, from) in &faults {

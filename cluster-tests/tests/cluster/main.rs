@@ -29,6 +29,7 @@ mod many_keys;
 mod membership;
 mod networks;
 mod operators;
+mod outages;
 mod partial_partitions;
 mod partitions;
 mod pauses;

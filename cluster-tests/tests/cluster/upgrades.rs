@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use carillon_cluster_tests::{
-    Cable, Cluster, ClusterSettings, PATIENCE, Server, Wire, carillon_binary, eventually,
+    Cluster, ClusterSettings, PATIENCE, Server, Wire, carillon_binary, eventually,
     scenario::{Scenario, assert_closed, clients_of},
 };
-use carillon_proto::{resp::Value, session::UNKNOWN_OUTCOME};
+use carillon_proto::resp::Value;
+
+use crate::outages::Events;
 
 /// Each node sees the changes of keys at the others, and their subscriptions.
 fn assert_one_cluster(cluster: &Cluster) {
@@ -92,34 +94,19 @@ fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
 
 #[test]
 #[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
-fn sessions_begin_at_the_end_of_a_rolling_upgrade() {
+fn sidecars_of_both_builds_lose_nothing_in_a_rolling_upgrade() {
     let (mut cluster, previous) = of_previous_build();
-    let old_sidecar = Server::sidecar_of(&previous, &cluster.client_addrs(), &[]);
-    let [mut old_client, mut old_subscriber] = [(); 2].map(|()| Wire::connect(old_sidecar.addr));
-    old_subscriber.say("subscribe a");
-    let cable = Cable::to(cluster.nodes[0].client);
-    let sidecar = Server::sidecar(&[cable.addr], &[]);
-    for (index, reply) in [UNKNOWN_OUTCOME, UNKNOWN_OUTCOME, "3"].into_iter().enumerate() {
-        cluster.nodes[index].terminate();
+    let addrs = cluster.client_addrs();
+    let sidecars = [Server::sidecar_of(&previous, &addrs, &[]), Server::sidecar(&addrs, &[])];
+    let events = Events::start(&sidecars);
+    for index in 0..3 {
+        assert_eq!(cluster.nodes[index].terminate(), Some(0));
         cluster.nodes[index].binary = None;
         cluster.nodes[index].start();
         cluster.wait_until_serving(&[0, 1, 2]);
-
-        let (mut client, count) = (Wire::connect(sidecar.addr), (index + 1).to_string());
-        client.say("publish a x");
-        assert_eq!(old_subscriber.hear(1), "message a x");
-        cable.drop_replies();
-        client.tell("incr n");
-        cluster.wait("it has run", || (old_client.say("get n") == count).then_some(()));
-        cable.cut();
-        assert_eq!([client.hear(1), client.say("get n")], [reply, &count]);
+        events.wait_until_they_flow();
     }
-    // The earlier build would run repeated commands twice.
-    cluster.nodes[2].terminate();
-    cluster.nodes[2].wipe();
-    cluster.nodes[2].binary = Some(previous);
-    cluster.nodes[2].start();
-    cluster.wait("it is rejected", || {
-        cluster.nodes[0].log().contains("this cluster keeps sessions").then_some(())
-    });
+    // The sidecar of the earlier build needs no upgrade for this.
+    crate::outages::pause(&mut cluster, &[0, 1, 2]);
+    events.finish();
 }

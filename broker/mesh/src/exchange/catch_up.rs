@@ -240,3 +240,173 @@ impl<T> Exchange<T> {
         self.catch_up.take_if(|catch_up| now >= catch_up.asked + IDLE_MAX * self.settings.eviction);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::{
+        message::Message,
+        peer::{Ack, PublishRef},
+        position::Position,
+    };
+
+    use super::{
+        super::tests::{EVICTION, SETTINGS, view},
+        *,
+    };
+    use crate::{CompletionStep, NodeIncarnation, PublishOptions, SavedHistory};
+
+    /// Nodes 1 to 3, which all vote. A dead one is missing.
+    struct Cluster {
+        nodes: BTreeMap<u64, Exchange<u32>>,
+        epoch: u64,
+    }
+
+    impl Cluster {
+        fn new() -> Self {
+            let mut cluster =
+                Self { nodes: (1..=3).map(|node| (node, Exchange::new(SETTINGS))).collect(), epoch: 0 };
+            cluster.install(&[(1, 10), (2, 20), (3, 30)]);
+            cluster
+        }
+
+        fn node(&mut self, node: u64) -> &mut Exchange<u32> {
+            self.nodes.get_mut(&node).expect("it runs")
+        }
+
+        /// Installs the next view at its members, and starts their streams.
+        fn install(&mut self, members: &[NodeIncarnation]) {
+            self.epoch += 1;
+            let view = view(self.epoch, members);
+            for &(node, incarnation) in members {
+                if self.node(node).me() != (node, incarnation) {
+                    self.node(node).begin(node, incarnation, 0);
+                }
+                self.node(node).install(view.clone(), [1, 2, 3].into(), 0);
+            }
+            for (&from, &to) in members.iter().flat_map(|from| members.iter().map(move |to| (from, to))) {
+                let open = self.node(from.0).open_stream(to);
+                if let Some(Ok(position)) = self.node(to.0).accept_stream(&open) {
+                    let start = self.node(from.0).resume_stream(to, &position).expect("it has the messages");
+                    self.node(to.0).start_stream(from, &start).expect("there is no gap");
+                }
+            }
+        }
+
+        /// A message that gets its reply when one other node has it.
+        fn publish(&mut self, at: u64, with: u64, payload: &str) {
+            let (origin, peer) = (self.node(at).me(), self.node(with).me());
+            let message = Message::new(b"c", payload.as_bytes());
+            let number =
+                self.node(at).send(message, PublishOptions::default(), 0, 0).expect("it is in the view");
+            let (frame, mut ack) = (self.node(at).outbound().frame(number).cloned(), Ack::default());
+            self.node(with)
+                .receive(origin, number, frame.expect("it is stored"), true, |_, _| (0, 0))
+                .expect("it is next");
+            assert!(self.node(with).next_ack(origin, &mut ack));
+            self.node(at).take_ack(peer, &ack).expect("it was sent");
+            self.node(at).complete(SETTINGS.grace, &mut Vec::new());
+        }
+
+        /// What a client with this position gets at a node: the payloads, and the number of gaps.
+        fn resume(&mut self, at: u64, position: &Position) -> (String, usize) {
+            let mut cursor = Cursor::from(position.clone());
+            for now in (0..=10).map(|step| step * EVICTION / 10) {
+                let recent = self.node(at).recent(&mut cursor, now);
+                if !recent.is_early {
+                    let frames = recent
+                        .frames
+                        .iter()
+                        .map(|(_, frame)| PublishRef::of_frame(frame).expect("it was sent"));
+                    let payloads = frames.map(|publish| String::from_utf8_lossy(publish.message.payload));
+                    return (payloads.collect(), recent.gaps.len());
+                }
+                for step in self.node(at).advance(now) {
+                    let CompletionStep::Ask(ask) = step else { continue };
+                    let reply = self.nodes.get(&ask.to).map(|peer| peer.answer(&ask.request()));
+                    self.node(at).take_reply(&ask, reply, true, now, |_, _, _| {});
+                }
+            }
+            panic!("the client waits for longer than the eviction time");
+        }
+
+        /// One publisher has moved from node to node, and no node has all its messages. Returns the position before them.
+        fn with_scattered_messages() -> (Self, Position) {
+            let mut cluster = Self::new();
+            let position = cluster.node(1).position();
+            cluster.publish(3, 2, "a");
+            cluster.publish(2, 1, "b");
+            cluster.publish(1, 3, "c");
+            (cluster, position)
+        }
+    }
+
+    #[test]
+    fn after_a_fence_every_node_replays_all_messages_in_order() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        cluster.install(&[(1, 11), (2, 21), (3, 31)]);
+        cluster.publish(2, 3, "d");
+        assert_eq!(
+            [2, 3].map(|node| cluster.resume(node, &position)),
+            [("abcd".into(), 0), ("abcd".into(), 0)]
+        );
+    }
+
+    #[test]
+    fn two_nodes_with_their_memory_are_enough() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        cluster.nodes.remove(&3);
+        cluster.install(&[(1, 11), (2, 21)]);
+        assert_eq!(cluster.resume(1, &position), ("abc".into(), 0));
+    }
+
+    #[test]
+    fn after_two_crashes_a_client_gets_a_gap_and_what_is_left() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        cluster.nodes.remove(&3);
+        cluster.nodes.insert(2, Exchange::new(SETTINGS));
+        cluster.install(&[(1, 11), (2, 21)]);
+        assert_eq!([1, 2].map(|node| cluster.resume(node, &position)), [("bc".into(), 2), ("bc".into(), 2)]);
+    }
+
+    #[test]
+    fn a_saved_history_counts_as_memory() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        cluster.nodes.remove(&3);
+        for (node, exchange) in &mut cluster.nodes {
+            exchange.keep_recent(0);
+            let file: Vec<u8> =
+                exchange.save(0).expect("a client may resume").into_parts().flatten().collect();
+            *exchange = Exchange::new(SETTINGS);
+            exchange.restore(*node, SavedHistory::from_bytes(file.into()).expect("it is whole"), 0);
+        }
+        cluster.install(&[(1, 11), (2, 21)]);
+        assert_eq!(cluster.resume(2, &position), ("abc".into(), 0));
+    }
+
+    /// All origins of the client were quiet and stayed, so nothing showed that it had missed one.
+    #[test]
+    fn an_origin_that_came_and_went_is_replayed_or_reported() {
+        let mut cluster = Cluster::new();
+        cluster.install(&[(1, 10), (2, 20)]);
+        let position = Position { epoch: 2, seen: cluster.node(1).position().seen[..2].to_vec() };
+        cluster.install(&[(1, 10), (2, 20), (3, 31)]);
+        cluster.publish(3, 1, "a");
+        cluster.install(&[(1, 10), (2, 20)]);
+        cluster.nodes.insert(3, Exchange::new(SETTINGS));
+        cluster.install(&[(1, 10), (2, 20), (3, 32)]);
+        assert_eq!(cluster.resume(3, &position), ("a".into(), 0));
+        (0..100).for_each(|second| cluster.node(3).tick(second * 1_000_000_000));
+        assert_eq!(cluster.resume(3, &position), (String::new(), 1), "its record has expired");
+    }
+
+    #[test]
+    fn time_outside_of_a_view_does_not_age_the_history() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        for (node, exchange) in &mut cluster.nodes {
+            exchange.begin(*node, 0, 0);
+            (0..600).for_each(|second| exchange.tick(second * 1_000_000_000));
+        }
+        cluster.install(&[(1, 11), (2, 21), (3, 31)]);
+        assert_eq!(cluster.resume(1, &position), ("abc".into(), 0));
+    }
+}

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
-const EVICTION: Nanos = 3_500_000_000;
+pub(super) const EVICTION: Nanos = 3_500_000_000;
 
-const SETTINGS: ExchangeSettings = ExchangeSettings {
+pub(super) const SETTINGS: ExchangeSettings = ExchangeSettings {
     grace: 50_000_000,
     unacked_bytes_max: 1024,
     lease: 2_500_000_000,
@@ -22,7 +22,7 @@ const SETTINGS: ExchangeSettings = ExchangeSettings {
     recent: RecentBounds { bytes_max: 4096, time: 1_000_000_000 },
 };
 
-fn view(epoch: u64, members: &[NodeIncarnation]) -> View {
+pub(super) fn view(epoch: u64, members: &[NodeIncarnation]) -> View {
     View { epoch, members: members.iter().copied().collect() }
 }
 
@@ -332,9 +332,11 @@ fn a_fence_aborts_a_completion() {
     exchange.take_held(&ask, Held { last: Some(2) }, 1);
     assert_eq!((exchange.advance(1), exchange.next_ask(0)), (Vec::new(), None));
     exchange.install(view(7, &[(1, 11), (2, 20)]), [1, 2, 3].into(), 2);
-    let position = Position { epoch: 6, seen: vec![stamp((3, 30), 1)] };
-    let recent = exchange.recent(&mut Cursor::from(position), 0);
-    assert_eq!((recent.gaps[0].first, recent.gaps[0].last), (2, None));
+    assert!(exchange.start((2, 20), 1));
+    let mut cursor = Cursor::from(Position { epoch: 6, seen: vec![stamp((3, 30), 1)] });
+    assert!(exchange.recent(&mut cursor, 2).is_early, "it asks the other nodes");
+    let recent = exchange.recent(&mut cursor, 2 + EVICTION);
+    assert_eq!((recent.frames.len(), recent.gaps[0].first, recent.gaps[0].last), (1, 3, None));
     assert_eq!(exchange.holds((3, 30)).last, Some(2), "others may still have what is here");
 }
 

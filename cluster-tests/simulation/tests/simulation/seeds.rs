@@ -192,6 +192,28 @@ fn a_shrinking_cluster_serves_for_seeds_0_to_49() {
     (0..50).for_each(|seed| _ = assert_kept(Mode::Shrinking, seed));
 }
 
+#[test]
+fn outages_cause_no_gap_for_seeds_0_to_29() {
+    (0..30).for_each(|seed| _ = assert_kept(Mode::Outages, seed));
+}
+
+/// Three nodes, for which nothing excuses a gap.
+fn assert_no_gap(faults: &[Fault]) {
+    for seed in 0..5 {
+        let settings =
+            WorldSettings { loses_nothing: true, faults: 40_000 * MILLISECOND, ..WorldSettings::of(3) };
+        let mut world = World::new(settings, seed, faults, Keep::Nothing);
+        world.run();
+        assert_eq!(world.judge.violation(), None, "seed {seed}");
+    }
+}
+
+/// The two dead nodes are a majority, but the first one has left the view before the messages that the third may lack.
+#[test]
+fn a_crash_long_after_another_one_causes_no_gap() {
+    assert_no_gap(&[fault(6000, 30_000, Kill(vec![0])), fault(16_000, 3000, Kill(vec![1]))]);
+}
+
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
 #[test]
 fn the_last_voter_waits_for_members_outside_the_view() {

@@ -1,0 +1,303 @@
+//! While the majority is away, clients behind sidecars only wait. They get a gap only if messages can really be gone.
+//! `compat/outages.test.mjs` has the same with real libraries, beside a Redis.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use carillon_cluster_tests::{
+    Cable, Cluster, ClusterSettings, Node, PATIENCE, Path, Server, SmallDisk, Wire, eventually,
+};
+
+use crate::ms;
+
+const ALL: [usize; 3] = [0, 1, 2];
+
+/// Longer than a lease and than the eviction time.
+const OUTAGE: Duration = Duration::from_secs(4);
+
+/// A publisher and a subscriber behind each sidecar. Publishers do not wait for replies, like an adapter. Each fifth message is that of a script.
+pub(crate) struct Events {
+    is_over: Arc<AtomicBool>,
+    /// The last number of each publisher, and the last one of it that each subscriber has got.
+    sent: Vec<Arc<AtomicU64>>,
+    heard: Vec<Arc<[AtomicU64]>>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Events {
+    pub(crate) fn start(sidecars: &[Server]) -> Self {
+        let (is_over, mut threads) = (Arc::<AtomicBool>::default(), Vec::new());
+        let mut subscribe = |sidecar: &Server| {
+            let heard: Arc<[AtomicU64]> = sidecars.iter().map(|_| AtomicU64::new(0)).collect();
+            let (mut wire, last) = (Wire::connect(sidecar.addr), Arc::clone(&heard));
+            assert_eq!(wire.say("subscribe events"), "subscribe events 1");
+            threads.push(thread::spawn(move || listen(wire, &last)));
+            heard
+        };
+        let heard = sidecars.iter().map(&mut subscribe).collect();
+        let publish = |(index, sidecar): (usize, &Server)| {
+            let (sent, addr, is_over) = (Arc::<AtomicU64>::default(), sidecar.addr, Arc::clone(&is_over));
+            let last = Arc::clone(&sent);
+            threads.push(thread::spawn(move || publish(addr, index, &last, &is_over)));
+            sent
+        };
+        let sent = sidecars.iter().enumerate().map(publish).collect();
+        let events = Self { is_over, sent, heard, threads };
+        events.wait_until_they_flow();
+        events
+    }
+
+    /// Waits until every subscriber has got a message that each publisher sends from now on.
+    pub(crate) fn wait_until_they_flow(&self) {
+        let sent: Vec<u64> = self.sent.iter().map(|sent| sent.load(Relaxed)).collect();
+        let has_later =
+            |heard: &Arc<[AtomicU64]>| heard.iter().zip(&sent).all(|(last, sent)| last.load(Relaxed) > *sent);
+        let flow = || {
+            assert!(
+                !self.threads.iter().any(JoinHandle::is_finished),
+                "a client has failed; see its panic above"
+            );
+            self.heard.iter().all(has_later).then_some(())
+        };
+        assert!(
+            eventually(PATIENCE, flow).is_some(),
+            "after {sent:?}, subscribers have only {:?}",
+            self.heard
+        );
+    }
+
+    /// Fails unless every subscriber has got every message once and in order, on its first connection.
+    pub(crate) fn finish(self) {
+        self.wait_until_they_flow();
+        self.is_over.store(true, Relaxed);
+        self.threads.into_iter().for_each(|thread| thread.join().expect("no client has failed"));
+    }
+}
+
+fn publish(addr: SocketAddr, index: usize, sent: &AtomicU64, is_over: &AtomicBool) {
+    let mut wire = Wire::connect(addr);
+    while !is_over.load(Relaxed) {
+        let number = sent.fetch_add(1, Relaxed) + 1;
+        wire.tell(&if number.is_multiple_of(5) {
+            format!("eval redis.call('incr','n')redis.call('publish','events',ARGV[1]) 0 {index}:{number}")
+        } else {
+            format!("publish events {index}:{number}")
+        });
+        thread::sleep(ms(20));
+    }
+    let replies = wire.hear(sent.load(Relaxed) as usize);
+    assert!(replies.split(';').all(|reply| reply == "null" || reply.parse::<u64>().is_ok()), "{replies}");
+    wire.say(&format!("publish events {index}:end"));
+}
+
+fn listen(mut wire: Wire, heard: &[AtomicU64]) {
+    wire.socket.set_read_timeout(None).expect("a socket");
+    let mut ended = 0;
+    while ended < heard.len() {
+        let message = wire.hear(1);
+        let (index, number) =
+            message.strip_prefix("message events ").and_then(|text| text.split_once(':')).expect(&message);
+        if number == "end" {
+            ended += 1;
+        } else {
+            let expected = heard[index.parse::<usize>().expect("a publisher")].fetch_add(1, Relaxed) + 1;
+            assert_eq!(number, expected.to_string(), "the next message of publisher {index}");
+        }
+    }
+}
+
+/// Three nodes, and a sidecar for each of them at first.
+fn busy_cluster(settings: ClusterSettings) -> (Cluster, [Server; 3], Events) {
+    let cluster = Cluster::form(settings);
+    let sidecars = ALL.map(|_| Server::sidecar(&cluster.client_addrs(), &[]));
+    let events = Events::start(&sidecars);
+    (cluster, sidecars, events)
+}
+
+fn default_times() -> ClusterSettings {
+    ClusterSettings::with_default_times(3)
+}
+
+pub(crate) fn pause(cluster: &mut Cluster, nodes: &[usize]) {
+    nodes.iter().for_each(|node| cluster.stop(*node));
+    thread::sleep(OUTAGE);
+    nodes.iter().for_each(|node| cluster.go_on(*node));
+}
+
+#[test]
+fn an_outage_of_the_network_is_only_a_pause() {
+    let (cluster, _sidecars, events) = busy_cluster(default_times());
+    cluster.network.set_all(Path::CUT);
+    thread::sleep(OUTAGE);
+    cluster.network.heal();
+    events.finish();
+    assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") >= Some(1.0)));
+}
+
+#[test]
+fn a_stall_of_the_majority_is_only_a_pause() {
+    let (mut cluster, _sidecars, events) = busy_cluster(ClusterSettings { shards: 2, ..default_times() });
+    pause(&mut cluster, &ALL);
+    events.wait_until_they_flow();
+    pause(&mut cluster, &[0, 1]);
+    events.finish();
+}
+
+/// In service, a node forgets a departed one after six eviction times.
+#[test]
+fn time_without_service_does_not_use_up_the_history() {
+    let settings = ClusterSettings { recent: ms(1000), ..ClusterSettings::of(3) };
+    let (outage, (cluster, _sidecars, events)) = (7 * settings.eviction, busy_cluster(settings));
+    cluster.network.set_all(Path::CUT);
+    thread::sleep(outage);
+    cluster.network.heal();
+    events.finish();
+}
+
+/// The node that remains has every message, and knows that the first one has acknowledged nothing since its death.
+#[test]
+fn a_second_node_restarts_while_one_is_dead() {
+    let (mut cluster, _sidecars, events) = busy_cluster(default_times());
+    cluster.nodes[0].kill();
+    cluster.wait_until_serving(&[1, 2]);
+    assert_eq!(cluster.nodes[1].terminate(), Some(0));
+    cluster.nodes[1].start();
+    events.wait_until_they_flow();
+    cluster.nodes[2].kill();
+    cluster.nodes[2].start();
+    events.finish();
+}
+
+#[test]
+fn all_nodes_stop_at_once_and_lose_nothing() {
+    let (mut cluster, _sidecars, events) = busy_cluster(default_times());
+    cluster.terminate_at_once(&ALL);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    events.finish();
+    assert!(cluster.nodes.iter().all(|node| !node.data.join("history").exists()), "payloads stay on no disk");
+}
+
+/// The subscriber is away while its messages are published. It then reaches only a node that has never had them.
+#[test]
+fn a_restarted_node_fetches_what_a_subscriber_has_missed() {
+    let mut cluster = Cluster::form(default_times());
+    let cable = Cable::to(cluster.nodes[0].client);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    let (mut subscriber, mut publisher) =
+        (Wire::connect(sidecar.addr), Wire::connect(cluster.nodes[1].client));
+    subscriber.say("subscribe a");
+    cluster.nodes[0].kill();
+    // More than one answer of another node.
+    let payloads: Vec<String> = (0..20).map(|number| format!("{number}{}", "x".repeat(50_000))).collect();
+    payloads.iter().for_each(|payload| drop(publisher.say(&format!("publish a {payload}"))));
+    cluster.nodes[0].start();
+    payloads.iter().for_each(|payload| assert!(subscriber.hear(1) == format!("message a {payload}")));
+    assert!(sidecar.metric("carillon_sidecar_moves_total{cause=\"gap\"}") < 1.0, "no node has refused");
+}
+
+/// A node without a cluster, with a subscriber behind a sidecar.
+struct Single {
+    node: Server,
+    folder: tempfile::TempDir,
+    subscriber: Wire,
+    _sidecar: Server,
+}
+
+impl Single {
+    fn start() -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let node = Server::carillon(&["--data-dir", folder.path().to_str().expect("text")]);
+        let sidecar = Server::sidecar(&[node.addr], &[]);
+        let mut subscriber = Wire::connect(sidecar.addr);
+        subscriber.say("subscribe a");
+        Self { node, folder, subscriber, _sidecar: sidecar }
+    }
+
+    /// Restarts the node in order, and passes it the path of its history meanwhile.
+    fn restart(&mut self, meanwhile: impl FnOnce(&std::path::Path)) {
+        assert!(self.node.stop());
+        meanwhile(&self.folder.path().join("history"));
+        self.node.start_again();
+        assert_eq!(Wire::connect(self.node.addr).say("ping"), "PONG");
+    }
+
+    fn assert_gap(mut self) {
+        assert_eq!(self.subscriber.bytes_until_end(), b"");
+    }
+}
+
+#[test]
+fn the_only_node_restarts_and_loses_nothing() {
+    let mut node = Server::carillon(&[]);
+    let sidecars = [(); 2].map(|()| Server::sidecar(&[node.addr], &[]));
+    let events = Events::start(&sidecars);
+    for _ in 0..3 {
+        assert!(node.stop());
+        node.start_again();
+        events.wait_until_they_flow();
+    }
+    events.finish();
+}
+
+#[test]
+fn a_damaged_history_gives_a_gap() {
+    let mut single = Single::start();
+    single.restart(|file| {
+        let mut bytes = fs::read(file).expect("the node has left its history");
+        bytes[50] ^= 1;
+        fs::write(file, bytes).expect("it is writable");
+    });
+    single.assert_gap();
+}
+
+#[test]
+fn the_history_of_an_earlier_run_gives_a_gap() {
+    let (mut single, mut earlier) = (Single::start(), Vec::new());
+    single.restart(|file| earlier = fs::read(file).expect("the node has left its history"));
+    single.restart(|file| fs::write(file, earlier).expect("it is writable"));
+    single.assert_gap();
+}
+
+#[test]
+fn without_resuming_clients_no_payload_reaches_the_disk() {
+    let mut cluster = Cluster::form(default_times());
+    Wire::connect(cluster.nodes[0].client).say("publish a secret");
+    for node in &mut cluster.nodes {
+        assert_eq!(node.terminate(), Some(0));
+        assert!(!node.data.join("history").exists(), "{}", node.name);
+    }
+}
+
+#[test]
+fn a_hung_write_of_the_history_does_not_block_the_stop() {
+    let mut single = Single::start();
+    let file = single.folder.path().join("history");
+    // Nobody reads this pipe, so a write of more than its buffer never ends.
+    assert!(std::process::Command::new("mkfifo").arg(&file).status().expect("mkfifo can be run").success());
+    Wire::connect(single.node.addr).say(&format!("publish other {}", "x".repeat(1 << 20)));
+    single.restart(|file| fs::remove_file(file).expect("it is still there"));
+    single.assert_gap();
+}
+
+#[test]
+fn a_full_disk_does_not_block_the_stop() {
+    let Some(disk) = SmallDisk::mount(64) else { return };
+    let mut node = Server::carillon(&["--data-dir", disk.data().to_str().expect("text")]);
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe a");
+    Wire::connect(node.addr).say(&format!("publish other {}", "x".repeat(20 << 20)));
+    disk.fill();
+    assert!(node.stop());
+    assert!(!disk.data().join("history").exists());
+    node.start_again();
+    assert_eq!(subscriber.bytes_until_end(), b"");
+}
