@@ -26,7 +26,7 @@ const IDLE_MAX: u64 = 3;
 /// A catch-up. It belongs to one view.
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
-    peers: BTreeMap<u64, Peer>,
+    peers: BTreeMap<u64, Holder>,
     /// The first message of each origin that a client needs.
     wanted: BTreeMap<Origin, u64>,
     /// A request for messages has no answer yet. There is one at a time, so that the streams keep their bandwidth.
@@ -35,8 +35,9 @@ pub(super) struct CatchUp {
     asked: Nanos,
 }
 
+/// Another node, which may have what this one lacks.
 #[derive(Debug)]
-struct Peer {
+struct Holder {
     history: Option<HistoryReply>,
     /// When it may get the next question; `None` while an answer is pending.
     due: Option<Nanos>,
@@ -45,7 +46,7 @@ struct Peer {
     deadline: Nanos,
 }
 
-impl Peer {
+impl Holder {
     fn record(&self, origin: Origin) -> Option<&OriginRecord> {
         record_of(self.history.as_ref()?, origin)
     }
@@ -64,7 +65,7 @@ impl Peer {
 }
 
 impl CatchUp {
-    fn awaited(&self, now: Nanos) -> impl Iterator<Item = (u64, &Peer)> {
+    fn awaited(&self, now: Nanos) -> impl Iterator<Item = (u64, &Holder)> {
         self.peers.iter().filter(move |(_, peer)| now < peer.deadline).map(|(node, peer)| (*node, peer))
     }
 }
@@ -117,7 +118,7 @@ impl<T> Exchange<T> {
         {
             catch_up.wanted.entry(origin).and_modify(|wanted| *wanted = first.min(*wanted)).or_insert(first);
         }
-        let may_help = |peer: &Peer| {
+        let may_help = |peer: &Holder| {
             peer.history.is_none() || holes.iter().any(|(origin, holes)| peer.offer(*origin, holes).is_some())
         };
         catch_up.awaited(now).any(|(_, peer)| may_help(peer))
@@ -227,7 +228,7 @@ impl<T> Exchange<T> {
         let Some(catch_up) = &mut self.catch_up else { return };
         let deadline = now + self.settings.eviction;
         for node in self.view.members.keys().chain(voters.all()).filter(|node| **node != self.node) {
-            catch_up.peers.entry(*node).or_insert(Peer {
+            catch_up.peers.entry(*node).or_insert(Holder {
                 history: None,
                 due: Some(now),
                 pause: PAUSE,

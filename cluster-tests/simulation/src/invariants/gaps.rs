@@ -13,7 +13,8 @@ pub(super) struct Gaps {
     limits: RecentBounds,
     /// How long a node relies on a question without an answer, and on voters that have been replaced.
     patience: Nanos,
-    is_never_excused: bool,
+    /// The faults are such that no gap is needed, unless the cluster shrinks.
+    is_strict: bool,
     /// The time and the memory of each message.
     published: Vec<(Nanos, usize)>,
     /// The seconds in which a node has taken part in a view.
@@ -50,7 +51,7 @@ impl Gaps {
         Self {
             limits: settings.exchange.recent,
             patience: settings.exchange.ring_time + SECOND,
-            is_never_excused: settings.loses_nothing,
+            is_strict: settings.loses_nothing,
             published: Vec::new(),
             service: Vec::new(),
             epochs: BTreeMap::new(),
@@ -105,10 +106,24 @@ impl Gaps {
         let left = self.left.get(&(gap.origin.node, gap.origin.incarnation)).copied();
         let next_view = self.epochs.range(epoch + 1..).next().map(|(_, at)| *at);
         let since = [sent, left, next_view].into_iter().flatten().min().unwrap_or(at);
-        if !self.is_never_excused && (self.is_beyond_limits(since) || self.may_be_gone(at, by, since)) {
+        let is_excused = if self.is_strict {
+            self.has_shrunk() && self.may_be_gone(at, by, since)
+        } else {
+            self.is_beyond_limits(since) || self.may_be_gone(at, by, since)
+        };
+        if is_excused {
             return Ok(());
         }
         Err(format!("node {by} reports {gap:?}, but the messages since {} are not gone", Moment(since)))
+    }
+
+    /// Whether stopping nodes have given up their votes. The others can then serve while most of the former voters are away.
+    fn has_shrunk(&self) -> bool {
+        let largest = self.voters.keys().map(BTreeSet::len).max().unwrap_or_default();
+        let last_use = |size: fn(usize, usize) -> bool| {
+            self.voters.iter().filter(|(nodes, _)| size(nodes.len(), largest)).map(|(_, used)| *used).max()
+        };
+        last_use(|own, largest| own < largest) > last_use(|own, largest| own == largest)
     }
 
     fn is_beyond_limits(&self, since: Nanos) -> bool {

@@ -214,6 +214,12 @@ fn a_crash_long_after_another_one_causes_no_gap() {
     assert_no_gap(&[fault(6000, 30_000, Kill(vec![0])), fault(16_000, 3000, Kill(vec![1]))]);
 }
 
+/// A node still doubted the only voter of the first second, so that nothing could prove the end of the founder's later origins.
+#[test]
+fn voters_from_before_a_fence_do_not_count_for_later_origins() {
+    assert_kept(Mode::Outages, 393);
+}
+
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
 #[test]
 fn the_last_voter_waits_for_members_outside_the_view() {
