@@ -118,7 +118,7 @@ async fn the_next_protocol_version_is_compatible_and_later_ones_are_rejected() {
     match dial(&endpoint, addr, &hello(1, VERSION_OLDEST - 1)).await {
         Err(PeerError::Refused(Refusal { is_temporary: false, text, .. })) => {
             assert!(
-                text.starts_with("the connecting node speaks versions 1 to 9 of the peer protocol"),
+                text.starts_with("the connecting node speaks versions 1 to 10 of the peer protocol"),
                 "{text}"
             );
             assert!(text.contains(WAYS_TO_UPGRADE), "{text}");
@@ -179,7 +179,7 @@ async fn a_change_of_keys_raises_the_format_of_the_folder() {
         tokio::net::TcpStream::connect(broker.client_addr().expect("a port")).await.expect("it serves");
     client.write_all(b"set a b\r\n").await.expect("is taken");
     assert_eq!(client.read_u8().await.expect("a reply"), b'+');
-    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "6\n");
+    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "7\n");
 }
 
 #[tokio::test]

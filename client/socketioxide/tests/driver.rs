@@ -62,7 +62,8 @@ async fn gaps_are_reported_by_channel() {
     driver.publish("c".to_owned(), b"1".to_vec()).await.expect("publishes");
     assert_eq!(next(&mut heard).await.1, b"1");
     broker.shutdown().await.expect("ends in order");
-    // The restarted node has lost all messages, and cannot know which they were.
+    // Without its folder, the node has lost all messages, and cannot know which they were.
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let broker = start(folder.path(), addr).await;
     let gap = tokio::time::timeout(PATIENCE, told.recv()).await.expect("in time").expect("a gap");
     assert_eq!((gap, driver.gaps()), (("c".to_owned(), true), 1));

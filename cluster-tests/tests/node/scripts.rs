@@ -250,14 +250,12 @@ fn scripts_get_the_time_and_new_random_numbers() {
     }
 }
 
-/// Before its first change, a node has the first rules.
+/// Before its first change, a node has the first rules, whose interpreter takes this comment for a command.
 #[test]
-fn a_comment_that_older_rules_run_needs_the_rights() {
+fn a_comment_in_the_first_script_of_a_node_does_not_run() {
     let server = Server::carillon(&[]);
     let mut wire = Wire::connect(server.addr);
-    wire.say("acl setuser eve on nopass ~* +@all -del;auth eve x");
-    let request = ["eval", "--[=[\nredis.call('del', 'k')\n--]=]\nreturn redis.call('get', 'k')", "0"];
-    assert!(matches!(wire.ask(&request), Value::Error(text) if text.starts_with("NOPERM")));
-    wire.say("set k v");
-    assert_eq!(wire.ask(&request), Value::Bulk("v".into()));
+    wire.say("acl setuser eve on nopass ~* +@all -incr;auth eve x");
+    let request = ["eval", "--[=[\nredis.call('incr', 'k')\n--]=]\nreturn redis.call('exists', 'k')", "0"];
+    assert_eq!(wire.ask(&request), Value::Integer(0));
 }
