@@ -51,8 +51,8 @@ pub(crate) trait Observed: Send + Sync + 'static {
 
 /// Provides the other answers of a node.
 pub(crate) trait Source: Observed + Data {
-    /// Makes the node leave its cluster and stop.
-    fn stop(&self);
+    /// Makes the node leave its cluster and stop. Returns a warning if that takes the majority.
+    fn stop(&self) -> Option<String>;
 
     /// The status of every node of the cluster, as far as known here.
     fn nodes(&self) -> impl Future<Output = Value> + Send;
@@ -172,7 +172,11 @@ fn node_routes<S: Source>() -> [Route<S>; 5] {
             "the subscribers of `?channel=NAME` on all nodes; `&shard=true` for a shard channel",
         ),
         Route::post("/log-level", log_level::<S>, "sets the log level to the request's body"),
-        Route::post("/drain", drain::<S>, "stops the node as SIGTERM does; it stays a member"),
+        Route::post(
+            "/drain",
+            drain::<S>,
+            "stops the node as SIGTERM does; it stays a member. A second line of the answer warns if no node can be spared",
+        ),
     ]
 }
 
@@ -212,9 +216,9 @@ async fn scrape<S: Observed>(State(source): State<Arc<S>>, headers: HeaderMap) -
     }
 }
 
-async fn drain<S: Source>(State(source): State<Arc<S>>) -> &'static str {
-    source.stop();
-    "draining\n"
+async fn drain<S: Source>(State(source): State<Arc<S>>) -> String {
+    let warning = source.stop().map(|warning| format!("warning: {warning}\n"));
+    format!("draining\n{}", warning.unwrap_or_default())
 }
 
 async fn status<S: Observed>(State(source): State<Arc<S>>) -> Json<Value> {

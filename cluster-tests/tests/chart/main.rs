@@ -87,6 +87,10 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
         if name.0 == "Secret" {
             object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
         }
+        if name.0 == "StatefulSet" {
+            let checksum = &charts[name]["metadata"]["annotations"]["checksum/pod"];
+            object["metadata"]["annotations"]["checksum/pod"] = checksum.as_str().expect("a text").into();
+        }
         let show = |object: &Value| serde_json::to_string_pretty(object).expect("JSON");
         assert_eq!(show(object), show(&charts[name]), "{name:?} of kustomize, and of the chart");
     }

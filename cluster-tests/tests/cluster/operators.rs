@@ -39,11 +39,28 @@ fn operators_see_the_cluster_from_any_node() {
 }
 
 #[test]
+fn a_stop_that_takes_the_majority_warns() {
+    let mut cluster = Cluster::form(ClusterSettings { drain: ms(100), ..ClusterSettings::of(3) });
+    assert_eq!(cluster.nodes[0].terminate(), Some(0));
+    assert!(!cluster.nodes[0].log().contains("spared"));
+    cluster.wait_until_serving(&[1, 2]);
+    let drained = run(&["drain", "--admin-addr", &cluster.nodes[1].admin.to_string()], &[], b"");
+    assert!(drained.output.contains("warning: no node can be spared: with '"), "{}", drained.output);
+    assert_eq!((drained.code, cluster.nodes[1].wait()), (Some(0), Some(0)));
+
+    cluster.nodes[1].start();
+    cluster.wait_until_serving(&[1, 2]);
+    assert_eq!(cluster.nodes[2].terminate(), Some(0));
+    assert!(cluster.nodes[2].log().contains("no node can be spared"));
+}
+
+#[test]
 fn a_drained_node_leaves_and_exits() {
     let mut cluster = Cluster::form(ClusterSettings { drain: ms(100), ..ClusterSettings::of(3) });
     let leader = cluster.wait_for_leader(&[0, 1, 2]);
     let admin = cluster.nodes[leader].admin.to_string();
-    assert_eq!(run(&["drain", "--admin-addr", &admin], &[], b"").code, Some(0));
+    let drained = run(&["drain", "--admin-addr", &admin], &[], b"");
+    assert_eq!((drained.code, drained.output.contains("warning")), (Some(0), false), "{}", drained.output);
     assert_eq!(cluster.nodes[leader].wait(), Some(0));
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
     cluster.wait_until_serving(&others);

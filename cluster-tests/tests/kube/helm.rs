@@ -17,7 +17,7 @@ fn helm(stage: &Stage, args: &str) {
 }
 
 /// `helm install` or `helm upgrade`.
-fn try_deploy(stage: &Stage, args: &str) -> Result<String, String> {
+pub(crate) fn try_deploy(stage: &Stage, args: &str) -> Result<String, String> {
     let args = format!("{args} --set resources.requests.cpu={CPU_REQUEST} carillon");
     run(stage.kube.command("helm", &args).arg(ours("deploy/helm/carillon")), "")
 }
@@ -87,6 +87,31 @@ fn helm_scales_and_takes_over_after_kubectl() {
     assert!(adopted.iter().map(Pod::uid).eq(first.iter().map(Pod::uid)), "no pod was replaced");
     helm(&stage, "test carillon --logs");
     stage.finish(0);
+}
+
+#[test]
+fn an_upgrade_does_not_take_the_majority_unasked() {
+    let stage = Stage::with_volumes(3);
+    let first = deploy(&stage, "install");
+    let wait_for_two = || {
+        wait_until("two are ready", || {
+            stage.kube.get("statefulsets/carillon")["status"]["readyReplicas"] == 2
+        });
+    };
+    first[0].filter("udp dport 7379 drop");
+    wait_for_two();
+    let refusal =
+        try_deploy(&stage, "upgrade --set podLabels.version=next").expect_err("no node can be spared");
+    assert!(refusal.contains("but not carillon-0") && refusal.contains("insistOnRevision=2"), "{refusal}");
+    try_deploy(&stage, "upgrade --set networkPolicy.enabled=false").expect("it replaces no pod");
+    try_deploy(&stage, "upgrade --set podLabels.version=next,insistOnRevision=2")
+        .expect_err("that was for the previous one");
+    assert!(stage.kube.gone().is_empty());
+    deploy(&stage, "upgrade --set podLabels.version=next,insistOnRevision=3");
+
+    stage.pod(2).filter("udp dport 7379 drop");
+    wait_for_two();
+    try_deploy(&stage, "upgrade --set podLabels.version=cure").expect("it begins with the sick pod");
 }
 
 #[test]

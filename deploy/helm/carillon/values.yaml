@@ -65,6 +65,10 @@ preStopSeconds: 3
 terminationGracePeriodSeconds: 30
 minReadySeconds: 5
 
+# "helm upgrade" refuses to replace pods while no node can be spared, and names a revision. Set it here to upgrade anyway.
+# Later upgrades are checked again.
+insistOnRevision: 0
+
 resources:
   requests:
     cpu: 250m

@@ -74,8 +74,11 @@ fn verdict(status: &Value) -> String {
 /// Drains a node.
 pub fn drain(settings: &AdminSettings) -> ExitCode {
     match ask(settings, "/drain", Some("")) {
-        Ok(_) => {
+        Ok(answer) => {
             super::print_line("the node disconnects its clients, leaves the view and stops");
+            for warning in answer.lines().skip(1) {
+                super::print_line(&line::printable(warning));
+            }
             ExitCode::SUCCESS
         }
         Err(text) => fail(&text),

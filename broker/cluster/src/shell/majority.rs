@@ -45,6 +45,11 @@ impl ClusterNode {
         })
     }
 
+    /// A warning, if a stop of this node would take the majority.
+    pub fn warning_of_stop(&self) -> Option<String> {
+        self.with_facts(self.membership.get()?, |facts| majority::warning_of_stop(self.node(), facts))
+    }
+
     /// Adds peers that are too old, or a lost majority, to the reason why the node does not serve.
     pub fn explain(&self, why: &str) -> String {
         let why = self.state().unwrap_or_default().with_names(why);

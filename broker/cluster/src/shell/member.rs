@@ -220,6 +220,9 @@ impl ClusterNode {
 
     /// Starts to drain, which is the last condition. Returns when another node leads, if one can.
     pub async fn drain(&self) {
+        if let Some(warning) = self.warning_of_stop() {
+            tracing::warn!("{warning}");
+        }
         self.condition.send_replace(Condition::Draining);
         self.input(Input::Drain);
         if let Some(membership) = self.membership.get()

@@ -6,6 +6,7 @@ mod counter;
 mod drains;
 mod leaders;
 mod silence;
+mod spare;
 
 use std::{net::ToSocketAddrs as _, process::Command};
 
