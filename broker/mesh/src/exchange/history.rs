@@ -38,17 +38,6 @@ pub(super) struct Record {
     needed_until: Nanos,
 }
 
-/// The voters that can have confirmed messages which this node has missed.
-#[derive(Debug, Default)]
-struct Doubt {
-    /// All since it began to miss messages.
-    voters: Voters,
-    /// Its last view before the last fence, and the voters of the origins after that view.
-    after_fence: Option<(u64, Voters)>,
-    /// The time in service at which it last missed messages.
-    renewed: Nanos,
-}
-
 #[derive(Debug)]
 pub(super) struct History {
     /// Messages stay for two to three times as long, and records for twice as long.
@@ -61,7 +50,8 @@ pub(super) struct History {
     remembers_after: Option<u64>,
     /// The last view of an origin whose record has expired.
     pub(super) forgotten: u64,
-    doubt: Option<Doubt>,
+    /// The voters since this node began to miss messages, and the time in service at which it last did.
+    doubt: Option<(Voters, Nanos)>,
     /// The time in which this node has taken part in a view. Only that time makes the history older.
     in_service: Nanos,
     ticked: Nanos,
@@ -109,34 +99,17 @@ impl History {
 
     /// This node may miss messages that get their reply from these voters, or from later ones.
     pub(super) fn doubt(&mut self, voters: &Voters) {
-        if self.remembers_after.is_some() {
-            let doubt = self.doubt.get_or_insert_default();
-            (doubt.voters, doubt.renewed) = (doubt.voters.with(voters), self.in_service);
-        }
+        self.doubt = self.remembers_after.map(|_| (self.doubted_voters().with(voters), self.in_service));
     }
 
-    /// This node has left the view. Origins that enter from now on use these voters, or later ones.
-    pub(super) fn note_fence(&mut self, voters: Voters) {
-        self.doubt(&voters);
-        if let Some(doubt) = &mut self.doubt {
-            doubt.after_fence = Some((self.epoch, voters));
-        }
-    }
-
-    /// The doubted voters of the origins that begin in this view, or later.
-    pub(super) fn doubted_voters(&self, since: u64) -> Voters {
-        match &self.doubt {
-            Some(Doubt { after_fence: Some((epoch, voters)), .. }) if since > *epoch => voters.clone(),
-            Some(doubt) => doubt.voters.clone(),
-            None => Voters::default(),
-        }
+    pub(super) fn doubted_voters(&self) -> Voters {
+        self.doubt.as_ref().map(|(voters, _)| voters.clone()).unwrap_or_default()
     }
 
     /// Follows a view and its voters. Views can be missing before it.
     pub(super) fn follow(&mut self, view: &View, voters: &Voters) {
-        if let Some(doubt) = &mut self.doubt {
-            doubt.voters = doubt.voters.with(voters);
-            doubt.after_fence.iter_mut().for_each(|(_, later)| *later = later.with(voters));
+        if let Some((doubted, _)) = &mut self.doubt {
+            *doubted = doubted.with(voters);
         }
         for record in
             self.records.values_mut().filter(|record| record.until.is_none() && record.acked.is_some())
@@ -173,7 +146,7 @@ impl History {
     pub(super) fn learn(&mut self, origin: Origin, since: u64, until: Option<u64>) -> &mut Record {
         // Otherwise an earlier process of this node may have acknowledged its messages.
         let acked = self.remembers_after().filter(|epoch| *epoch < since).map(|_| 0);
-        let (left, voters) = (self.in_service, acked.map(|_| self.doubted_voters(since)).unwrap_or_default());
+        let (left, voters) = (self.in_service, acked.map(|_| self.doubted_voters()).unwrap_or_default());
         self.records.entry(origin).or_insert_with(|| Record {
             since,
             until,
@@ -213,7 +186,7 @@ impl History {
         });
         self.records.values_mut().for_each(|record| record.drop_messages_before(old, now));
         let has_expired = |since: Nanos| self.in_service - since >= 2 * self.time;
-        self.doubt.take_if(|doubt| has_expired(doubt.renewed));
+        self.doubt.take_if(|(_, since)| has_expired(*since));
         let departed = self.records.iter().filter(|(key, _)| !is_needed(**key));
         let mut departed: Vec<_> =
             departed.filter_map(|(key, record)| Some((record.until?, record.left, *key))).collect();

@@ -271,7 +271,7 @@ impl<T> Exchange<T> {
     pub fn begin(&mut self, node: u64, incarnation: u64, now: Nanos) -> Installed {
         let outbound = std::mem::replace(&mut self.outbound, Outbound::new(node, self.settings));
         if self.in_since != 0 {
-            self.history.note_fence(self.voters_since(self.voters_at_entry));
+            self.history.doubt(&self.voters);
             if let Some(own) =
                 self.history.keep(origin(self.me()), outbound.into_answered(), Voters::default(), now)
             {

@@ -133,7 +133,7 @@ impl<T> Exchange<T> {
             origins: origins.collect(),
             complete_after: Some(self.history.complete_after()),
             remembers_after: self.history.remembers_after(),
-            voters: voters_to_wire(&self.history.doubted_voters(0).with(&self.voters)),
+            voters: voters_to_wire(&self.history.doubted_voters().with(&self.voters)),
         }
     }
 
