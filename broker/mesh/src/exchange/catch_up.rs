@@ -4,7 +4,7 @@
 //! message with a reply. The origin's own node knows that, and so does a node that has completed it. Otherwise the node needs answers
 //! that leave no majority of the voters which could have a later message.
 //!
-//! A client gets a gap only when every node has answered, or has been silent for the eviction time.
+//! A client gets a gap only when every node has answered, or has been silent or absent for the eviction time.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,9 @@ use crate::{Nanos, Voters};
 
 /// The answers of an idle catch-up are outdated after this many eviction times. A silent node then gets another chance.
 const IDLE_MAX: u64 = 3;
+
+/// A node that has been outside of the view for the eviction time must answer within this part of it.
+const ABSENT_PART: u64 = 4;
 
 /// A catch-up. It belongs to one view.
 #[derive(Debug, Default)]
@@ -226,8 +229,11 @@ impl<T> Exchange<T> {
         let records = histories.values().flat_map(|history| &history.origins);
         let voters = voters.with(&voters_from_wire(records.flat_map(|record| &record.voters)));
         let Some(catch_up) = &mut self.catch_up else { return };
-        let deadline = now + self.settings.eviction;
+        let eviction = self.settings.eviction;
+        // A client tries one node after the other, and must not wait the whole time at each.
+        let for_absent = (self.view_began + eviction).max(now + eviction / ABSENT_PART);
         for node in self.view.members.keys().chain(voters.all()).filter(|node| **node != self.node) {
+            let deadline = if self.view.members.contains_key(node) { now + eviction } else { for_absent };
             catch_up.peers.entry(*node).or_insert(Holder {
                 history: None,
                 due: Some(now),
@@ -310,8 +316,13 @@ mod tests {
 
         /// What a client with this position gets at a node: the payloads, and the number of gaps.
         fn resume(&mut self, at: u64, position: &Position) -> (String, usize) {
+            self.resume_from(0, at, position).1
+        }
+
+        /// The same from this time on, with the time that it takes.
+        fn resume_from(&mut self, start: Nanos, at: u64, position: &Position) -> (Nanos, (String, usize)) {
             let mut cursor = Cursor::from(position.clone());
-            for now in (0..=10).map(|step| step * EVICTION / 10) {
+            for now in (0..=10).map(|step| start + step * EVICTION / 10) {
                 let recent = self.node(at).recent(&mut cursor, now);
                 if !recent.is_early {
                     let frames = recent
@@ -319,7 +330,7 @@ mod tests {
                         .iter()
                         .map(|(_, frame)| PublishRef::of_frame(frame).expect("it was sent"));
                     let payloads = frames.map(|publish| String::from_utf8_lossy(publish.message.payload));
-                    return (payloads.collect(), recent.gaps.len());
+                    return (now - start, (payloads.collect(), recent.gaps.len()));
                 }
                 for step in self.node(at).advance(now) {
                     let CompletionStep::Ask(ask) = step else { continue };
@@ -367,6 +378,18 @@ mod tests {
         cluster.nodes.insert(2, Exchange::new(SETTINGS));
         cluster.install(&[(1, 11), (2, 21)]);
         assert_eq!([1, 2].map(|node| cluster.resume(node, &position)), [("bc".into(), 2), ("bc".into(), 2)]);
+    }
+
+    /// The waits at two nodes added up, and no event arrived for 8 s.
+    #[test]
+    fn a_second_node_does_not_wait_again_for_an_absent_one() {
+        let (mut cluster, position) = Cluster::with_scattered_messages();
+        cluster.nodes.remove(&3);
+        cluster.nodes.insert(2, Exchange::new(SETTINGS));
+        cluster.install(&[(1, 11), (2, 21)]);
+        let (first, second) =
+            (cluster.resume_from(0, 1, &position).0, cluster.resume_from(EVICTION, 2, &position).0);
+        assert!(first >= EVICTION && second < EVICTION / 2, "{first}, {second}");
     }
 
     #[test]

@@ -106,8 +106,8 @@ impl History {
         self.doubt.as_ref().map(|(voters, _)| voters.clone()).unwrap_or_default()
     }
 
-    /// Follows a view and its voters. Views can be missing before it.
-    pub(super) fn follow(&mut self, view: &View, voters: &Voters) {
+    /// Follows a view and its voters. Views can be missing before it. The nodes that enter with it know the voters with the log index `at_entry`.
+    pub(super) fn follow(&mut self, view: &View, voters: &Voters, at_entry: u64) {
         if let Some((doubted, _)) = &mut self.doubt {
             *doubted = doubted.with(voters);
         }
@@ -133,6 +133,10 @@ impl History {
                 record.acked_by_others = None;
             } else if record.since == view.epoch {
                 record.acked_by_others = Some(0);
+                // A doubt about earlier voters cannot concern it.
+                if record.acked.is_some() && at_entry >= voters.index() {
+                    record.voters = voters.clone();
+                }
             }
             if view.has(key.node, key.incarnation) {
                 record.companions.extend(view.members.keys());

@@ -151,6 +151,8 @@ pub struct Exchange<T> {
     /// 0 while the node does not take part in a view.
     incarnation: u64,
     view: View,
+    /// When it was installed.
+    view_began: Nanos,
     voters: Voters,
     /// Earlier voters, each with the time of their replacement. A publisher may have learned of the change
     /// later than this node.
@@ -204,6 +206,7 @@ impl<T> Exchange<T> {
             node: 0,
             incarnation: 0,
             view: View::default(),
+            view_began: 0,
             voters: Voters::default(),
             voters_before: VecDeque::new(),
             voters_at_entry: 0,
@@ -319,10 +322,10 @@ impl<T> Exchange<T> {
         let was_in = self.is_in();
         let is_new_view = view.epoch > self.view.epoch;
         self.view = view;
-        self.history.follow(&self.view, &self.voters);
+        self.history.follow(&self.view, &self.voters, self.voters_at_entry);
         self.clock = self.clock.max(self.view.epoch.saturating_mul(ORDERS_OF_AN_EPOCH));
         if is_new_view {
-            self.catch_up = None;
+            (self.view_began, self.catch_up) = (now, None);
         }
         if self.incarnation == 0 || !self.view.has(self.node, self.incarnation) {
             return installed;

@@ -216,8 +216,9 @@ fn a_crash_long_after_another_one_causes_no_gap() {
 
 /// A node still doubted the only voter of the first second, so that nothing could prove the end of the founder's later origins.
 #[test]
-fn voters_from_before_a_fence_do_not_count_for_later_origins() {
+fn voters_from_before_its_entry_do_not_count_for_an_origin() {
     assert_kept(Mode::Outages, 393);
+    assert_kept(Mode::Outages, 829);
 }
 
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
