@@ -216,7 +216,7 @@ fn next_to_come<'a>(origins: &Origins<'a>, cursor: &Cursor) -> Option<(Stamp, &'
         Some((order, Stamp { origin, number }, frame))
     };
     let (_, stamp, frame) = origins.keys().copied().filter_map(next_of).min_by_key(|(order, ..)| *order)?;
-    // Each node orders the messages of the log by itself. The copy from a script's own node comes before the client's next PUBLISH.
+    // Messages of the log have no common order. The copy from a script's own node comes before the client's next PUBLISH.
     let has_log = origins.last_key_value().is_some_and(|(origin, _)| origin.is_log());
     let copy = has_log
         .then(|| PublishRef::of_frame(frame).ok()?.publication.and_then(Publication::in_log))
