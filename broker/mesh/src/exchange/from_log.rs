@@ -116,6 +116,8 @@ impl<T> Exchange<T> {
 
     /// The log continues with this message. Earlier ones stay in the history, unless they are of another log.
     fn skip_to(&mut self, Stamp { origin, number }: Stamp) {
+        // Earlier answers of the other nodes do not include the skipped messages.
+        self.catch_up = None;
         self.history.records.retain(|known, _| !known.is_log() || *known == origin);
         // The log never ends, and is later than every view: a client that does not list it has seen nothing of it.
         self.history.learn(origin, u64::MAX, None);

@@ -221,6 +221,12 @@ fn voters_from_before_its_entry_do_not_count_for_an_origin() {
     assert_kept(Mode::Outages, 829);
 }
 
+/// A snapshot replaced a message of a script, and the node looked for it in answers from before that message.
+#[test]
+fn a_skipped_message_of_the_log_renews_the_catch_up() {
+    assert_kept(Mode::Outages, 8904);
+}
+
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
 #[test]
 fn the_last_voter_waits_for_members_outside_the_view() {
