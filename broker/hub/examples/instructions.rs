@@ -216,7 +216,8 @@ fn churn(rounds: u64) {
 
 fn peer_frame(rounds: u64) {
     let mut decoder = FrameReader::new(1024 * 1024);
-    let message = PublishRef { message: Message::new(b"socket.io#/#", &[b'x'; 64]), ..PublishRef::default() };
+    let message = Message::new(b"socket.io#/#", &[b'x'; 64]);
+    let message = PublishRef { message, order: 1 << 40, ..PublishRef::default() };
     for _ in 0..rounds {
         let mut buffer = BytesMut::new();
         for _ in 0..100 {

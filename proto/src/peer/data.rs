@@ -4,7 +4,7 @@
 //! there with [`DataStart`] and one [`Publish`] for each sequence number, without gaps. The receiver sends
 //! [`Ack`]s in the other direction.
 
-use bytes::{Buf as _, BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
     skip_field,
@@ -204,16 +204,16 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
     let order_len = if order == 0 { 0 } else { 9 };
     let len = flag_len + field_len(channel) + field_len(payload) + numbers_len + order_len;
     buffer.reserve(len + encoded_len_varint(len as u64));
-    encode_varint(len as u64, buffer);
+    put_len(len, buffer);
     if is_shard {
         encode_key(1, WireType::Varint, buffer);
         encode_varint(1, buffer);
     }
     for (tag, field) in [(2, channel), (3, payload)] {
         if !field.is_empty() {
-            encode_key(tag, WireType::LengthDelimited, buffer);
-            encode_varint(field.len() as u64, buffer);
-            buffer.put_slice(field);
+            buffer.extend_from_slice(&[short_key(tag, WireType::LengthDelimited)]);
+            put_len(field.len(), buffer);
+            buffer.extend_from_slice(field);
         }
     }
     numbers.for_each(|(tag, number)| {
@@ -221,9 +221,25 @@ pub fn encode_publish(publish: &PublishRef<'_>, buffer: &mut BytesMut) {
         encode_varint(number, buffer);
     });
     if order != 0 {
-        encode_key(10, WireType::SixtyFourBit, buffer);
-        buffer.put_u64_le(order);
+        let mut field = [short_key(10, WireType::SixtyFourBit); 9];
+        field[1..].copy_from_slice(&order.to_le_bytes());
+        buffer.extend_from_slice(&field);
     }
+}
+
+/// The key of a field with a tag below 16.
+const fn short_key(tag: u8, wire_type: WireType) -> u8 {
+    tag << 3 | wire_type as u8
+}
+
+/// Appends a varint. A write of a constant size is inlined, which those of `BufMut` are not.
+#[inline]
+fn put_len(mut len: usize, buffer: &mut BytesMut) {
+    while len >= 0x80 {
+        buffer.extend_from_slice(&[len as u8 | 0x80]);
+        len >>= 7;
+    }
+    buffer.extend_from_slice(&[len as u8]);
 }
 
 #[cfg(test)]
@@ -277,7 +293,7 @@ mod tests {
     fn a_publish_of_a_later_version_can_be_decoded() {
         let mut buffer = BytesMut::new();
         encode_key(15, WireType::LengthDelimited, &mut buffer);
-        buffer.put_slice(b"\x03new");
+        buffer.extend_from_slice(b"\x03new");
         Publish { channel: "c".into(), ..Publish::default() }.encode(&mut buffer).expect("it grows");
         let message = PublishRef { message: Message::new(b"c", b""), ..PublishRef::default() };
         assert_eq!(PublishRef::decode(&buffer), Ok(message));
