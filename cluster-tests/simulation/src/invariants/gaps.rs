@@ -138,10 +138,12 @@ impl Gaps {
         let asks_since = self.nodes[&by].open_since.max(at.saturating_sub(self.patience));
         let is_away = |node: &u64| self.nodes.get(node).is_none_or(|node| node.troubled >= asks_since);
         let is_lost = |node: &u64| {
-            self.nodes.get(node).and_then(|node| node.remembers_since).is_none_or(|first| first > since)
+            self.nodes.get(node).and_then(|node| node.remembers_since).is_none_or(|first| first >= since)
                 || *node != by && (is_away(node) || is_away(&by))
         };
-        let mut voters = self.voters.iter().filter(|(_, used)| **used + self.patience >= since);
+        // The voters stay the same while no node runs.
+        let last_use = self.voters.values().copied().max().unwrap_or_default();
+        let mut voters = self.voters.iter().filter(|(_, used)| **used + self.patience >= since.min(last_use));
         voters.any(|(nodes, _)| nodes.iter().filter(|node| is_lost(node)).count() > nodes.len() / 2)
     }
 }

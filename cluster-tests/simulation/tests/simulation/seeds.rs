@@ -227,6 +227,13 @@ fn a_skipped_message_of_the_log_renews_the_catch_up() {
     assert_kept(Mode::Outages, 8904);
 }
 
+/// A node began to serve with the view that ended the origin; and the only voter was dead for long.
+#[test]
+fn crashes_of_a_majority_excuse_a_gap() {
+    assert_kept(Mode::Mixed, 425);
+    assert_kept(Mode::Mixed, 835);
+}
+
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
 #[test]
 fn the_last_voter_waits_for_members_outside_the_view() {
