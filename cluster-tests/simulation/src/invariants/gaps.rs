@@ -17,6 +17,8 @@ pub(super) struct Gaps {
     is_strict: bool,
     /// The time and the memory of each message.
     published: Vec<(Nanos, usize)>,
+    /// When each message of the log first reached subscribers.
+    from_log: BTreeMap<u64, Nanos>,
     /// The seconds in which a node has taken part in a view.
     service: Vec<Nanos>,
     /// When each epoch began, and when each origin left the view.
@@ -53,6 +55,7 @@ impl Gaps {
             patience: settings.exchange.ring_time + SECOND,
             is_strict: settings.loses_nothing,
             published: Vec::new(),
+            from_log: BTreeMap::new(),
             service: Vec::new(),
             epochs: BTreeMap::new(),
             left: BTreeMap::new(),
@@ -64,6 +67,10 @@ impl Gaps {
 
     pub(super) fn published(&mut self, at: Nanos, bytes: usize) {
         self.published.push((at, bytes));
+    }
+
+    pub(super) fn heard_from_log(&mut self, at: Nanos, number: u64) {
+        self.from_log.entry(number).or_insert(at);
     }
 
     pub(super) fn installed(&mut self, at: Nanos, view: &View) {
@@ -105,6 +112,7 @@ impl Gaps {
     ) -> Result<(), String> {
         let left = self.left.get(&(gap.origin.node, gap.origin.incarnation)).copied();
         let next_view = self.epochs.range(epoch + 1..).next().map(|(_, at)| *at);
+        let sent = if gap.origin.is_log() { self.from_log.get(&gap.first).copied() } else { sent };
         let since = [sent, left, next_view].into_iter().flatten().min().unwrap_or(at);
         let is_excused = if self.is_strict {
             self.has_shrunk() && self.may_be_gone(at, by, since)

@@ -204,6 +204,12 @@ impl Judge {
         self.gaps.published(at, bytes);
     }
 
+    /// The subscribers of a node get this message of a script.
+    pub(crate) fn heard_from_log(&mut self, at: Nanos, number: u64) {
+        self.tally.from_scripts += 1;
+        self.gaps.heard_from_log(at, number);
+    }
+
     pub(crate) fn installed(&mut self, at: Nanos, view: &View) {
         self.gaps.installed(at, view);
     }

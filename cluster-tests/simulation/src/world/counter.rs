@@ -157,7 +157,7 @@ impl World {
             self.judge
                 .protocol(self.now, format!("subscribers of host {host} get number {number} after {last}"));
         }
-        self.judge.tally.from_scripts += 1;
+        self.judge.heard_from_log(self.now, number);
         self.deliver_to_clients(host, (origin.node, origin.incarnation), number);
     }
 }
