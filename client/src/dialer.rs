@@ -1,6 +1,7 @@
 //! Chooses a server: those that worked last come first, and a slow one delays the connection only briefly.
 
 use std::{
+    collections::VecDeque,
     io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -8,7 +9,7 @@ use std::{
 
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -19,6 +20,9 @@ use crate::{
 
 /// After this time without an answer, the client also tries the next server. A dead address never answers.
 const STAGGER: Duration = Duration::from_millis(250);
+
+/// One address can lead to several servers, so silent ones are tried again meanwhile. Each further attempt lasts this long.
+const REPETITION_TIME: Duration = Duration::from_secs(1);
 
 /// How long a server that has failed comes last. A restarted one must get its share of the new connections again.
 const FAILURE_TIME: Duration = Duration::from_secs(5);
@@ -140,10 +144,10 @@ impl Dialer {
     {
         let (candidates, unresolved) = self.candidates().await;
         let mut candidates = candidates.into_iter();
-        let mut attempts = JoinSet::new();
+        let (mut attempts, mut repetitions) = (JoinSet::new(), JoinSet::new());
+        let mut silent = VecDeque::new();
         let mut failed = unresolved.map(Failed::from);
         loop {
-            let has_more = candidates.len() > 0;
             let latest = candidates.next();
             if let Some(address) = latest.clone() {
                 let opening = open(address.clone());
@@ -151,9 +155,16 @@ impl Dialer {
             }
             let ended = tokio::select! {
                 ended = attempts.join_next() => ended,
-                () = sleep(STAGGER), if has_more => {
+                connection = first_success(&mut repetitions) => return Ok(connection),
+                () = sleep(STAGGER) => {
                     // Otherwise a dead host would delay a share of all connections: its attempts are dropped before they fail.
                     latest.iter().for_each(|address| self.failed(&address.to_string()));
+                    silent.extend(latest.filter(|address| !matches!(address.endpoint, Endpoint::InProcess(_))));
+                    if candidates.len() == 0 && let Some(address) = silent.pop_front() {
+                        let opening = timeout(REPETITION_TIME, open(address.clone()));
+                        repetitions.spawn(async move { opening.await.ok()?.ok() });
+                        silent.push_back(address);
+                    }
                     continue;
                 }
             };
@@ -165,6 +176,7 @@ impl Dialer {
                 }
                 Some(Ok((address, Err(error)))) => {
                     self.failed(&address.to_string());
+                    silent.retain(|other: &Address| other.endpoint != address.endpoint);
                     failed = Some(Failed::from(error).behind(failed));
                 }
                 // A custom transport may panic.
@@ -200,7 +212,7 @@ impl Dialer {
         for address in self.addresses.clone() {
             let (transport, time_max) = (Arc::clone(&self.transport), self.settings.connect_time_max);
             resolving.spawn(async move {
-                let resolved = tokio::time::timeout(time_max, transport.resolve(&address.endpoint)).await;
+                let resolved = timeout(time_max, transport.resolve(&address.endpoint)).await;
                 (address, resolved)
             });
         }
@@ -250,6 +262,16 @@ impl Dialer {
     fn failures(&self) -> std::sync::MutexGuard<'_, Vec<(String, Instant)>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Never ends if none of them succeeds.
+async fn first_success<T: 'static>(attempts: &mut JoinSet<Option<T>>) -> T {
+    while let Some(ended) = attempts.join_next().await {
+        if let Ok(Some(connection)) = ended {
+            return connection;
+        }
+    }
+    std::future::pending().await
 }
 
 #[cfg(test)]

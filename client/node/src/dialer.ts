@@ -9,6 +9,8 @@ import type { Settings } from './options.js';
 
 /** After this time without a result, the next server is tried in parallel. A dead host does not respond at all. */
 const STAGGER_MS = 250;
+/** One address can lead to several servers, so silent ones are tried again meanwhile. Each further attempt lasts this long. */
+const REPETITION_MS = 1000;
 /** Maximum number of servers in one round. A name can resolve to any number. */
 const CANDIDATES_MAX = 64;
 
@@ -35,7 +37,10 @@ export class Dialer {
     const { candidates, errors } = await this.#candidates();
     const stop = new AbortController();
     const signal = AbortSignal.any([closed, stop.signal]);
-    const attempts = new Set<Promise<Connection | undefined>>();
+    /** The first attempts without a result. */
+    const attempts = new Map<Address, Promise<Connection | undefined>>();
+    const repetitions: Promise<Connection>[] = [];
+    let chosen: Connection | undefined;
     try {
       while (!closed.aborted) {
         const next = candidates.shift();
@@ -43,29 +48,37 @@ export class Dialer {
           const attempt = Connection.open(next, this.#settings, signal).catch((error: unknown) => {
             this.failed(nameOf(next));
             errors.push(textOf(error));
+            attempts.delete(next);
             return undefined;
           });
-          attempts.add(attempt);
-          void attempt.then((connection) => connection || attempts.delete(attempt));
+          attempts.set(next, attempt);
         }
-        if (attempts.size === 0) {
-          if (candidates.length > 0) continue;
-          throw new CarillonError('UNREACHABLE', errors.join('; ') || 'no server was found');
+        if (attempts.size === 0) throw new CarillonError('UNREACHABLE', errors.join('; ') || 'no server was found');
+        const stagger = pause(STAGGER_MS, 'silent' as const, { signal }).catch(() => undefined);
+        const result = await Promise.race([...attempts.values(), ...repetitions, stagger]);
+        if (result === 'silent' && candidates.length === 0) {
+          const silent = [...attempts.keys()].filter((address) => !address.inside);
+          const address = silent[repetitions.length % silent.length];
+          if (address) repetitions.push(this.#repeat(address, signal));
         }
-        const stagger = candidates.length > 0 ? [pause(STAGGER_MS, undefined, { signal }).catch(() => undefined)] : [];
-        const connection = await Promise.race([...attempts, ...stagger]);
-        if (!connection) continue;
-        this.#failures.delete(connection.server);
-        this.#previous = connection;
-        // Another attempt may succeed at the same time.
-        for (const attempt of attempts)
-          void attempt.then((other) => other !== connection && other?.close(new CarillonError('CLOSED', 'another server was faster')));
-        return connection;
+        if (!(result instanceof Connection)) continue;
+        this.#failures.delete(result.server);
+        this.#previous = chosen = result;
+        return result;
       }
       throw new CarillonError('CLOSED', 'the client was closed');
     } finally {
       stop.abort();
+      // Another attempt may succeed at the same time.
+      for (const attempt of [...attempts.values(), ...repetitions])
+        void attempt.then((other) => other !== chosen && other?.close(new CarillonError('CLOSED', 'another server was faster')));
     }
+  }
+
+  /** Never settles if it fails: only the first attempt at an address counts as a failure. */
+  #repeat(address: Address, signal: AbortSignal): Promise<Connection> {
+    const settings = { ...this.#settings, connectMsMax: Math.min(REPETITION_MS, this.#settings.connectMsMax) };
+    return new Promise((resolve) => void Connection.open(address, settings, signal).then(resolve, () => {}));
   }
 
   /**

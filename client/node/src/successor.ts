@@ -8,10 +8,6 @@ import { CarillonError } from './error.js';
 import type { Settings } from './options.js';
 import { SILENCE_MS } from './vitals.js';
 
-/** The first attempts are short: a load balancer can lead them to the paused node, whose kernel still accepts connections. */
-const QUICK_ATTEMPTS = 4;
-const QUICK_MS = 750;
-
 /** Replaces a connection when its node fails. Resolves with undefined if it ends by itself, or does not lead to a node. */
 export async function successorOf(present: Connection, dialer: Dialer, settings: Settings): Promise<Connection | undefined> {
   const { vitals } = present;
@@ -26,7 +22,7 @@ export async function successorOf(present: Connection, dialer: Dialer, settings:
     }
     dialer.failed(present.server);
     attempt = new AbortController();
-    const next = await dial(dialer, attempt, failures, settings);
+    const next = await dial(dialer, attempt.signal, backoffMs(failures, settings));
     failures += 1;
     if (next && vitals.isFailing) {
       if (!vitals.isSilent) await resultWithin(SILENCE_MS, present.end());
@@ -38,16 +34,12 @@ export async function successorOf(present: Connection, dialer: Dialer, settings:
   return undefined;
 }
 
-async function dial(dialer: Dialer, attempt: AbortController, failures: number, settings: Settings): Promise<Connection | undefined> {
-  const [{ signal }, delay] = [attempt, backoffMs(failures, settings)];
-  const timer = failures < QUICK_ATTEMPTS ? setTimeout(() => attempt.abort(), delay + QUICK_MS) : undefined;
+async function dial(dialer: Dialer, signal: AbortSignal, delayMs: number): Promise<Connection | undefined> {
   try {
-    await pause(delay, undefined, { signal });
+    await pause(delayMs, undefined, { signal });
     return await dialer.connect(signal);
   } catch {
     // The client reports unreachable servers when it has none left.
     return undefined;
-  } finally {
-    clearTimeout(timer);
   }
 }

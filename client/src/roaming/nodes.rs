@@ -6,30 +6,25 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use carillon_proto::resp::ValueDecoder;
 use carillon_session::{Buffer, Greeted, MoveCause, NodeLink as _, NodeNetwork, Notice, SILENCE};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{Arrival, Outage};
 use crate::{
     ConnectionLost, Endpoint, LossCause,
     connection::Shared,
-    connection_settings::NEVER,
     dialer::{Dialer, Failed},
     handshake::{Opened, Server},
     link::{Link, NodeSocket},
     message::Pushed,
 };
 
-/// The first attempts to replace a silent node are short: a load balancer can lead them to the same one, whose kernel still accepts connections.
-const QUICK_ATTEMPTS: u32 = 4;
-const QUICK_TIME: Duration = Duration::from_millis(750);
-
-/// An attempt to reach a server. A quick one can end without a result.
-type Attempt = Pin<Box<dyn Future<Output = Option<Result<Opened, Failed>>> + Send>>;
+/// An attempt to reach a server.
+type Attempt = Pin<Box<dyn Future<Output = Result<Opened, Failed>> + Send>>;
 
 pub(super) struct Nodes {
     dialer: Arc<Dialer>,
@@ -52,7 +47,7 @@ impl Nodes {
         Self {
             dialer,
             shared,
-            attempt: Some(Box::pin(async { Some(Ok(first)) })),
+            attempt: Some(Box::pin(async { Ok(first) })),
             successor: None,
             is_urgent: false,
             last_heard: SystemTime::now(),
@@ -82,10 +77,9 @@ impl Nodes {
         present.iter().for_each(|node| self.dialer.failed(&node.to_string()));
         let dialer = Arc::clone(&self.dialer);
         let pause = dialer.backoff.after(if std::mem::take(&mut self.is_urgent) { 0 } else { failures });
-        let time_max = if present.is_some() && failures < QUICK_ATTEMPTS { QUICK_TIME } else { NEVER };
         Box::pin(async move {
             sleep(pause).await;
-            timeout(time_max, dialer.open(true)).await.ok()
+            dialer.open(true).await
         })
     }
 
@@ -132,12 +126,12 @@ impl NodeNetwork for Polled<'_, '_> {
         let result = ready!(nodes.attempt.insert(attempt).as_mut().poll(self.context));
         nodes.attempt = None;
         let next = match result {
-            Some(Ok(opened)) => nodes.greeted(opened),
-            Some(Err(failed)) if present.is_none() => {
+            Ok(opened) => nodes.greeted(opened),
+            Err(failed) if present.is_none() => {
                 nodes.note_unreachable(failed);
                 return Poll::Ready(None);
             }
-            _ => return Poll::Ready(None),
+            Err(_) => return Poll::Ready(None),
         };
         match (next.as_ref().map(|next| next.link.endpoint.clone()), present) {
             (endpoint, Some(_)) => nodes.successor = endpoint,

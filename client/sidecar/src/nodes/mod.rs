@@ -33,11 +33,8 @@ pub(crate) const NO_ANSWER_YET: &str = "no node has answered yet";
 /// The first commands on a connection to a node. Their replies say whether clients must log in, and the period.
 const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
 
-/// How long the first attempts wait for a node. A load balancer can lead them to a paused one, whose kernel still accepts connections.
-const GREETING_TIME: Duration = Duration::from_millis(500);
-
-/// The number of these attempts. Later ones wait for [`CONNECT_TIME_MAX`], because all nodes may be slow or far away.
-const QUICK_ATTEMPTS: u32 = 6;
+/// After this many failures in a row, or a timeout, the sidecar reports that no node answers.
+const FAILURES_MAX: u32 = 6;
 
 /// Limit for clients that look for a node at the same time. Thousands would wait in its backlog until their attempts time out.
 const DIALS_MAX: usize = 128;
@@ -80,10 +77,9 @@ impl Nodes {
         Box::pin(async move {
             back_off(failures).await;
             let _turn = nodes.dials.acquire().await;
-            let time_max = if failures < QUICK_ATTEMPTS { GREETING_TIME } else { CONNECT_TIME_MAX };
             let open = |Address { endpoint, .. }| {
                 let resolver = Arc::clone(&nodes.resolver);
-                async move { within(time_max, &endpoint, greet(&*resolver, endpoint.clone())).await }
+                async move { within(CONNECT_TIME_MAX, &endpoint, greet(&*resolver, endpoint.clone())).await }
             };
             nodes.dialer.connect_with(open).await.map_err(|failed| failed.error)
         })
@@ -120,11 +116,11 @@ impl Nodes {
                 }
                 Err(error) => {
                     failures = failures.saturating_add(1);
-                    if failures == QUICK_ATTEMPTS {
-                        tracing::warn!(%error, to = self.dialer.servers(), "no node answers; retrying");
-                    }
-                    if failures >= QUICK_ATTEMPTS {
-                        *lock(&self.problem) = Some(error.to_string());
+                    if failures >= FAILURES_MAX || matches!(error, ConnectError::TimedOut { .. }) {
+                        let before = lock(&self.problem).replace(error.to_string());
+                        if before.is_none_or(|before| before == NO_ANSWER_YET) {
+                            tracing::warn!(%error, to = self.dialer.servers(), "no node answers; retrying");
+                        }
                     }
                 }
             }
