@@ -108,7 +108,7 @@ impl Command {
     }
 
     /// The command's name and its arguments.
-    pub(crate) fn args(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn args(&self) -> impl Iterator<Item = &[u8]> {
         let mut fields = Fields(&self.request);
         fields.aggregate();
         std::iter::from_fn(move || fields.bulk())
@@ -128,7 +128,7 @@ impl Command {
     }
 
     /// Whether it adds subscriptions.
-    pub(crate) fn subscribes(&self) -> bool {
+    pub fn subscribes(&self) -> bool {
         matches!(self.kind, Kind::Subscriptions(kind, _) if self.is(kind.subscribe()))
     }
 

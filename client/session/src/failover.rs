@@ -192,6 +192,11 @@ impl<L: NodeLink> Failover<L> {
         Ok(())
     }
 
+    /// Whether the client is closed for a gap, and has got all that a node had after it.
+    pub fn has_passed_gap(&self) -> bool {
+        matches!(self.gaps, Gaps::Closing(_))
+    }
+
     /// The memory of its buffers.
     pub fn held_bytes(&mut self) -> usize {
         let buffers = self.state.stay().map(|stay| stay.link.buffers());

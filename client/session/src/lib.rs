@@ -36,6 +36,7 @@ pub use crate::{
     failover::Failover,
     identity::{Identity, Setup},
     network::{Greeted, NodeLink, NodeNetwork, Notice},
+    position::Seen,
     reason::{CloseReason, MoveCause},
     session::{Numbers, Place, Session},
     stay::SILENCE,

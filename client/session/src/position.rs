@@ -8,8 +8,8 @@ use carillon_proto::resp::Fields;
 const ORIGINS_MAX: usize = 1024;
 
 /// The last seen message of each origin.
-#[derive(Debug, Default)]
-pub(crate) struct Seen {
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
     epoch: i64,
     last: HashMap<Bytes, i64>,
 }

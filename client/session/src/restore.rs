@@ -24,6 +24,8 @@ enum Step {
     ReplayRest,
     /// The wait for the client's last message, and its open transaction.
     Complete,
+    /// For an inherited position: the request to hold messages back until `Replay`.
+    Hold,
     Done,
 }
 
@@ -32,9 +34,16 @@ pub(crate) struct Restore {
     next: Step,
     /// For each command of its own without a reply, whether it must succeed.
     awaited: VecDeque<bool>,
+    /// The position is that of a client which was closed at a gap. Another gap would tell its application nothing new.
+    is_inherited: bool,
 }
 
 impl Restore {
+    /// For a node that has the session already, before the first subscriptions of one that has [inherited](Session::inherit) a position.
+    pub(crate) fn of_heir() -> Self {
+        Self { next: Step::Hold, is_inherited: true, ..Self::default() }
+    }
+
     /// Sends what is due. Returns whether the node is ready for the client's commands.
     pub(crate) fn proceed(&mut self, session: &mut Session, to_node: &mut Buffer) -> bool {
         while !self.awaits_reply() && !session.has_commands_at_node() {
@@ -54,16 +63,27 @@ impl Restore {
                     self.subscribe(session, &["MORE".into()], to_node);
                     Step::Join
                 }
+                Step::Hold => {
+                    self.extension("SUBSCRIBE", &["MORE", "CHANNELS", "0"], false, to_node);
+                    Step::Join
+                }
                 Step::Join => {
                     session.send_to_node(joining_commands(session), to_node);
                     Step::Replay
                 }
                 Step::Replay => {
-                    self.extension("SUBSCRIBE", &session.arrivals.position(true), true, to_node);
+                    self.extension(
+                        "SUBSCRIBE",
+                        &session.arrivals.position(true),
+                        !self.is_inherited,
+                        to_node,
+                    );
                     Step::Complete
                 }
                 Step::ReplayRest => {
-                    self.subscribe(session, &session.arrivals.position(false), to_node);
+                    let position =
+                        if self.is_inherited { Vec::new() } else { session.arrivals.position(false) };
+                    self.subscribe(session, &position, to_node);
                     Step::Complete
                 }
                 Step::Complete => {
@@ -92,7 +112,9 @@ impl Restore {
         if let Some(text) = reply.strip_prefix(b"-GAP ") {
             // Without a number of origins, the node can send nothing at all.
             let origins = text.split(|byte| *byte == b' ').find_map(parse_integer).map(|count| count as u64);
-            if !gaps.accepts(origins.unwrap_or(u64::MAX), turn.now) || origins.is_none() {
+            if !self.is_inherited
+                && (!gaps.accepts(origins.unwrap_or(u64::MAX), turn.now) || origins.is_none())
+            {
                 return Err(End::Move(MoveCause::Gap));
             }
             self.next = Step::ReplayRest;

@@ -13,7 +13,7 @@ use carillon_proto::{
 use tokio::time::Instant;
 
 use crate::{
-    Buffer, CloseReason, Command, Identity, Kind, Replies, Subscriptions,
+    Buffer, CloseReason, Command, Identity, Kind, Replies, Seen, Subscriptions,
     arrivals::{Arrivals, ToClient},
     encode,
     node_database::NodeDatabase,
@@ -111,6 +111,8 @@ pub struct Session {
     pub(crate) is_watching: bool,
     is_monitor: bool,
     pub(crate) has_moved: bool,
+    /// Its first subscriptions are yet to begin at the position of an earlier client.
+    pub(crate) has_inherited: bool,
 }
 
 impl Session {
@@ -146,6 +148,7 @@ impl Session {
             is_watching: false,
             is_monitor: false,
             has_moved: false,
+            has_inherited: false,
         }
     }
 
@@ -155,6 +158,17 @@ impl Session {
             next_publication: self.next_publication,
             start: SessionStart { first: self.queue.next_number(), ..self.start },
         }
+    }
+
+    /// The last messages that the client has got.
+    pub fn position(&self) -> &Seen {
+        &self.arrivals.seen
+    }
+
+    /// The subscriptions of the next commands begin at this position, if the node still has all later messages. It must have no others.
+    pub fn inherit(&mut self, position: Seen) {
+        debug_assert!(self.subscriptions.is_empty() && self.is_answered());
+        (self.arrivals.seen, self.has_inherited) = (position, true);
     }
 
     /// The arguments of CARILLON SESSION for a new node.

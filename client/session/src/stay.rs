@@ -105,6 +105,9 @@ impl<L: NodeLink> Stay<L> {
             {
                 (self.stage, turn.has_progress) = (Stage::Restored, true);
             }
+            if !matches!(self.stage, Stage::Restoring(_)) && std::mem::take(&mut turn.session.has_inherited) {
+                (self.stage, turn.has_progress) = (Stage::Restoring(Restore::of_heir()), true);
+            }
             let has_commands =
                 !matches!(self.stage, Stage::Restoring(_)) && turn.session.waits_for(Place::Nodes);
             if has_commands {

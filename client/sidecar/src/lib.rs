@@ -4,6 +4,7 @@
 //! another node would have to know. `DESIGN.md` explains how, and `docs/CONNECTING.md` is the manual.
 
 mod attempt;
+mod bookmarks;
 mod clients;
 mod connection;
 mod health;
@@ -23,6 +24,7 @@ use std::{
 use carillon_client::{Endpoint, Network, Socket};
 
 use crate::{
+    bookmarks::Bookmarks,
     clients::Clients,
     hints::Hints,
     node_keys::NodeKeys,
@@ -84,6 +86,7 @@ pub struct Sidecar {
     troubles: Troubles,
     started: Instant,
     clients: Clients,
+    bookmarks: Arc<Bookmarks>,
     stats: Stats,
 }
 
@@ -102,6 +105,7 @@ impl Sidecar {
             troubles: Troubles::default(),
             started: Instant::now(),
             clients: Clients::new(settings.clients_bytes_max),
+            bookmarks: Arc::default(),
             stats: Stats::default(),
             settings,
         })

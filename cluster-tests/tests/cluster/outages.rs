@@ -208,7 +208,7 @@ struct Single {
     node: Server,
     folder: tempfile::TempDir,
     subscriber: Wire,
-    _sidecar: Server,
+    sidecar: Server,
 }
 
 impl Single {
@@ -218,7 +218,7 @@ impl Single {
         let sidecar = Server::sidecar(&[node.addr], &[]);
         let mut subscriber = Wire::connect(sidecar.addr);
         subscriber.say("subscribe a");
-        Self { node, folder, subscriber, _sidecar: sidecar }
+        Self { node, folder, subscriber, sidecar }
     }
 
     /// Restarts the node in order, and passes it the path of its history meanwhile.
@@ -245,6 +245,49 @@ fn the_only_node_restarts_and_loses_nothing() {
         events.wait_until_they_flow();
     }
     events.finish();
+}
+
+/// The subscriber also lost what was published while its library reconnected.
+#[test]
+fn after_a_gap_a_subscriber_continues_where_it_was_closed() {
+    let mut single = Single::start();
+    single.subscriber.say("psubscribe b*");
+    single.restart(|file| fs::remove_file(file).expect("the node has left its history"));
+    let mut publisher = Wire::connect(single.node.addr);
+    eventually(PATIENCE, || (publisher.say("pubsub numsub a") == "a 1").then_some(())).expect("it is back");
+    publisher.say("publish a 1");
+    assert_eq!(single.subscriber.hear(1), "message a 1");
+    assert_eq!(single.subscriber.bytes_until_end(), b"");
+    publisher.say("publish a 2;publish b 3;publish a 4;publish c 5");
+
+    let [mut stranger, mut again, mut later] = [(); 3].map(|()| Wire::connect(single.sidecar.addr));
+    assert_eq!(stranger.say("subscribe c;ping"), "subscribe c 1;pong ");
+    again.tell("client setname again;subscribe a;psubscribe b*");
+    assert_eq!(again.hear(6), "OK;subscribe a 1;psubscribe b* 2;message a 2;pmessage b* b 3;message a 4");
+    later.say("subscribe a");
+    publisher.say("publish a 6");
+    assert_eq!([again.hear(1), later.hear(1)], ["message a 6"; 2]);
+}
+
+/// It has been told of a loss already. Another close would be followed by yet another.
+#[test]
+fn a_subscriber_that_returns_too_late_after_a_gap_stays() {
+    let mut node = Server::carillon(&["--recent-bytes-max", "0"]);
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe a");
+    node.kill();
+    node.start_again();
+    assert_eq!(subscriber.bytes_until_end(), b"");
+    let mut publisher = Wire::connect(node.addr);
+    (0..4).for_each(|_| drop(publisher.say(&format!("publish a {}", "x".repeat(1 << 20)))));
+
+    let mut again = Wire::connect(sidecar.addr);
+    assert_eq!(again.say("subscribe a;ping"), "subscribe a 1;pong ");
+    publisher.say("publish a 1");
+    assert_eq!(again.hear(1), "message a 1");
+    thread::sleep(ms(2500));
+    assert_eq!(again.say("ping"), "pong ");
 }
 
 #[test]

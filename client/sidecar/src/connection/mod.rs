@@ -149,6 +149,9 @@ impl Connection {
             is_held = is_behind? && at.confirmations.held_bytes() > 0;
         }
         at_nodes?;
+        if let Some(time) = self.requests.held_until() {
+            turn.is_due(time);
+        }
         let settings = &self.sidecar.settings;
         if let Some(closed) = self.closed {
             let is_blocked = !has_all && turn.session.waits_for(Place::Redis) && turn.session.may_block();
@@ -203,7 +206,7 @@ impl Connection {
         }
         let mut used = 0;
         if !self.client.input().is_empty() || !self.requests.needs_input() {
-            used = self.requests.read(self.client.input(), &self.sidecar, &mut self.session);
+            used = self.requests.read(self.client.input(), &self.sidecar, &mut self.session, now);
             self.client.consume(used);
         }
         let has_answered = self.session.answer_own(&mut self.client.output);
@@ -259,6 +262,10 @@ impl Connection {
                 link.output.clear();
             }
             tokio::spawn(async move { link.close().await });
+        }
+        if reason == CloseReason::Gap && self.failover.has_passed_gap() {
+            let subscriptions = std::mem::take(&mut self.session.subscriptions);
+            self.sidecar.bookmarks.keep(subscriptions, self.session.position().clone());
         }
         self.client.close().await;
     }

@@ -1,12 +1,15 @@
 //! Turns the input of a client into commands.
 
+use std::time::Duration;
+
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
     incident::Incident,
     limits::CHANGE_BYTES_MAX,
     resp::{Encoder, Fields, Protocol, ProtocolError, Request, RequestDecoder},
 };
-use carillon_session::{CloseReason, Command, Kind, Place, Session, encode, shown};
+use carillon_session::{CloseReason, Command, Kind, Place, Seen, Session, encode, shown};
+use tokio::time::Instant;
 
 use super::router::{Route, objection};
 use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys};
@@ -17,6 +20,9 @@ pub(crate) const UNKNOWN_CARILLON: &[u8] =
 
 /// How far the sidecar looks for the first command of a transaction. Each new piece of input repeats that search.
 const LOOKAHEAD_BYTES_MAX: usize = 64 * 1024;
+
+/// A library restores its subscriptions in several commands, which must resume together. They arrive within this time.
+const RESUBSCRIBE_TIME: Duration = Duration::from_millis(50);
 
 /// The side of a session that faces its client.
 #[derive(Debug)]
@@ -29,6 +35,9 @@ pub(super) struct Requests {
     transaction: Option<Place>,
     /// The commands so far end after WATCH, so the next transaction belongs to the Redis.
     is_watching: bool,
+    has_subscribed: bool,
+    /// The [bookmark](crate::bookmarks) of its first SUBSCRIBE, and the time until which that waits for further ones.
+    bookmark: Option<(Seen, Instant)>,
     /// No command follows, for this reason.
     pub(super) end: Option<CloseReason>,
 }
@@ -37,7 +46,16 @@ impl Requests {
     /// With this limit for an argument.
     pub(super) fn new(argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
-        Self { decoder, argument_bytes_max, next: None, transaction: None, is_watching: false, end: None }
+        Self {
+            decoder,
+            argument_bytes_max,
+            next: None,
+            transaction: None,
+            is_watching: false,
+            has_subscribed: false,
+            bookmark: None,
+            end: None,
+        }
     }
 
     /// Whether it has processed all complete requests.
@@ -45,14 +63,25 @@ impl Requests {
         self.next.is_none()
     }
 
+    /// When to [read](Self::read) again, if nothing else happens.
+    pub(super) fn held_until(&self) -> Option<Instant> {
+        self.bookmark.as_ref().map(|(_, until)| *until)
+    }
+
     pub(super) fn held_bytes(&mut self) -> usize {
         self.decoder.bytes() + self.next.as_ref().map_or(0, |(command, _)| command.bytes())
     }
 
     /// Passes commands to the session while it has room. Returns the number of processed bytes.
-    pub(super) fn read(&mut self, input: &[u8], sidecar: &Sidecar, session: &mut Session) -> usize {
+    pub(super) fn read(
+        &mut self,
+        input: &[u8],
+        sidecar: &Sidecar,
+        session: &mut Session,
+        now: Instant,
+    ) -> usize {
         let mut used = 0;
-        while self.pass_on(sidecar, session) {
+        while !self.waits_with_bookmark(sidecar, session, now) && self.pass_on(sidecar, session) {
             if self.end.is_some() {
                 return input.len();
             }
@@ -155,6 +184,23 @@ impl Requests {
             self.next = Some((command, Route::NodeKeys));
         }
         if self.decoder.is_skipping() { self.decoder.skip(input) } else { Ok(0) }
+    }
+
+    /// Lets the first SUBSCRIBE continue where a client with its names was closed. Returns whether it must wait for that.
+    fn waits_with_bookmark(&mut self, sidecar: &Sidecar, session: &mut Session, now: Instant) -> bool {
+        if !self.has_subscribed
+            && let Some((command, _)) = self.next.as_ref().filter(|(command, _)| command.subscribes())
+        {
+            self.has_subscribed = true;
+            let position = self.transaction.is_none().then(|| sidecar.bookmarks.take(command)).flatten();
+            self.bookmark = position.map(|position| (position, now + RESUBSCRIBE_TIME));
+        }
+        if let Some((position, _)) =
+            self.bookmark.take_if(|(_, until)| now >= *until && session.is_answered())
+        {
+            session.inherit(position);
+        }
+        self.bookmark.is_some()
     }
 
     /// Returns false if the next command must wait.

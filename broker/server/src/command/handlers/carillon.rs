@@ -297,7 +297,7 @@ fn parse(call: &Call<'_>) -> Result<ResumeRequest, &'static str> {
         wanted.names.push((kind, first..at));
     }
     let follows_more = call.shard.hub.borrow().is_replaying(call.connection.seat);
-    if !follows_more && wanted.names.iter().all(|(_, range)| range.is_empty()) {
+    if !follows_more && !wanted.has_more && wanted.names.iter().all(|(_, range)| range.is_empty()) {
         return Err("there are no names to subscribe to");
     }
     Ok(wanted)
