@@ -226,17 +226,19 @@ impl Hub {
         });
     }
 
-    /// Sends the node's position to all connections that get numbers. Returns whether there are any.
-    pub fn tell_position_to_all(&mut self, position: &Position) -> bool {
-        let is_live =
-            |seat: &Seat| self.clients[*seat].numbered == Numbered::Live && self.counts(*seat).any();
-        let seats: Vec<Seat> = self.clients.iter().map(|(seat, _)| seat).filter(is_live).collect();
-        for seat in &seats {
-            // A position must not overtake messages that are held back.
-            if self.clients[*seat].replies.is_none() {
-                self.tell_position(*seat, position);
-            }
+    /// The same, unless it would overtake messages that are held back or left out.
+    pub fn tell_position_if_live(&mut self, seat: Seat, position: &Position) {
+        let client = &self.clients[seat];
+        if client.numbered == Numbered::Live && client.replies.is_none() && !client.is_silenced {
+            self.tell_position(seat, position);
         }
+    }
+
+    /// The same for all subscribers that get numbers. Returns whether there are any.
+    pub fn tell_position_to_all(&mut self, position: &Position) -> bool {
+        let is_wanted = |seat: &Seat| self.is_numbered(*seat) && self.counts(*seat).any();
+        let seats: Vec<Seat> = self.clients.iter().map(|(seat, _)| seat).filter(is_wanted).collect();
+        seats.iter().for_each(|seat| self.tell_position_if_live(*seat, position));
         !seats.is_empty()
     }
 

@@ -33,7 +33,7 @@ use crate::{
         drain::DrainPlan,
         inbox::{Envelope, Inbox},
         pause::Pause,
-        waking::Waking,
+        subscriptions_first::Looks,
     },
     subscriptions::lists::WaitingLists,
     transport::{Caller, Ends, Socket, SocketKind},
@@ -124,7 +124,7 @@ pub struct Node {
     /// A publisher waits while this many of its bytes have no reply, so that its flood does not fill slow links.
     pub publisher_bytes_max: AtomicUsize,
     pub(crate) lacked: Lacked,
-    pub(crate) waking: Waking,
+    pub(crate) looks: Looks,
     /// Turns of all shards with a request whose client waits. Its result can depend on any shard.
     pub(crate) awaited_turns: AtomicU64,
     /// Connections in MONITOR mode on all shards.
@@ -169,7 +169,7 @@ impl Node {
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
             lacked: Lacked::default(),
-            waking: Waking::default(),
+            looks: Looks::new(settings.shards),
             publisher_bytes_max: AtomicUsize::new(usize::MAX),
             plane_is_full: AtomicBool::new(false),
             awaited_turns: AtomicU64::new(0),

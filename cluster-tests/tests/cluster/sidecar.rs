@@ -108,20 +108,34 @@ fn late_commands_of_a_replaced_connection_change_nothing() {
 
 /// The node woke up before its client moved, and delivered the waiting messages before it read the SUBSCRIBE.
 #[test]
-fn a_room_that_is_joined_during_a_short_hang_misses_nothing() {
-    let (mut cluster, first, _cable, sidecar) = behind_balancer(false);
-    let mut subscriber = Wire::connect(sidecar.addr);
-    let [mut here, mut elsewhere] =
-        [first, (first + 1) % 3].map(|node| Wire::connect(cluster.nodes[node].client));
-    assert_eq!([subscriber.say("subscribe lobby"), here.say("ping")], ["subscribe lobby 1", "PONG"]);
+fn a_room_that_is_joined_during_a_short_stall_misses_nothing() {
+    for shards in [1, 3] {
+        let mut cluster = Cluster::form(ClusterSettings { shards, ..ClusterSettings::with_default_times(3) });
+        let sidecar = Server::sidecar(&[cluster.nodes[0].client], &[]);
+        let [mut here, mut elsewhere] = [0, 1].map(|node| Wire::connect(cluster.nodes[node].client));
+        let mut subscribers = [sidecar.addr, sidecar.addr, cluster.nodes[0].client].map(Wire::connect);
+        subscribers.iter_mut().for_each(|wire| drop(wire.say("subscribe lobby")));
+        for round in 0..10 {
+            let [a, b] = ["a", "b"].map(|room| format!("{room}{round}"));
+            here.say(&format!("publish {b} before"));
 
-    cluster.stop(first);
-    subscriber.tell("subscribe a;subscribe b;subscribe c");
-    here.tell("publish c 1");
-    elsewhere.say("publish c 1");
-    thread::sleep(crate::ms(500));
-    cluster.go_on(first);
-    assert_eq!(subscriber.hear(5), "subscribe a 2;subscribe b 3;subscribe c 4;message c 1;message c 1");
+            cluster.stop(0);
+            // The sockets of both publishers have input before those of the subscribers.
+            here.tell("publish other 0");
+            elsewhere.say("publish other 0");
+            subscribers.iter_mut().for_each(|wire| wire.tell(&format!("subscribe {a};subscribe {b}")));
+            thread::sleep(crate::ms(60));
+            here.tell(&format!("publish {b} 1"));
+            elsewhere.say(&format!("publish {b} 1"));
+            cluster.go_on(0);
+
+            here.hear(2);
+            let (first, second) = (2 * round + 2, 2 * round + 3);
+            let expected =
+                format!("subscribe {a} {first};subscribe {b} {second};message {b} 1;message {b} 1");
+            subscribers.iter_mut().for_each(|wire| assert_eq!(wire.hear(4), expected, "{shards} shards"));
+        }
+    }
 }
 
 #[test]

@@ -77,8 +77,8 @@ pub trait FirstShard: Debug + 'static {
     /// Whether this node's lease is valid now.
     fn has_lease(&self) -> bool;
 
-    /// After a hang of this node, how long messages wait for the subscriptions that have arrived meanwhile.
-    fn head_start_of_subscribers(&self) -> Option<impl Future<Output = ()>>;
+    /// Ends when the subscriptions that have arrived before the messages just read have taken effect.
+    fn take_subscriptions(&self) -> impl Future<Output = ()>;
 
     /// Sets whether publishers must wait.
     fn set_full(&self, is_full: bool);

@@ -62,9 +62,7 @@ impl<S: FirstShard> Plane<S> {
     ) -> Result<(), PeerError> {
         let mut number = first;
         loop {
-            if let Some(wait) = self.shard.head_start_of_subscribers() {
-                wait.await;
-            }
+            self.shard.take_subscriptions().await;
             // Before the first read, too: frames can arrive together with `DataStart`.
             let has_lease = self.shard.has_lease();
             while let Some((frame, _)) = receiver.next_raw()? {

@@ -67,9 +67,7 @@ impl FirstShard for Clients {
         true
     }
 
-    fn head_start_of_subscribers(&self) -> Option<impl Future<Output = ()>> {
-        None::<std::future::Ready<()>>
-    }
+    async fn take_subscriptions(&self) {}
 
     fn set_lacked(&self, _last: Option<carillon_proto::position::Stamp>) {}
 

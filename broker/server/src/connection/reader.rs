@@ -77,6 +77,8 @@ enum Stop {
     Paused,
     /// The connection's deliveries must be written before it causes more.
     TurnIsOver,
+    /// Other connections may have sent a SUBSCRIBE before its next message.
+    LookIsDue,
     /// Subscribers of its messages are far behind.
     SubscribersAreBehind(Instant),
     Deferred(Deferred),
@@ -100,6 +102,8 @@ pub(crate) struct Reader<'a> {
     /// Since when the connection could have left, if it were not busy.
     busy_since: Option<Instant>,
     errors: ErrorLoop,
+    /// It has run no publish since it last read.
+    has_new_input: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -114,6 +118,7 @@ impl<'a> Reader<'a> {
             admission: None,
             busy_since: None,
             errors: ErrorLoop::default(),
+            has_new_input: false,
         }
     }
 
@@ -159,7 +164,7 @@ impl<'a> Reader<'a> {
     /// Waits for the cause of the last stop. Returns a reason to end the connection.
     async fn after_read(&mut self, stop: Stop) -> Option<CloseReason> {
         match stop {
-            Stop::NeedsInput | Stop::TurnIsOver | Stop::Script(_) => {}
+            Stop::NeedsInput | Stop::TurnIsOver | Stop::LookIsDue | Stop::Script(_) => {}
             Stop::MustWait | Stop::ClientMustRead if self.is_admission_blocked() => {}
             _ => self.admission = None,
         }
@@ -196,6 +201,7 @@ impl<'a> Reader<'a> {
             Stop::MustWait => self.wait_for_room().await,
             Stop::ClientMustRead => Box::pin(self.wait_for_client()).await,
             Stop::TurnIsOver => self.shard.wait_for_a_turn().await,
+            Stop::LookIsDue => self.shard.look().await,
             Stop::Close(reason) => return Some(reason),
         }
         None
@@ -231,14 +237,6 @@ impl<'a> Reader<'a> {
         self.connection.waits_for_input.set(false);
         if !ready? {
             return Ok(Some(Stop::NeedsInput));
-        }
-        if let Some(wait) = self.shard.node.waking.head_start()
-            && !self.shard.hub.borrow().counts(self.connection.seat).any()
-        {
-            Box::pin(self.hold_back(wait)).await;
-            if self.connection.is_closing() {
-                return Ok(Some(Stop::NeedsInput));
-            }
         }
         let (stop, has_more) = match self.read_now(is_large) {
             Ok(read) => read,
@@ -377,6 +375,7 @@ impl<'a> Reader<'a> {
             return Ok((None, false));
         }
         self.note_arrival(count);
+        self.has_new_input = true;
         shard.note_read(count);
         let counts = || (shard.stats().errors.get(), shard.stats().commands.get());
         let before = counts();
@@ -522,6 +521,8 @@ impl<'a> Reader<'a> {
                     received.spec.map_or(in_flight > 0, |spec| pipeline::must_wait(&received.of(spec)));
                 if must_wait || !received.spec.is_some_and(CommandSpec::publishes) {
                     self.shard.note_awaited();
+                } else if std::mem::take(&mut self.has_new_input) && self.shard.is_look_due() {
+                    return (used, Stop::LookIsDue);
                 }
                 if must_wait {
                     return (used, Stop::MustWait);

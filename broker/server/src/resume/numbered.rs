@@ -62,6 +62,21 @@ impl Shard {
         }
     }
 
+    /// Sends the node's position to a connection. On the first shard that happens at once.
+    pub(crate) fn send_position(self: &Rc<Self>, connection: &Connection) {
+        let place = Recipient { shard: self.index, seat: connection.seat, client: connection.id };
+        self.run_on(0, move |first| {
+            first.start_single_node_plane(None);
+            let Some(position) = first.plane.borrow().as_ref().map(|plane| plane.position()) else { return };
+            first.run_on(place.shard, move |shard| {
+                if shard.connections.of_client(place.seat, place.client).is_some() {
+                    shard.hub.borrow_mut().tell_position_if_live(place.seat, &position);
+                    shard.schedule_flush();
+                }
+            });
+        });
+    }
+
     /// Asks the first shard for the recent messages after `cursor`, or only for the node's position without a
     /// cursor. The answer follows the messages in the connection's outbox. There is none if the connection
     /// has ended or the node is in no view.

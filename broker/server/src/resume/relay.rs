@@ -199,16 +199,21 @@ fn closed(shard: &Shard, connection: &Connection, reason: CloseReason) -> Option
     Some(notice)
 }
 
-/// Sends the node's position, and then subscribes: the relay can resume each subscription that is confirmed.
+/// Subscribes, and sends the node's position: the relay can resume each subscription that is confirmed, without earlier messages.
 pub(crate) fn subscribe(call: &Call<'_>, subscribe: impl FnOnce(&Call<'_>) -> Flow + 'static) -> Flow {
     // The position would overtake messages that wait for the end of EXEC, or for a replay. The relay has an earlier one.
     let (hub, seat) = (&call.shard.hub, call.connection.seat);
     if call.is_queued && hub.borrow().counts(seat).any() || hub.borrow().is_replaying(seat) {
         return subscribe(call);
     }
+    call.shard.set_numbered(call.connection, true);
+    if call.shard.index == 0 && !call.is_queued || hub.borrow().counts(seat).any() {
+        call.shard.send_position(call.connection);
+        return subscribe(call);
+    }
+    // The first confirmation must wait for the position from the first shard.
     let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
     let queued = Queued { spec: call.spec, request: call.request.into(), publication: None, number: 0 };
-    shard.set_numbered(&connection, true);
     Flow::defer(async move {
         let call = Call::queued(&shard, &connection, &queued);
         if shard.ask_recent(&connection, None, false).await.is_err() {

@@ -14,8 +14,8 @@ pub(crate) mod memory_account;
 pub(crate) mod pause;
 pub(crate) mod publish;
 mod rest;
+pub(crate) mod subscriptions_first;
 pub(crate) mod turn;
-pub(crate) mod waking;
 pub(crate) mod write;
 
 use std::{
@@ -98,6 +98,8 @@ pub struct Shard {
     gathered: Cell<Option<Gathered>>,
     pub(crate) waiting: Waiting,
     pub(crate) backpressure: Backpressure,
+    /// The other shards that had no recent [look](subscriptions_first) when this one last read messages.
+    unsure: Cell<u64>,
 }
 
 /// The end of a shard's thread. After a panic, the node cannot continue: some of its clients would get nothing.
@@ -146,6 +148,7 @@ impl Shard {
             flusher: RefCell::default(),
             plane: RefCell::default(),
             numbered: Cell::new(0),
+            unsure: Cell::new(0),
             fences: Cell::new(0),
             has_work: Cell::new(false),
             leaves_hosts_to_kernel: Cell::new(false),
@@ -161,9 +164,6 @@ impl Shard {
             tasks.spawn_local_endless("output", flush_turns(Rc::clone(&shard)));
             tasks.spawn_local_endless("client limits", client_limits::tick(Rc::clone(&shard)));
             tasks.spawn_local("hosts of clients", hosts::watch(Rc::clone(&shard)));
-            if shard.index == 0 && shard.node.is_member {
-                tasks.spawn_local_endless("hangs", waking::watch(Rc::clone(&shard)));
-            }
             receive(&shard).await;
         });
         // Breaks a reference cycle.
@@ -450,6 +450,11 @@ async fn receive(shard: &Rc<Shard>) {
     let (mut batch, mut opened, mut copied) = (Vec::new(), 0, 0);
     while !shard.has_ended.get() {
         shard.node.inboxes[shard.index].receive(&mut batch).await;
+        if shard.is_look_due() {
+            let own = Rc::clone(shard);
+            let _ =
+                shard.node.tasks.spawn_local("look for subscriptions", async move { own.look().await }).await;
+        }
         for envelope in batch.drain(..) {
             let before = shard.turn.get().copied;
             shard.open(envelope);

@@ -123,7 +123,7 @@ impl Shard {
         if self.node.settings.shards == 1 {
             return 0;
         }
-        let others = self.node.directory.interested(message.kind, message.channel) & !(1 << self.index);
+        let others = self.others_for(message);
         if others == 0 {
             return 0;
         }
@@ -222,7 +222,7 @@ impl FirstShard for Shard {
         }
         let others = match shards & !1 {
             0 => 0,
-            others => others & self.node.directory.interested(message.kind, message.channel),
+            others => others & self.others_for(message),
         };
         if others == 0 {
             return;
@@ -262,8 +262,10 @@ impl FirstShard for Shard {
         self.node.gate.is_open()
     }
 
-    fn head_start_of_subscribers(&self) -> Option<impl Future<Output = ()>> {
-        self.node.waking.head_start()
+    async fn take_subscriptions(&self) {
+        if self.is_look_due() {
+            self.look().await;
+        }
     }
 
     fn set_lacked(&self, last: Option<Stamp>) {
