@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// How long a count waits for a known subscriber that has lost its node. Its process may have ended.
+/// How long a count waits for a known subscriber that has lost its connection. Its process may have ended.
 pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
+
+/// How long a subscriber still counts if it is *stranded*: its node has failed or stopped. It may have died with the same host, and a node
+/// counts a subscriber on a dead host for about as long.
+pub const STRANDED_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The error for a repeated command whose reply the cluster does not have. A library may send the command again after a disconnect.
 pub const UNKNOWN_OUTCOME: &str =

@@ -32,7 +32,7 @@ use carillon_proto::{
 use slab::Slab;
 
 pub use self::{
-    digest::digest,
+    digest::{digest, subscription_digest},
     frame::{SHARED_BYTES_MIN, Sharer},
     glob::Glob,
     outbox::Outbox,

@@ -23,6 +23,11 @@ impl AdminApi {
         if let Some(cluster) = cluster {
             metrics.extend(of_cluster(&cluster));
             metrics.extend(of_peer_checks(&cluster.checks));
+            metrics.push(Metric::counter(
+                "subscribers_given_up",
+                "Subscribers that lost their node and did not return within 10 s, so that counts leave them out",
+                cluster.subscribers_given_up(),
+            ));
         }
         if let Some(member) = &self.member {
             metrics.push(Metric::counter(

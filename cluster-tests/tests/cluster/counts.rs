@@ -1,6 +1,9 @@
 //! PUBSUB reports the numbers of the whole cluster on every node.
 
-use std::time::{Duration, Instant};
+use std::{
+    io::{ErrorKind, Read as _},
+    time::{Duration, Instant},
+};
 
 use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire};
 use carillon_proto::resp::Value;
@@ -179,6 +182,84 @@ fn the_first_count_waits_for_a_slow_subscriber_of_a_dead_node() {
     assert_eq!(asker.hear(1), "all 3");
 }
 
+const GIVEN_UP: &str = "carillon_subscribers_given_up_total";
+
+/// Counts at a node for longer than counts wait for a moving subscriber. It must not count for other names.
+fn assert_counted_meanwhile(node: &Node) {
+    let (mut asker, end) = (Wire::connect(node.client), Instant::now() + ms(2500));
+    while Instant::now() < end {
+        assert_eq!(asker.say(&format!("{COUNT} other;pubsub shardnumsub all")), "all 3 other 0;all 0");
+    }
+}
+
+/// Counts left it out after 1.5 s, so `fetchSockets` succeeded without the users of its server.
+#[test]
+fn a_subscriber_of_a_dead_node_counts_until_it_is_back() {
+    let mut stage = start();
+    wait_for_rosters();
+    stage.sidecar.signal(Signal::STOP);
+    stage.cluster.nodes[1].kill();
+    assert_counted_meanwhile(&stage.cluster.nodes[0]);
+    stage.asker.say("publish all question");
+    stage.sidecar.signal(Signal::CONT);
+    assert_eq!(stage.subscribers[1].hear(1), "message all question");
+    assert_eq!(stage.asker.say(COUNT), "all 3");
+    stage.subscribers[1].say("quit");
+    wait_for_rosters();
+    assert_eq!(stage.asker.say(COUNT), "all 2");
+    assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
+}
+
+/// The subscriber is too new for the regular rosters, and the restarted node has never heard of it.
+#[test]
+fn a_subscriber_that_does_not_read_during_a_restart_counts_at_every_node() {
+    let mut stage = start();
+    stage.sidecar.signal(Signal::STOP);
+    assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
+    stage.cluster.nodes[1].start();
+    stage.cluster.wait_until_serving(&[0, 1, 2]);
+    assert_counted_meanwhile(&stage.cluster.nodes[1]);
+}
+
+#[test]
+fn a_subscriber_that_dies_with_its_node_is_given_up() {
+    let mut stage = start();
+    wait_for_rosters();
+    stage.cluster.nodes[1].kill();
+    stage.sidecar.kill();
+    stage
+        .cluster
+        .wait("it is given up", || stage.cluster.nodes[0].metric(GIVEN_UP).filter(|count| *count > 0.0));
+    stage.cluster.wait("no node counts it", || (stage.asker.say(COUNT) == "all 2").then_some(()));
+}
+
+/// As when a host is drained: the last regular roster of the node still has the subscriber.
+#[test]
+fn a_subscriber_that_ends_just_before_its_node_stops_is_not_counted() {
+    let mut stage = start();
+    wait_for_rosters();
+    stage.sidecar.kill();
+    assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
+    assert_eq!(stage.asker.say(COUNT), "all 2");
+}
+
+/// The attempts came one after the other, and four of them took longer than a count waited.
+#[test]
+fn attempts_at_one_address_overlap() {
+    let mut stage = start();
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    stage.cable.balance(&[hung.local_addr().expect("an address")]);
+    stage.cluster.nodes[1].kill();
+    let attempts = [(); 4].map(|()| hung.accept().expect("the sidecar tries").0);
+    let is_open = |mut attempt: &std::net::TcpStream| {
+        attempt.set_nonblocking(true).expect("a socket");
+        attempt.read_to_end(&mut Vec::new()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    };
+    assert!(is_open(&attempts[0]), "a slow node still has time to answer");
+    stage.cable.lead_to(stage.cluster.nodes[2].client);
+    assert_eq!(stage.subscribers[1].say("subscribe other"), "subscribe other 2");
+}
+
 #[test]
 fn a_count_from_an_outage_waits_for_returning_subscribers() {
     let mut stage = start();
@@ -200,6 +281,7 @@ fn a_subscriber_that_dies_with_its_sidecar_is_not_counted() {
     let mut stage = start();
     stage.sidecar.kill();
     stage.cluster.wait("it is gone", || (stage.asker.say(COUNT) == "all 2").then_some(()));
+    assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0), "it has not lost its node");
 }
 
 #[test]

@@ -28,8 +28,8 @@ pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
     CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, JoinReply, JoinRequest, LeaseReply,
     LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, RaftPayload, RaftRequest,
-    Refusal, Reply, StreamHead, SubscribedSessions, ViewChangeRequest, WhoReply, query_request, reply,
-    request, stream_head,
+    Refusal, Reply, StreamHead, SubscribedSessions, SubscriberRecord, SubscriberRecords, ViewChangeRequest,
+    WhoReply, query_request, reply, request, stream_head,
 };
 pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
 pub use users::{UsersReply, UsersRequest};

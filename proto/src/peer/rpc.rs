@@ -485,7 +485,7 @@ pub struct QueryRequest {
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The question.
-    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 14")]
     pub what: Option<query_request::What>,
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
@@ -506,6 +506,9 @@ pub mod query_request {
         /// The number of subscribers of each of these names.
         #[prost(message, tag = "2")]
         Counts(super::Names),
+        /// No question: the last records of the member in `of`, which stops.
+        #[prost(message, tag = "14")]
+        LastRecords(super::SubscriberRecords),
         /// All names that match this pattern, or all names if it is empty.
         #[prost(bytes = "bytes", tag = "3")]
         Matching(bytes::Bytes),
@@ -543,6 +546,37 @@ pub struct Counts {
     /// The number of its clients.
     #[prost(uint64, tag = "5")]
     pub clients: u64,
+    /// With each roster, from version 12 on. They have names only if the question has none.
+    #[prost(message, optional, tag = "6")]
+    pub records: Option<SubscriberRecords>,
+    /// The stranded subscribers that the node knows of, if they have any of the names. Their `names` are indexes, and empty for all.
+    #[prost(message, repeated, tag = "7")]
+    pub stranded: Vec<SubscriberRecord>,
+}
+
+/// The subscribers with a session that a node has, or has recently had.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SubscriberRecords {
+    /// The records.
+    #[prost(message, repeated, tag = "1")]
+    pub all: Vec<SubscriberRecord>,
+}
+
+/// One connection of a subscriber with a session.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SubscriberRecord {
+    /// Its number as a publisher.
+    #[prost(fixed64, tag = "1")]
+    pub session: u64,
+    /// The generation of the connection.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Digests of its channels and shard channels. Empty if it has left by itself.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub names: Vec<u64>,
+    /// The node has ended the connection, because it stops or is fenced.
+    #[prost(bool, tag = "4")]
+    pub is_stranded: bool,
 }
 
 /// Subscribers that can move between nodes, by their numbers as publishers.

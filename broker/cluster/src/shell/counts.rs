@@ -44,6 +44,10 @@ pub(super) struct CountQuestion<'a> {
     pub(super) wants_roster: bool,
 }
 
+/// The question for a roster with all names.
+const ROSTER: CountQuestion<'_> =
+    CountQuestion { kind: SubscriptionKind::Channel, names: &[], wants_roster: true };
+
 /// The result of a count.
 #[derive(Debug)]
 pub struct Counted {
@@ -70,18 +74,36 @@ impl ClusterNode {
             return;
         }
         self.rosters_due.store(now + ROSTER_INTERVAL, Relaxed);
-        for member in self.view().members.into_iter().filter(|(node, _)| *node != self.node()) {
+        for member in self.view().members {
             let own = Arc::clone(self);
             self.tasks().spawn("roster of a member", async move {
-                let question =
-                    CountQuestion { kind: SubscriptionKind::Channel, names: &[], wants_roster: true };
                 let asked =
-                    timeout(Duration::from_nanos(ROSTER_INTERVAL), own.ask_member(member, question)).await;
+                    timeout(Duration::from_nanos(ROSTER_INTERVAL), own.ask_member(member, ROSTER)).await;
                 if let Ok(answer @ Counts { is_gone: false, .. }) = asked {
-                    lock(&own.census).note_answer(member, &answer);
+                    lock(&own.census).note_records(member, &answer, clock::now_ns());
                 }
             });
         }
+    }
+
+    /// Tells the other members which subscribers this node has left behind. It may have ended before they ask again.
+    pub(super) async fn send_last_records(&self) {
+        if !self.clients.has_resuming_clients() {
+            return;
+        }
+        let Some(records) = self.own_counts(ROSTER).await.and_then(|counts| counts.records) else { return };
+        let query = QueryRequest {
+            what: Some(query_request::What::LastRecords(records)),
+            of: Some(Incarnation { node: self.node(), incarnation: self.incarnation() }),
+            ..QueryRequest::default()
+        };
+        let peers = self.peers_in_view();
+        join_all(peers.iter().map(|link| link.call(request::Kind::Query(query.clone()), LONG_ROUND))).await;
+    }
+
+    /// How many subscribers have lost their node and not returned in time.
+    pub fn subscribers_given_up(&self) -> u64 {
+        lock(&self.census).given_up(clock::now_ns())
     }
 
     /// Counts the subscribers of these different names on all nodes.
@@ -203,7 +225,9 @@ impl ClusterNode {
     }
 
     async fn own_counts(&self, question: CountQuestion<'_>) -> Option<Counts> {
-        self.clients.subscribers(question.kind, question.names.to_vec(), question.wants_roster).await
+        let CountQuestion { kind, names, wants_roster } = question;
+        let counts = self.clients.subscribers(kind, names.to_vec(), wants_roster).await?;
+        Some(Counts { stranded: lock(&self.census).stranded(kind, names, clock::now_ns()), ..counts })
     }
 
     /// Nobody extends the lease of a member without any link.

@@ -239,6 +239,7 @@ impl ClusterNode {
         if self.incarnation() == 0 {
             return;
         }
+        self.send_last_records().await;
         self.input(Input::Leave { is_final: self.settings.is_ephemeral });
         tokio::select! {
             () = self.left.notified() => {}

@@ -4,11 +4,14 @@ use std::time::{Duration, Instant};
 
 use carillon_mesh::{PlaneCommand, epoch_of, quic::PeerIdentity};
 use carillon_proto::peer::{
-    DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal, WhoReply, query_request,
-    reply, request,
+    Counts, DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal, WhoReply,
+    query_request, reply, request,
 };
 use carillon_raft::serve_rpc;
-use carillon_system::clock::unix_ms;
+use carillon_system::{
+    clock::{self, unix_ms},
+    lock::lock,
+};
 use tokio::sync::oneshot;
 
 use super::{ClusterNode, census, counts::CountQuestion};
@@ -105,14 +108,18 @@ impl ClusterNode {
 
     async fn answer_query(&self, query: QueryRequest) -> reply::Kind {
         let kind = census::kind_of(query.kind);
+        let member =
+            || query.of.map_or_else(|| (self.node(), self.incarnation()), |of| (of.node, of.incarnation));
         match query.what {
+            Some(query_request::What::LastRecords(records)) => {
+                let (member, answer) = (member(), Counts { records: Some(records), ..Counts::default() });
+                lock(&self.census).note_records(member, &answer, clock::now_ns());
+                reply::Kind::Done(DoneReply::default())
+            }
             Some(query_request::What::Counts(Names { names })) => {
-                let member = query
-                    .of
-                    .map_or_else(|| (self.node(), self.incarnation()), |of| (of.node, of.incarnation));
                 let counts = self
                     .counts_of(
-                        member,
+                        member(),
                         CountQuestion { kind, names: &names, wants_roster: query.wants_roster },
                     )
                     .await;

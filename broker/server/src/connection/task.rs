@@ -29,6 +29,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     }
     // Otherwise the kernel would keep unread data for minutes after the end of the connection.
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
+    shard.record_end(&connection, reason);
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
     shard.hub.borrow_mut().silence(connection.seat);
     if reason.lets_relay_move() || reason == CloseReason::ClientClosed {

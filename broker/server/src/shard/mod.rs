@@ -54,7 +54,7 @@ use crate::{
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
         write::Written,
     },
-    subscriptions::counts::Moving,
+    subscriptions::{counts::Moving, records::EndedRecords},
     transport::{Socket, Stream},
 };
 
@@ -68,7 +68,7 @@ pub struct Shard {
     pub(crate) users: RefCell<Arc<Users>>,
     /// The read buffer of connections without incomplete input.
     pub(crate) scratch: RefCell<Vec<u8>>,
-    is_draining: Cell<bool>,
+    pub(crate) is_draining: Cell<bool>,
     has_ended: Cell<bool>,
     /// Only on the first shard: the node has accepted clients since its start.
     has_served: Cell<bool>,
@@ -76,6 +76,7 @@ pub struct Shard {
     has_proposed: Cell<bool>,
     pub(crate) connections: Connections,
     pub(crate) moving: RefCell<Moving>,
+    pub(crate) ended_records: RefCell<EndedRecords>,
     pub(crate) monitors: Monitors,
     pub(crate) trails: RefCell<Trails>,
     /// Memory of connections outside of the hub.
@@ -140,6 +141,7 @@ impl Shard {
             has_proposed: Cell::new(false),
             connections: Connections::default(),
             moving: RefCell::default(),
+            ended_records: RefCell::default(),
             monitors: Monitors::default(),
             trails: RefCell::new(Trails::new(&node.settings)),
             memory_account: MemoryAccount::default(),

@@ -63,18 +63,21 @@ impl Node {
         let mut all = Counts {
             clients: self.clients() as u64,
             roster: wants_roster.then(Default::default),
+            records: wants_roster.then(Default::default),
             ..Counts::default()
         };
-        if !self.has_resuming_clients() && names.len() <= COUNTED_AT_ONCE {
+        if !wants_roster && !self.has_resuming_clients() && names.len() <= COUNTED_AT_ONCE {
             all.counts = names.iter().map(|name| self.directory.subscribers(kind, name)).collect();
             return Some(all);
         }
         (all.counts, all.sessions) = (vec![0; names.len()], vec![SubscribedSessions::default(); names.len()]);
         let names = Arc::new(names);
         for answer in self.ask_shards(None, move |shard| {
-            (of_shard(shard, kind, &names), wants_roster.then(|| roster(shard)))
+            let records = wants_roster.then(|| shard.subscriber_records(names.is_empty()));
+            (of_shard(shard, kind, &names), wants_roster.then(|| roster(shard)), records)
         }) {
-            let (of_names, roster) = answer.await.ok()?;
+            let (of_names, roster, records) = answer.await.ok()?;
+            all.records.iter_mut().zip(records).for_each(|(sum, records)| sum.all.extend(records));
             all.counts.iter_mut().zip(&of_names).for_each(|(sum, (count, _))| *sum += count);
             let lists = of_names.into_iter().map(|(_, sessions)| sessions).chain(roster);
             for (sum, list) in all.sessions.iter_mut().chain(&mut all.roster).zip(lists) {

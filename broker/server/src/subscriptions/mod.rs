@@ -5,3 +5,4 @@ pub(crate) mod change;
 pub(crate) mod counts;
 pub(crate) mod directory;
 pub(crate) mod lists;
+pub(crate) mod records;

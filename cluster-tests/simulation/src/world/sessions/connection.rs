@@ -96,6 +96,14 @@ impl Connection {
         self.rooms.contains(room_of(0))
     }
 
+    /// Its generation, if it is the subscriber's and has resumed.
+    pub(super) fn generation_of_subscriber(&self) -> Option<u64> {
+        self.numbering
+            .as_ref()
+            .filter(|_| self.is_in_lobby() && !self.is_replaying)
+            .map(Numbering::generation)
+    }
+
     /// Does what its task would do now. Returns false when it ends.
     pub(super) fn step(&mut self, world: &mut World) -> bool {
         if world.hosts[self.host].pause.since().is_some() {

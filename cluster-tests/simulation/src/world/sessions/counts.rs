@@ -1,14 +1,15 @@
 //! The first host counts the subscribers of the lobby again and again, with the real [`Census`]. There is one, wherever it is.
 
 use carillon_cluster::census::Census;
+use carillon_hub::{SubscriptionKind::Channel, subscription_digest};
 use carillon_mesh::{NodeIncarnation, View};
 use carillon_proto::{
-    peer::{Counts, SubscribedSessions},
-    session::MOVE_TIME_MAX,
+    peer::{Counts, SubscribedSessions, SubscriberRecord, SubscriberRecords},
+    session::{MOVE_TIME_MAX, STRANDED_TIME_MAX},
 };
 use fastrand::Rng;
 
-use super::{STEP, World};
+use super::{Connection, STEP, World, applications::room_of};
 use crate::{MILLISECOND, Nanos, SECOND};
 
 const ASKER: usize = 0;
@@ -36,6 +37,8 @@ pub(super) struct Counter {
     stays: Vec<(NodeIncarnation, Nanos, bool)>,
     /// The last time at which a count could be 0.
     excused: Nanos,
+    /// The member whose last roster has the subscriber's newest connection, with its generation and the time.
+    recorded: Option<(NodeIncarnation, u64, Nanos)>,
 }
 
 impl Counter {
@@ -62,16 +65,22 @@ impl Counter {
             match self.answer(member, round.wants_roster, world).filter(|_| rng.u32(..4) == 0) {
                 None => round.unanswered.push(member),
                 Some(answer) if answer.is_gone => self.census.note_gone(member, now),
-                Some(answer) => round.answers.push((member, answer)),
+                Some(answer) => {
+                    let stranded = self.census.stranded(Channel, &[room_of(0).into()], now);
+                    round.answers.push((member, Counts { stranded, ..answer }));
+                }
             }
         }
         if !round.unanswered.is_empty() {
             self.round = Some(round);
             return Ok(());
         }
+        let is_stranded = self.recorded.is_some_and(|(member, _, at)| {
+            world.serving_host(member).is_none() && now < at + STRANDED_TIME_MAX.as_nanos() as Nanos
+        });
         match self.census.sum(1, round.began, &round.answers).as_deref() {
             Some([1]) => world.judge.tally.counts += 1,
-            Some([0]) if self.excused >= round.began => {}
+            Some([0]) if self.excused >= round.began && !is_stranded => {}
             Some(count) => return Err(format!("the count of one subscriber is {count:?}: {round:?}")),
             None => {}
         }
@@ -83,7 +92,15 @@ impl Counter {
         for member in view.members.clone() {
             let roster =
                 self.answer(member, true, world).filter(|answer| !answer.is_gone && now % SECOND < STEP);
-            roster.iter().for_each(|answer| self.census.note_answer(member, answer));
+            if let Some(answer) = &roster {
+                self.census.note_records(member, answer, now);
+                self.recorded.take_if(|(at, ..)| *at == member);
+                for record in answer.records.iter().flat_map(|records| &records.all) {
+                    if self.recorded.is_none_or(|(_, newest, _)| newest <= record.generation) {
+                        self.recorded = Some((member, record.generation, now));
+                    }
+                }
+            }
             if world.serving_host(member).is_some_and(|host| world.in_lobby(host) > 0) {
                 let earlier = self.stays.extract_if(.., |(at, ..)| *at == member).next();
                 self.stays.push((
@@ -111,7 +128,15 @@ impl Counter {
         let present = vec![SESSION; world.in_lobby(host)];
         let has_left = present.is_empty() && self.stays.iter().any(|(at, ..)| *at == member);
         let sessions = SubscribedSessions { present, moving: Vec::from_iter(has_left.then_some(SESSION)) };
+        let record = |generation| SubscriberRecord {
+            session: SESSION,
+            generation,
+            names: vec![subscription_digest(Channel, Some(room_of(0).as_bytes()))],
+            is_stranded: false,
+        };
+        let all = world.connections_at(host).filter_map(Connection::generation_of_subscriber).map(record);
         world.hosts[host].pause.since().is_none().then(|| Counts {
+            records: wants_roster.then(|| SubscriberRecords { all: all.collect() }),
             counts: vec![sessions.present.len() as u64],
             roster: wants_roster.then(|| sessions.clone()),
             sessions: vec![sessions],
@@ -129,10 +154,10 @@ impl World {
 
     /// The number of the subscriber's connections to a host.
     fn in_lobby(&self, host: usize) -> usize {
-        self.sessions
-            .connections
-            .iter()
-            .filter(|one| one.host == host && one.is_served(self) && one.is_in_lobby())
-            .count()
+        self.connections_at(host).filter(|one| one.is_in_lobby()).count()
+    }
+
+    fn connections_at(&self, host: usize) -> impl Iterator<Item = &Connection> {
+        self.sessions.connections.iter().filter(move |one| one.host == host && one.is_served(self))
     }
 }

@@ -1,0 +1,91 @@
+//! What the other nodes must know of this node's subscribers with a session, to count them if it fails.
+
+use std::{collections::VecDeque, time::Instant};
+
+use carillon_hub::{SubscriptionKind, subscription_digest};
+use carillon_proto::{peer::SubscriberRecord, session::STRANDED_TIME_MAX};
+
+use crate::{CloseReason, Shard, connection::Connection, resume::relay};
+
+/// Limits for the names of one kind in a record, and for those in all records of a shard. A subscriber beyond them counts for every name of the kind.
+const NAMES_MAX: usize = 256;
+const ALL_NAMES_MAX: usize = 16 * 1024;
+
+/// Limit for the records of ended connections.
+const ENDED_MAX: usize = 16 * 1024;
+
+/// The records of a shard's connections that have recently ended, each with the time of its expiry.
+#[derive(Debug, Default)]
+pub(crate) struct EndedRecords {
+    records: VecDeque<(SubscriberRecord, Instant)>,
+    names: usize,
+}
+
+impl EndedRecords {
+    pub(crate) fn expire(&mut self, now: Instant) {
+        let expired = self.records.partition_point(|(_, until)| now >= *until);
+        self.names -= self.records.drain(..expired).map(|(record, _)| record.names.len()).sum::<usize>();
+    }
+}
+
+impl Shard {
+    /// The records of all connections, with or without their names.
+    pub(super) fn subscriber_records(&self, wants_names: bool) -> Vec<SubscriberRecord> {
+        let (ended, mut room) = (self.ended_records.borrow(), ALL_NAMES_MAX);
+        let connections = self.connections.all();
+        let present = connections.iter().filter_map(|one| {
+            let record = self.record_of(one)?;
+            let names = if wants_names { self.digests_of(one, room) } else { Vec::new() };
+            room = room.saturating_sub(names.len());
+            Some(SubscriberRecord { names, ..record })
+        });
+        let ended = ended.records.iter().filter(|(record, _)| wants_names || !record.is_stranded);
+        present.chain(ended.map(|(record, _)| record.clone())).collect()
+    }
+
+    /// A connection ends, and still has its subscriptions. If this node is the cause, the subscriber must go on counting. Otherwise it must not,
+    /// although it may be in the last records of its previous node.
+    pub(crate) fn record_end(&self, connection: &Connection, reason: CloseReason) {
+        let Some(record) = self.record_of(connection).filter(|_| self.node.is_member) else { return };
+        // A relay leaves a draining node by closing its side.
+        let is_stranded = matches!(reason, CloseReason::Shutdown | CloseReason::Fenced)
+            || reason == CloseReason::ClientClosed && self.is_draining.get();
+        let has_moved = connection.session.borrow().movable.as_ref().is_some_and(|movable| movable.has_moved);
+        let ended = &mut *self.ended_records.borrow_mut();
+        if (is_stranded || has_moved) && ended.records.len() < ENDED_MAX {
+            let room = ALL_NAMES_MAX.saturating_sub(ended.names);
+            let names = if is_stranded { self.digests_of(connection, room) } else { Vec::new() };
+            ended.names += names.len();
+            let until = Instant::now() + STRANDED_TIME_MAX;
+            ended.records.push_back((SubscriberRecord { names, is_stranded, ..record }, until));
+        }
+    }
+
+    /// `None` until the connection has all the subscriptions of its session, and for a client that ends with this process.
+    fn record_of(&self, connection: &Connection) -> Option<SubscriberRecord> {
+        let ((session, generation), hub) = (connection.publisher.get()?, self.hub.borrow());
+        (hub.is_numbered(connection.seat)
+            && !hub.is_replaying(connection.seat)
+            && relay::is_on_socket(connection))
+        .then(|| SubscriberRecord { session, generation, ..SubscriberRecord::default() })
+    }
+
+    fn digests_of(&self, connection: &Connection, room: usize) -> Vec<u64> {
+        let (hub, mut digests) = (self.hub.borrow(), Vec::new());
+        let counts = hub.counts(connection.seat);
+        for (kind, count) in [
+            (SubscriptionKind::Channel, counts.channels),
+            (SubscriptionKind::ShardChannel, counts.shard_channels),
+        ] {
+            if count > NAMES_MAX.min(room) {
+                digests.push(subscription_digest(kind, None));
+            } else {
+                digests.extend(
+                    hub.subscriptions(connection.seat, kind)
+                        .map(|name| subscription_digest(kind, Some(name))),
+                );
+            }
+        }
+        digests
+    }
+}
