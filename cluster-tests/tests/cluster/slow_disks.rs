@@ -1,6 +1,9 @@
 //! Disks with slow syncs.
 
-use std::time::{Duration, Instant};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use carillon_cluster_tests::{
     Cluster, ClusterSettings, SlowDisk, Wire,
@@ -168,6 +171,30 @@ fn a_node_with_many_keys_and_a_slow_disk_restarts_soon() {
     eprintln!("it serves after {:?}", start.elapsed());
     assert!(start.elapsed() < ms(25_000));
     assert_eq!(Wire::connect(cluster.nodes[2].client).ask(&["xlen", "files"]), length);
+}
+
+/// Its request to enter timed out, and it asked again. The second entry then replaced the first, with which it had become ready.
+#[test]
+fn a_node_that_restarts_while_all_disks_are_slow_stays_ready() {
+    let disk = SlowDisk::fast();
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes.iter_mut().for_each(|node| node.set_environment(disk.environment()));
+    cluster.start();
+    let node = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
+    // The request has 2 s. Syncs of 1.5 s exceed that only if its entry comes behind another one.
+    disk.set(ms(2100));
+    let mut writer = Wire::connect(cluster.nodes[(node + 1) % 3].client);
+    thread::spawn(move || {
+        while writer.try_ask(&["incr", "other"]).is_ok() {
+            thread::sleep(ms(50));
+        }
+    });
+    cluster.nodes[node].kill();
+    cluster.nodes[node].start();
+    cluster.wait("it is ready", || cluster.nodes[node].readiness().ok());
+    // This entry follows any that the node has asked for.
+    assert_eq!(Wire::connect(cluster.nodes[node].client).say("incr n"), "1");
+    assert_eq!(cluster.nodes[node].metric("carillon_fences_total"), Some(0.0));
 }
 
 /// The process waited for the thread that waited for the disk.

@@ -99,7 +99,7 @@ pub(super) fn finish<A>(
             Output::Reply(asker, reply::Kind::Join(JoinReply { cluster_id, node, addrs }))
         }
         Purpose::Enter { asker, key: (node, incarnation), log_end } => {
-            leader.into_iter().for_each(|leader| leader.end_entry(node));
+            leader.into_iter().for_each(|leader| leader.end_entry(node, role.last_log_index));
             // A new leader has now applied the reports to earlier ones. Reports in its memory can be newer than the request.
             let durable = state.durable.get(&node).filter(|_| node != cx.settings.node);
             match durable.and_then(|durable| lost_entries(node, log_end, *durable)) {
@@ -178,7 +178,7 @@ fn enter<A>(
     cx: &Context<'_, A>,
 ) -> Result<Command, Refusal> {
     let ViewChangeRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
-    let Facts { state, role, links, logs, now, .. } = *cx.facts;
+    let Facts { state, role, links, logs, .. } = *cx.facts;
     let is_own = node == cx.settings.node;
     if !is_own && let Some(reason) = logs.lost_to_leader(node, role.term, log_end) {
         return Err(older_disk(node, reason));
@@ -192,7 +192,7 @@ fn enter<A>(
             names.join(" and ")
         )));
     }
-    leader.begin_entry(node, applied, now)?;
+    leader.begin_entry(node, applied, cx.facts)?;
     // A node that has just started does not know how far its log is committed, but this leader may have a report. A delayed request can be
     // older than that report.
     let durable = kept.max(logs.durable(node)).min(log_end);

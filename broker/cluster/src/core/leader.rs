@@ -1,6 +1,9 @@
 //! What the leader remembers during its term: leases, departures, and the rounds in which it evicts members and changes the voters.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use carillon_mesh::{Nanos, NodeIncarnation, View};
 use carillon_proto::peer::{AccuseRequest, LeaseReply, LeaseRequest, Refusal, ViewChangeRequest, request};
@@ -84,8 +87,9 @@ pub(super) struct Leader {
     duty: Option<Duty>,
     /// Evictions that have been logged: a leader that has lost its majority retries until it notices.
     announced: BTreeSet<NodeIncarnation>,
-    /// Nodes whose entry into the view is being written. A second one would only replace the first.
-    entering: BTreeSet<u64>,
+    /// How far each node must have applied the log to know of its last entry into the view; the maximum while that is being written. A request
+    /// from before would replace the incarnation with which the node is about to serve.
+    entries: BTreeMap<u64, u64>,
     leavers: Leavers,
     /// Until this time, answers report that the cluster has resuming clients. Every serving member asks before then.
     resuming_until: Nanos,
@@ -120,7 +124,7 @@ impl Leader {
                 is_calm: false,
                 duty: None,
                 announced: BTreeSet::new(),
-                entering: BTreeSet::new(),
+                entries: BTreeMap::new(),
                 leavers: Leavers::default(),
                 resuming_until: 0,
             });
@@ -407,19 +411,20 @@ impl Leader {
     }
 
     /// Decides whether a node that has applied the log up to here may enter the view now; otherwise it asks again.
-    pub(super) fn begin_entry(&mut self, node: u64, applied: u64, now: Nanos) -> Result<(), Refusal> {
-        if let Some(lag) = self.reports.lag_at_entry(applied, now) {
+    pub(super) fn begin_entry(&mut self, node: u64, applied: u64, facts: &Facts<'_>) -> Result<(), Refusal> {
+        if let Some(lag) = self.reports.lag_at_entry(applied, facts.write_time, facts.now) {
             return Err(Refusal::untouched(lag));
         }
-        if !self.entering.insert(node) {
+        if self.entries.get(&node).is_some_and(|index| applied < *index) {
             return Err(Refusal::untouched("an earlier request of the node waits for the disks"));
         }
+        self.entries.insert(node, u64::MAX);
         Ok(())
     }
 
-    /// The write after [`begin_entry`](Self::begin_entry) has ended.
-    pub(super) fn end_entry(&mut self, node: u64) {
-        self.entering.remove(&node);
+    /// The write after [`begin_entry`](Self::begin_entry) has ended, within a log of this length.
+    pub(super) fn end_entry(&mut self, node: u64, log_end: u64) {
+        self.entries.insert(node, log_end);
     }
 
     /// Decides whether a member may leave gracefully now; otherwise it asks again.

@@ -114,9 +114,10 @@ impl Reports {
     }
 
     /// Why a node that has applied the log up to this index may not enter the view yet. It must be well within the lag that would remove it
-    /// again, and needs all entries of earlier leaders, whose age this one does not know.
-    pub(super) fn lag_at_entry(&self, applied: u64, now: Nanos) -> Option<String> {
-        let needed = self.committed_ago(self.times.eviction / 2, now).max(self.inherited);
+    /// again, and needs all entries of earlier leaders, whose age this one does not know. It may need as long for a write as the leader does.
+    pub(super) fn lag_at_entry(&self, applied: u64, write_time: Nanos, now: Nanos) -> Option<String> {
+        let half = self.times.eviction / 2;
+        let needed = self.committed_ago(half + write_time.min(half), now).max(self.inherited);
         (applied < needed)
             .then(|| format!("the node has the log up to entry {applied}, and needs entry {needed}"))
     }
@@ -285,7 +286,7 @@ mod tests {
     fn a_log_that_stands_still_lets_no_lagging_node_enter() {
         let mut reports = Reports::new(1, TIMES, 0);
         (0..9000).step_by(100).for_each(|now| reports.advance(&log(5, 6), &View::default(), now));
-        assert_eq!([4, 5].map(|applied| reports.lag_at_entry(applied, 9000).is_some()), [true, false]);
+        assert_eq!([4, 5].map(|applied| reports.lag_at_entry(applied, 0, 9000).is_some()), [true, false]);
     }
 
     /// A sender that was the cause of its own complaint entered again at once, and was condemned for the same complaint.
@@ -323,8 +324,8 @@ mod tests {
     fn no_lagging_node_enters() {
         let mut reports = Reports::new(1, TIMES, 80);
         reports.advance(&log(90, 90), &View::default(), 200);
-        assert!(reports.lag_at_entry(79, 300).is_some());
-        assert_eq!(reports.lag_at_entry(80, 300), None);
-        assert!(reports.lag_at_entry(89, 2000).is_some());
+        assert!(reports.lag_at_entry(79, 0, 300).is_some());
+        assert_eq!(reports.lag_at_entry(80, 0, 300), None);
+        assert!(reports.lag_at_entry(89, 0, 2000).is_some());
     }
 }

@@ -162,6 +162,20 @@ fn slow_disks_and_a_stopping_leader_fence_no_follower() {
     assert_service(&[LEADER], false, all_disks(40_000, 500 * MILLISECOND).chain([restart]));
 }
 
+/// Its request to enter timed out, and it asked again. The second entry then replaced the first, with which it had begun to serve.
+#[test]
+fn a_node_that_restarts_while_all_disks_are_slow_enters_once() {
+    let restart = fault(2000, 1000, Kill(vec![FOLLOWERS[0]]));
+    let faults: Vec<Fault> = all_disks(60_000, 2200 * MILLISECOND).chain([restart]).collect();
+    for seed in 0..10 {
+        let settings = WorldSettings { faults: 50 * SECOND, has_streams: false, ..WorldSettings::of(3) };
+        let mut world = World::new(settings, seed, &faults, Keep::All);
+        world.run();
+        let fence = world.trace.lines().find(|line| line.contains("fenced:"));
+        assert_eq!((world.judge.violation(), fence), (None, None), "seed {seed}:\n{}", world.trace);
+    }
+}
+
 #[test]
 fn a_stall_of_all_disks_fences_no_node() {
     for first in 0..3 {
