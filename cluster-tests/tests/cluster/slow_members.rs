@@ -182,6 +182,33 @@ fn a_leader_with_3_percent_of_a_core_harms_only_itself() {
     with_3_percent_of_a_core(Slow::Leader);
 }
 
+/// Changes keys at full speed beside a follower with a limit on its processor time, until that is fenced or the time is over. Returns
+/// whether it was fenced.
+fn import_beside(percent: u32, time: Duration) -> bool {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let (mut writer, slower) = (Wire::connect(cluster.nodes[leader].client), (leader + 1) % 3);
+    cluster.nodes[slower].set_throttle(Some(percent));
+    let is_fenced = || cluster.nodes[slower].log().contains("fenced");
+    let (start, mut scripts) = (Instant::now(), 0);
+    while start.elapsed() < time && !is_fenced() {
+        writer.ask(&["eval", "for n = 1, 5000 do redis.call('set', n, 'v') end", "0"]);
+        scripts += 1;
+    }
+    eprintln!("{scripts} scripts in {:?}", start.elapsed());
+    is_fenced()
+}
+
+#[test]
+fn an_import_waits_for_a_node_with_less_processor_time() {
+    assert!(!import_beside(25, duration(12)));
+}
+
+#[test]
+fn an_import_does_not_wait_for_a_sick_node() {
+    assert!(import_beside(3, PATIENCE));
+}
+
 /// A node that stored entries faster than it applied them had all of them in memory.
 #[test]
 fn a_long_backlog_of_entries_needs_little_memory() {

@@ -19,4 +19,7 @@ pub struct KeysReply {
     /// The leader's time, in milliseconds since 1970. It decides which keys have expired.
     #[prost(uint64, tag = "2")]
     pub now_ms: u64,
+    /// A member is behind with the log. The node's next changes wait for this many percent of the time that these have taken.
+    #[prost(uint64, tag = "3")]
+    pub rest_percent: u64,
 }

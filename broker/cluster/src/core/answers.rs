@@ -113,13 +113,14 @@ pub(super) fn finish<A>(
         Purpose::Reject { asker, node, reason } => refuse(asker, older_disk(node, reason)),
         Purpose::Leave(asker) => view_changed(asker, result, cx.facts),
         Purpose::Keys { asker, now_ms, bytes } => {
-            let (index, output) = index_reply(asker, result, now_ms);
+            let rest_percent = leader.map_or(0, |leader| leader.rest_percent(cx.facts.now));
+            let (index, output) = index_reply(asker, result, now_ms, rest_percent);
             admission.end(bytes, index.unwrap_or_default());
             authority.end_change(index, cx.facts.now);
             output
         }
         Purpose::Read { asker, now_ms, began } => {
-            let (index, output) = index_reply(asker, result, now_ms);
+            let (index, output) = index_reply(asker, result, now_ms, 0);
             index.into_iter().for_each(|index| authority.confirm(began, index));
             output
         }
@@ -204,7 +205,9 @@ fn enter<A>(
 fn read<A>(asker: A, authority: &Authority, facts: &Facts<'_>) -> Output<A> {
     let now_ms = facts.unix_ms;
     match authority.get(facts) {
-        Some(known) => Output::Reply(asker, reply::Kind::Keys(KeysReply { index: known.index, now_ms })),
+        Some(known) => {
+            Output::Reply(asker, reply::Kind::Keys(KeysReply { index: known.index, now_ms, rest_percent: 0 }))
+        }
         None => Output::Write(
             LogChange::ReadIndex,
             PendingWrite(Purpose::Read { asker, now_ms, began: facts.now }),
@@ -213,10 +216,15 @@ fn read<A>(asker: A, authority: &Authority, facts: &Facts<'_>) -> Output<A> {
 }
 
 /// The index of a successful request about keys, and the answer.
-fn index_reply<A>(asker: A, result: Result<Outcome, WriteError>, now_ms: u64) -> (Option<u64>, Output<A>) {
+fn index_reply<A>(
+    asker: A,
+    result: Result<Outcome, WriteError>,
+    now_ms: u64,
+    rest_percent: u64,
+) -> (Option<u64>, Output<A>) {
     match result {
         Ok(Outcome::At(index)) => {
-            (Some(index), Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms })))
+            (Some(index), Output::Reply(asker, reply::Kind::Keys(KeysReply { index, now_ms, rest_percent })))
         }
         Ok(outcome) => (None, refuse(asker, Refusal::temporary(outcome.to_string()))),
         Err(error) => (None, refuse(asker, Refusal::temporary(error.to_string()))),

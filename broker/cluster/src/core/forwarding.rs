@@ -1,5 +1,8 @@
 //! Brings the requests of a node's clients about keys to the leader. One question at a time keeps them in order, and collects those that
 //! arrive meanwhile. After a failure, the next one repeats what the node has not applied; each request runs once.
+//!
+//! While a member is behind, changes rest in proportion to the time that the last ones have taken. That slows an import down, and is over before
+//! the next change of an ordinary client.
 
 use std::{fmt::Display, time::Duration};
 
@@ -29,7 +32,7 @@ enum Stage {
     /// This leader has the present question.
     Asked(u64),
     /// This node must apply the log up to `index`. `now_ms` is the leader's time.
-    Written { index: u64, now_ms: u64, until: Nanos },
+    Written { index: u64, now_ms: u64, rest_percent: u64, until: Nanos },
     /// The last attempt has failed.
     Paused { until: Nanos },
 }
@@ -44,6 +47,8 @@ pub(super) struct Forwarding {
     bytes: usize,
     /// Clients that began to wait before the present question. Its answer covers all that they may know.
     readers: Vec<WaitingReader>,
+    /// Changes wait until then. Reads do not.
+    rests_until: Option<Nanos>,
     /// When to report that requests fail.
     report_at: Option<Nanos>,
 }
@@ -56,7 +61,8 @@ impl Forwarding {
 
     pub(super) fn next_wake(&self) -> Option<Nanos> {
         match self.stage {
-            Stage::Idle | Stage::Asked(_) => None,
+            Stage::Idle => self.rests_until,
+            Stage::Asked(_) => None,
             Stage::Written { until, .. } | Stage::Paused { until } => Some(until),
         }
     }
@@ -77,7 +83,9 @@ impl Forwarding {
     fn ask<A>(&mut self, cx: &mut Context<'_, A>) {
         let Facts { role, keys, now, .. } = *cx.facts;
         self.readers.append(&mut keys.take_readers());
-        let proposals = keys.unapplied(cx.settings.batch_bytes_max);
+        self.rests_until.take_if(|until| now >= *until);
+        let proposals =
+            if self.rests_until.is_some() { Vec::new() } else { keys.unapplied(cx.settings.batch_bytes_max) };
         if proposals.is_empty() && self.readers.is_empty() {
             self.stage = Stage::Idle;
             return;
@@ -106,8 +114,9 @@ impl Forwarding {
         }
         let (now, time_max) = (cx.facts.now, self.time_max());
         match reply {
-            Ok(reply::Kind::Keys(KeysReply { index, now_ms })) => {
-                self.stage = Stage::Written { index, now_ms, until: now + time_max.as_nanos() as Nanos };
+            Ok(reply::Kind::Keys(KeysReply { index, now_ms, rest_percent })) => {
+                self.stage =
+                    Stage::Written { index, now_ms, rest_percent, until: now + time_max.as_nanos() as Nanos };
                 cx.outputs.push(Output::AwaitApplied { index, time_max });
             }
             Ok(_) => self.fail("the leader's version does not support keys", now),
@@ -123,13 +132,16 @@ impl Forwarding {
         change_times: &mut ChangeTimes,
         cx: &mut Context<'_, A>,
     ) {
-        let Stage::Written { index, now_ms, .. } = self.stage else { return };
+        let Stage::Written { index, now_ms, rest_percent, .. } = self.stage else { return };
         if applied < index {
             return;
         }
         (self.stage, self.report_at) = (Stage::Idle, None);
         if self.bytes > 0 {
-            change_times.note(cx.facts.now - self.began, self.bytes, own_delay);
+            let (now, time) = (cx.facts.now, cx.facts.now - self.began);
+            change_times.note(time, self.bytes, own_delay);
+            let rest = (time.saturating_mul(rest_percent) / 100).min(cx.settings.times.eviction / 2);
+            self.rests_until = (rest > 0).then_some(now + rest);
         }
         if !self.readers.is_empty() {
             cx.outputs.push(Output::Read(std::mem::take(&mut self.readers), now_ms));

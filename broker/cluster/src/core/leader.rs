@@ -142,6 +142,11 @@ impl Leader {
         self.reports.capacity(facts)
     }
 
+    /// See [`Reports::rest_percent`].
+    pub(super) fn rest_percent(&self, now: Nanos) -> u64 {
+        self.reports.rest_percent(now)
+    }
+
     /// When the next round must happen. In a calm cluster it waits for the requests for leases, which come within `renewal_max`.
     pub(super) fn next_wake(&self, renewal_max: Nanos) -> Nanos {
         self.next_round + if self.is_calm { renewal_max.saturating_sub(ROUND) } else { 0 }

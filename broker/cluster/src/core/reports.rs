@@ -13,6 +13,9 @@ use super::{
     slow_leader::are_most_slow,
 };
 
+/// The longest rest of a writer, in percent of the time of its last changes. A member that needs more is sick, and falls behind until it must leave.
+const REST_PERCENT_MAX: u64 = 500;
+
 /// A member lags behind the messages of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Accusation {
@@ -111,6 +114,20 @@ impl Reports {
     pub(super) fn lags(&self, applied: u64, now: Nanos) -> bool {
         let eviction = self.times.eviction;
         now >= self.stalled + eviction && applied < self.committed_ago(eviction, now)
+    }
+
+    /// How long writers rest after a change, so that the slowest member keeps up. It rises with that member's lag, from an eighth to half of the
+    /// eviction time. Two writes of its disk do not count: no rest would shorten them.
+    pub(super) fn rest_percent(&self, now: Nanos) -> u64 {
+        let eviction = self.times.eviction;
+        let lag_of = |(heard, request): &(Nanos, LeaseRequest)| {
+            let (lacked_since, _) = self.committed.iter().find(|(_, index)| *index > request.applied)?;
+            let lag = heard.saturating_sub(*lacked_since).saturating_sub(request.write_ns.saturating_mul(2));
+            (self.times.is_fresh(*heard, now) && request.applied >= self.committed_ago(eviction, now))
+                .then_some(lag)
+        };
+        let (lag, from, to) = (self.requests.values().filter_map(lag_of).max(), eviction / 8, eviction / 2);
+        REST_PERCENT_MAX * (lag.unwrap_or(0).clamp(from, to) - from) / (to - from)
     }
 
     /// Why a node that has applied the log up to this index may not enter the view yet. It must be well within the lag that would remove it

@@ -296,7 +296,7 @@ fn a_round_covers_later_reads_unless_a_change_is_open() {
 }
 
 fn written(pending: PendingQuestion, index: u64) -> Input<()> {
-    Input::Reply(pending, Ok(reply::Kind::Keys(KeysReply { index, now_ms: 0 })))
+    Input::Reply(pending, Ok(reply::Kind::Keys(KeysReply { index, ..KeysReply::default() })))
 }
 
 #[test]

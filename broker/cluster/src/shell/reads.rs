@@ -32,7 +32,7 @@ pub(super) async fn ask(keys: NodeKeys, links: Arc<Links>, raft: RaftNode, mut r
                 _ => links.get(leader)?.open().await.ok()?,
             };
             channel.send(&StreamHead { kind: Some(stream_head::Kind::Read(())) }).await.ok()?;
-            let Ok(reply::Kind::Keys(KeysReply { index, now_ms })) = channel.next_reply().await else {
+            let Ok(reply::Kind::Keys(KeysReply { index, now_ms, .. })) = channel.next_reply().await else {
                 return None;
             };
             kept = Some((leader, channel));
@@ -58,7 +58,7 @@ pub(super) async fn answer(
 ) -> Result<(), PeerError> {
     loop {
         let kind = if let Some(index) = keys.newest_index(clock::now_ns()) {
-            Some(reply::Kind::Keys(KeysReply { index, now_ms: clock::unix_ms() }))
+            Some(reply::Kind::Keys(KeysReply { index, now_ms: clock::unix_ms(), rest_percent: 0 }))
         } else {
             let (asker, reply) = oneshot::channel();
             let _ = core.send(Input::Request(asker, request::Kind::Keys(KeysRequest::default())));
