@@ -97,7 +97,22 @@ fn end_of(origin: Origin, since: u64, histories: &BTreeMap<u64, &HistoryReply>) 
         without_it.filter_map(|record| record.acked_by_others).chain(by_itself).min()
     };
     let voters = voters_from_wire(records.iter().flat_map(|record| &record.voters));
-    records.iter().filter_map(|record| record.end).chain(bound(&voters, acked)).min()
+    // A node that has been in a view with the origin, and has skipped none, knows the voters of all messages after its own last one. The records of
+    // others can have voters from long before.
+    let witnesses: Vec<&OriginRecord> = histories
+        .iter()
+        .filter_map(|(node, history)| {
+            record_of(history, origin).filter(|record| record.companions.contains(node))
+        })
+        .filter(|record| {
+            record.acked.is_some() && record.acked_by_others.is_some() && !record.voters.is_empty()
+        })
+        .collect();
+    let witnessed =
+        bound(&voters_from_wire(witnesses.iter().flat_map(|record| &record.voters)), acked).map(|end| {
+            witnesses.iter().filter_map(|record| record.acked).min().map_or(end, |least| end.max(least))
+        });
+    records.iter().filter_map(|record| record.end).chain(bound(&voters, acked)).chain(witnessed).min()
 }
 
 impl<T> Exchange<T> {

@@ -73,7 +73,8 @@ impl Gaps {
         self.from_log.entry(number).or_insert(at);
     }
 
-    pub(super) fn installed(&mut self, at: Nanos, view: &View) {
+    pub(super) fn installed(&mut self, at: Nanos, view: &View, voters: &Voters) {
+        self.used(at, voters);
         if view.epoch > self.view.epoch {
             self.epochs.insert(view.epoch, at);
             let before = std::mem::replace(&mut self.view, view.clone()).members.into_iter();
@@ -100,6 +101,10 @@ impl Gaps {
         if is_in_view && self.service.last() != Some(&at) {
             self.service.push(at);
         }
+        self.used(at, voters);
+    }
+
+    fn used(&mut self, at: Nanos, voters: &Voters) {
         self.voters.extend(voters.configurations().iter().map(|nodes| (nodes.clone(), at)));
     }
 

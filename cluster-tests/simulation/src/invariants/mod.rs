@@ -210,8 +210,8 @@ impl Judge {
         self.gaps.heard_from_log(at, number);
     }
 
-    pub(crate) fn installed(&mut self, at: Nanos, view: &View) {
-        self.gaps.installed(at, view);
+    pub(crate) fn installed(&mut self, at: Nanos, view: &View, voters: &Voters) {
+        self.gaps.installed(at, view, voters);
     }
 
     /// Called once a second for each running node.

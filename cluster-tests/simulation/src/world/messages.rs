@@ -33,7 +33,7 @@ impl World {
     }
 
     pub(super) fn install(&mut self, host: usize, view: View, voters: Voters) {
-        self.judge.installed(self.now, &view);
+        self.judge.installed(self.now, &view, &voters);
         let (local, process) = (self.local(host), self.hosts[host].running());
         if voters.index() != process.exchange.voters().index() {
             process.voters_since = self.now;

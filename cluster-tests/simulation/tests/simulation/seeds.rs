@@ -227,11 +227,19 @@ fn a_skipped_message_of_the_log_renews_the_catch_up() {
     assert_kept(Mode::Outages, 8904);
 }
 
-/// A node began to serve with the view that ended the origin; and the only voter was dead for long.
+/// The record of a node outside of the view had voters from long before the origin, of which the two crashed nodes were a majority.
+#[test]
+fn witnesses_of_an_origin_know_its_voters_best() {
+    assert_kept(Mode::Mixed, 1718);
+}
+
+/// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
+/// three voters while the origin was still in the view.
 #[test]
 fn crashes_of_a_majority_excuse_a_gap() {
     assert_kept(Mode::Mixed, 425);
     assert_kept(Mode::Mixed, 835);
+    assert_kept(Mode::Mixed, 1357);
 }
 
 /// The last voter left for good while the other members were out of the view, and the cluster never returned.
