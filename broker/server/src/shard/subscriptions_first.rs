@@ -31,8 +31,12 @@ impl Looks {
 }
 
 impl Shard {
-    /// Whether the messages that it has just read must wait for a [look](Self::look).
+    /// Whether the messages that it has just read must wait for a [look](Self::look). A single node without sessions runs its connections in the order in
+    /// which they got input, as Redis does.
     pub(crate) fn is_look_due(&self) -> bool {
+        if !self.node.has_plane.load(SeqCst) {
+            return false;
+        }
         let (due, own) = (self.node.looks.due(clock::now_ns()), 1 << self.index);
         self.unsure.set(due & !own);
         due & own != 0
