@@ -9,6 +9,7 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { parseAddresses } from '../dist/address.js';
 import { Dialer } from '../dist/dialer.js';
 import { settingsOf } from '../dist/options.js';
+import { FakeServer } from './lib/fake-server.mjs';
 
 /** A test fails before the client gives up an attempt. */
 const timeout = 20_000;
@@ -29,6 +30,18 @@ test('a socket without an answer does not hold up its address', { timeout }, asy
   t.mock.method(net, 'connect', () => silent[silent.push(new net.Socket()) - 1], { times: 2 });
   await reaches(new Dialer(parseAddresses(`127.0.0.1:${broker.port}`, settings), settings), t);
   assert.equal(silent.filter((socket) => socket.destroyed).length, 2);
+});
+
+test('a hung server that accepts connections does not hold up its address', { timeout }, async (t) => {
+  const hung = new Set();
+  const balancer = await FakeServer.start((_, socket) => {
+    if (hung.size < 5) hung.add(socket);
+    return hung.has(socket) ? '' : undefined;
+  });
+  t.after(() => balancer.stop());
+  const connection = await new Dialer(parseAddresses(balancer.address, settings), settings).connect(t.signal);
+  connection.close(new Error('the test has ended'));
+  assert.equal(hung.size, 5);
 });
 
 test('a silent DNS server holds up no reconnect after a silent host, and gets only one question', { timeout }, async (t) => {
