@@ -80,7 +80,8 @@ fn slow_down(
             disk = disk.max(size_of(&cluster.nodes[*node].data));
             memory = memory.max(cluster.nodes[*node].pid().map_or(0, memory_of));
         }
-        if left.is_none() && cluster.nodes[slow].readiness().is_err() {
+        // A throttled node can also fail the check of readiness before it is fenced.
+        if left.is_none() && cluster.nodes[slow].log().contains("fenced") {
             left = Some(start.elapsed());
         }
     }
