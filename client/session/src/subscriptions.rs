@@ -3,7 +3,7 @@
 use ahash::HashSet;
 use bytes::Bytes;
 
-use crate::encode;
+use crate::{Command, Kind, encode};
 
 /// Memory of a name besides its text.
 const NAME_BYTES: usize = 64;
@@ -68,6 +68,20 @@ impl Subscriptions {
         if let Some(changes) = &mut self.changes {
             changes.push((is_subscribed, (kind, name)));
         }
+    }
+
+    /// Adds the names of a command, if it subscribes.
+    pub fn add_those_of(&mut self, command: &Command) {
+        if let Kind::Subscriptions(kind, _) = command.kind
+            && command.subscribes()
+        {
+            command.args().skip(1).for_each(|name| self.set(kind, name, true));
+        }
+    }
+
+    /// Whether it has all names of the other.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.by_kind.iter().zip(&other.by_kind).all(|(own, other)| own.is_superset(other))
     }
 
     pub(crate) fn clear(&mut self) {

@@ -1,6 +1,7 @@
 //! Where subscribers were closed because of a gap. Their libraries reconnect, and must not also miss the messages until then.
 //!
-//! Nothing identifies a client across connections, except that it subscribes to the same names.
+//! Nothing identifies a client across connections, except that it comes from the same host and subscribes to all its names again. Each
+//! Socket.IO server has a name of its own among them.
 
 use std::{
     collections::VecDeque,
@@ -8,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use carillon_session::{Command, Kind, Seen, Subscriptions};
+use carillon_session::{Seen, Subscriptions};
 use carillon_system::lock::lock;
 use tokio::time::Instant;
 
@@ -17,9 +18,16 @@ const KEPT_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Bookmark {
-    subscriptions: Subscriptions,
+    host: String,
+    names: Subscriptions,
     position: Seen,
     until: Instant,
+}
+
+impl Bookmark {
+    fn fits(&self, host: &str, names: &Subscriptions) -> bool {
+        self.host == host && names.includes(&self.names)
+    }
 }
 
 /// The oldest first. They take the memory of their clients for a little longer.
@@ -27,27 +35,80 @@ struct Bookmark {
 pub(crate) struct Bookmarks(Mutex<VecDeque<Bookmark>>);
 
 impl Bookmarks {
-    pub(crate) fn keep(self: &Arc<Self>, subscriptions: Subscriptions, position: Seen) {
+    pub(crate) fn keep(self: &Arc<Self>, host: String, names: Subscriptions, position: Seen) {
+        if names.is_empty() {
+            return;
+        }
         let (bookmarks, until) = (Arc::clone(self), Instant::now() + KEPT_TIME);
-        lock(&self.0).push_back(Bookmark { subscriptions, position, until });
+        lock(&self.0).push_back(Bookmark { host, names, position, until });
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
-            lock(&bookmarks.0).retain(|bookmark| bookmark.until > until);
+            let mut bookmarks = lock(&bookmarks.0);
+            let expired = bookmarks.partition_point(|bookmark| bookmark.until <= until);
+            bookmarks.drain(..expired);
         });
     }
 
-    /// The position for a client with this first SUBSCRIBE, if a closed one had all of its names.
+    /// A client ends without a bookmark. With that of another, it would get messages twice.
+    pub(crate) fn forget(&self, host: &str, names: &Subscriptions) {
+        lock(&self.0).retain(|bookmark| !bookmark.fits(host, names));
+    }
+
+    /// Whether a client that begins with these names may have one.
+    pub(crate) fn may_fit(&self, host: &str, first: &Subscriptions) -> bool {
+        lock(&self.0).iter().any(|bookmark| bookmark.host == host && bookmark.names.includes(first))
+    }
+
+    /// The position for a client with these names: that of the closed one which had most of them, and no others.
     ///
-    /// Of several, it gets the newest position and uses up the oldest bookmark. Whichever client it was, it gets no message twice.
-    pub(crate) fn take(&self, command: &Command) -> Option<Seen> {
-        let Kind::Subscriptions(kind, _) = command.kind else { return None };
-        let fits = |bookmark: &Bookmark| {
-            command.args().skip(1).all(|name| bookmark.subscriptions.of_kind(kind).contains(name))
-        };
+    /// Of several alike, it gets the newest position and uses up the oldest bookmark. Whichever client it was, it gets no message twice.
+    pub(crate) fn take(&self, host: &str, names: &Subscriptions) -> Option<Seen> {
         let mut bookmarks = lock(&self.0);
-        let position = bookmarks.iter().rfind(|bookmark| fits(bookmark))?.position.clone();
-        let oldest = bookmarks.iter().position(fits)?;
+        let fitting = bookmarks.iter().filter(|bookmark| bookmark.fits(host, names));
+        let newest = fitting.max_by_key(|bookmark| bookmark.names.bytes())?;
+        let position = newest.position.clone();
+        let is_alike = |other: &Bookmark| other.fits(host, &newest.names) && newest.fits(host, &other.names);
+        let oldest = bookmarks.iter().position(is_alike)?;
         bookmarks.remove(oldest);
         Some(position)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::resp::RequestDecoder;
+    use carillon_session::Command;
+
+    use super::*;
+
+    fn names(channels: &str) -> Subscriptions {
+        let (line, mut decoder) = (format!("subscribe {channels}\r\n"), RequestDecoder::new(usize::MAX));
+        let (request, _) = decoder.decode(line.as_bytes()).unwrap().unwrap();
+        let mut names = Subscriptions::default();
+        names.add_those_of(&Command::of(request).0);
+        names
+    }
+
+    fn of_clients(all: &[&str]) -> Arc<Bookmarks> {
+        let bookmarks = Arc::<Bookmarks>::default();
+        all.iter().for_each(|channels| bookmarks.keep("pod".to_owned(), names(channels), Seen::default()));
+        bookmarks
+    }
+
+    /// Servers of one application used up each other's, because they have names in common.
+    #[tokio::test]
+    async fn each_client_finds_its_own_bookmark() {
+        let bookmarks = of_clients(&["all", "all one", "all two"]);
+        let has_one = |host, channels| bookmarks.take(host, &names(channels)).is_some();
+        assert!(!has_one("other", "all one") && !has_one("pod", "one"));
+        assert!(has_one("pod", "all two new") && has_one("pod", "all"));
+        assert!(!has_one("pod", "all two") && has_one("pod", "all one"));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_was_closed_later_gets_no_earlier_position() {
+        let bookmarks = of_clients(&["all"]);
+        bookmarks.forget("pod", &names("all"));
+        assert!(bookmarks.take("pod", &names("all")).is_none());
     }
 }

@@ -111,7 +111,7 @@ impl Sidecar {
         })
     }
 
-    /// Serves a client in a task of its own. `addr` names it in the log.
+    /// Serves a client in a task of its own. `addr` names it in the log, and its host after a gap.
     pub fn adopt(self: &Arc<Self>, socket: Socket, addr: String) {
         connection::start(self, socket, addr);
     }

@@ -78,7 +78,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
     let seat = sidecar.clients.enter();
     let mut connection = Connection {
         client: Link::new(socket),
-        requests: Requests::new(sidecar.settings.argument_bytes_max),
+        requests: Requests::new(&addr, sidecar.settings.argument_bytes_max),
         session: Session::new(seat.first, sidecar.redis.is_some(), sidecar.settings.clients_bytes_max),
         failover: Failover::new(sidecar.settings.patience),
         search: None,
@@ -149,7 +149,7 @@ impl Connection {
             is_held = is_behind? && at.confirmations.held_bytes() > 0;
         }
         at_nodes?;
-        if let Some(time) = self.requests.held_until() {
+        if let Some(time) = self.requests.held_until {
             turn.is_due(time);
         }
         let settings = &self.sidecar.settings;
@@ -197,6 +197,7 @@ impl Connection {
         // that writes its whole pipeline before it reads.
         let is_wanted = self.requests.needs_input()
             || self.client.input().len() < READ_BYTES
+            || self.requests.held_until.is_some_and(|until| now < until)
             || self.stalled_since.is_some_and(|since| now >= since + UNREAD_TIME)
             || self.redis.as_deref().is_some_and(|at| at.keys.is_retrying());
         let read =
@@ -263,9 +264,12 @@ impl Connection {
             }
             tokio::spawn(async move { link.close().await });
         }
+        let (host, names) =
+            (std::mem::take(&mut self.requests.host), std::mem::take(&mut self.session.subscriptions));
         if reason == CloseReason::Gap && self.failover.has_passed_gap() {
-            let subscriptions = std::mem::take(&mut self.session.subscriptions);
-            self.sidecar.bookmarks.keep(subscriptions, self.session.position().clone());
+            self.sidecar.bookmarks.keep(host, names, self.session.position().clone());
+        } else {
+            self.sidecar.bookmarks.forget(&host, &names);
         }
         self.client.close().await;
     }

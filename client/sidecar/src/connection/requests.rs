@@ -8,7 +8,7 @@ use carillon_proto::{
     limits::CHANGE_BYTES_MAX,
     resp::{Encoder, Fields, Protocol, ProtocolError, Request, RequestDecoder},
 };
-use carillon_session::{CloseReason, Command, Kind, Place, Seen, Session, encode, shown};
+use carillon_session::{CloseReason, Command, Kind, Place, Session, Subscriptions, encode, shown};
 use tokio::time::Instant;
 
 use super::router::{Route, objection};
@@ -35,16 +35,18 @@ pub(super) struct Requests {
     transaction: Option<Place>,
     /// The commands so far end after WATCH, so the next transaction belongs to the Redis.
     is_watching: bool,
+    /// The client's address without the port.
+    pub(super) host: String,
     has_subscribed: bool,
-    /// The [bookmark](crate::bookmarks) of its first SUBSCRIBE, and the time until which that waits for further ones.
-    bookmark: Option<(Seen, Instant)>,
+    /// Until then its first SUBSCRIBE waits for further ones, because it may have a [bookmark](crate::bookmarks).
+    pub(super) held_until: Option<Instant>,
     /// No command follows, for this reason.
     pub(super) end: Option<CloseReason>,
 }
 
 impl Requests {
-    /// With this limit for an argument.
-    pub(super) fn new(argument_bytes_max: usize) -> Self {
+    /// For a client at this address, with this limit for an argument.
+    pub(super) fn new(addr: &str, argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
         Self {
             decoder,
@@ -52,8 +54,9 @@ impl Requests {
             next: None,
             transaction: None,
             is_watching: false,
+            host: addr.rsplit_once(':').map_or("", |(host, _)| host).to_owned(),
             has_subscribed: false,
-            bookmark: None,
+            held_until: None,
             end: None,
         }
     }
@@ -61,11 +64,6 @@ impl Requests {
     /// Whether it has processed all complete requests.
     pub(super) fn needs_input(&self) -> bool {
         self.next.is_none()
-    }
-
-    /// When to [read](Self::read) again, if nothing else happens.
-    pub(super) fn held_until(&self) -> Option<Instant> {
-        self.bookmark.as_ref().map(|(_, until)| *until)
     }
 
     pub(super) fn held_bytes(&mut self) -> usize {
@@ -81,7 +79,9 @@ impl Requests {
         now: Instant,
     ) -> usize {
         let mut used = 0;
-        while !self.waits_with_bookmark(sidecar, session, now) && self.pass_on(sidecar, session) {
+        while !self.waits_for_bookmark(&input[used..], sidecar, session, now)
+            && self.pass_on(sidecar, session)
+        {
             if self.end.is_some() {
                 return input.len();
             }
@@ -186,21 +186,27 @@ impl Requests {
         if self.decoder.is_skipping() { self.decoder.skip(input) } else { Ok(0) }
     }
 
-    /// Lets the first SUBSCRIBE continue where a client with its names was closed. Returns whether it must wait for that.
-    fn waits_with_bookmark(&mut self, sidecar: &Sidecar, session: &mut Session, now: Instant) -> bool {
-        if !self.has_subscribed
-            && let Some((command, _)) = self.next.as_ref().filter(|(command, _)| command.subscribes())
-        {
+    /// Lets the first subscriptions continue where a client with their names was closed. Returns whether they must wait for that.
+    fn waits_for_bookmark(
+        &mut self,
+        rest: &[u8],
+        sidecar: &Sidecar,
+        session: &mut Session,
+        now: Instant,
+    ) -> bool {
+        let Some((command, _)) = &self.next else { return false };
+        if !self.has_subscribed && command.subscribes() {
             self.has_subscribed = true;
-            let position = self.transaction.is_none().then(|| sidecar.bookmarks.take(command)).flatten();
-            self.bookmark = position.map(|position| (position, now + RESUBSCRIBE_TIME));
+            let may_fit =
+                self.transaction.is_none() && sidecar.bookmarks.may_fit(&self.host, &names_of(command, &[]));
+            self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
         }
-        if let Some((position, _)) =
-            self.bookmark.take_if(|(_, until)| now >= *until && session.is_answered())
+        if self.held_until.take_if(|until| now >= *until && session.is_answered()).is_some()
+            && let Some(position) = sidecar.bookmarks.take(&self.host, &names_of(command, rest))
         {
             session.inherit(position);
         }
-        self.bookmark.is_some()
+        self.held_until.is_some()
     }
 
     /// Returns false if the next command must wait.
@@ -228,6 +234,19 @@ impl Requests {
         session.push(command, place);
         true
     }
+}
+
+/// The names to which a command and the input behind it subscribe.
+fn names_of(first: &Command, mut rest: &[u8]) -> Subscriptions {
+    let (mut names, mut decoder) = (Subscriptions::default(), RequestDecoder::new(usize::MAX));
+    names.add_those_of(first);
+    while let Ok(Some((request, len))) = decoder.decode(rest) {
+        if !request.is_empty() {
+            names.add_those_of(&Command::of(request).0);
+        }
+        rest = &rest[len..];
+    }
+    names
 }
 
 /// Whether the input after MULTI begins with a command about these keys; `None` while a part of it is missing.
