@@ -203,6 +203,7 @@ impl Prepared {
                         }
                     }
                     (None, ClientPorts::Open(listeners)) => {
+                        node.gate.admit();
                         tracing::info!("ready for clients");
                         let served = listeners.serve(Arc::clone(&node), std::future::pending());
                         tokio::select! {

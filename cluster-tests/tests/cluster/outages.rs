@@ -13,7 +13,7 @@ use std::{
 };
 
 use carillon_cluster_tests::{
-    Cable, Cluster, ClusterSettings, Node, PATIENCE, Path, Server, SmallDisk, Wire, eventually,
+    Cable, Cluster, ClusterSettings, Node, PATIENCE, Path, Server, Signal, SmallDisk, Wire, eventually,
 };
 
 use crate::ms;
@@ -247,6 +247,29 @@ fn the_only_node_restarts_and_loses_nothing() {
     events.finish();
 }
 
+/// The node answered without the subscribers that it had just closed, and without those that were not back yet.
+#[test]
+fn counts_stay_right_while_the_only_node_restarts() {
+    let mut single = Single::start();
+    let other = Server::sidecar(&[single.node.addr], &[]);
+    let mut asker = Wire::connect(other.addr);
+    let mut count = move || assert_eq!(asker.say("pubsub numsub a;pubsub numsub b"), "a 1;b 0");
+    for _ in 0..3 {
+        count();
+        thread::scope(|scope| {
+            let restart = scope.spawn(|| {
+                single.sidecar.signal(Signal::STOP);
+                single.restart(|_| {});
+                thread::sleep(ms(300));
+                single.sidecar.signal(Signal::CONT);
+            });
+            while !restart.is_finished() {
+                count();
+            }
+        });
+    }
+}
+
 /// The subscriber also lost what was published while its library reconnected.
 #[test]
 fn after_a_gap_a_subscriber_continues_where_it_was_closed() {
@@ -261,10 +284,10 @@ fn after_a_gap_a_subscriber_continues_where_it_was_closed() {
     publisher.say("publish a 2;publish b 3;publish a 4;publish c 5");
 
     let [mut stranger, mut again, mut later] = [(); 3].map(|()| Wire::connect(single.sidecar.addr));
-    assert_eq!(stranger.say("subscribe c;ping"), "subscribe c 1;pong ");
+    assert_eq!(stranger.say("subscribe a;subscribe c;ping"), "subscribe a 1;subscribe c 2;pong ");
     again.tell("client setname again;subscribe a;psubscribe b*");
     assert_eq!(again.hear(6), "OK;subscribe a 1;psubscribe b* 2;message a 2;pmessage b* b 3;message a 4");
-    later.say("subscribe a");
+    later.say("subscribe a;psubscribe b*");
     publisher.say("publish a 6");
     assert_eq!([again.hear(1), later.hear(1)], ["message a 6"; 2]);
 }

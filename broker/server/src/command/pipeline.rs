@@ -40,7 +40,10 @@ fn can_join(call: &Call<'_>) -> bool {
             };
             script.as_deref().is_some_and(joins)
         }
-        Id::Pubsub => shard.node.is_member && (request.is(1, "NUMSUB") || request.is(1, "SHARDNUMSUB")),
+        Id::Pubsub => {
+            (shard.node.is_member || in_flight.has_count())
+                && (request.is(1, "NUMSUB") || request.is(1, "SHARDNUMSUB"))
+        }
         Id::Ping if in_flight.has_count() => request.len() == 1,
         // Waiting costs no sync then.
         _ if !in_flight.has_change() => false,

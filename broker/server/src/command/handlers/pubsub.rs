@@ -1,16 +1,20 @@
 //! [PUBSUB](https://redis.io/docs/latest/commands/pubsub/): the subscriptions of the whole cluster.
 
+use std::sync::Arc;
+
 use ahash::{HashMap, HashMapExt as _};
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_proto::session::MOVE_TIME_MAX;
 
 use crate::{
+    CloseReason,
     command::{
         dispatch::{Call, Flow},
         handlers::client::encoded,
     },
     connection::DeferredReply,
+    resume::relay,
     subscriptions::lists::ListRequest,
 };
 
@@ -35,24 +39,27 @@ pub(super) fn channels(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
 
 /// NUMSUB and SHARDNUMSUB. An array in both protocol versions.
 pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
-    let directory = &call.shard.node.directory;
-    let local = |name: &[u8]| directory.subscribers(kind, name);
-    let Some(census) = call.shard.node.census.get().cloned() else {
+    let node = &call.shard.node;
+    let has_moved = call.connection.session.borrow().movable.as_ref().map(|movable| movable.has_moved);
+    if !node.is_member && has_moved.is_some() && is_repeated_after_restart(call) {
+        return Flow::Close(CloseReason::Shutdown);
+    }
+    // After an outage no node knows the subscribers. They return at about the same time as this client.
+    let wait = has_moved
+        .filter(|has_moved| *has_moved)
+        .and_then(|_| MOVE_TIME_MAX.checked_sub(node.gate.admitting_time()));
+    if node.census.get().is_none() && wait.is_none() && !call.connection.in_flight().has_count() {
         return call.reply(|reply| {
             reply.array((call.len() - 2) * 2);
             for name in call.request.args(2) {
                 reply.bulk(name);
-                reply.integer(local(name));
+                reply.integer(node.directory.subscribers(kind, name));
             }
         });
-    };
+    }
     let names: Vec<Bytes> = call.request.args(2).map(Bytes::copy_from_slice).collect();
     let bytes = COUNT_BYTES + names.iter().map(|name| name.len() + NAME_BYTES).sum::<usize>();
-    let protocol = call.connection.session.borrow().protocol;
-    // After an outage no node knows the subscribers. They return at about the same time as this client.
-    let has_moved =
-        call.connection.session.borrow().movable.as_ref().is_some_and(|movable| movable.has_moved);
-    let wait = MOVE_TIME_MAX.checked_sub(call.shard.node.gate.admitting_time()).filter(|_| has_moved);
+    let (protocol, node) = (call.connection.session.borrow().protocol, Arc::clone(node));
     call.connection.count(call.shard, bytes, async move {
         if let Some(time) = wait {
             tokio::time::sleep(time).await;
@@ -65,7 +72,11 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         while !rest.is_empty() {
             let asked;
             (asked, rest) = rest.split_at(question_len(rest));
-            counts.extend(asked.iter().cloned().zip(census.counts(kind, asked.to_vec()).await));
+            let answers = match node.census.get() {
+                Some(census) => census.counts(kind, asked.to_vec()).await,
+                None => asked.iter().map(|name| node.directory.subscribers(kind, name)).collect(),
+            };
+            counts.extend(asked.iter().cloned().zip(answers));
         }
         encoded(protocol, |reply| {
             reply.array(names.len() * 2);
@@ -76,6 +87,11 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         })
     });
     Flow::Continue
+}
+
+/// A single node that stops has already closed subscribers, and no other node counts them. So a session must ask the next run.
+fn is_repeated_after_restart(call: &Call<'_>) -> bool {
+    call.shard.node.is_stopping() && !call.is_queued && relay::is_on_socket(call.connection)
 }
 
 /// How many of these names fit into one question: at least one.
