@@ -147,7 +147,8 @@ fn two_clusters_are_reported() {
         assert_eq!(foreign.cluster_id, ids[1]);
         Some(())
     });
-    let log = cluster.nodes[0].log();
+    let log = cluster
+        .wait("it logs that", || Some(cluster.nodes[0].log()).filter(|log| log.contains("two clusters")));
     assert_eq!(log.matches("there are two clusters").count(), 1, "once for each cluster: {log}");
     assert!(log.contains(&ids[1]), "with its id");
     let (_, metrics) = cluster.nodes[0].get("/metrics").expect("answers");
