@@ -129,7 +129,10 @@ impl World {
     /// The next step of a replay.
     pub(super) fn recent(&mut self, host: usize, cursor: &mut Cursor) -> Recent {
         let (by, epoch, local) = (self.hosts[host].id, cursor.epoch, self.local(host));
-        let recent = self.hosts[host].running().exchange.recent(cursor, local);
+        let exchange = &mut self.hosts[host].running().exchange;
+        // The data plane knows of its node's own clients before each tick, without the leader.
+        exchange.keep_recent(local);
+        let recent = exchange.recent(cursor, local);
         if recent.is_early {
             self.set_timer(host, NodeEvent::Advance, Some(local));
         }

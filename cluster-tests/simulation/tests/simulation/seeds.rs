@@ -233,6 +233,12 @@ fn witnesses_of_an_origin_know_its_voters_best() {
     assert_kept(Mode::Mixed, 1718);
 }
 
+/// A restarted node dropped a message that it had just fetched: the leader had not yet told it of resuming clients.
+#[test]
+fn a_node_keeps_messages_for_its_own_resuming_client() {
+    assert_kept(Mode::Mixed, 8005);
+}
+
 /// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
 /// three voters while the origin was still in the view.
 #[test]
