@@ -2,6 +2,7 @@
 //
 //   node cluster-tests/measure/sidecar-cost.mjs [--rounds 5] [--seconds 5] [--rate 2000] [--subscribers 10] [--reconnects 1000000]
 //
+// With `--servers 100`, it measures only the sidecar of a host, at `--rate`: each server has a publisher and a subscriber.
 // `--rounds 0` or `--reconnects 0` leaves out that part. CARILLON_BIN names another binary than target/release/carillon.
 
 import { execFile } from 'node:child_process';
@@ -16,7 +17,7 @@ import { freePort } from '../compat/lib/ports.mjs';
 import { Program } from '../compat/lib/program.mjs';
 import { Sidecar } from '../compat/lib/sidecar.mjs';
 
-const DEFAULTS = { rounds: 5, seconds: 5, rate: 2_000, subscribers: 10, reconnects: 1_000_000 };
+const DEFAULTS = { rounds: 5, seconds: 5, rate: 2_000, subscribers: 10, reconnects: 1_000_000, servers: 0 };
 /** Messages in flight at full speed. */
 const PIPELINE = 64;
 const CHANGES = [
@@ -57,6 +58,11 @@ function spread(values, digits) {
 function memory({ pid }) {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   return ['VmRSS', 'RssAnon'].map((field) => (new RegExp(`${field}:\\s+(\\d+)`).exec(status)[1] / 1024).toFixed(1));
+}
+
+function printMemory(title, paths) {
+  printHead(title, 'proxy', 'resident memory, MiB', 'anonymous');
+  for (const name of ['HAProxy', 'sidecar']) printRow(name, ...memory(paths[name]));
 }
 
 /** Connects, publishes, waits for the reply and closes, as a PHP request does. */
@@ -150,17 +156,20 @@ const folder = mkdtempSync(join(tmpdir(), 'carillon-sidecar-cost-'));
 const paths = { direct: broker };
 try {
   paths.HAProxy = await startHaproxy(folder, broker.port);
-  paths.sidecar = await Sidecar.start([broker.port]);
+  paths.sidecar = await Sidecar.start([broker.port], settings.servers > 0 ? ['--for-host', 'benchmark'] : []);
   await publishOnce(paths.sidecar.port);
-  printHead('Idle, after one client', 'proxy', 'resident memory, MiB', 'anonymous');
-  for (const name of ['HAProxy', 'sidecar']) printRow(name, ...memory(paths[name]));
+  printMemory('Idle, after one client', paths);
 
-  if (settings.rounds > 0) {
+  if (settings.servers > 0) {
+    const { servers, rate } = settings;
+    await compare(`${rate} messages a second`, paths, { ...settings, subscribers: servers }, ['--rate', rate, '--publishers', servers]);
+    printMemory('After that load', paths);
+  } else if (settings.rounds > 0) {
     await compare(`${settings.rate} messages a second`, paths, settings, ['--rate', settings.rate]);
     await compare(`Full speed, ${PIPELINE} messages in flight`, paths, settings, ['--pipeline', PIPELINE]);
     await compareChanges(paths, settings);
   }
-  if (settings.reconnects > 0) {
+  if (settings.reconnects > 0 && settings.servers === 0) {
     // A new process: memory that the load has left behind could hide growth.
     await paths.sidecar.stop();
     paths.sidecar = await Sidecar.start([broker.port]);

@@ -7,6 +7,12 @@ use crate::labelled;
 /// A sidecar repeats a report this often while its cause lasts.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The word of `CARILLON HOST` with which the sidecar of a host says that it runs.
+pub const FOR_HOST: &str = "for_host";
+
+/// A report without a repetition in this time is over.
+pub const REPORT_LIFETIME: Duration = Duration::from_secs(15);
+
 /// For this long, the absence of a node can be a step of a rolling update.
 pub const RESTART_TIME_MAX: Duration = Duration::from_secs(120);
 
@@ -27,6 +33,7 @@ labelled! {
         NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
         SharedPublisher "shared_publisher" "A connection carries events of Socket.IO, and commands for that Redis."
         StreamsAtRedis "streams_at_redis" "The Streams adapter uses that Redis."
+        Replaced "old_sidecar" "The sidecar of a host has got SIGTERM, and still has clients."
     }
 }
 
@@ -38,7 +45,7 @@ impl Incident {
 
     /// Whether a sidecar can report it.
     pub fn is_for_sidecars(self) -> bool {
-        !matches!(self, Self::UnknownCommand | Self::Login | Self::Denied | Self::Refused | Self::Blocked)
+        !matches!(self, Self::UnknownCommand | Self::Login | Self::Denied | Self::Blocked)
     }
 
     /// Without a repetition in this time, it is over.
@@ -46,7 +53,7 @@ impl Incident {
         match self {
             // A shard looks once a second.
             Self::Blocked => Duration::from_millis(1800),
-            Self::Stalled | Self::Lonely | Self::WrongTo | Self::NoRedis => REPORT_INTERVAL * 3 / 2,
+            Self::Stalled | Self::Lonely | Self::WrongTo | Self::NoRedis | Self::Replaced => REPORT_LIFETIME,
             _ => Duration::from_secs(60),
         }
     }

@@ -537,6 +537,12 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::List(PATTERN),
     }
+    /// Name of the host whose pods share this sidecar. Each client address then gets a fair share, and appears in traces. After
+    /// SIGTERM the sidecar serves until its last client has left, however long that takes.
+    for_host: Option<String> = None, {
+        used_by: UsedBy::Sidecar,
+        kind: Kind::Text(NAME),
+    }
     /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
     patience_s: u64 = 30, {
         used_by: UsedBy::Sidecar,

@@ -26,7 +26,7 @@ use crate::{
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
-    observe::{incidents::Incidents, resumable::Resumable},
+    observe::{incidents::Incidents, resumable::Resumable, sidecar_hosts::SidecarHosts},
     resume::{demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
     shard::{
@@ -130,6 +130,7 @@ pub struct Node {
     /// Connections in MONITOR mode on all shards.
     pub(crate) monitors: AtomicUsize,
     pub(crate) incidents: Incidents,
+    pub(crate) sidecar_hosts: SidecarHosts,
     pub(crate) resumable: Mutex<Resumable>,
     clients: AtomicUsize,
     /// Signals that a connection has ended.
@@ -175,6 +176,7 @@ impl Node {
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),
             incidents: Incidents::default(),
+            sidecar_hosts: SidecarHosts::default(),
             resumable: Mutex::new(Resumable::new(&settings.live.current())),
             clients: AtomicUsize::new(0),
             left: Notify::new(),

@@ -1,11 +1,13 @@
 //! A connection, as people know it.
 
+use std::net::IpAddr;
+
 use carillon_proto::peer::TraceClient;
 use serde::Serialize;
 
 #[derive(Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct Client {
-    /// `name@pod`, `name@ip`, `pod/ip:port` or `ip:port`. All instances of a program often choose the same name.
+    /// `name@pod`, `name@ip`, `pod/ip:port`, `ip via ip:port` or `ip:port`. All instances of a program often choose the same name.
     pub(crate) label: String,
     pub(crate) addr: String,
     node: String,
@@ -40,6 +42,8 @@ impl Client {
         let TraceClient { id, addr, name, host, session } = client;
         let label = match (&*name, &*host) {
             ("", "") => addr.clone(),
+            // A shared sidecar has told the application's address.
+            ("", host) if host.parse::<IpAddr>().is_ok() => format!("{host} via {addr}"),
             ("", host) => format!("{host}/{addr}"),
             (name, _) => format!("{name}@{place}"),
         };

@@ -8,10 +8,10 @@ use crate::{
     Buffer, CloseReason,
     numbered::{Numbered, without_numbers},
     position::Seen,
-    publications::Publications,
+    publications::{Publications, Sighting},
 };
 
-/// A subscriber's position, and the recent messages of each publisher.
+/// A subscriber's position, and its access to the recent messages of each publisher.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     pub(crate) seen: Seen,
@@ -45,14 +45,8 @@ pub(crate) struct ToClient<'a> {
 }
 
 impl Arrivals {
-    /// With a limit for its memory, at which it forgets messages early.
-    pub(crate) fn within(bytes_max: usize) -> Self {
-        Self { seen: Seen::default(), publications: Publications::within(bytes_max), last: None }
-    }
-
-    /// The record's approximate memory.
-    pub(crate) fn bytes(&self) -> usize {
-        self.publications.bytes()
+    pub(crate) fn new(publications: Publications) -> Self {
+        Self { seen: Seen::default(), publications, last: None }
     }
 
     /// Records a message. Returns false for a duplicate, and for the copy of a message that was published again.
@@ -63,7 +57,11 @@ impl Arrivals {
         publication: Option<Publication>,
         now: Instant,
     ) -> bool {
-        self.seen.note(origin, number) && publication.is_none_or(|known| self.publications.note(known, now))
+        self.seen.note(origin, number)
+            && publication.is_none_or(|publication| {
+                let sighting = Sighting { origin, place: number, publication };
+                self.publications.lock().note(sighting, &self.seen, now).is_some()
+            })
     }
 
     /// Records the messages at the front of the input, and passes on the new ones. Returns the length of all, and the number of new ones.
@@ -106,29 +104,35 @@ impl Arrivals {
         Ok(true)
     }
 
-    /// Takes messages without numbers: one, or all if none can be a copy. Those are recorded together.
+    /// Takes messages without numbers: the first, and those after it that cannot be copies. They are recorded together.
     fn take_batch(&mut self, input: &[u8], now: Instant, to: &mut ToClient<'_>) -> (usize, u64) {
         let Self { seen, publications, last } = self;
         let Some((first, last)) = without_numbers(input).zip(last.as_mut()) else { return (0, 0) };
         last.advance();
-        if !(seen.note(&last.origin, last.number)
-            && last.publication.is_none_or(|known| publications.note(known, now)))
-        {
+        if !seen.note(&last.origin, last.number) {
             return (first.len(), 0);
+        }
+        let (mut record, mut run) = (publications.lock(), None);
+        if let Some(publication) = last.publication {
+            run = record.note(Sighting { origin: &last.origin, place: last.number, publication }, seen, now);
+            if run.is_none() {
+                return (first.len(), 0);
+            }
         }
         to.output.push_as(to.push, first);
         let (mut len, mut count) = (first.len(), 1);
-        let end = last.publication.and_then(|known| publications.end_at(known));
-        if end.is_some() || last.publication.is_none() {
-            while let Some(next) = without_numbers(&input[len..]) {
-                to.output.push_as(to.push, next);
-                last.advance();
-                (len, count) = (len + next.len(), count + 1);
-            }
-            seen.note(&last.origin, last.number);
+        let count_max =
+            run.as_ref().zip(last.publication).map_or(u64::MAX, |(run, first)| run.new_until - first.number);
+        while count <= count_max
+            && let Some(next) = without_numbers(&input[len..])
+        {
+            to.output.push_as(to.push, next);
+            last.advance();
+            (len, count) = (len + next.len(), count + 1);
         }
-        if let Some((end, known)) = end.zip(last.publication) {
-            *end = known.number;
+        seen.note(&last.origin, last.number);
+        if let Some((run, known)) = run.zip(last.publication) {
+            run.extend_to(known.number);
         }
         (len, count)
     }
@@ -167,10 +171,12 @@ mod tests {
 
     #[test]
     fn copies_are_dropped_from_a_batch_and_after_it() {
-        let arrivals = &mut Arrivals::within(usize::MAX);
-        assert_eq!(new_ones(arrivals, 'a', "344578"), "34578");
-        assert_eq!(arrivals.position(false), ["POSITION", "0", "1", "a", "8"]);
-        assert_eq!(new_ones(arrivals, 'b', "123456789"), "1269");
-        assert_eq!(new_ones(arrivals, 'b', "789"), "");
+        for publications in [Publications::of_one(), Publications::shared(usize::MAX)] {
+            let arrivals = &mut Arrivals::new(publications);
+            assert_eq!(new_ones(arrivals, 'a', "344578"), "34578");
+            assert_eq!(arrivals.position(false), ["POSITION", "0", "1", "a", "8"]);
+            assert_eq!(new_ones(arrivals, 'b', "123456789"), "1269");
+            assert_eq!(new_ones(arrivals, 'b', "789"), "");
+        }
     }
 }

@@ -104,8 +104,10 @@ fn cause(line: &str, session: &mut Session, node: &mut Node) {
 }
 
 fn play(case: &str) -> String {
-    let (mut session, mut failover) =
-        (Session::new(Numbers::new(7, 42), false, usize::MAX), Failover::new(Duration::from_secs(30)));
+    let (mut session, mut failover) = (
+        Session::new(Numbers::new(7, 42), false, usize::MAX, crate::Publications::of_one()),
+        Failover::new(Duration::from_secs(30)),
+    );
     let (mut node, now) = (Node { period: 1, ..Node::default() }, Instant::now());
     for line in case.lines().filter(|line| !line.starts_with(' ')) {
         let _ = writeln!(node.lines, "{line}");

@@ -37,6 +37,7 @@ pub use crate::{
     identity::{Identity, Setup},
     network::{Greeted, NodeLink, NodeNetwork, Notice},
     position::Seen,
+    publications::Publications,
     reason::{CloseReason, MoveCause},
     session::{Numbers, Place, Session},
     stay::SILENCE,

@@ -7,11 +7,16 @@ use carillon_proto::resp::Fields;
 /// A node accepts no position with more origins.
 const ORIGINS_MAX: usize = 1024;
 
+/// Ended origins to remember. One ends at each restart of a node, and the copies of its messages come within a minute.
+const ENDED_MAX: usize = 32;
+
 /// The last seen message of each origin.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     epoch: i64,
     last: HashMap<Bytes, i64>,
+    /// The same for origins that have ended. The newest comes last.
+    ended: Vec<(Bytes, i64)>,
 }
 
 impl Seen {
@@ -27,6 +32,12 @@ impl Seen {
         true
     }
 
+    /// Whether the client is at or after this message of an origin.
+    pub(crate) fn has_passed(&self, origin: &[u8], number: i64) -> bool {
+        self.last.get(origin).is_some_and(|last| *last >= number)
+            || self.ended.iter().any(|(ended, last)| ended == origin && *last >= number)
+    }
+
     /// Applies the fields of a `carillon-position`. Origins that it does not list have ended. `None` if they are invalid.
     pub(crate) fn take(&mut self, mut fields: Fields<'_>) -> Option<()> {
         let (epoch, len) = (fields.integer()?, fields.aggregate().filter(|len| *len <= 2 * ORIGINS_MAX)?);
@@ -37,7 +48,11 @@ impl Seen {
                 self.last.get(origin).map_or(number, |last| number.max(*last)),
             ))
         };
-        *self = Self { epoch, last: (0..len.div_ceil(2)).map(next).collect::<Option<_>>()? };
+        let last = (0..len.div_ceil(2)).map(next).collect::<Option<_>>()?;
+        let before = std::mem::replace(&mut self.last, last);
+        self.ended.extend(before.into_iter().filter(|(origin, _)| !self.last.contains_key(origin)));
+        self.ended.drain(..self.ended.len().saturating_sub(ENDED_MAX));
+        self.epoch = epoch;
         Some(())
     }
 
@@ -56,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duplicates_are_dropped_and_departed_origins_forgotten() {
+    fn duplicates_are_dropped_and_ended_origins_not_resumed() {
         let mut seen = Seen::default();
         assert!(seen.note(b"1-a", 5) && !seen.note(b"1-a", 5) && !seen.note(b"1-a", 4));
         assert!(seen.note(b"2-b", 1));
@@ -66,6 +81,7 @@ mod tests {
         assert_eq!((seen.epoch, seen.last.len()), (7, 2));
         assert!(seen.take(Fields(b":8\r\n*2\r\n$3\r\n3-c\r\n:1\r\n")).is_some());
         assert!(seen.take(Fields(b":9\r\n*1\r\n$3\r\n3-c\r\n")).is_none());
+        assert!(seen.has_passed(b"1-a", 6) && !seen.has_passed(b"1-a", 7), "it has ended there");
         let mut words = Vec::new();
         seen.words(&mut words);
         assert_eq!(words, ["POSITION", "8", "1", "3-c", "1"]);

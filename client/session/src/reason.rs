@@ -14,8 +14,8 @@ labelled! {
         RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection"
         ProtocolError "protocol_error" "the client sent data that is not RESP"
         SlowClient "slow_client" "the client's buffer was full, and it read nothing for `--outbox-soft-s`"
-        MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most"
-        TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached"
+        MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most in the pod that needed the most"
+        TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached; with `--for-host`, the pod has as many clients as places are left"
     }
 }
 

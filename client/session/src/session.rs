@@ -13,7 +13,7 @@ use carillon_proto::{
 use tokio::time::Instant;
 
 use crate::{
-    Buffer, CloseReason, Command, Identity, Kind, Replies, Seen, Subscriptions,
+    Buffer, CloseReason, Command, Identity, Kind, Publications, Replies, Seen, Subscriptions,
     arrivals::{Arrivals, ToClient},
     encode,
     node_database::NodeDatabase,
@@ -22,9 +22,6 @@ use crate::{
     scripts::Scripts,
     transaction::Transaction,
 };
-
-/// The record of a client's messages takes at most this fraction of the memory, so that many publishers cannot push a subscriber out.
-const ARRIVALS_SHARE: usize = 8;
 
 const OK: &[u8] = b"+OK\r\n";
 
@@ -39,7 +36,7 @@ pub enum Place {
     Either,
 }
 
-/// How the cluster knows a client. The next client of the sidecar continues with the numbers of one that has left.
+/// How the cluster knows a client. At a sidecar, the next client of a pod continues with the numbers of one that has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Numbers {
     /// The number of its next message.
@@ -117,7 +114,12 @@ pub struct Session {
 
 impl Session {
     /// A new client, whose memory has a limit. With `has_redis`, only its pub/sub goes to the nodes.
-    pub fn new(Numbers { next_publication, start }: Numbers, has_redis: bool, bytes_max: usize) -> Self {
+    pub fn new(
+        Numbers { next_publication, start }: Numbers,
+        has_redis: bool,
+        bytes_max: usize,
+        publications: Publications,
+    ) -> Self {
         Self {
             identity: Identity::default(),
             has_new_identity: false,
@@ -134,7 +136,7 @@ impl Session {
             has_redis,
             node_database: NodeDatabase::default(),
             is_at_old_node: false,
-            arrivals: Arrivals::within(bytes_max / ARRIVALS_SHARE),
+            arrivals: Arrivals::new(publications),
             queue: Queue::starting_at(start.first),
             place: Place::Nodes,
             confirmed: (0, 0),
@@ -275,7 +277,6 @@ impl Session {
             + self.subscriptions.bytes()
             + self.identity.bytes()
             + self.scripts.bytes()
-            + self.arrivals.bytes()
     }
 
     /// Appends the commands that the Redis has not got.

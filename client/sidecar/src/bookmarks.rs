@@ -1,9 +1,10 @@
 //! Where subscribers were closed because of a gap. Their libraries reconnect, and must not also miss the messages until then.
 //!
-//! Nothing identifies a client across connections, except that it comes from the same host and subscribes to all its names again. Each
+//! Nothing identifies a client across connections, except that it comes from the same pod and subscribes to all its names again. Each
 //! Socket.IO server has a name of its own among them.
 
 use std::{
+    cell::LazyCell,
     collections::VecDeque,
     sync::{Arc, Mutex},
     time::Duration,
@@ -18,29 +19,22 @@ const KEPT_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Bookmark {
-    host: String,
     names: Subscriptions,
     position: Seen,
     until: Instant,
 }
 
-impl Bookmark {
-    fn fits(&self, host: &str, names: &Subscriptions) -> bool {
-        self.host == host && names.includes(&self.names)
-    }
-}
-
-/// The oldest first. They take the memory of their clients for a little longer.
+/// Those of one pod, the oldest first. They take the memory of their clients for a little longer.
 #[derive(Debug, Default)]
 pub(crate) struct Bookmarks(Mutex<VecDeque<Bookmark>>);
 
 impl Bookmarks {
-    pub(crate) fn keep(self: &Arc<Self>, host: String, names: Subscriptions, position: Seen) {
+    pub(crate) fn keep(self: &Arc<Self>, names: Subscriptions, position: Seen) {
         if names.is_empty() {
             return;
         }
         let (bookmarks, until) = (Arc::clone(self), Instant::now() + KEPT_TIME);
-        lock(&self.0).push_back(Bookmark { host, names, position, until });
+        lock(&self.0).push_back(Bookmark { names, position, until });
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
             let mut bookmarks = lock(&bookmarks.0);
@@ -50,24 +44,26 @@ impl Bookmarks {
     }
 
     /// A client ends without a bookmark. With that of another, it would get messages twice.
-    pub(crate) fn forget(&self, host: &str, names: &Subscriptions) {
-        lock(&self.0).retain(|bookmark| !bookmark.fits(host, names));
+    pub(crate) fn forget(&self, names: &Subscriptions) {
+        lock(&self.0).retain(|bookmark| !names.includes(&bookmark.names));
     }
 
     /// Whether a client that begins with these names may have one.
-    pub(crate) fn may_fit(&self, host: &str, first: &Subscriptions) -> bool {
-        lock(&self.0).iter().any(|bookmark| bookmark.host == host && bookmark.names.includes(first))
+    pub(crate) fn may_fit(&self, first: impl FnOnce() -> Subscriptions) -> bool {
+        let (bookmarks, first) = (lock(&self.0), LazyCell::new(first));
+        bookmarks.iter().any(|bookmark| bookmark.names.includes(&first))
     }
 
     /// The position for a client with these names: that of the closed one which had most of them, and no others.
     ///
     /// Of several alike, it gets the newest position and uses up the oldest bookmark. Whichever client it was, it gets no message twice.
-    pub(crate) fn take(&self, host: &str, names: &Subscriptions) -> Option<Seen> {
+    pub(crate) fn take(&self, names: &Subscriptions) -> Option<Seen> {
         let mut bookmarks = lock(&self.0);
-        let fitting = bookmarks.iter().filter(|bookmark| bookmark.fits(host, names));
+        let fitting = bookmarks.iter().filter(|bookmark| names.includes(&bookmark.names));
         let newest = fitting.max_by_key(|bookmark| bookmark.names.bytes())?;
         let position = newest.position.clone();
-        let is_alike = |other: &Bookmark| other.fits(host, &newest.names) && newest.fits(host, &other.names);
+        let is_alike =
+            |other: &Bookmark| other.names.includes(&newest.names) && newest.names.includes(&other.names);
         let oldest = bookmarks.iter().position(is_alike)?;
         bookmarks.remove(oldest);
         Some(position)
@@ -91,7 +87,7 @@ mod tests {
 
     fn of_clients(all: &[&str]) -> Arc<Bookmarks> {
         let bookmarks = Arc::<Bookmarks>::default();
-        all.iter().for_each(|channels| bookmarks.keep("pod".to_owned(), names(channels), Seen::default()));
+        all.iter().for_each(|channels| bookmarks.keep(names(channels), Seen::default()));
         bookmarks
     }
 
@@ -99,16 +95,16 @@ mod tests {
     #[tokio::test]
     async fn each_client_finds_its_own_bookmark() {
         let bookmarks = of_clients(&["all", "all one", "all two"]);
-        let has_one = |host, channels| bookmarks.take(host, &names(channels)).is_some();
-        assert!(!has_one("other", "all one") && !has_one("pod", "one"));
-        assert!(has_one("pod", "all two new") && has_one("pod", "all"));
-        assert!(!has_one("pod", "all two") && has_one("pod", "all one"));
+        let has_one = |channels| bookmarks.take(&names(channels)).is_some();
+        assert!(!has_one("one"));
+        assert!(has_one("all two new") && has_one("all"));
+        assert!(!has_one("all two") && has_one("all one"));
     }
 
     #[tokio::test]
     async fn a_client_that_was_closed_later_gets_no_earlier_position() {
         let bookmarks = of_clients(&["all"]);
-        bookmarks.forget("pod", &names("all"));
-        assert!(bookmarks.take("pod", &names("all")).is_none());
+        bookmarks.forget(&names("all"));
+        assert!(bookmarks.take(&names("all")).is_none());
     }
 }

@@ -11,20 +11,26 @@ mod health;
 mod hints;
 mod node_keys;
 mod nodes;
+mod pod;
 mod redis;
 mod stats;
 mod tcp;
 mod troubles;
 
 use std::{
-    sync::Arc,
-    time::{Duration, Instant},
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant, SystemTime},
 };
 
 use carillon_client::{Endpoint, Network, Socket};
+use carillon_proto::incident::Incident;
+use carillon_session::{Publications, shown};
 
 use crate::{
-    bookmarks::Bookmarks,
     clients::Clients,
     hints::Hints,
     node_keys::NodeKeys,
@@ -42,6 +48,12 @@ pub use crate::{
     tcp::tcp_socket,
 };
 
+/// The record of recent messages takes at most this fraction of the clients' memory in addition.
+const PUBLICATIONS_SHARE: usize = 8;
+
+/// After SIGTERM, the sidecar ends when it has had no client for this long. PHP connects anew for each request.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+
 /// The settings of a sidecar. The table of settings describes them, and has their defaults.
 #[derive(Clone, Debug)]
 pub struct SidecarSettings {
@@ -49,6 +61,8 @@ pub struct SidecarSettings {
     pub to: Vec<Endpoint>,
     /// The name of its pod or machine, by which traces show its clients.
     pub host: Option<String>,
+    /// The name of the host whose pods share it.
+    pub for_host: Option<String>,
     /// The Redis for everything but pub/sub.
     pub keys_at: Option<KeysAt>,
     /// How long an outage of the Redis lasts before commands get an error; `None` for ever.
@@ -69,6 +83,13 @@ pub struct SidecarSettings {
     pub clients_bytes_max: usize,
 }
 
+impl SidecarSettings {
+    /// How traces show the place of a client at this address.
+    fn place_of(&self, ip: Option<IpAddr>) -> Option<String> {
+        ip.filter(|_| self.for_host.is_some()).map(|ip| ip.to_string()).or_else(|| self.host.clone())
+    }
+}
+
 /// The server of `--keys-at` is a node or a sidecar.
 #[derive(Debug, thiserror::Error)]
 #[error("--keys-at {0}")]
@@ -85,8 +106,10 @@ pub struct Sidecar {
     hints: Hints,
     troubles: Troubles,
     started: Instant,
+    started_at: SystemTime,
     clients: Clients,
-    bookmarks: Arc<Bookmarks>,
+    publications: Publications,
+    is_stopping: AtomicBool,
     stats: Stats,
 }
 
@@ -94,7 +117,7 @@ impl Sidecar {
     /// A sidecar without clients. It needs a tokio runtime, but no reachable server.
     pub fn new(settings: SidecarSettings) -> Arc<Self> {
         Arc::new(Self {
-            nodes: Arc::new(Nodes::new(&settings.to, &settings.network)),
+            nodes: Arc::new(Nodes::new(&settings.to, &settings.network, settings.for_host.is_some())),
             redis: settings
                 .keys_at
                 .clone()
@@ -104,16 +127,41 @@ impl Sidecar {
             hints: Hints::new(),
             troubles: Troubles::default(),
             started: Instant::now(),
+            started_at: SystemTime::now(),
             clients: Clients::new(settings.clients_bytes_max),
-            bookmarks: Arc::default(),
+            publications: Publications::shared(settings.clients_bytes_max / PUBLICATIONS_SHARE),
+            is_stopping: AtomicBool::new(false),
             stats: Stats::default(),
             settings,
         })
     }
 
-    /// Serves a client in a task of its own. `addr` names it in the log, and its host after a gap.
-    pub fn adopt(self: &Arc<Self>, socket: Socket, addr: String) {
-        connection::start(self, socket, addr);
+    /// Whether a new client of this pod fits, or else reports it. A pod that shares the sidecar leaves as many places free as it has.
+    pub fn admits(&self, addr: &str, ip: Option<IpAddr>, clients_max: usize) -> bool {
+        let own = if self.settings.for_host.is_some() { self.clients.len_of(ip) } else { 0 };
+        let has_room = self.clients.len() + own < clients_max;
+        if !has_room {
+            let reason = CloseReason::TooManyClients;
+            tracing::warn!(addr, reason = reason.label(), "rejected a client: {}", reason.meaning());
+            self.stats.closed[reason as usize].add(1);
+            self.note(Incident::Refused, ip, b"");
+        }
+        has_room
+    }
+
+    /// Serves a client in a task of its own. `addr` names it in the log, and `ip` is that of its pod.
+    pub fn adopt(self: &Arc<Self>, socket: Socket, addr: String, ip: Option<IpAddr>) {
+        connection::start(self, socket, addr, ip);
+    }
+
+    /// Notes the trouble of a client with this name for the doctor.
+    fn note(&self, kind: Incident, ip: Option<IpAddr>, name: &[u8]) {
+        let pod = ip.filter(|_| self.settings.for_host.is_some());
+        self.troubles.note(kind, pod, || match pod {
+            Some(ip) if name.is_empty() => ip.to_string(),
+            Some(ip) => format!("{:.200}@{ip}", shown(name)),
+            None => String::new(),
+        });
     }
 
     /// Checks the servers, and keeps [`health`](Self::health) up to date. Clients reach the Redis only while this runs.
@@ -159,13 +207,25 @@ impl Sidecar {
         self.clients.len()
     }
 
-    /// The memory of all clients, in bytes.
+    /// The memory of all clients and of the record of their messages, in bytes.
     pub fn clients_bytes(&self) -> usize {
-        self.clients.bytes()
+        self.clients.bytes() + self.publications.bytes()
     }
 
-    /// Waits until there is no client.
-    pub async fn emptied(&self) {
-        self.clients.emptied().await;
+    /// Waits until it can end without harm, or has lost its patience.
+    ///
+    /// The sidecar of a host has no such limit, because its clients stay through an upgrade. Without clients it waits for its successor.
+    pub async fn outlast_clients(&self) {
+        self.is_stopping.store(true, Relaxed);
+        if self.settings.for_host.is_some() {
+            self.clients.quiet_for(self.settings.patience).await;
+        } else {
+            let _ = tokio::time::timeout(self.settings.patience, self.clients.quiet_for(QUIET_TIME)).await;
+        }
+    }
+
+    /// When it has started.
+    pub fn started_at(&self) -> SystemTime {
+        self.started_at
     }
 }

@@ -1,14 +1,17 @@
 //! Tells a node what only the sidecar knows, so that `carillon doctor` finds it without a list of all sidecars.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    net::IpAddr,
+    sync::{Mutex, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use carillon_client::{ConnectError, relay::NodeSocket};
-use carillon_proto::incident::{Incident, REPORT_INTERVAL};
+use carillon_proto::incident::{FOR_HOST, Incident, REPORT_INTERVAL};
 use carillon_session::encode;
+use carillon_system::lock::lock;
 use tokio::time::{Instant, sleep};
 
 use crate::{Sidecar, attempt::ask};
@@ -16,47 +19,65 @@ use crate::{Sidecar, attempt::ask};
 /// How often the sidecar looks for something to report.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The kinds of incidents since the last report, as bits.
+/// Limit for the incidents of one report. A host has at most a few hundred pods.
+const INCIDENTS_MAX: usize = 512;
+
+/// The incidents since the last report, by kind and pod. Each has the name of its first client.
 #[derive(Debug, Default)]
-pub(crate) struct Troubles(AtomicU32);
+pub(crate) struct Troubles(Mutex<BTreeMap<(Incident, Option<IpAddr>), String>>);
 
 impl Troubles {
-    pub(crate) fn note(&self, kind: Incident) {
-        self.0.fetch_or(bit(kind), Relaxed);
+    pub(crate) fn note(&self, kind: Incident, pod: Option<IpAddr>, name: impl FnOnce() -> String) {
+        let mut noted = lock(&self.0);
+        if noted.len() < INCIDENTS_MAX {
+            noted.entry((kind, pod)).or_insert_with(name);
+        }
     }
 
-    /// A healthy sidecar sends nothing.
+    /// A healthy sidecar sends nothing, unless it is that of a host.
     pub(crate) async fn report(&self, sidecar: &Sidecar) -> Infallible {
-        let (mut reported, mut due) = (0, Instant::now());
+        let (mut reported, mut due) = (BTreeSet::new(), Instant::now());
+        let settings = &sidecar.settings;
+        let own_name = settings.for_host.as_deref().or(settings.host.as_deref()).unwrap_or_default();
         loop {
             sleep(INTERVAL).await;
-            let (health, noted) = (sidecar.health(), self.0.load(Relaxed));
-            let lacks_redis = health.redis.is_some() && !health.has_redis && health.start_problem.is_none();
-            let states = [
-                (Incident::WrongTo, health.mistake_in_to.is_some()),
-                (Incident::NoRedis, health.mistake_in_keys_at.is_some() || lacks_redis),
-            ];
-            let all =
-                states.into_iter().filter(|(_, holds)| *holds).fold(noted, |all, (kind, _)| all | bit(kind));
-            let is_due = all & !reported != 0 || all != 0 && Instant::now() >= due;
-            if is_due && send(sidecar, all).await.is_ok() {
-                self.0.fetch_and(!noted, Relaxed);
+            let noted = lock(&self.0).clone();
+            let of_clients = noted.iter().map(|((kind, _), name)| {
+                (if name.is_empty() { own_name } else { name }.to_owned(), kind.label())
+            });
+            let all: BTreeSet<_> =
+                states(sidecar).map(|word| (own_name.to_owned(), word)).chain(of_clients).collect();
+            let is_due = !all.is_subset(&reported) || !all.is_empty() && Instant::now() >= due;
+            if is_due && send(sidecar, &all).await.is_ok() {
+                lock(&self.0).retain(|key, _| !noted.contains_key(key));
                 (reported, due) = (all, Instant::now() + REPORT_INTERVAL);
             }
         }
     }
 }
 
-fn bit(kind: Incident) -> u32 {
-    1 << kind as u32
+/// The words for what holds for the sidecar itself.
+fn states(sidecar: &Sidecar) -> impl Iterator<Item = &'static str> {
+    let (health, is_for_host) = (sidecar.health(), sidecar.settings.for_host.is_some());
+    let lacks_redis = health.redis.is_some() && !health.has_redis && health.start_problem.is_none();
+    let states = [
+        (FOR_HOST, is_for_host),
+        (
+            Incident::Replaced.label(),
+            is_for_host && sidecar.is_stopping.load(Relaxed) && sidecar.clients() > 0,
+        ),
+        (Incident::WrongTo.label(), health.mistake_in_to.is_some()),
+        (Incident::NoRedis.label(), health.mistake_in_keys_at.is_some() || lacks_redis),
+    ];
+    states.into_iter().filter_map(|(word, holds)| holds.then_some(word))
 }
 
-async fn send(sidecar: &Sidecar, bits: u32) -> Result<(), ConnectError> {
-    let mut words = vec!["CARILLON", "HOST", sidecar.settings.host.as_deref().unwrap_or_default()];
-    words.extend(Incident::ALL.iter().filter(|kind| bits & bit(**kind) != 0).map(|kind| kind.label()));
-    let NodeSocket { mut link, endpoint } = sidecar.nodes.dial(0).await?.link;
-    // An older node answers with an error, which a repetition would not change.
-    ask(&mut link, &endpoint, &encode(&words)).await?;
+async fn send(sidecar: &Sidecar, all: &BTreeSet<(String, &str)>) -> Result<(), ConnectError> {
+    let NodeSocket { mut link, endpoint } = sidecar.nodes.dial(0, None).await?.link;
+    for (name, word) in all {
+        // An older node answers with an error, which a repetition would not change.
+        ask(&mut link, &endpoint, &encode(&["CARILLON", "HOST", name, word])).await?;
+    }
     link.close().await;
     Ok(())
 }

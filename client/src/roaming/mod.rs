@@ -14,7 +14,7 @@ use carillon_proto::{
     position::Origin,
     resp::{Protocol, RequestDecoder},
 };
-use carillon_session::{Buffer, Command, Failover, Numbers, Place, Session, Turn, encode};
+use carillon_session::{Buffer, Command, Failover, Numbers, Place, Publications, Session, Turn, encode};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::nodes::{Nodes, Polled};
@@ -57,7 +57,8 @@ pub(crate) struct Roaming {
 impl Roaming {
     pub(crate) fn new(first: Opened, dialer: &Arc<Dialer>, shared: &Arc<Shared>, patience: Duration) -> Self {
         let random = || rand::random_range(1..i64::MAX);
-        let mut session = Session::new(Numbers::new(random(), random()), false, usize::MAX);
+        let mut session =
+            Session::new(Numbers::new(random(), random()), false, usize::MAX, Publications::of_one());
         session.identity.protocol = Some(Protocol::Resp3);
         Self {
             session,

@@ -67,6 +67,9 @@ pub struct Checkup {
     /// The same according to `--recent-ms`.
     #[prost(uint64, tag = "3")]
     pub resumable_ms_max: u64,
+    /// The hosts whose shared sidecars have recently reported to this node.
+    #[prost(string, repeated, tag = "4")]
+    pub sidecar_hosts: Vec<String>,
 }
 
 /// A series of equal incidents of the clients with one host and name.

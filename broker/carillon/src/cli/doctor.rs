@@ -3,6 +3,7 @@
 use std::{fmt, process::ExitCode};
 
 use carillon_client_options::{LoginSettings, TrustSettings};
+use carillon_proto::incident::REPORT_LIFETIME;
 use carillon_trace::{
     doctor::{Finding, Report},
     escaped,
@@ -25,6 +26,9 @@ pub struct DoctorSettings {
     /// The node.
     #[command(flatten)]
     pub admin: AdminSettings,
+    /// Hosts that should have a shared sidecar, separated by commas or spaces, as `kubectl get nodes --output name` prints them.
+    #[arg(long, value_name = "NAMES", conflicts_with = "redis")]
+    pub hosts: Option<String>,
     /// Examine your present Redis instead, and say how Carillon fits. It only reads statistics.
     #[arg(long, value_name = "URL", help_heading = "For a Redis")]
     pub redis: Option<String>,
@@ -45,12 +49,12 @@ impl fmt::Debug for DoctorSettings {
 
 /// Prints the findings. The exit code is 0 if there is none.
 pub fn doctor(settings: &DoctorSettings) -> ExitCode {
-    let DoctorSettings { admin, redis, trust, login } = settings.clone();
+    let DoctorSettings { admin, hosts, redis, trust, login } = settings.clone();
     if let Some(server) = redis {
         let code = run("doctor", present_redis::advise(ServerSettings { server, trust, login }, admin.json));
         return if code == ExitCode::FAILURE { ExitCode::from(EXIT_NO_REPORT) } else { code };
     }
-    let report = match examine(&admin) {
+    let report = match examine_hosts(&admin, &hosts.unwrap_or_default()) {
         Ok(report) => report,
         Err(text) => {
             eprintln!("carillon: {text}");
@@ -67,6 +71,22 @@ pub fn doctor(settings: &DoctorSettings) -> ExitCode {
         print_line(report.to_string().trim_end());
     }
     ExitCode::from(u8::from(!report.findings.is_empty()))
+}
+
+/// Compares the report with a list of hosts. Nodes cannot ask Kubernetes for it, because they have no rights there.
+fn examine_hosts(settings: &AdminSettings, hosts: &str) -> Result<Report, String> {
+    let names = hosts.split(|symbol: char| symbol == ',' || symbol.is_whitespace());
+    let mut lacking: Vec<_> = names.map(|name| name.trim_start_matches("node/").to_owned()).collect();
+    let mut report = examine(settings)?;
+    lacking.retain(|host| !host.is_empty() && !report.sidecar_hosts.contains(host));
+    if !lacking.is_empty() {
+        // A sidecar may have sent its last report to a node that has restarted since.
+        std::thread::sleep(REPORT_LIFETIME);
+        report = examine(settings)?;
+        lacking.retain(|host| !report.sidecar_hosts.contains(host));
+    }
+    report.add_hosts_without_sidecar(lacking);
+    Ok(report)
 }
 
 /// The report of a node, or of a sidecar.

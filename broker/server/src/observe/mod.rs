@@ -8,6 +8,7 @@ pub(crate) mod label;
 pub(crate) mod monitor;
 pub(crate) mod resumable;
 pub(crate) mod shown;
+pub(crate) mod sidecar_hosts;
 pub(crate) mod stats;
 mod trace_page;
 pub(crate) mod trail;

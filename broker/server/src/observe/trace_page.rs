@@ -43,7 +43,8 @@ impl Node {
 
     fn checkup(&self, now: Instant) -> Checkup {
         let [resumable_ms, resumable_ms_max] = self.resumable().map(|time| time.as_millis() as u64);
-        Checkup { incidents: self.incidents.records(now), resumable_ms, resumable_ms_max }
+        let (incidents, sidecar_hosts) = (self.incidents.records(now), self.sidecar_hosts.names(now));
+        Checkup { incidents, resumable_ms, resumable_ms_max, sidecar_hosts }
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) fn find<'a>(
     let all = kinds.into_iter().map(|((kind, is_over), records)| {
         let is_rare = matches!(kind, Incident::Login | Incident::Refused)
             && records.iter().map(|(_, record)| record.count).sum::<u64>() < ATTEMPTS_MIN;
-        describe(kind, &records).note_if(is_over || is_rare)
+        describe(kind, &records).note_if(is_over || is_rare || kind == Incident::Replaced)
     });
     all.chain(short_history(checkups)).collect()
 }
@@ -61,7 +61,7 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
             "ACL LOG names the user and the channel; allow them, see SECURITY.md.",
         ),
         Incident::Refused => (
-            "Nodes refuse connections",
+            "Nodes or sidecars refuse connections",
             "Raise that limit, or correct the certificates and the scheme, rediss://.",
         ),
         Incident::Blocked | Incident::Stalled => (
@@ -95,6 +95,10 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
             "The events of the Streams adapter go through the Redis of --keys-at, and stop when it fails",
             "Name the stream in the sidecar's --node-streams, see docs/KEYS_AT.md.",
         ),
+        Incident::Replaced => (
+            "These hosts still run an old sidecar, which keeps its connections until they end",
+            "Restart the applications there when it suits you. They then use the new sidecar, and the old one ends.",
+        ),
     };
     let details: BTreeSet<_> = records
         .iter()
@@ -103,7 +107,7 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
         .collect();
     let details = if details.is_empty() { String::new() } else { format!(": {}", listed(details)) };
     let seconds = records.iter().map(|(_, record)| record.age_ms / 1000).min().unwrap_or(0);
-    // A sidecar opens a new connection for each report, so only its host tells something.
+    // A sidecar opens a new connection for each report, so only its host tells something. A shared one puts `name@ip` there.
     let (reports, others): (Vec<_>, Vec<_>) = records
         .iter()
         .map(|(node, record)| (*node, &record.client))
@@ -111,7 +115,7 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
     let hosts = reports
         .iter()
         .map(|(_, client)| client.host.clone())
-        .filter(|host| others.iter().all(|(_, other)| other.host != *host));
+        .filter(|name| others.iter().all(|(_, other)| Some(&*other.host) != name.rsplit('@').next()));
     let clients =
         hosts.chain(others.iter().map(|&(node, client)| Client::new(client.clone(), node, 0).full_label()));
     Finding::new(kind.label(), format!("{what}{details}. Last seen {seconds} s ago."), advice)

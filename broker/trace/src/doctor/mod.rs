@@ -167,7 +167,9 @@ impl Doctor {
                 counted(messages, "message")
             ),
         );
-        Report::new(all, seen)
+        let sidecar_hosts =
+            self.checkups.into_values().flat_map(|(_, checkup)| checkup.sidecar_hosts).collect();
+        Report { sidecar_hosts, ..Report::new(all, seen) }
     }
 
     /// The findings about clients, and the applications. Unless `is_final`, it includes suspicions that have not lasted yet.

@@ -1,7 +1,7 @@
 //! The doctor's answer, as text and as JSON.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::{self, Display, Formatter},
 };
 
@@ -80,6 +80,9 @@ pub struct Report {
     pub omitted: usize,
     /// What the doctor has looked at.
     pub examined: Vec<String>,
+    /// The hosts whose shared sidecars reach a node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub sidecar_hosts: BTreeSet<String>,
 }
 
 impl Report {
@@ -100,6 +103,14 @@ impl Report {
             }
         }
         report
+    }
+
+    /// Adds a finding about hosts that should have a sidecar.
+    pub fn add_hosts_without_sidecar(&mut self, hosts: Vec<String>) {
+        let seen = "Applications on these hosts cannot connect to carillon-local, because no sidecar there reaches a node.";
+        let advice = "Look at the pods of carillon-local. If a host has none, let the DaemonSet select it and tolerate its taints.";
+        self.findings
+            .extend((!hosts.is_empty()).then(|| Finding::new("no_sidecar", seen, advice).at_names(hosts)));
     }
 }
 
@@ -130,7 +141,13 @@ impl Display for Report {
             line(&format!("Not shown: {} more of the same kinds.", self.omitted))?;
         }
         line("Examined:")?;
-        self.examined.iter().try_for_each(|text| line(&format!("  {text}")))
+        self.examined.iter().try_for_each(|text| line(&format!("  {text}")))?;
+        match self.sidecar_hosts.len() {
+            0 => Ok(()),
+            count => {
+                line(&format!("  sidecars on {}: {}", counted(count, "host"), listed(&self.sidecar_hosts)))
+            }
+        }
     }
 }
 

@@ -11,6 +11,7 @@ mod tap;
 
 use std::{
     future::poll_fn,
+    net::IpAddr,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
@@ -51,6 +52,9 @@ const UNREAD_TIME: Duration = Duration::from_millis(200);
 /// After this long, such a subscriber is a case for the doctor.
 const STALLED_TIME: Duration = Duration::from_secs(4);
 
+/// After this many passes in a row, a client lets the others go first.
+const PASSES_MAX: usize = 4;
+
 struct Connection {
     sidecar: Arc<Sidecar>,
     seat: Arc<Seat>,
@@ -74,13 +78,14 @@ struct AtRedis {
     confirmations: Confirmations,
 }
 
-pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
-    let seat = sidecar.clients.enter();
+pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String, ip: Option<IpAddr>) {
+    let (seat, settings) = (sidecar.clients.enter(ip), &sidecar.settings);
+    let publications = sidecar.publications.clone();
     let mut connection = Connection {
         client: Link::new(socket),
-        requests: Requests::new(&addr, sidecar.settings.argument_bytes_max),
-        session: Session::new(seat.first, sidecar.redis.is_some(), sidecar.settings.clients_bytes_max),
-        failover: Failover::new(sidecar.settings.patience),
+        requests: Requests::new(Arc::clone(&seat.pod), settings.argument_bytes_max),
+        session: Session::new(seat.first, sidecar.redis.is_some(), settings.clients_bytes_max, publications),
+        failover: Failover::new(settings.patience),
         search: None,
         redis: sidecar.redis.as_ref().map(|_| Box::default()),
         closed: None,
@@ -88,23 +93,41 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String) {
         sidecar: Arc::clone(sidecar),
         seat: Arc::clone(&seat),
     };
-    connection.session.host.clone_from(&sidecar.settings.host);
+    connection.session.host = settings.place_of(ip);
     tokio::spawn(async move {
         let _ = seat.waker.set(poll_fn(|context| Poll::Ready(context.waker().clone())).await);
-        let mut timer = pin!(sleep_until(Instant::now()));
         let reason = tokio::select! {
             biased;
             () = seat.evicted.notified() => CloseReason::MemoryBudget,
-            reason = poll_fn(|context| connection.poll(context, timer.as_mut())) => reason,
+            reason = connection.serve() => reason,
         };
         Box::pin(connection.close(reason, &addr)).await;
     });
 }
 
 impl Connection {
+    async fn serve(&mut self) -> CloseReason {
+        let mut timer = pin!(sleep_until(Instant::now()));
+        let (is_shared, mut has_turn) = (self.sidecar.settings.for_host.is_some(), false);
+        loop {
+            let ended = poll_fn(|context| {
+                if !is_shared || std::mem::take(&mut has_turn) || self.seat.pod.try_turn() {
+                    self.poll(context, timer.as_mut()).map(Some)
+                } else {
+                    Poll::Ready(None)
+                }
+            });
+            if let Some(reason) = ended.await {
+                return reason;
+            }
+            self.seat.pod.turn().await;
+            has_turn = true;
+        }
+    }
+
     fn poll(&mut self, context: &mut Context<'_>, mut timer: Pin<&mut Sleep>) -> Poll<CloseReason> {
         let mut now = Instant::now();
-        loop {
+        for _ in 0..PASSES_MAX {
             match self.turn(context, now) {
                 Err(reason) => return Poll::Ready(reason),
                 Ok(None) => return Poll::Pending,
@@ -119,6 +142,8 @@ impl Connection {
                 }
             }
         }
+        context.waker().wake_by_ref();
+        Poll::Pending
     }
 
     /// Does what is possible without waiting. Returns the time of the next turn, if no socket causes one earlier.
@@ -128,7 +153,7 @@ impl Connection {
         let has_all = self.requests.needs_input();
         let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
         let mut turn = Turn {
-            io: Sockets { sidecar: &self.sidecar, context, search: &mut self.search },
+            io: Sockets { sidecar: &self.sidecar, pod: &self.seat.pod, context, search: &mut self.search },
             session: &mut self.session,
             output: &mut self.client.output,
             output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX },
@@ -168,7 +193,7 @@ impl Connection {
             // The pass at that time begins to read ahead.
             turn.is_due(since + UNREAD_TIME);
             if !turn.session.subscriptions.is_empty() && turn.is_due(since + STALLED_TIME) {
-                self.sidecar.troubles.note(Incident::Stalled);
+                self.sidecar.note(Incident::Stalled, self.seat.pod.ip, turn.session.identity.name());
                 turn.is_due(now + STALLED_TIME);
             }
         }
@@ -243,11 +268,13 @@ impl Connection {
             let name = shown(self.session.identity.name());
             tracing::warn!(addr, name, reason = reason.label(), "connection closed: {}", reason.meaning());
         }
+        let (pod, name) = (Arc::clone(&self.seat.pod), self.session.identity.name());
         if matches!(reason, CloseReason::MemoryBudget | CloseReason::SlowClient) {
-            return self.sidecar.troubles.note(Incident::TooSlow);
+            pod.bookmarks.forget(&self.session.subscriptions);
+            return self.sidecar.note(Incident::TooSlow, pod.ip, name);
         }
         if reason == CloseReason::Gap {
-            self.sidecar.troubles.note(Incident::Gap);
+            self.sidecar.note(Incident::Gap, pod.ip, name);
         }
         if matches!(reason, CloseReason::NoNode | CloseReason::Gap | CloseReason::NotRestored) {
             self.session.give_up(&mut self.client.output);
@@ -264,12 +291,11 @@ impl Connection {
             }
             tokio::spawn(async move { link.close().await });
         }
-        let (host, names) =
-            (std::mem::take(&mut self.requests.host), std::mem::take(&mut self.session.subscriptions));
+        let names = std::mem::take(&mut self.session.subscriptions);
         if reason == CloseReason::Gap && self.failover.has_passed_gap() {
-            self.sidecar.bookmarks.keep(host, names, self.session.position().clone());
+            pod.bookmarks.keep(names, self.session.position().clone());
         } else {
-            self.sidecar.bookmarks.forget(&host, &names);
+            pod.bookmarks.forget(&names);
         }
         self.client.close().await;
     }
@@ -278,6 +304,6 @@ impl Connection {
 /// Also after a panic, which ends only this connection.
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.sidecar.clients.leave(self.session.numbers());
+        self.sidecar.clients.leave(&self.seat, self.session.numbers());
     }
 }

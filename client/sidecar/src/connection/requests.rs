@@ -1,6 +1,6 @@
 //! Turns the input of a client into commands.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
@@ -12,7 +12,7 @@ use carillon_session::{CloseReason, Command, Kind, Place, Session, Subscriptions
 use tokio::time::Instant;
 
 use super::router::{Route, objection};
-use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys};
+use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys, pod::Pod};
 
 /// Carillon's own clients then work as with a Redis.
 pub(crate) const UNKNOWN_CARILLON: &[u8] =
@@ -35,8 +35,7 @@ pub(super) struct Requests {
     transaction: Option<Place>,
     /// The commands so far end after WATCH, so the next transaction belongs to the Redis.
     is_watching: bool,
-    /// The client's address without the port.
-    pub(super) host: String,
+    pod: Arc<Pod>,
     has_subscribed: bool,
     /// Until then its first SUBSCRIBE waits for further ones, because it may have a [bookmark](crate::bookmarks).
     pub(super) held_until: Option<Instant>,
@@ -45,8 +44,8 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// For a client at this address, with this limit for an argument.
-    pub(super) fn new(addr: &str, argument_bytes_max: usize) -> Self {
+    /// For a client of this pod, with this limit for an argument.
+    pub(super) fn new(pod: Arc<Pod>, argument_bytes_max: usize) -> Self {
         let decoder = RequestDecoder::new(argument_bytes_max);
         Self {
             decoder,
@@ -54,7 +53,7 @@ impl Requests {
             next: None,
             transaction: None,
             is_watching: false,
-            host: addr.rsplit_once(':').map_or("", |(host, _)| host).to_owned(),
+            pod,
             has_subscribed: false,
             held_until: None,
             end: None,
@@ -79,13 +78,11 @@ impl Requests {
         now: Instant,
     ) -> usize {
         let mut used = 0;
-        while !self.waits_for_bookmark(&input[used..], sidecar, session, now)
-            && self.pass_on(sidecar, session)
-        {
+        while !self.waits_for_bookmark(&input[used..], session, now) && self.pass_on(sidecar, session) {
             if self.end.is_some() {
                 return input.len();
             }
-            match self.decode(&input[used..], sidecar, session.uses_redis) {
+            match self.decode(&input[used..], sidecar, session) {
                 Ok(0) if self.next.is_none() => break,
                 Ok(len) => used += len,
                 Err(error) => {
@@ -97,7 +94,7 @@ impl Requests {
         used
     }
 
-    fn decode(&mut self, input: &[u8], sidecar: &Sidecar, uses_redis: bool) -> Result<usize, ProtocolError> {
+    fn decode(&mut self, input: &[u8], sidecar: &Sidecar, session: &Session) -> Result<usize, ProtocolError> {
         let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, sidecar) };
         if request.is_empty() {
             return Ok(len);
@@ -129,10 +126,12 @@ impl Requests {
                     && spec.id == CommandId::Xadd
                     && sidecar.hints.note_entry(request) =>
             {
-                sidecar.troubles.note(Incident::StreamsAtRedis);
+                sidecar.note(Incident::StreamsAtRedis, self.pod.ip, session.identity.name());
             }
-            Some(spec) if uses_redis && spec.publishes() && request.get(1).is_some_and(is_of_socket_io) => {
-                sidecar.troubles.note(Incident::SharedPublisher);
+            Some(spec)
+                if session.uses_redis && spec.publishes() && request.get(1).is_some_and(is_of_socket_io) =>
+            {
+                sidecar.note(Incident::SharedPublisher, self.pod.ip, session.identity.name());
             }
             _ => {}
         }
@@ -187,22 +186,15 @@ impl Requests {
     }
 
     /// Lets the first subscriptions continue where a client with their names was closed. Returns whether they must wait for that.
-    fn waits_for_bookmark(
-        &mut self,
-        rest: &[u8],
-        sidecar: &Sidecar,
-        session: &mut Session,
-        now: Instant,
-    ) -> bool {
+    fn waits_for_bookmark(&mut self, rest: &[u8], session: &mut Session, now: Instant) -> bool {
         let Some((command, _)) = &self.next else { return false };
         if !self.has_subscribed && command.subscribes() {
             self.has_subscribed = true;
-            let may_fit =
-                self.transaction.is_none() && sidecar.bookmarks.may_fit(&self.host, &names_of(command, &[]));
+            let may_fit = self.transaction.is_none() && self.pod.bookmarks.may_fit(|| names_of(command, &[]));
             self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
         }
         if self.held_until.take_if(|until| now >= *until && session.is_answered()).is_some()
-            && let Some(position) = sidecar.bookmarks.take(&self.host, &names_of(command, rest))
+            && let Some(position) = self.pod.bookmarks.take(&names_of(command, rest))
         {
             session.inherit(position);
         }

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -11,12 +12,13 @@ use carillon_client::{
 };
 use carillon_session::{Greeted, NodeNetwork};
 
-use crate::{MoveCause, Sidecar, attempt::Dial};
+use crate::{MoveCause, Sidecar, attempt::Dial, pod::Pod};
 
 pub(super) type Turn<'a, 'b> = carillon_session::Turn<'a, Sockets<'a, 'b>>;
 
 pub(super) struct Sockets<'a, 'b> {
     pub(super) sidecar: &'a Sidecar,
+    pub(super) pod: &'a Pod,
     pub(super) context: &'a mut Context<'b>,
     /// The client's attempt to reach a node.
     pub(super) search: &'a mut Option<Dial<Greeted<NodeSocket>>>,
@@ -29,7 +31,7 @@ impl NodeNetwork for Sockets<'_, '_> {
         let nodes = &self.sidecar.nodes;
         let start = || {
             present.iter().for_each(|node| nodes.avoid(&node.endpoint));
-            nodes.dial(failures)
+            nodes.dial(failures, Some(Arc::clone(&self.pod.dials)))
         };
         poll_dial(self.search, start, self.context)
             .map(|found| found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())

@@ -19,11 +19,13 @@ use carillon_client::{
 use carillon_proto::resp::Fields;
 use carillon_session::{Greeted, shown};
 use carillon_system::lock::lock;
-use socket2::SockRef;
 use tokio::{sync::Semaphore, time::sleep};
 
 use self::resolver::Resolver;
-use crate::attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, open, within};
+use crate::{
+    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, open, within},
+    tcp,
+};
 
 pub(crate) use self::survey::{Finding, Survey};
 
@@ -36,9 +38,6 @@ const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCAR
 /// After this many failures in a row, or a timeout, the sidecar reports that no node answers.
 const FAILURES_MAX: u32 = 6;
 
-/// Limit for clients that look for a node at the same time. Thousands would wait in its backlog until their attempts time out.
-const DIALS_MAX: usize = 128;
-
 /// After this time without a word from any node, the sidecar asks one itself.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -46,15 +45,17 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Nodes {
     dialer: Dialer,
     resolver: Arc<Resolver>,
-    dials: Semaphore,
     was_heard: AtomicBool,
     problem: Mutex<Option<String>>,
 }
 
 impl Nodes {
-    pub(crate) fn new(endpoints: &[Endpoint], network: &Network) -> Self {
-        // Otherwise the kernel would deliver the commands of an abandoned connection minutes later, when nobody recognises the copies.
-        let network = network.clone().with_options(|tcp| SockRef::from(tcp).set_linger(Some(Duration::ZERO)));
+    pub(crate) fn new(endpoints: &[Endpoint], network: &Network, is_shared: bool) -> Self {
+        let network = network.clone().with_options(if is_shared {
+            |stream| tcp::reset_at_close(stream).and_then(|()| tcp::limit_buffers(stream))
+        } else {
+            tcp::reset_at_close
+        });
         let resolver = Arc::new(Resolver::new(endpoints, network));
         let addresses = endpoints.iter().cloned().map(Address::new).collect();
         Self {
@@ -65,18 +66,21 @@ impl Nodes {
                 BACKOFF,
             ),
             resolver,
-            dials: Semaphore::new(DIALS_MAX),
             was_heard: AtomicBool::new(false),
             problem: Mutex::new(Some(NO_ANSWER_YET.to_owned())),
         }
     }
 
-    /// Tries each node once, after the backoff for this many failures.
-    pub(crate) fn dial(self: &Arc<Self>, failures: u32) -> Dial<Greeted<NodeSocket>> {
+    /// Tries each node once, after the backoff for this many failures, and with a permit of `dials`.
+    pub(crate) fn dial(
+        self: &Arc<Self>,
+        failures: u32,
+        dials: Option<Arc<Semaphore>>,
+    ) -> Dial<Greeted<NodeSocket>> {
         let nodes = Arc::clone(self);
         Box::pin(async move {
             back_off(failures).await;
-            let _turn = nodes.dials.acquire().await;
+            let _permit = if let Some(dials) = &dials { dials.acquire().await.ok() } else { None };
             let open = |Address { endpoint, .. }| {
                 let resolver = Arc::clone(&nodes.resolver);
                 async move { within(CONNECT_TIME_MAX, &endpoint, greet(&*resolver, endpoint.clone())).await }
@@ -101,8 +105,11 @@ impl Nodes {
     pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
         let mut failures = 0;
         loop {
-            let probe =
-                if self.was_heard.swap(false, Relaxed) { None } else { Some(self.dial(failures).await) };
+            let probe = if self.was_heard.swap(false, Relaxed) {
+                None
+            } else {
+                Some(self.dial(failures, None).await)
+            };
             match probe.transpose() {
                 Ok(greeted) => {
                     failures = 0;

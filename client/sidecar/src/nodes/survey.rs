@@ -91,7 +91,7 @@ impl Survey {
                 && !failures.is_empty()
                 && had_choice.is_none_or(|at| at.elapsed() > RESTART_TIME_MAX)
             {
-                troubles.note(Incident::Lonely);
+                troubles.note(Incident::Lonely, None, String::new);
             }
             let found =
                 if living.is_empty() { refusal(&failures) } else { compare(nodes, living, &known).await };

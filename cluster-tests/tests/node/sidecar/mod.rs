@@ -10,6 +10,7 @@ mod node_streams;
 mod operation;
 mod outages;
 mod sentinels;
+mod shared;
 
 use std::net::SocketAddr;
 

@@ -10,7 +10,7 @@ use carillon_cluster_tests::{
     Authority, PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run,
 };
 
-use super::{expect_close, wait_for_readiness};
+use super::{expect_close, logging, wait_for_readiness};
 
 #[test]
 fn it_starts_before_the_nodes_and_says_what_it_lacks() {
@@ -93,6 +93,19 @@ fn after_sigterm_it_ends_with_its_last_client() {
     drop(client);
     assert_eq!(sidecar.code(), Some(0));
     assert_eq!(Wire::connect(node.addr).say("get last"), "word");
+}
+
+/// PHP connects for each request, and lost its last message.
+#[test]
+fn after_sigterm_it_waits_for_a_client_that_is_not_connected() {
+    let node = Server::carillon(&[]);
+    let (mut sidecar, addr, _) = logging(&["--to", &node.addr.to_string()], &[]);
+    sidecar.signal(Signal::TERM);
+    sidecar.errors_until(&["stop requested"]);
+    for _ in 0..2 {
+        assert_eq!(Wire::connect(addr).say("publish a last"), "0");
+    }
+    assert_eq!(sidecar.code(), Some(0));
 }
 
 #[test]

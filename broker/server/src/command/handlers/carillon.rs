@@ -2,14 +2,14 @@
 //! from the client's position. CARILLON PUBLISHER: messages whose copies subscribers recognise. CARILLON RELAY: both, for
 //! a client that knows nothing of them. CARILLON SESSION: commands that run once.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use carillon_acl::Denied;
 use carillon_hub::{SubscriptionKind, digest};
 use carillon_keys::Watched;
 use carillon_proto::{
     command::{self, CommandId},
-    incident::Incident,
+    incident::{FOR_HOST, Incident},
     position::{Cursor, Origin, Position, Publication, Stamp},
     resp::parse_integer,
     session::SessionStart,
@@ -168,6 +168,9 @@ pub(super) fn host(call: &Call<'_>) -> Flow {
         ));
     }
     call.connection.label.set_host(name);
+    if call.is(3, FOR_HOST) {
+        call.shard.node.sidecar_hosts.note(&String::from_utf8_lossy(name), Instant::now());
+    }
     let reports = call.request.args(3).take(Incident::ALL.len()).filter_map(Incident::of_label);
     for kind in reports.filter(|kind| kind.is_for_sidecars()) {
         call.shard.node.incidents.note(kind, call.connection, "");

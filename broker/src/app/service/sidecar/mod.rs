@@ -50,7 +50,9 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
         version = env!("CARGO_PKG_VERSION"),
         "ready"
     );
-    if let Some(addr) = settings.client_addr.iter().find(|addr| !addr.ip().to_canonical().is_loopback()) {
+    if settings.for_host.is_none()
+        && let Some(addr) = settings.client_addr.iter().find(|addr| !addr.ip().to_canonical().is_loopback())
+    {
         tracing::warn!(%addr, "listening beyond loopback: only a password at the nodes protects them, and the Redis of --keys-at");
     }
     super::tell_systemd(sd_notify::NotifyState::Ready);
@@ -93,8 +95,9 @@ fn stopped(sidecar: &Sidecar) -> io::Result<impl Future<Output = ()>> {
                 "stop requested; serving until the clients have left"
             );
             tokio::select! {
-                _ = tokio::time::timeout(sidecar.settings().patience, sidecar.emptied()) => {}
-                _ = terminate.recv() => {}
+                () = sidecar.outlast_clients() => {}
+                // A kubelet that restarts can repeat the signal.
+                _ = terminate.recv(), if sidecar.settings().for_host.is_none() => {}
             }
         };
         tokio::select! {
@@ -119,21 +122,14 @@ impl Host for Door {
         &self,
         kind: SocketKind,
         ends: Ends,
-        _: Option<IpAddr>,
+        ip: Option<IpAddr>,
     ) -> Result<(), (SocketKind, carillon_server::CloseReason)> {
-        if self.sidecar.clients() >= self.clients_max {
-            let reason = CloseReason::TooManyClients;
-            tracing::warn!(
-                addr = ends.peer,
-                reason = reason.label(),
-                "rejected a client: {}",
-                reason.meaning()
-            );
-            self.sidecar.stats().closed[reason as usize].add(1);
+        let ip = ip.map(|ip| ip.to_canonical());
+        if !self.sidecar.admits(&ends.peer, ip, self.clients_max) {
             return Err((kind, carillon_server::CloseReason::TooManyClients));
         }
-        match socket(kind) {
-            Ok(socket) => self.sidecar.adopt(socket, ends.peer),
+        match socket(kind, self.sidecar.settings().for_host.is_some()) {
+            Ok(socket) => self.sidecar.adopt(socket, ends.peer, ip),
             Err(error) => tracing::warn!(addr = ends.peer, %error, "cannot set up a connection"),
         }
         Ok(())
@@ -144,9 +140,9 @@ impl Host for Door {
     }
 }
 
-fn socket(kind: SocketKind) -> io::Result<Socket> {
+fn socket(kind: SocketKind, is_shared: bool) -> io::Result<Socket> {
     match kind {
-        SocketKind::Tcp(stream) => carillon_sidecar::tcp_socket(stream),
+        SocketKind::Tcp(stream) => carillon_sidecar::tcp_socket(stream, is_shared),
         SocketKind::Unix(stream) => {
             let (reader, writer) = tokio::net::UnixStream::from_std(stream)?.into_split();
             Ok(Socket::of_halves(reader, writer))

@@ -1,5 +1,7 @@
 //! What a sidecar answers at its admin port.
 
+use std::time::UNIX_EPOCH;
+
 use carillon_sidecar::{CloseReason, Count, MoveCause, Sidecar};
 use serde_json::{Map, Value, json};
 
@@ -14,7 +16,7 @@ impl Observed for Sidecar {
     }
 
     fn metrics(&self) -> Vec<Metric> {
-        let (stats, health) = (self.stats(), self.health());
+        let (stats, health, host) = (self.stats(), self.health(), &self.settings().for_host);
         let by = |key, labels: &[&str], counts: &[Count]| -> Vec<_> {
             let sample =
                 |(label, count): (&&str, &Count)| (vec![(key, (*label).to_owned())], count.get() as f64);
@@ -46,6 +48,17 @@ impl Observed for Sidecar {
                 "sidecar_unreachable_addresses",
                 "Addresses of `--to` that do not answer, if it has several",
                 stats.unreachable.get() as f64,
+            ),
+            Metric::gauge(
+                "sidecar_start_time_seconds",
+                "When it has started, as Unix time",
+                self.started_at().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
+            ),
+            Metric::family(
+                "sidecar_for_host",
+                "Whether it has `--for-host`",
+                Kind::Gauge,
+                [(vec![("host", host.clone().unwrap_or_default())], host.is_some().into())],
             ),
             Metric::gauge("sidecar_clients", "Connected clients", self.clients() as f64),
             Metric::gauge("sidecar_clients_bytes", "Memory of all clients", self.clients_bytes() as f64),
@@ -80,6 +93,7 @@ impl Observed for Sidecar {
             "role": "sidecar",
             "version": env!("CARGO_PKG_VERSION"),
             "problem": health.problem(),
+            "start_problem": health.start_problem,
             "mistake": health.mistake(),
             "redis": health.redis,
             "to": settings.to.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),

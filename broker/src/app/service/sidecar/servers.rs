@@ -68,6 +68,7 @@ impl Servers {
         SidecarSettings {
             to: self.to.clone(),
             host: carillon_system::host::name(),
+            for_host: settings.for_host.clone(),
             keys_at: self.keys_at.clone(),
             keys_wait: settings.keys_wait_ms.map(Duration::from_millis),
             node_streams: settings.node_streams.clone(),

@@ -12,7 +12,7 @@ use carillon_proto::{
     resp::{RequestDecoder, ValueDecoder},
 };
 use carillon_session::{
-    Buffer, CloseReason, Command, Failover, Greeted, Numbers, Place, Session, Turn, encode,
+    Buffer, CloseReason, Command, Failover, Greeted, Numbers, Place, Publications, Session, Turn, encode,
 };
 use tokio::time::Instant;
 
@@ -46,9 +46,9 @@ struct Client {
 }
 
 impl Client {
-    fn new(application: Application, numbers: Numbers) -> Self {
-        let (session, failover) = (Session::new(numbers, false, usize::MAX), Failover::new(PATIENCE));
-        Self { application, session, failover, wire: Rc::default(), period: 1 }
+    fn new(application: Application, numbers: Numbers, publications: Publications) -> Self {
+        let session = Session::new(numbers, false, usize::MAX, publications);
+        Self { application, session, failover: Failover::new(PATIENCE), wire: Rc::default(), period: 1 }
     }
 }
 
@@ -63,6 +63,8 @@ pub(super) struct Sessions {
     /// Stands for the simulated time 0. Only differences to it count.
     start: Instant,
     clients: Vec<Client>,
+    /// The sidecar's record, which the clients share with a neighbour at each node.
+    publications: Publications,
     connections: Vec<Connection>,
     counter: Counter,
     facts: Facts,
@@ -80,10 +82,20 @@ impl Sessions {
             Application::Publisher { unanswered: 0 },
             Application::Subscriber(Subscriber::default()),
         ];
-        let clients =
-            (1..).zip(all).map(|(id, application)| Client::new(application, Numbers::new(id, id))).collect();
+        let publications = Publications::shared(usize::MAX);
+        let client = |(id, application)| Client::new(application, Numbers::new(id, id), publications.clone());
+        let clients = (1..).zip(all).map(client).collect();
         let (connections, counter, facts, generations, delivered) = Default::default();
-        Self { start: Instant::now(), clients, connections, counter, facts, generations, delivered }
+        Self {
+            start: Instant::now(),
+            clients,
+            publications,
+            connections,
+            counter,
+            facts,
+            generations,
+            delivered,
+        }
     }
 }
 
@@ -140,8 +152,9 @@ impl World {
                 if client.wire.borrow().is_intact() {
                     subscriber.check_gap(client.wire.borrow().offered)?;
                 }
+                let application = Application::Subscriber(Subscriber::default());
                 *client =
-                    Client::new(Application::Subscriber(Subscriber::default()), client.session.numbers());
+                    Client::new(application, client.session.numbers(), self.sessions.publications.clone());
             }
             (Err(reason), _) => return Err(format!("the sidecar closes {client:?}: {}", reason.meaning())),
         }
@@ -189,6 +202,10 @@ impl World {
                 Err(format!("host {host} delivers message {} of a replaced connection", publication.number)),
             );
         }
+        // The record then has messages that the subscriber will never get from this origin.
+        let mut neighbour = Session::new(Numbers::new(1, 1), false, 0, self.sessions.publications.clone());
+        let now = self.sessions.start + Duration::from_nanos(self.now);
+        neighbour.is_new(label.stamp.origin.to_string().as_bytes(), *label, now);
         let connections = self.sessions.connections.iter();
         connections.filter(|one| one.host == host && one.is_served(self)).for_each(|one| one.deliver(label));
     }
