@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests deploy/systemd/carillon.service with a real systemd: it boots with this machine's files, under an overlay that is thrown
+# Tests the units of deploy/systemd with a real systemd: it boots with this machine's files, under an overlay that is thrown
 # away, in separate namespaces. Needs root.
 #
 #   CARILLON_BIN=PATH ./run.sh
@@ -34,7 +34,7 @@ if [[ -n ${CARILLON_DEB:-} ]]; then
   install -m 644 "$CARILLON_DEB" "$tree/carillon.deb"
 else
   install -D "$CARILLON_BIN" "$tree/usr/local/bin/carillon"
-  install -m 644 ../../deploy/systemd/carillon.service "$tree/etc/systemd/system"
+  install -m 644 ../../deploy/systemd/*.service "$tree/etc/systemd/system"
   install -D -m 644 ../../deploy/carillon.toml "$tree/etc/carillon/carillon.toml"
 fi
 install -m 755 try.sh "$tree/usr/local/bin/try"

@@ -30,6 +30,13 @@ systemctl restart carillon
 CARILLON_PASSWORD=a-good-one carillon pub channel message | grep '^0$' > /dev/null
 [[ $(CARILLON_PASSWORD=wrong carillon pub channel message 2>&1 || true) == *WRONGPASS* ]]
 
+# The sidecar serves without privileges, and ends by itself at a stop.
+printf 'to = ["127.0.0.1:6379"]\nclient-addr = "127.0.0.1:6380"\n' > /etc/carillon/sidecar.toml
+systemctl start carillon-sidecar
+CARILLON_PASSWORD=a-good-one carillon pub --server 127.0.0.1:6380 channel message | grep '^0$' > /dev/null
+systemctl stop carillon-sidecar
+[[ $(systemctl show --property Result --value carillon-sidecar) == success ]]
+
 # Reloads its files.
 echo 'client-idle-s = 600' >> /etc/carillon/carillon.toml
 systemctl reload carillon

@@ -11,6 +11,6 @@ def pack(broker: Broker, stage: Path, out: Path) -> None:
     name = f"carillon-{VERSION}-{broker.target.triple}"
     copytree(broker.notices, stage / name)
     put(stage / name / "carillon", broker.static, 0o755)
-    for path in [ROOT / "deploy/carillon.toml", ROOT / "deploy/systemd/carillon.service", ROOT / "CHANGELOG.md"]:
+    for path in [ROOT / "deploy/carillon.toml", *(ROOT / "deploy/systemd").iterdir(), ROOT / "CHANGELOG.md"]:
         put(stage / name / path.name, path)
     run("tar", "--create", "--gzip", "--owner=0", "--group=0", "--sort=name", "--file", out / f"{name}.tar.gz", name, cwd=stage)

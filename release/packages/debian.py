@@ -1,4 +1,4 @@
-"""The Debian package: binary, systemd unit, settings, man page and completions."""
+"""The Debian package: binary, systemd units, settings, man page and completions."""
 
 import gzip
 from pathlib import Path
@@ -17,8 +17,8 @@ COMPLETIONS = {
 def pack(broker: Broker, host_binary: Path, maintainer: str, stage: Path, out: Path) -> None:
     """`host_binary` prints the manuals: the broker may be for another processor."""
     put(stage / "usr/bin/carillon", broker.binary, 0o755)
-    unit = (ROOT / "deploy/systemd/carillon.service").read_text()
-    put(stage / "usr/lib/systemd/system/carillon.service", unit.replace("/usr/local/bin/", "/usr/bin/"))
+    for unit in (ROOT / "deploy/systemd").iterdir():
+        put(stage / "usr/lib/systemd/system" / unit.name, unit.read_text().replace("/usr/local/bin/", "/usr/bin/"))
     put(stage / "etc/carillon/carillon.toml", ROOT / "deploy/carillon.toml")
     share = stage / "usr/share"
     copytree(broker.notices, share / "doc/carillon")
