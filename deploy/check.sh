@@ -35,11 +35,13 @@ mkdir -p "$out/context"
 sed -n 's/^!//p' .dockerignore | xargs git ls-files -z -- | tar --create --null --files-from - | tar --extract --directory "$out/context"
 (cd "$out/context" && cargo metadata --locked --format-version 1 > /dev/null)
 
-say 'systemd unit'
+say 'systemd units'
 # systemd-analyze requires the program of ExecStart to exist.
 mkdir -p "$out/unit"
-sed 's|^ExecStart=[^ ]*|ExecStart=/bin/true|' deploy/systemd/carillon.service > "$out/unit/carillon.service"
-systemd-analyze verify "$out/unit/carillon.service"
+for unit in carillon{,-sidecar}.service; do
+  sed 's|^ExecStart=[^ ]*|ExecStart=/bin/true|' "deploy/systemd/$unit" > "$out/unit/$unit"
+  systemd-analyze verify "$out/unit/$unit"
+done
 
 has_tool kubectl-helm || exit 0
 kubectl=target/tools/kubectl-helm/bin/kubectl
@@ -67,7 +69,7 @@ components: [$deploy/examples/kubernetes-chat/sidecar, $deploy/kustomize/compone
 END
 "$kubectl" kustomize "$out/sidecar" > "$out/rendered/sidecar.yaml"
 cp deploy/examples/bridge.yaml "$out/rendered/"
-"$helm" template carillon deploy/helm/carillon --set tls.secret=tls,monitoring.enabled=true,discovery.enabled=true > "$out/rendered/chart.yaml"
+"$helm" template carillon deploy/helm/carillon --set tls.secret=tls,monitoring.enabled=true,discovery.enabled=true,local.enabled=true > "$out/rendered/chart.yaml"
 "$venv/bin/python" deploy/split.py "$out/rendered"
 for version in "${versions[@]}"; do
   "$venv/bin/kubernetes-validate" --strict --quiet --no-warn -k "$version" "$out"/rendered/core/*.yaml

@@ -1,5 +1,6 @@
 //! The Helm chart renders the same objects as the kustomize base.
 
+mod local;
 mod policies;
 mod sidecar;
 
@@ -18,7 +19,12 @@ type Objects = BTreeMap<(String, String), Value>;
 fn by_name(objects: Vec<Value>) -> Objects {
     let key = |object: &Value, field: &str| object[field].as_str().expect("a text").to_owned();
     let entry = |mut object: Value| {
-        let (kind, name) = (key(&object, "kind"), key(&object["metadata"], "name"));
+        let (kind, mut name) = (key(&object, "kind"), key(&object["metadata"], "name"));
+        if kind == "DaemonSet" {
+            // The chart appends a checksum.
+            name.truncate(name.rfind("-local").expect("it is the sidecars'") + "-local".len());
+            object["metadata"]["name"] = name.clone().into();
+        }
         if let Some(data) = object.get_mut("data").and_then(Value::as_object_mut) {
             for value in data.values_mut() {
                 let text = value.as_str().expect("a text");
@@ -120,9 +126,9 @@ fn the_chart_renders_what_all_components_together_render() {
         "--set",
         tls,
         "--set",
-        "monitoring.enabled=true,discovery.enabled=true,spread.hostsMin=3",
+        "monitoring.enabled=true,discovery.enabled=true,spread.hostsMin=3,local.enabled=true",
     ];
-    let components = ["tls", "monitoring", "three-hosts", "three-zones", "discovery"]
+    let components = ["local", "tls", "monitoring", "three-hosts", "three-zones", "discovery"]
         .map(|name| format!("../carillon/deploy/kustomize/components/{name}"));
     let own = json!({"resources": ["../carillon/deploy/kustomize/overlays/three"], "components": components})
         .to_string();

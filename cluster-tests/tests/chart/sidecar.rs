@@ -82,8 +82,9 @@ fn the_sidecar_starts_first_and_has_no_readiness_probe() {
         assert_eq!(volume["name"], sidecar["volumeMounts"][0]["name"]);
         assert_eq!(sidecar["restartPolicy"], "Always");
         assert_eq!(sidecar["readinessProbe"], Value::Null);
-        assert_eq!(sidecar["startupProbe"]["httpGet"]["path"], "/startupz");
-        assert_eq!(sidecar["livenessProbe"]["httpGet"]["path"], "/livez");
+        for probe in ["startupProbe", "livenessProbe"] {
+            assert!(sidecar[probe]["exec"].is_object(), "Istio's proxy may start later");
+        }
         assert_eq!(sidecar["securityContext"]["runAsUser"], Value::Null, "OpenShift rejects it");
     }
 }

@@ -9,6 +9,7 @@ mod in_memory;
 mod install;
 mod limits;
 mod load;
+mod local;
 mod mistakes;
 mod namespace;
 mod overlays;

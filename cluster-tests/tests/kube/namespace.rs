@@ -238,8 +238,10 @@ impl Drop for Namespace {
             }
         }
         // Deleting the namespace would list every kind of object several times.
-        let _ =
-            self.try_kubectl("delete statefulsets,deployments,services,pods --all --now --wait=false", "");
+        let _ = self.try_kubectl(
+            "delete statefulsets,deployments,daemonsets,services,pods --all --now --wait=false",
+            "",
+        );
     }
 }
 

@@ -25,6 +25,5 @@ async function serve(key, port, pubClient) {
 }
 
 const url = process.env.REDIS_URL;
-await serve('unchanged-ioredis', 3000, new Redis(url));
-await serve('unchanged-node-redis', 3001, createClient({ url }));
+await Promise.all([serve('unchanged-ioredis', 3000, new Redis(url)), serve('unchanged-node-redis', 3001, createClient({ url }))]);
 process.on('SIGTERM', () => process.exit(0));

@@ -1,4 +1,4 @@
-//! An application with stock clients, to which the kustomize component has added sidecars.
+//! An application with stock clients, behind sidecars.
 
 use std::{ops::Range, time::Duration};
 
@@ -22,6 +22,8 @@ pub(crate) const PAUSE_OF_AN_UPDATE: Range<Duration> = Duration::ZERO..Duration:
 pub(crate) struct Unchanged<'a> {
     stage: &'a Stage,
     pods: Vec<Pod>,
+    /// What each pod had printed before the users came.
+    logs: Vec<String>,
     users: Users,
 }
 
@@ -39,13 +41,19 @@ impl<'a> Unchanged<'a> {
         between();
         stage.kube.kubectl("scale deployment/unchanged --replicas 2");
         let pods = stage.kube.wait_for_rollout("deployments/unchanged");
-        let applications = [("ioredis", 3000), ("node-redis", 3001)].map(|(name, port)| {
-            let (one, other) = (pods[0].addr(port), pods[1].addr(port));
-            json!({name: [one, other], format!("{name}, back"): [other, one]})
-        });
-        let mut users = Users::start(&json!(applications), INTERVAL);
+        Self { logs: vec![String::new(); 2], ..Self::in_pods(stage, pods, &[]) }
+    }
+
+    /// For two pods that run already, and can have further libraries at these ports.
+    pub(crate) fn in_pods(stage: &'a Stage, pods: Vec<Pod>, further: &[(&str, u16)]) -> Self {
+        let applications =
+            [("ioredis", 3000), ("node-redis", 3001)].iter().chain(further).map(|&(name, port)| {
+                let (one, other) = (pods[0].addr(port), pods[1].addr(port));
+                json!({name: [one, other], format!("{name}, back"): [other, one]})
+            });
+        let mut users = Users::start(&applications.collect(), INTERVAL);
         users.count();
-        Self { stage, pods, users }
+        Self { stage, logs: pods.iter().map(|pod| log_of(stage, pod)).collect(), pods, users }
     }
 
     /// Checks that the application has noticed nothing but a pause in this range since the last call.
@@ -58,11 +66,10 @@ impl<'a> Unchanged<'a> {
             assert_eq!((count.lost, count.twice, count.reordered), (0, 0, 0), "{name}: {count:?}");
             assert!(pause.contains(&Duration::from_millis(count.pause_ms)), "{name}: not within {pause:?}");
         }
-        for pod in &self.pods {
+        for (pod, log) in self.pods.iter().zip(&self.logs) {
             let pod = self.stage.kube.pod(pod.name()).expect("the pod still exists");
             assert!(pod.is_ready() && pod.restarts() == 0, "a process has ended: {pod:?}");
-            let log = self.stage.kube.kubectl(&format!("logs {} --container unchanged", pod.name()));
-            assert_eq!(log, "", "a client has reported an error or a reconnect");
+            assert_eq!(log_of(self.stage, &pod), *log, "a client has reported an error or a reconnect");
         }
     }
 
@@ -75,4 +82,8 @@ impl<'a> Unchanged<'a> {
             assert_eq!(end.sidecar()["state"]["terminated"]["exitCode"], 0, "{}", end.sidecar());
         }
     }
+}
+
+fn log_of(stage: &Stage, pod: &Pod) -> String {
+    stage.kube.kubectl(&format!("logs {} --container unchanged", pod.name()))
 }

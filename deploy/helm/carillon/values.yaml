@@ -32,6 +32,34 @@ secret:
 # More settings of carillon.toml: see docs/SETTINGS.md. The chart rejects those that it sets itself.
 settings: {}
 
+# One sidecar on each host, behind the Service NAME-local. An application that uses this address loses nothing when a node fails.
+local:
+  enabled: false
+  # Settings of these sidecars: see docs/SETTINGS.md. For example, your Redis for all commands except pub/sub:
+  #   - name: CARILLON_KEYS_AT
+  #     valueFrom: {secretKeyRef: {name: redis, key: url}}
+  extraEnv: []
+  # docs/PERFORMANCE.md has the needs at higher loads. Clients may use half of the limit. A CPU limit would delay messages.
+  resources:
+    requests:
+      cpu: 200m
+      memory: 64Mi
+    limits:
+      memory: 512Mi
+  # Name a class above that of your applications, so that a full host makes room for its sidecar.
+  priorityClassName: ""
+  # Every host on which an application can run needs a sidecar.
+  nodeSelector:
+    kubernetes.io/os: linux
+  tolerations:
+    - operator: Exists
+  affinity: {}
+  podAnnotations: {}
+  podLabels: {}
+  # For files of settings, such as keys-ca-file.
+  extraVolumes: []
+  extraVolumeMounts: []
+
 # With TLS, clients must use it on the same port.
 tls:
   secret: ""  # a Secret of type kubernetes.io/tls, with tls.crt and tls.key; if empty, there is no TLS
@@ -114,7 +142,7 @@ extraVolumeMounts: []
 networkPolicy:
   enabled: true
   # The clients to admit, as peers of a NetworkPolicy. By default all pods of the namespace. Your list replaces this one.
-  # The pod of "helm test" is always admitted.
+  # The list also holds for the sidecars of the hosts. They and the pod of "helm test" are always admitted to the nodes.
   clients:
     - podSelector: {}
   # Admitted to the admin port, for instance Prometheus.

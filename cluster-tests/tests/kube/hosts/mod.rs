@@ -5,6 +5,7 @@ mod chaos;
 mod counter;
 mod drains;
 mod leaders;
+mod local;
 mod silence;
 mod spare;
 
@@ -32,6 +33,12 @@ fn lead_to(stage: &Stage, pod: Option<&Pod>) {
     wait_until("DNS has the change", || {
         (0..20).all(|_| name.to_socket_addrs().is_ok_and(|all| all.len() == wanted))
     });
+}
+
+/// Runs a command on a host.
+fn on_host(host: &str, command: &[&str]) {
+    let script = ours("cluster-tests/kubernetes/host.sh");
+    run(Command::new(script).args(["run", host]).args(command), "").expect("it succeeds");
 }
 
 /// A host after a power failure; boots when dropped.

@@ -33,16 +33,14 @@
     - name: carillon-admin
       containerPort: {{ .Values.admin.port }}
   startupProbe:
-    httpGet:
-      path: /startupz
-      port: carillon-admin
+    exec:
+      command: [sh, -c, "carillon status --json | grep -qE '\"(start_)?problem\":null'"]
     periodSeconds: 1
-    timeoutSeconds: 2
+    timeoutSeconds: 5
     failureThreshold: 60
   livenessProbe:
-    httpGet:
-      path: /livez
-      port: carillon-admin
+    exec:
+      command: [sh, -c, "carillon status --json | grep -q '\"role\"'"]
     periodSeconds: 10
     timeoutSeconds: 5
     failureThreshold: 3

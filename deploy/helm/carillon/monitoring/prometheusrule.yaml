@@ -275,3 +275,44 @@ spec:
           annotations:
             summary: "The sidecar of {{ $labels.pod }} cannot use the Redis of keys-at"
             runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis
+        - alert: CarillonSidecarDown
+          expr: >-
+            up{container="carillon-sidecar"} == 0
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "The sidecar of {{ $labels.pod }} does not answer"
+            runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted
+        - alert: CarillonSidecarRestarted
+          expr: >-
+            changes(carillon_sidecar_start_time_seconds[15m]) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "The sidecar of {{ $labels.pod }} has restarted: its clients may have missed events"
+            runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted
+        - alert: CarillonSidecarRefusesClients
+          expr: >-
+            rate(carillon_sidecar_closed_total{reason="too_many_clients"}[5m]) > 0
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The sidecar of {{ $labels.pod }} rejects clients"
+            runbook: docs/OPERATION.md#clients-are-rejected
+        # Needs kube-state-metrics. A host counts if it runs a pod of the sidecars' namespace, other than a node.
+        - alert: CarillonHostWithoutSidecar
+          expr: >-
+            group by (host) (label_replace(
+            kube_pod_info{created_by_kind!="DaemonSet"}
+            and on (namespace, pod) kube_pod_status_phase{phase="Running"} == 1
+            and on (namespace) max_over_time(carillon_sidecar_for_host[1h]) == 1
+            unless on (namespace, pod) up{job="carillon"}, "host", "$1", "node", "(.*)"))
+            unless on (host) carillon_sidecar_for_host == 1
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.host }} has no sidecar: applications there cannot connect"
+            runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted

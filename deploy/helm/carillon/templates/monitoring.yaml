@@ -2,6 +2,10 @@
 {{- if .Values.monitoring.enabled }}
 {{- $name := include "carillon.name" . }}
 {{- $labels := mergeOverwrite (include "carillon.labels" . | fromYaml) (.Values.monitoring.labels | default dict) }}
+{{- $namespaces := .Values.monitoring.sidecarNamespaces }}
+{{- if and $namespaces (.Values.local).enabled }}
+{{- $namespaces = append $namespaces .Release.Namespace | uniq }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -30,7 +34,7 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 spec:
-  {{- with .Values.monitoring.sidecarNamespaces }}
+  {{- with $namespaces }}
   namespaceSelector:
     matchNames: {{ toJson . }}
   {{- end }}
@@ -47,6 +51,10 @@ metadata:
     {{- toYaml $labels | nindent 4 }}
 spec:
   {{- $rules := .Files.Get "monitoring/prometheusrule.yaml" | replace "data-carillon-" (printf "data-%s-" $name) }}
+  {{- with $namespaces }}
+  {{- $rules = $rules | replace "kube_pod_info{" (printf "kube_pod_info{namespace=~%q, " (join "|" .)) }}
+  {{- $rules = $rules | replace "on (namespace) max_over_time(carillon_sidecar_for_host" "on () max_over_time(carillon_sidecar_for_host" }}
+  {{- end }}
   {{- with .Values.monitoring.runbooks }}
   {{- $rules = $rules | replace "runbook: " (printf "runbook_url: %s/" (trimSuffix "/" .)) }}
   {{- end }}

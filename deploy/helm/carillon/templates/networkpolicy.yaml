@@ -20,6 +20,11 @@ spec:
             matchLabels:
               app.kubernetes.io/name: carillon-test
               app.kubernetes.io/instance: {{ include "carillon.instance" . }}
+        {{- if (.Values.local).enabled }}
+        - podSelector:
+            matchLabels:
+              {{- include "carillon.local.selector" . | nindent 14 }}
+        {{- end }}
         {{- end }}
       ports:
         - port: redis

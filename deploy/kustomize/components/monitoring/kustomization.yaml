@@ -31,3 +31,16 @@ patches:
                   kubernetes.io/metadata.name: monitoring
           ports:
             - port: admin
+  - target:
+      kind: NetworkPolicy
+      name: carillon-local
+    patch: |-
+      - op: add
+        path: /spec/ingress/-
+        value:
+          from:
+            - namespaceSelector:
+                matchLabels:
+                  kubernetes.io/metadata.name: monitoring
+          ports:
+            - port: carillon-admin

@@ -605,3 +605,97 @@ tests:
             exp_annotations:
               summary: "The sidecar of sick cannot use the Redis of keys-at"
               runbook: docs/OPERATION.md#a-sidecar-has-no-node-or-no-redis
+  - name: sidecars that are killed or silent, beside a deploy
+    interval: 1m
+    input_series:
+      - series: 'up{container="carillon-sidecar",pod="silent"}'
+        values: '1 0x20'
+      - series: 'up{container="carillon-sidecar",pod="old"}'
+        values: '1 1 0 stale'
+      - series: 'up{container="carillon-sidecar",pod="new"}'
+        values: '_ 0 0 1x20'
+      - series: 'carillon_sidecar_start_time_seconds{pod="killed"}'
+        values: '100 100 220x20'
+      - series: 'carillon_sidecar_start_time_seconds{pod="old"}'
+        values: '100 100 stale'
+      - series: 'carillon_sidecar_start_time_seconds{pod="new"}'
+        values: '_ _ _ 280x20'
+      - series: 'carillon_sidecar_closed_total{pod="full",reason="too_many_clients"}'
+        values: '0+1x20'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: CarillonSidecarDown
+        exp_alerts: []
+      - eval_time: 8m
+        alertname: CarillonSidecarDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              container: carillon-sidecar
+              pod: silent
+            exp_annotations:
+              summary: "The sidecar of silent does not answer"
+              runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted
+      - eval_time: 8m
+        alertname: CarillonSidecarRestarted
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              pod: killed
+            exp_annotations:
+              summary: "The sidecar of killed has restarted: its clients may have missed events"
+              runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted
+      - eval_time: 8m
+        alertname: CarillonSidecarRefusesClients
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              pod: full
+              reason: too_many_clients
+            exp_annotations:
+              summary: "The sidecar of full rejects clients"
+              runbook: docs/OPERATION.md#clients-are-rejected
+  - name: a host with an application and no sidecar
+    interval: 1m
+    input_series:
+      - series: 'kube_pod_info{namespace="app",pod="shop-1",node="served"}'
+        values: '1x20'
+      - series: 'kube_pod_status_phase{namespace="app",pod="shop-1",phase="Running"}'
+        values: '1x20'
+      - series: 'kube_pod_info{namespace="app",pod="shop-2",node="tainted"}'
+        values: '1x20'
+      - series: 'kube_pod_status_phase{namespace="app",pod="shop-2",phase="Running"}'
+        values: '1x20'
+      - series: 'kube_pod_info{namespace="app",pod="shop-3",node="new"}'
+        values: '1x20'
+      - series: 'kube_pod_status_phase{namespace="app",pod="shop-3",phase="Running"}'
+        values: '1x20'
+      - series: 'kube_pod_info{namespace="tools",pod="other",node="foreign"}'
+        values: '1x20'
+      - series: 'kube_pod_status_phase{namespace="tools",pod="other",phase="Running"}'
+        values: '1x20'
+      - series: 'kube_pod_info{namespace="app",pod="carillon-0",node="storage"}'
+        values: '1x20'
+      - series: 'kube_pod_status_phase{namespace="app",pod="carillon-0",phase="Running"}'
+        values: '1x20'
+      - series: 'up{job="carillon",namespace="app",pod="carillon-0"}'
+        values: '1x20'
+      - series: 'carillon_sidecar_for_host{namespace="app",host="served"}'
+        values: '1x20'
+      - series: 'carillon_sidecar_for_host{namespace="app",host="new"}'
+        values: '_ _ _ 1x20'
+      - series: 'carillon_sidecar_for_host{namespace="tools",host=""}'
+        values: '0x20'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: CarillonHostWithoutSidecar
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: CarillonHostWithoutSidecar
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              host: tainted
+            exp_annotations:
+              summary: "tainted has no sidecar: applications there cannot connect"
+              runbook: docs/OPERATION.md#a-sidecar-is-missing-or-has-restarted

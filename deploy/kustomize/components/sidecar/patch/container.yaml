@@ -31,19 +31,19 @@ spec:
           ports:
             - name: carillon-admin
               containerPort: 9379
-          # /startupz passes at the first contact with a broker, or after 30 s of silence, but never after a refusal.
+          # The probes use exec, because Istio sends HTTP probes through a proxy that can start after this container.
+          # The first passes at the first contact with a broker, or after 30 s of silence, but never after a refusal.
+          # The image 0.3.0 reports only "problem".
           # There is no readiness probe: an outage of the brokers must not take the application out of its Service.
           startupProbe:
-            httpGet:
-              path: /startupz
-              port: carillon-admin
+            exec:
+              command: [sh, -c, "carillon status --json | grep -qE '\"(start_)?problem\":null'"]
             periodSeconds: 1
-            timeoutSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 60
           livenessProbe:
-            httpGet:
-              path: /livez
-              port: carillon-admin
+            exec:
+              command: [sh, -c, "carillon status --json | grep -q '\"role\"'"]
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3

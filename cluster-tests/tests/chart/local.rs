@@ -1,0 +1,82 @@
+//! The sidecars of the hosts.
+
+use carillon_cluster_tests::render::{has_tools, helm};
+use serde_json::{Value, json};
+
+use crate::{by_name, compare};
+
+fn with_local(values: &str) -> Vec<Value> {
+    helm("carillon", &["--namespace", "app", "--set", "local.enabled=true", "--set", values])
+}
+
+fn daemon_set(values: &str) -> Value {
+    with_local(values).into_iter().find(|object| object["kind"] == "DaemonSet").expect("it is enabled")
+}
+
+#[test]
+fn the_chart_renders_what_the_component_renders() {
+    let own = json!({
+        "resources": ["../carillon/deploy/kustomize/overlays/three"],
+        "components": ["../carillon/deploy/kustomize/components/local"],
+    });
+    compare(|kustomize| kustomize.own(&own.to_string()), &["--set", "local.enabled=true"]);
+}
+
+#[test]
+fn they_change_no_other_object() {
+    if !has_tools() {
+        return;
+    }
+    let secret = "secret.existing=ours";
+    let mut with = by_name(with_local(secret));
+    with.retain(|(_, name), _| name != "carillon-local");
+    assert_eq!(with, by_name(helm("carillon", &["--namespace", "app", "--set", secret])));
+    // As with --reuse-values after an older chart.
+    assert_eq!(
+        with,
+        by_name(helm("carillon", &["--namespace", "app", "--set", secret, "--set", "local=null"]))
+    );
+}
+
+#[test]
+fn only_a_change_of_their_pod_gives_a_new_daemon_set() {
+    if !has_tools() {
+        return;
+    }
+    let name = |values| daemon_set(values)["metadata"]["name"].take();
+    assert_eq!(name("replicas=3"), name("replicas=5,settings.shards=2"));
+    assert_ne!(name("replicas=3"), name("image.tag=next"));
+}
+
+#[test]
+fn they_accept_the_payloads_that_the_nodes_accept() {
+    if !has_tools() {
+        return;
+    }
+    let set = daemon_set("settings.payload-bytes-max=60000000");
+    let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().expect("variables");
+    assert!(variables.contains(&json!({"name": "CARILLON_PAYLOAD_BYTES_MAX", "value": "60000000"})));
+}
+
+#[test]
+fn other_namespaces_are_admitted_and_watched() {
+    if !has_tools() {
+        return;
+    }
+    let objects = by_name(with_local(
+        "networkPolicy.clients[0].namespaceSelector.matchLabels.team=web,monitoring.enabled=true,monitoring.sidecarNamespaces={web}",
+    ));
+    let spec = |kind: &str, name: &str| &objects[&(kind.to_owned(), name.to_owned())]["spec"];
+    let clients = |name| spec("NetworkPolicy", name)["ingress"][0]["from"].as_array().expect("peers");
+    assert_eq!(*clients("carillon-local"), [json!({"namespaceSelector": {"matchLabels": {"team": "web"}}})]);
+    let sidecars = json!({"podSelector": spec("NetworkPolicy", "carillon-local")["podSelector"]});
+    assert!(clients("carillon").contains(&sidecars));
+    assert_eq!(
+        spec("PodMonitor", "carillon-sidecars")["namespaceSelector"]["matchNames"],
+        json!(["web", "app"])
+    );
+    let rules = spec("PrometheusRule", "carillon").to_string();
+    assert!(
+        rules.contains(r#"kube_pod_info{namespace=~\"web|app\", "#) && rules.contains("on () max_over_time")
+    );
+}

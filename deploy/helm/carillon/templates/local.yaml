@@ -1,0 +1,78 @@
+{{- if (.Values.local).enabled }}
+{{- $name := printf "%s-local" (include "carillon.name" .) }}
+{{- $pod := include "carillon.local.pod" . }}
+{{- /*
+Each version of the pod has its own DaemonSet. One that is changed counts as unfinished while an old pod still serves, and
+"helm upgrade --wait" would wait for the next restart of every application.
+*/}}
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: {{ $name }}-{{ sha256sum $pod | trunc 6 }}
+  labels:
+    {{- include "carillon.local.labels" . | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "carillon.local.selector" . | nindent 6 }}
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 25%
+      maxUnavailable: 0
+  template:
+    {{- $pod | nindent 4 }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "carillon.local.labels" . | nindent 4 }}
+spec:
+  internalTrafficPolicy: Local
+  ports:
+    - name: redis
+      port: 6379
+      targetPort: redis
+      appProtocol: redis
+  selector:
+    {{- include "carillon.local.selector" . | nindent 4 }}
+{{- if .Values.networkPolicy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "carillon.local.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "carillon.local.selector" . | nindent 6 }}
+  policyTypes:
+    - Ingress
+  ingress:
+    - from:
+        {{- toYaml .Values.networkPolicy.clients | nindent 8 }}
+      ports:
+        - port: redis
+    {{- if .Values.monitoring.enabled }}
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: {{ .Values.monitoring.namespace }}
+      ports:
+        - port: carillon-admin
+    {{- end }}
+    {{- with .Values.networkPolicy.operators }}
+    - from:
+        {{- toYaml . | nindent 8 }}
+      ports:
+        - port: carillon-admin
+    {{- end }}
+    {{- with .Values.networkPolicy.ingress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}
+{{- end }}

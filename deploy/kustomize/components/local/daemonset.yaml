@@ -1,0 +1,99 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: carillon-local
+  labels:
+    app.kubernetes.io/name: carillon-local
+    app.kubernetes.io/instance: carillon
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: carillon-local
+      app.kubernetes.io/instance: carillon
+  # A new sidecar starts beside the old one, and takes the new connections.
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxSurge: 25%
+      maxUnavailable: 0
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: carillon-local
+        app.kubernetes.io/instance: carillon
+    spec:
+      serviceAccountName: carillon
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # A year. An old sidecar serves until its last client has left, so that an upgrade closes no connection.
+      terminationGracePeriodSeconds: 31536000
+      nodeSelector:
+        kubernetes.io/os: linux
+      # Applications can run on any host, whatever its taints.
+      tolerations:
+        - operator: Exists
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: carillon-sidecar
+          image: carillon:0.3.0
+          imagePullPolicy: IfNotPresent
+          args:
+            - sidecar
+          env:
+            - name: CARILLON_TO
+              value: carillon:6379
+            - name: CARILLON_FOR_HOST
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            # The addresses stand for IPv4 and IPv6. The nodes check each client's password, and the admin port is read-only.
+            - name: CARILLON_CLIENT_ADDR
+              value: "0.0.0.0:6379,[::]:6379"
+            - name: CARILLON_ALLOW_ANONYMOUS
+              value: "true"
+            - name: CARILLON_ADMIN_ADDR
+              value: "[::]:9379"
+            - name: CARILLON_ADMIN_ALLOW_ANONYMOUS
+              value: "true"
+            - name: CARILLON_LOG_FORMAT
+              value: json
+          ports:
+            - name: redis
+              containerPort: 6379
+            - name: carillon-admin
+              containerPort: 9379
+          # As in the component sidecar. There is no readiness probe: during an outage of the nodes, commands wait here.
+          startupProbe:
+            exec:
+              command: [sh, -c, "carillon status --json | grep -qE '\"(start_)?problem\":null'"]
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 60
+          # Patient, because a restart closes the connections of the whole host.
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: carillon-admin
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources:
+            # docs/PERFORMANCE.md has the needs at higher loads. Clients may use half of the limit. A CPU limit would delay messages.
+            requests:
+              cpu: 200m
+              memory: 64Mi
+            limits:
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop:
+                - ALL
