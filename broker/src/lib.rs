@@ -55,10 +55,10 @@
 #[cfg(not(unix))]
 compile_error!("a Carillon node needs a Unix system: it uses Unix sockets and signals");
 
-/// Runs the example of the page.
+/// Compiles the example of the README.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/CONNECTING.md")]
-struct Connecting;
+#[doc = include_str!("../../README.md")]
+struct Readme;
 
 mod admin;
 mod app;

@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import dgram from 'node:dgram';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -15,6 +15,7 @@ import { createAdapter } from '@socket.io/redis-adapter';
 import { Emitter } from '@socket.io/redis-emitter';
 import { Server } from 'socket.io';
 import { io } from 'socket.io-client';
+import { freePort } from '../../../cluster-tests/compat/lib/ports.mjs';
 import { eventually } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { Broker, connect } from '../dist/index.js';
 
@@ -165,6 +166,27 @@ test('three instances share rooms without a broker process, also after a crash',
   for (const word of words) others[0].emit('say', word);
   const heard = () => others.map((browser) => said.get(browser).filter((text) => text.startsWith('word')).join());
   await eventually('the others have every word, once and in order', () => heard().every((text) => text === words.join()), { timeoutMs: 10_000, describe: () => `${heard()} ${example.printed}` });
+});
+
+test('the example of the README runs as it stands', async (t) => {
+  const [, code] = /```js\n(.*?)```/s.exec(readFileSync(new URL('../../../README.md', import.meta.url), 'utf8'));
+  const ports = [await freePort(), await freePort(), await freePort()];
+  const addresses = ports.map((port) => `127.0.0.1:${port}`);
+  const servers = ports.map((PORT, index) => {
+    const env = { ...process.env, PORT, PEER_ADDR: addresses[index], PEERS: addresses.join(), SECRET: 'a'.repeat(32) };
+    // In this folder, "carillon" is the package itself.
+    return spawn(process.execPath, ['--input-type=module', '--eval', code], { env, cwd: new URL('..', import.meta.url), stdio: 'inherit' });
+  });
+  const browsers = addresses.map((address) => io(`http://${address}`, { transports: ['websocket'], reconnectionDelayMax: 200 }));
+  t.after(() => {
+    for (const browser of browsers) browser.close();
+    for (const server of servers) server.kill('SIGKILL');
+  });
+  const hearing = new Set();
+  for (const browser of browsers) browser.on('said', () => hearing.add(browser));
+  await eventually('all hear the first one', () => browsers[0].emit('say', 'hello') && hearing.size === 3, { timeoutMs: 30_000 });
+  servers[0].kill('SIGTERM');
+  assert.deepEqual(await once(servers[0], 'exit'), [0, null]);
 });
 
 test('the chat demo needs no broker process', async (t) => {

@@ -1,4 +1,4 @@
-//! Executes `docs/TUTORIAL.md`: writes its files, runs its commands, and compares their output.
+//! Executes `docs/TUTORIAL.md`, and the doctor and the bridge of `docs/CONNECTING.md`: writes their files, runs their commands, and compares the output.
 //! Docker's commands and the values for monitoring are left out.
 
 use std::{fs, os::unix::fs::symlink, process::Command, time::Duration};
@@ -33,8 +33,7 @@ impl<'a> Reader<'a> {
         let folder = tempfile::tempdir().expect("a folder");
         symlink(ours(""), folder.path().join("carillon")).expect("links");
         fs::create_dir(folder.path().join("shop")).expect("a folder");
-        let rest = fs::read_to_string(ours("docs/TUTORIAL.md"))
-            .expect("reads")
+        let rest = steps()
             .replace("registry.example/shop", &format!("{IMAGE}\n          args: [node, unchanged.mjs]"))
             .replace("      containers:", &format!("      nodeName: {HOST}\n      containers:"))
             .replace("registry.example/", "")
@@ -97,6 +96,19 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// The tutorial, with the optional parts to which it links.
+fn steps() -> String {
+    let [tutorial, connecting] =
+        ["docs/TUTORIAL.md", "docs/CONNECTING.md"].map(|page| fs::read_to_string(ours(page)).expect("reads"));
+    let before = |heading, start| {
+        let rest = &connecting[connecting.find(&format!("```console\n$ kubectl {start}")).expect(start)..];
+        format!("{}\n```\n{heading}", rest.split_once("\n```").expect("the block ends").0)
+    };
+    [("## 2.", "run doctor"), ("## 3.", "create secret"), ("## 4.", "delete deployment,secret")]
+        .into_iter()
+        .fold(tutorial, |page, (heading, start)| page.replace(heading, &before(heading, start)))
+}
+
 /// Whether the output has each shown line, with any text for `…`. The width of columns and the choice of the leader do not count.
 fn has_lines(output: &str, shown: &str) -> bool {
     let plain = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ").replace("leader", "voter");
@@ -151,13 +163,13 @@ fn the_tutorial_moves_an_application_without_loss() {
 
     // A pod that is still at the Redis hears the new ones.
     let mut reader = Reader::new(&stage);
-    reader.follow_until(Some("## 6. Remove the bridge"));
+    reader.follow_until(Some("Give the same address"));
     let pods = stage.kube.wait_for_rollout("deployments/shop");
     assert_nothing_was_lost(converse(&old, &pods[0]));
 
     // Users notice neither the end of the bridge, nor that of the Redis and of each node.
     let users = converse(&pods[0], &pods[1]);
-    reader.follow_until(Some("## 7. Replace every node"));
+    reader.follow_until(Some("## 4."));
     stage.kube.kubectl("delete pod old redis --wait=false");
     reader.follow_until(None);
     assert_nothing_was_lost(users);
