@@ -172,8 +172,9 @@ test('the example of the README runs as it stands', async (t) => {
   const [, code] = /```js\n(.*?)```/s.exec(readFileSync(new URL('../../../README.md', import.meta.url), 'utf8'));
   const ports = [await freePort(), await freePort(), await freePort()];
   const addresses = ports.map((port) => `127.0.0.1:${port}`);
+  const SECRET = randomUUID();
   const servers = ports.map((PORT, index) => {
-    const env = { ...process.env, PORT, PEER_ADDR: addresses[index], PEERS: addresses.join(), SECRET: 'a'.repeat(32) };
+    const env = { ...process.env, PORT, PEER_ADDR: addresses[index], PEERS: addresses.join(), SECRET };
     // In this folder, "carillon" is the package itself.
     return spawn(process.execPath, ['--input-type=module', '--eval', code], { env, cwd: new URL('..', import.meta.url), stdio: 'inherit' });
   });

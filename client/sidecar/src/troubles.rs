@@ -34,7 +34,7 @@ impl Troubles {
         }
     }
 
-    /// A healthy sidecar sends nothing, unless it is that of a host.
+    /// A healthy sidecar sends nothing, unless it is that of a host. That one reports each time, because a node that stops forgets it.
     pub(crate) async fn report(&self, sidecar: &Sidecar) -> Infallible {
         let (mut reported, mut due) = (BTreeSet::new(), Instant::now());
         let settings = &sidecar.settings;
@@ -48,7 +48,7 @@ impl Troubles {
             let all: BTreeSet<_> =
                 states(sidecar).map(|word| (own_name.to_owned(), word)).chain(of_clients).collect();
             let is_due = !all.is_subset(&reported) || !all.is_empty() && Instant::now() >= due;
-            if is_due && send(sidecar, &all).await.is_ok() {
+            if (is_due || settings.for_host.is_some()) && send(sidecar, &all).await.is_ok() {
                 lock(&self.0).retain(|key, _| !noted.contains_key(key));
                 (reported, due) = (all, Instant::now() + REPORT_INTERVAL);
             }
@@ -78,6 +78,8 @@ async fn send(sidecar: &Sidecar, all: &BTreeSet<(String, &str)>) -> Result<(), C
         // An older node answers with an error, which a repetition would not change.
         ask(&mut link, &endpoint, &encode(&["CARILLON", "HOST", name, word])).await?;
     }
+    // That spares the next probe.
+    sidecar.nodes.note_heard();
     link.close().await;
     Ok(())
 }

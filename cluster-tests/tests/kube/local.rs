@@ -34,14 +34,14 @@ pub(crate) fn apply_application(stage: &Stage, hosts: &[&str]) {
     stage.kube.apply(&[deployment]);
 }
 
-/// Adds a server with redis-py to the network of a pod.
-pub(crate) fn add_python(stage: &Stage, pod: &Pod) -> Program {
+/// Adds a server with redis-py to the network of a pod. `options` is the end of its URL.
+pub(crate) fn add_python(stage: &Stage, pod: &Pod, options: &str) -> Program {
     let mut command = Command::new("nsenter");
     command
         .args(["--net", "--target", &pod.pid().to_string()])
         .args(["cluster-tests/compat/.venv/bin/python", "cluster-tests/tests/kube/unchanged.py"].map(ours))
         .env("LOCALDOMAIN", format!("{}.svc.cluster.local", stage.kube.name))
-        .env("REDIS_URL", format!("redis://:{}@carillon-local:6379", stage.secret("password")));
+        .env("REDIS_URL", format!("redis://:{}@carillon-local:6379{options}", stage.secret("password")));
     Program::start(&mut command)
 }
 
@@ -86,6 +86,14 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
         report.contains("cannot connect to carillon-local") && report.contains("at  host4\n"),
         "{report}"
     );
+    wait_until("both libraries have timed out", || {
+        stage
+            .kube
+            .pods("unchanged")
+            .iter()
+            .map(Pod::log)
+            .all(|log| log.contains("unchanged-ioredis error") && log.contains("unchanged-node-redis error"))
+    });
     label("host4");
     let mut unchanged = Unchanged::in_pods(&stage, stage.kube.wait_for_rollout("deployments/unchanged"), &[]);
 

@@ -39,7 +39,7 @@ local:
   #   - name: CARILLON_KEYS_AT
   #     valueFrom: {secretKeyRef: {name: redis, key: url}}
   extraEnv: []
-  # docs/PERFORMANCE.md has the needs at higher loads. Clients may use half of the limit. A CPU limit would delay messages.
+  # For higher loads, see docs/PERFORMANCE.md. Clients may use half of the limit. A CPU limit would delay messages.
   resources:
     requests:
       cpu: 200m

@@ -1,9 +1,8 @@
 //! `carillon doctor`: prints what a node has found in its cluster.
 
-use std::{fmt, process::ExitCode};
+use std::{fmt, process::ExitCode, time::Duration};
 
 use carillon_client_options::{LoginSettings, TrustSettings};
-use carillon_proto::incident::REPORT_LIFETIME;
 use carillon_trace::{
     doctor::{Finding, Report},
     escaped,
@@ -19,6 +18,9 @@ use super::{
 
 /// The exit code without a report. Scripts must tell that from findings, which have 1.
 const EXIT_NO_REPORT: u8 = 2;
+
+/// A sidecar may have sent its last report to a node that has stopped since. Within this time it sends another one.
+const NEXT_REPORT_TIME: Duration = Duration::from_secs(6);
 
 /// Settings of `carillon doctor`.
 #[derive(Args, Clone)]
@@ -80,8 +82,7 @@ fn examine_hosts(settings: &AdminSettings, hosts: &str) -> Result<Report, String
     let mut report = examine(settings)?;
     lacking.retain(|host| !host.is_empty() && !report.sidecar_hosts.contains(host));
     if !lacking.is_empty() {
-        // A sidecar may have sent its last report to a node that has restarted since.
-        std::thread::sleep(REPORT_LIFETIME);
+        std::thread::sleep(NEXT_REPORT_TIME);
         report = examine(settings)?;
         lacking.retain(|host| !report.sidecar_hosts.contains(host));
     }

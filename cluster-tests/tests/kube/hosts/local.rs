@@ -3,6 +3,7 @@
 use std::{process::Command, thread, time::Duration};
 
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::{DeadHost, HOSTS, on_host};
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     local::{add_python, apply_application, sidecars_on, status_of},
     namespace::wait_until,
     pod::Pod,
-    program::run,
+    program::{Program, run},
     stage::Stage,
     unchanged::Unchanged,
 };
@@ -24,10 +25,39 @@ const OUTAGE: Duration = Duration::from_secs(4);
 /// TCP repeats its packets later and later, and one lookup at a dead DNS server can take seconds.
 const PAUSE_MAX: Duration = Duration::from_secs(12);
 
-/// Lets the switch drop or carry all packets.
-fn plug_hosts(how: &[&str]) {
+/// Lets the switch drop the packets between hosts, or carry them again. Users still reach their servers, so events wait at the sidecars.
+fn isolate_hosts(state: &str) {
     for host in HOSTS.iter().chain(&["host4"]) {
-        run(Command::new("ip").args(["link", "set", host]).args(how), "").expect("the switch has this port");
+        let port = ["link", "set", "dev", host, "isolated", state];
+        run(Command::new("bridge").args(port), "").expect("the switch has this port");
+    }
+}
+
+/// Users of all three libraries, and the sidecars, which count reconnects that a library does not report.
+struct Witnesses<'a> {
+    unchanged: Unchanged<'a>,
+    _python: Vec<Program>,
+    /// Each with its closed connections at the start.
+    sidecars: [(Pod, Value); 2],
+}
+
+impl<'a> Witnesses<'a> {
+    fn start(stage: &'a Stage, pods: &[Pod], python_options: &str) -> Self {
+        let python = pods.iter().map(|pod| add_python(stage, pod, python_options)).collect();
+        let unchanged = Unchanged::in_pods(stage, pods.to_vec(), &[("redis-py", 3002)]);
+        let sidecars = APPLICATION_HOSTS.map(|host| {
+            let sidecar = sidecars_on(stage, host).remove(0);
+            let closed = status_of(&sidecar)["closed"].take();
+            (sidecar, closed)
+        });
+        Self { unchanged, _python: python, sidecars }
+    }
+
+    fn judge(&mut self, fault: &str, pause_min: Duration) {
+        self.unchanged.judge(fault, pause_min..PAUSE_MAX);
+        for (sidecar, closed) in &self.sidecars {
+            assert_eq!(status_of(sidecar)["closed"], *closed, "a client has reconnected at {fault}");
+        }
     }
 }
 
@@ -49,19 +79,19 @@ fn only_the_address_changes_and_nothing_is_lost() {
     let pods = stage.kube.wait_for_rollout("deployments/unchanged");
     stage.wait_for_rollout();
 
-    let _python: Vec<_> = pods.iter().map(|pod| add_python(&stage, pod)).collect();
-    let mut unchanged = Unchanged::in_pods(&stage, pods, &[("redis-py", 3002)]);
-    let sidecars = APPLICATION_HOSTS.map(|host| sidecars_on(&stage, host).remove(0));
-    let closed = || sidecars.each_ref().map(|sidecar| status_of(sidecar)["closed"].take());
-    let at_first = closed();
-    let mut judge = |fault, pause_min| {
-        unchanged.judge(fault, pause_min..PAUSE_MAX);
-        assert_eq!(closed(), at_first, "a client has reconnected at {fault}");
-    };
+    // With its default of 5 s, redis-py gives up a PUBLISH in this outage, as it does at a Redis.
+    let mut patient = Witnesses::start(&stage, &pods, "?socket_timeout=30");
+    isolate_hosts("on");
+    thread::sleep(OUTAGE);
+    isolate_hosts("off");
+    patient.judge("an outage of the network", OUTAGE);
+    drop(patient);
+    stage.wait_for_rollout();
 
+    let mut witnesses = Witnesses::start(&stage, &pods, "");
     stage.kube.kubectl("rollout restart statefulset/carillon");
     stage.wait_for_rollout();
-    judge("a rolling restart", Duration::ZERO);
+    witnesses.judge("a rolling restart", Duration::ZERO);
 
     for pod in stage.pods() {
         pod.signal(Signal::KILL);
@@ -70,19 +100,13 @@ fn only_the_address_changes_and_nothing_is_lost() {
         });
         stage.wait_for_rollout();
     }
-    judge("a kill of each node", Duration::ZERO);
-
-    plug_hosts(&["nomaster"]);
-    thread::sleep(OUTAGE);
-    plug_hosts(&["master", "switch"]);
-    judge("an outage of the network", OUTAGE);
-    stage.wait_for_rollout();
+    witnesses.judge("a kill of each node", Duration::ZERO);
 
     for host in HOSTS.into_iter().filter(|host| *host != new_host) {
         let on_it = || stage.pods().into_iter().find(|pod| pod.host() == host);
         let before = on_it().expect("one node on each host");
         let dead = DeadHost::kill(&stage, host);
-        judge("the death of a host", Duration::ZERO);
+        witnesses.judge("the death of a host", Duration::ZERO);
         drop(dead);
         wait_until("the node starts again", || {
             on_it().is_some_and(|now| now.uid() != before.uid() || now.restarts() > before.restarts())
@@ -98,7 +122,7 @@ fn only_the_address_changes_and_nothing_is_lost() {
         );
     }
     deploy(&stage, &format!("upgrade {VALUES},image.tag=next"));
-    judge("an upgrade of the whole chart", Duration::ZERO);
+    witnesses.judge("an upgrade of the whole chart", Duration::ZERO);
     for host in APPLICATION_HOSTS {
         let both = sidecars_on(&stage, host);
         assert!(both.iter().any(Pod::is_terminating) && both.iter().any(Pod::is_ready), "{both:?}");

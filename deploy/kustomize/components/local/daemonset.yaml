@@ -85,7 +85,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            # docs/PERFORMANCE.md has the needs at higher loads. Clients may use half of the limit. A CPU limit would delay messages.
+            # For higher loads, see docs/PERFORMANCE.md. Clients may use half of the limit. A CPU limit would delay messages.
             requests:
               cpu: 200m
               memory: 64Mi
