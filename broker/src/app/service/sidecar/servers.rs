@@ -78,7 +78,7 @@ impl Servers {
             unread_time_max: (settings.outbox_soft_s > 0)
                 .then(|| Duration::from_secs(settings.outbox_soft_s)),
             argument_bytes_max: settings.payload_bytes_max as usize,
-            clients_bytes_max: carillon_server::clients_bytes_max(settings.clients_bytes_max) as usize,
+            clients_bytes_max: clients_bytes_max(settings) as usize,
         }
     }
 
@@ -111,6 +111,12 @@ impl Servers {
             }
         }
     }
+}
+
+/// While many buffers grow at once, the allocator needs more than twice their size. One pod must not end the sidecar of its host that way.
+fn clients_bytes_max(settings: &Settings) -> u64 {
+    let bytes = carillon_server::clients_bytes_max(settings.clients_bytes_max);
+    if settings.for_host.is_some() && settings.clients_bytes_max == 0 { bytes / 2 } else { bytes }
 }
 
 fn pem_files(settings: &Settings) -> [(&'static str, Option<&Path>); 6] {
