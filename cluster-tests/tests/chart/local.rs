@@ -9,10 +9,6 @@ fn with_local(values: &str) -> Vec<Value> {
     helm("carillon", &["--namespace", "app", "--set", "local.enabled=true", "--set", values])
 }
 
-fn daemon_set(values: &str) -> Value {
-    with_local(values).into_iter().find(|object| object["kind"] == "DaemonSet").expect("it is enabled")
-}
-
 #[test]
 fn the_chart_renders_what_the_component_renders() {
     let own = json!({
@@ -39,21 +35,12 @@ fn they_change_no_other_object() {
 }
 
 #[test]
-fn only_a_change_of_their_pod_gives_a_new_daemon_set() {
-    if !has_tools() {
-        return;
-    }
-    let name = |values| daemon_set(values)["metadata"]["name"].take();
-    assert_eq!(name("replicas=3"), name("replicas=5,settings.shards=2"));
-    assert_ne!(name("replicas=3"), name("image.tag=next"));
-}
-
-#[test]
 fn they_accept_the_payloads_that_the_nodes_accept() {
     if !has_tools() {
         return;
     }
-    let set = daemon_set("settings.payload-bytes-max=60000000");
+    let objects = by_name(with_local("settings.payload-bytes-max=60000000"));
+    let set = &objects[&("DaemonSet".to_owned(), "carillon-local".to_owned())];
     let variables = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().expect("variables");
     assert!(variables.contains(&json!({"name": "CARILLON_PAYLOAD_BYTES_MAX", "value": "60000000"})));
 }

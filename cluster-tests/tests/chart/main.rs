@@ -19,12 +19,7 @@ type Objects = BTreeMap<(String, String), Value>;
 fn by_name(objects: Vec<Value>) -> Objects {
     let key = |object: &Value, field: &str| object[field].as_str().expect("a text").to_owned();
     let entry = |mut object: Value| {
-        let (kind, mut name) = (key(&object, "kind"), key(&object["metadata"], "name"));
-        if kind == "DaemonSet" {
-            // The chart appends a checksum.
-            name.truncate(name.rfind("-local").expect("it is the sidecars'") + "-local".len());
-            object["metadata"]["name"] = name.clone().into();
-        }
+        let (kind, name) = (key(&object, "kind"), key(&object["metadata"], "name"));
         if let Some(data) = object.get_mut("data").and_then(Value::as_object_mut) {
             for value in data.values_mut() {
                 let text = value.as_str().expect("a text");

@@ -6,7 +6,7 @@ use carillon_cluster_tests::{http, render};
 use serde_json::{Value, json};
 
 use crate::{
-    helm::deploy,
+    helm::{deploy, try_deploy},
     namespace::{wait, wait_until},
     pod::Pod,
     program::{Program, ours},
@@ -67,16 +67,25 @@ fn doctor(stage: &Stage, args: &str) -> String {
 }
 
 #[test]
+fn a_certificate_without_its_authority_is_refused() {
+    let stage = Stage::with_volumes(1);
+    stage.kube.kubectl("create secret generic own --from-literal tls.crt=x --from-literal tls.key=x");
+    let refusal =
+        try_deploy(&stage, "install --set local.enabled=true,tls.secret=own").expect_err("no ca.crt");
+    assert!(refusal.contains("has no key ca.crt"), "{refusal}");
+}
+
+#[test]
 fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     let stage = Stage::with_volumes(1);
     let label = |host| stage.kube.kubectl(&format!("label node {host} {}=sidecar", stage.kube.name));
     let values = format!(
-        "--wait --set replicas=1,expect=1,local.enabled=true,local.resources.requests.cpu=10m,local.nodeSelector.{}=sidecar",
+        "--set replicas=1,expect=1,local.enabled=true,local.resources.requests.cpu=10m,local.nodeSelector.{}=sidecar",
         stage.kube.name
     );
     // With a sidecar elsewhere, packets are dropped. Without any, they would be rejected.
     label("host1");
-    deploy(&stage, &format!("install {values}"));
+    deploy(&stage, &format!("install --wait {values}"));
     apply_application(&stage, &["host4"]);
     wait_until("the application runs", || {
         stage.kube.pods("unchanged").iter().filter(|pod| pod.is_running()).count() == 2
@@ -98,6 +107,10 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     let mut unchanged = Unchanged::in_pods(&stage, stage.kube.wait_for_rollout("deployments/unchanged"), &[]);
 
     let old = sidecars_on(&stage, "host4").remove(0);
+    let wrong = "local.extraEnv[0].name=CARILLON_PATIENCE_S,local.extraEnv[0].value=never";
+    deploy(&stage, &format!("upgrade {values},{wrong}"));
+    wait_until("the new sidecar fails", || sidecars_on(&stage, "host4").iter().any(|pod| pod.restarts() > 0));
+    assert!(sidecars_on(&stage, "host1").iter().any(Pod::is_ready), "a mistake stops the rollout");
     deploy(&stage, &format!("upgrade {values},local.podLabels.version=next"));
     wait_until("the doctor shows the old sidecar", || {
         let report = doctor(&stage, "");
@@ -105,9 +118,13 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     });
     unchanged.judge("an upgrade of the sidecars", PAUSE_OF_AN_UPDATE);
 
+    let own_pods = "--pod-selector app.kubernetes.io/name=carillon-local --dry-run=client";
+    stage.kube.kubectl(&format!("drain host4 --ignore-daemonsets {own_pods}"));
+
     drop(unchanged);
     stage.kube.kubectl("rollout restart deployment/unchanged");
     let new = wait("there is a new sidecar", || sidecars_on(&stage, "host4").into_iter().find(Pod::is_ready));
     wait_until("all clients use it", || status_of(&new)["clients"] == 8);
     assert_eq!(stage.kube.end_of(&old).exit_code(), Some(0));
+    stage.kube.kubectl("rollout status daemonset/carillon-local --timeout 2m");
 }

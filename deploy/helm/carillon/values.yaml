@@ -39,7 +39,7 @@ local:
   #   - name: CARILLON_KEYS_AT
   #     valueFrom: {secretKeyRef: {name: redis, key: url}}
   extraEnv: []
-  # For higher loads, see docs/PERFORMANCE.md. Clients may use half of the limit. A CPU limit would delay messages.
+  # For higher loads, see docs/PERFORMANCE.md. Clients get a quarter of the limit. A CPU limit would delay messages.
   resources:
     requests:
       cpu: 200m
@@ -62,7 +62,8 @@ local:
 
 # With TLS, clients must use it on the same port.
 tls:
-  secret: ""  # a Secret of type kubernetes.io/tls, with tls.crt and tls.key; if empty, there is no TLS
+  # A Secret with tls.crt and tls.key for the name of the Service, and with ca.crt for sidecars. If empty, there is no TLS.
+  secret: ""
   # Lets cert-manager create that Secret, for the names of the Service.
   issuer:
     name: ""

@@ -16,7 +16,7 @@ use crate::{
     unchanged::Unchanged,
 };
 
-const VALUES: &str = "--wait --set local.enabled=true,spread.hosts=DoNotSchedule,spread.hostsMin=3";
+const VALUES: &str = "--set local.enabled=true,spread.hosts=DoNotSchedule,spread.hostsMin=3";
 
 const APPLICATION_HOSTS: [&str; 2] = ["host1", "host4"];
 
@@ -68,7 +68,7 @@ fn only_the_address_changes_and_nothing_is_lost() {
     let (new_host, image) =
         (APPLICATION_HOSTS[0], std::env::var("IMAGES").expect("run.sh sets it") + "/carillon-chat.tar");
     on_host(new_host, &["ctr", "--namespace", "k8s.io", "images", "import", &image]);
-    deploy(&stage, &format!("install {VALUES}"));
+    deploy(&stage, &format!("install --wait {VALUES}"));
 
     // One pod waits for a host that joins, and starts there together with the sidecar.
     let absent = DeadHost::kill(&stage, new_host);
@@ -84,7 +84,7 @@ fn only_the_address_changes_and_nothing_is_lost() {
     isolate_hosts("on");
     thread::sleep(OUTAGE);
     isolate_hosts("off");
-    patient.judge("an outage of the network", OUTAGE);
+    patient.judge("an outage of the network", OUTAGE / 2);
     drop(patient);
     stage.wait_for_rollout();
 

@@ -1,14 +1,15 @@
 {{- if (.Values.local).enabled }}
 {{- $name := printf "%s-local" (include "carillon.name" .) }}
-{{- $pod := include "carillon.local.pod" . }}
-{{- /*
-Each version of the pod has its own DaemonSet. One that is changed counts as unfinished while an old pod still serves, and
-"helm upgrade --wait" would wait for the next restart of every application.
-*/}}
+{{- with .Values.tls.secret }}
+{{- $keys := get (lookup "v1" "Secret" $.Release.Namespace . | default dict) "data" }}
+{{- if and $keys (not (hasKey $keys "ca.crt")) }}
+{{- fail (printf "the Secret '%s' has no key ca.crt, so the sidecars could not start; add the certificate of its authority" .) }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
-  name: {{ $name }}-{{ sha256sum $pod | trunc 6 }}
+  name: {{ $name }}
   labels:
     {{- include "carillon.local.labels" . | nindent 4 }}
 spec:
@@ -18,10 +19,10 @@ spec:
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      maxSurge: 25%
+      maxSurge: 100%
       maxUnavailable: 0
   template:
-    {{- $pod | nindent 4 }}
+    {{- include "carillon.local.pod" . | nindent 4 }}
 ---
 apiVersion: v1
 kind: Service

@@ -10,11 +10,11 @@ spec:
     matchLabels:
       app.kubernetes.io/name: carillon-local
       app.kubernetes.io/instance: carillon
-  # A new sidecar starts beside the old one, and takes the new connections.
+  # A new sidecar starts beside the old one, and takes the new connections when it is ready.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
-      maxSurge: 25%
+      maxSurge: 100%
       maxUnavailable: 0
   template:
     metadata:
@@ -85,7 +85,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            # For higher loads, see docs/PERFORMANCE.md. Clients may use half of the limit. A CPU limit would delay messages.
+            # For higher loads, see docs/PERFORMANCE.md. Clients get a quarter of the limit. A CPU limit would delay messages.
             requests:
               cpu: 200m
               memory: 64Mi
