@@ -1,6 +1,6 @@
 //! A connection, as people know it.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use carillon_proto::peer::TraceClient;
 use serde::Serialize;

@@ -35,6 +35,18 @@ fn they_change_no_other_object() {
 }
 
 #[test]
+fn a_failed_probe_does_not_wait_for_the_clients() {
+    if !has_tools() {
+        return;
+    }
+    let objects = by_name(with_local("replicas=3"));
+    let pod = &objects[&("DaemonSet".to_owned(), "carillon-local".to_owned())]["spec"]["template"]["spec"];
+    for probe in ["startupProbe", "livenessProbe"] {
+        assert_eq!(pod["containers"][0][probe]["terminationGracePeriodSeconds"], 1);
+    }
+}
+
+#[test]
 fn they_accept_the_payloads_that_the_nodes_accept() {
     if !has_tools() {
         return;

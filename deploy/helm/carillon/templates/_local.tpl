@@ -81,6 +81,7 @@ spec:
         periodSeconds: 1
         timeoutSeconds: 5
         failureThreshold: 60
+        terminationGracePeriodSeconds: 1
       livenessProbe:
         httpGet:
           path: /livez
@@ -88,6 +89,7 @@ spec:
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
+        terminationGracePeriodSeconds: 1
       resources:
         {{- toYaml $local.resources | nindent 8 }}
       securityContext:

@@ -76,7 +76,9 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
-          # Patient, because a restart closes the connections of the whole host.
+            terminationGracePeriodSeconds: 1
+          # Patient, because a restart closes the connections of the whole host. Without a grace period of its own,
+          # a hung sidecar would get that of the pod.
           livenessProbe:
             httpGet:
               path: /livez
@@ -84,6 +86,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 1
           resources:
             # For higher loads, see docs/PERFORMANCE.md. Clients get a quarter of the limit. A CPU limit would delay messages.
             requests:
