@@ -7,7 +7,7 @@ use carillon_proto::resp::Fields;
 /// A node accepts no position with more origins.
 const ORIGINS_MAX: usize = 1024;
 
-/// Ended origins to remember. One ends at each restart of a node, and the copies of its messages come within a minute.
+/// Ended origins to remember. One ends at each restart of a node, and the copies of its messages come within two minutes.
 const ENDED_MAX: usize = 32;
 
 /// The last seen message of each origin.

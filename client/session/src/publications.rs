@@ -18,8 +18,9 @@ use crate::Seen;
 /// Limit for the runs of one publisher at one origin. The newer half is exact.
 const RUNS_MAX: usize = 8_192;
 
-/// A message is remembered for at least this time: twice the 30 seconds for which publishers repeat it by default.
-const PERIOD: Duration = Duration::from_secs(60);
+/// A message is remembered for at least this time. Its publisher can wait up to 50 seconds for a node before it repeats the message. A
+/// subscriber can then wait as long, while the messages of its neighbours end the periods.
+const PERIOD: Duration = Duration::from_secs(120);
 
 /// A period ends early at this size. That is enough for 100,000 publishers.
 const PERIOD_BYTES_MAX: usize = 32 * 1024 * 1024;

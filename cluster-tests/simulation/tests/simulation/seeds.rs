@@ -239,6 +239,12 @@ fn a_node_keeps_messages_for_its_own_resuming_client() {
     assert_kept(Mode::Mixed, 8005);
 }
 
+/// While a subscriber had no node, the messages of its neighbours pushed one that it had got out of their common record.
+#[test]
+fn a_copy_is_recognised_after_a_long_absence() {
+    assert_kept(Mode::Sessions, 1163);
+}
+
 /// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
 /// three voters while the origin was still in the view.
 #[test]
