@@ -225,6 +225,8 @@ fn a_subscriber_that_does_not_read_during_a_restart_counts_at_every_node() {
 fn a_subscriber_that_dies_with_its_node_is_given_up() {
     let mut stage = start();
     wait_for_rosters();
+    // Otherwise it could reach another node between the two kills.
+    stage.sidecar.signal(Signal::STOP);
     stage.cluster.nodes[1].kill();
     stage.sidecar.kill();
     stage
