@@ -241,6 +241,9 @@ fn a_subscriber_that_ends_just_before_its_node_stops_is_not_counted() {
     let mut stage = start();
     wait_for_rosters();
     stage.sidecar.kill();
+    // The cable passes the end on later. A node that already drains would take it for a move.
+    let clients = || stage.cluster.nodes[1].metric("carillon_clients");
+    stage.cluster.wait("its node has seen the end", || clients().filter(|count| *count == 0.0));
     assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
     assert_eq!(stage.asker.say(COUNT), "all 2");
 }
