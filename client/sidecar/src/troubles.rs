@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
+    iter::once,
     net::IpAddr,
     sync::{Mutex, atomic::Ordering::Relaxed},
     time::Duration,
@@ -38,15 +39,15 @@ impl Troubles {
     pub(crate) async fn report(&self, sidecar: &Sidecar) -> Infallible {
         let (mut reported, mut due) = (BTreeSet::new(), Instant::now());
         let settings = &sidecar.settings;
-        let own_name = settings.for_host.as_deref().or(settings.host.as_deref()).unwrap_or_default();
+        let own_name = settings.host.as_deref().unwrap_or_default();
         loop {
             sleep(INTERVAL).await;
             let noted = lock(&self.0).clone();
             let of_clients = noted.iter().map(|((kind, _), name)| {
                 (if name.is_empty() { own_name } else { name }.to_owned(), kind.label())
             });
-            let all: BTreeSet<_> =
-                states(sidecar).map(|word| (own_name.to_owned(), word)).chain(of_clients).collect();
+            let own = faults(sidecar).map(|kind| (own_name.to_owned(), kind.label()));
+            let all: BTreeSet<_> = own.chain(of_host(sidecar)).chain(of_clients).collect();
             let is_due = !all.is_subset(&reported) || !all.is_empty() && Instant::now() >= due;
             if (is_due || settings.for_host.is_some()) && send(sidecar, &all).await.is_ok() {
                 lock(&self.0).retain(|key, _| !noted.contains_key(key));
@@ -56,20 +57,22 @@ impl Troubles {
     }
 }
 
-/// The words for what holds for the sidecar itself.
-fn states(sidecar: &Sidecar) -> impl Iterator<Item = &'static str> {
-    let (health, is_for_host) = (sidecar.health(), sidecar.settings.for_host.is_some());
+/// What is wrong with the sidecar itself. That goes under the name of its pod, because a host can have several after an upgrade.
+fn faults(sidecar: &Sidecar) -> impl Iterator<Item = Incident> {
+    let health = sidecar.health();
     let lacks_redis = health.redis.is_some() && !health.has_redis && health.start_problem.is_none();
-    let states = [
-        (FOR_HOST, is_for_host),
-        (
-            Incident::Replaced.label(),
-            is_for_host && sidecar.is_stopping.load(Relaxed) && sidecar.clients() > 0,
-        ),
-        (Incident::WrongTo.label(), health.mistake_in_to.is_some()),
-        (Incident::NoRedis.label(), health.mistake_in_keys_at.is_some() || lacks_redis),
+    let faults = [
+        (Incident::WrongTo, health.mistake_in_to.is_some()),
+        (Incident::NoRedis, health.mistake_in_keys_at.is_some() || lacks_redis),
     ];
-    states.into_iter().filter_map(|(word, holds)| holds.then_some(word))
+    faults.into_iter().filter_map(|(kind, holds)| holds.then_some(kind))
+}
+
+/// What a shared sidecar says under the name of its host.
+fn of_host(sidecar: &Sidecar) -> impl Iterator<Item = (String, &'static str)> {
+    let is_replaced = sidecar.is_stopping.load(Relaxed) && sidecar.clients() > 0;
+    let words = once(FOR_HOST).chain(is_replaced.then_some(Incident::Replaced.label()));
+    words.filter_map(|word| Some((sidecar.settings.for_host.clone()?, word)))
 }
 
 async fn send(sidecar: &Sidecar, all: &BTreeSet<(String, &str)>) -> Result<(), ConnectError> {

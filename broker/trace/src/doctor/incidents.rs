@@ -97,7 +97,7 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
         ),
         Incident::Replaced => (
             "These hosts still run an old sidecar, which keeps its connections until they end",
-            "Restart the applications there when it suits you. They then use the new sidecar, and the old one ends.",
+            "If a new sidecar runs there, restart the applications when it suits you. They then get its version and settings.",
         ),
     };
     let details: BTreeSet<_> = records

@@ -6,7 +6,7 @@ use std::{
 };
 
 use carillon_cluster_tests::{
-    PATIENCE, Running, Server, Signal, Wire, command, eventually, raise_open_files_limit, run,
+    PATIENCE, Running, Server, Signal, Wire, command, eventually, free_addr, raise_open_files_limit, run,
 };
 use socket2::{Domain, Socket, Type};
 
@@ -112,6 +112,14 @@ fn a_trace_names_the_application() {
     let mut trace = Running::start(&["trace", "--admin-addr", &node.admin.to_string(), "news"]);
     let line = std::iter::repeat_with(|| trace.line()).find(|line| line.contains("shop@127.0.0.2"));
     assert!(line.as_ref().is_some_and(|line| line.contains("127.0.0.3 via 127.0.0.1:")), "{line:?}");
+}
+
+/// It named the host, where a corrected sidecar already ran beside the faulty one.
+#[test]
+fn the_doctor_names_a_faulty_sidecar_by_its_pod() {
+    let (node, _sidecar) = start(&["--keys-at", &free_addr().to_string()]);
+    let pod = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("a line");
+    wait_for_output(&node, &["doctor"], &["cannot use the Redis", &format!("at  {pod}")]);
 }
 
 #[test]
