@@ -78,10 +78,12 @@ fn a_certificate_without_its_authority_is_refused() {
 #[test]
 fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     let stage = Stage::with_volumes(1);
-    let label = |host| stage.kube.kubectl(&format!("label node {host} {}=sidecar", stage.kube.name));
+    // Marks the hosts and sidecars of this scenario: a drain sees the pods of all namespaces.
+    let own = format!("{}=sidecar", stage.kube.name);
+    let label = |host| stage.kube.kubectl(&format!("label node {host} {own}"));
     let values = format!(
-        "--set replicas=1,expect=1,local.enabled=true,local.resources.requests.cpu=10m,local.nodeSelector.{}=sidecar",
-        stage.kube.name
+        "--set replicas=1,expect=1,local.enabled=true,local.resources.requests.cpu=10m,\
+         local.nodeSelector.{own},local.podLabels.{own}"
     );
     // With a sidecar elsewhere, packets are dropped. Without any, they would be rejected.
     label("host1");
@@ -118,8 +120,10 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     });
     unchanged.judge("an upgrade of the sidecars", PAUSE_OF_AN_UPDATE);
 
-    let own_pods = "--pod-selector app.kubernetes.io/name=carillon-local --dry-run=client";
-    stage.kube.kubectl(&format!("drain host4 --ignore-daemonsets {own_pods}"));
+    let drain = format!("drain host4 --pod-selector {own} --dry-run=client");
+    let refusal = stage.kube.try_kubectl(&drain, "").expect_err("it needs --ignore-daemonsets");
+    assert!(refusal.contains(old.name()), "{refusal}");
+    stage.kube.kubectl(&format!("{drain} --ignore-daemonsets"));
 
     drop(unchanged);
     stage.kube.kubectl("rollout restart deployment/unchanged");
