@@ -157,7 +157,11 @@ impl Namespace {
         // The search for a process can be slow, and a deleted pod gets SIGTERM after three seconds.
         let processes: Vec<_> = pods.iter().map(Pod::pid).collect();
         self.kubectl(&format!("delete pod {} --wait=false", names.join(" ")));
-        for process in processes {
+        for (pod, process) in pods.iter().zip(processes) {
+            // Until then, it would restart the container.
+            wait_until("the kubelet knows of the deletion", || {
+                pod.at_kubelet().is_some_and(|pod| pod.is_terminating())
+            });
             kill_process(process, Signal::KILL).expect("the pod still waits in preStop");
         }
         for pod in pods {

@@ -75,6 +75,13 @@ impl Pod {
         api(&format!("/api/v1/namespaces/{namespace}/pods/{}/log", self.name())).unwrap_or_default()
     }
 
+    /// The same pod, as its kubelet knows it now.
+    pub(crate) fn at_kubelet(&self) -> Option<Self> {
+        let list = api(&format!("/api/v1/nodes/{}/proxy/pods", self.host()))?;
+        let list: Value = serde_json::from_str(&list).expect("JSON");
+        list["items"].as_array()?.iter().find(|pod| pod["metadata"]["uid"] == self.uid()).cloned().map(Self)
+    }
+
     /// The file that it sees as `/etc/hosts`.
     pub(crate) fn hosts_file(&self) -> PathBuf {
         state().join(format!("{}/lib/kubelet/pods/{}/etc-hosts", self.host(), self.uid()))
