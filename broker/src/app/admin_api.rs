@@ -43,13 +43,14 @@ impl Observed for AdminApi {
         if self.node.is_stopping() {
             return Err("the node is stopping".to_owned());
         }
-        if self.member.is_none() {
-            return Ok(());
-        }
+        let Some(member) = &self.member else { return Ok(()) };
         let Some(cluster) = self.cluster() else { return Err("just started".to_owned()) };
         match cluster.condition() {
             // A shard can notice the end of the lease before the thread `cluster` does.
             Condition::Serving if !self.node.gate.is_open() => Err("fenced: the lease expired".to_owned()),
+            Condition::Serving if !*member.port.borrow() => {
+                Err("the client port is not open yet; if this lasts, the log has the reason".to_owned())
+            }
             Condition::Serving => Ok(()),
             Condition::Joining(why) | Condition::Entering(why) => Err(cluster.explain(&why)),
             Condition::Draining => Err("the node is draining".to_owned()),

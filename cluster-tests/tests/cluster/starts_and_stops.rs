@@ -1,6 +1,8 @@
 //! What a member shows and logs while it starts and stops.
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, SlowDisk, scenario::Scenario};
+use std::net::TcpListener;
+
+use carillon_cluster_tests::{Cluster, ClusterSettings, SlowDisk, Wire, scenario::Scenario};
 
 use crate::ms;
 
@@ -59,4 +61,24 @@ fn a_stop_of_all_nodes_logs_no_fault() {
     let mut scenario = Scenario::start(ClusterSettings::with_default_times(3));
     scenario.cluster.terminate_at_once(&[0, 1, 2]);
     scenario.cluster.nodes.iter().for_each(|node| assert_eq!(alarm(&node.log()), None, "{}", node.log()));
+}
+
+/// It was ready as soon as it was in the view: a moment before it accepted clients, or although it never did.
+#[test]
+fn a_node_is_not_ready_before_its_client_port_is_open() {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes[2].start();
+    cluster.wait("it waits for the others", || cluster.status(2));
+    let other_program = TcpListener::bind(cluster.nodes[2].client).expect("the node does not listen yet");
+    cluster.nodes[0].start();
+    cluster.nodes[1].start();
+    cluster.wait("it names the port", || {
+        let node = &cluster.nodes[2];
+        node.log().contains("cannot open the client port").then_some(())?;
+        let why = node.readiness().expect_err("no client can connect");
+        why.contains("client port").then_some(())
+    });
+    drop(other_program);
+    cluster.wait_until_serving(&[0, 1, 2]);
+    assert_eq!(Wire::connect(cluster.nodes[2].client).say("incr n"), "1");
 }
