@@ -11,7 +11,7 @@ use std::{
 };
 
 use carillon_config::Settings;
-use carillon_raft::store::Disk;
+use carillon_raft::store::{Disk, DiskError};
 use carillon_system::chores;
 use tokio::sync::oneshot;
 
@@ -28,7 +28,11 @@ pub(super) struct ClusterThread {
 }
 
 impl ClusterThread {
-    pub(super) fn start(member: Arc<MemberNode>, settings: Settings, disk: Disk) -> io::Result<Self> {
+    pub(super) fn start(
+        member: Arc<MemberNode>,
+        settings: Settings,
+        disk: Result<Disk, DiskError>,
+    ) -> io::Result<Self> {
         let ((abort, aborted), (done, result)) = (oneshot::channel(), oneshot::channel());
         let run = move || {
             chores::start();
@@ -72,7 +76,7 @@ fn panicked() -> RunError {
 async fn run(
     member: &MemberNode,
     settings: &Settings,
-    disk: Disk,
+    disk: Result<Disk, DiskError>,
     aborted: oneshot::Receiver<()>,
 ) -> Result<(), RunError> {
     let left = async {

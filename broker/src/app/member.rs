@@ -2,14 +2,17 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use carillon_cluster::{ClusterNode, ClusterSettings, Ended, Identity, LeaseTimes, endpoint_keys, own_addr};
 use carillon_config::Settings;
 use carillon_mesh::{
-    ExchangeSettings, Links, PlaneCommand, PlaneOutlet, RecentBounds,
+    ExchangeSettings, Links, PlaneCommand, PlaneInlet, PlaneOutlet, RecentBounds,
     quic::{Credentials, EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint},
 };
 use carillon_raft::{
@@ -44,6 +47,8 @@ pub(super) struct MemberNode {
     credentials: Mutex<Arc<Credentials>>,
     /// The place for the history of the present data plane.
     pub(super) history_file: Mutex<Option<HistoryFile>>,
+    /// The peer port was this node's before, so it may be in use for a moment longer.
+    has_bound: AtomicBool,
     /// Set if the membership ends for a rescue. It gets the next identity.
     rescue: Mutex<Option<oneshot::Sender<Identity>>>,
 }
@@ -75,37 +80,49 @@ impl MemberNode {
             port,
             credentials: Mutex::new(Arc::new(credentials)),
             history_file: Mutex::default(),
+            has_bound: AtomicBool::new(false),
             rescue: Mutex::default(),
         }
     }
 
-    /// Runs as a member, also as several ones after each other. Returns only with an error.
-    pub(super) async fn run(&self, settings: &Settings, mut disk: Disk) -> Result<(), RunError> {
-        let mut is_again = false;
+    /// Runs as a member, also as several ones after each other. `disk` is an error if the data folder is corrupt. Returns only with an error.
+    pub(super) async fn run(
+        &self,
+        settings: &Settings,
+        mut disk: Result<Disk, DiskError>,
+    ) -> Result<(), RunError> {
         loop {
-            let why = match self.run_once(settings, &disk, is_again).await {
-                Ok(Ended::DiskFailed) => return Err(RunError::DiskFailed),
-                Ok(Ended::Removed) => "the cluster has removed this node".to_owned(),
-                Err(error) if error.is_damage() => error.to_string(),
-                Err(error) => return Err(error),
+            let damage = match disk {
+                Err(error) => Some(error),
+                Ok(disk) => match self.run_once(settings, &disk).await {
+                    Ok(Ended::DiskFailed) => return Err(RunError::DiskFailed),
+                    Ok(Ended::Removed) => None,
+                    Err(error) => Some(error.into_damage()?),
+                },
             };
-            let path = disk.path().to_owned();
+            let path = settings.data_dir.clone();
             self.forget_cluster();
-            drop((lock(&self.history_file).take(), disk));
-            is_again = true;
+            drop(lock(&self.history_file).take());
             let rescue = lock(&self.rescue).take();
             if let Some(done) = rescue {
                 // The folder has the keys, and two copies may not fit into the memory.
                 self.node.keys.replace(None);
-                disk = open_again(path).await?;
+                let opened = open_again(path).await?;
                 let identity =
-                    Identity::rescue(&disk, cluster_settings(settings.clone()).await?.member()).await?;
+                    Identity::rescue(&opened, cluster_settings(settings.clone()).await?.member()).await?;
+                disk = Ok(opened);
                 tracing::warn!(
                     cluster = identity.cluster_id,
                     "an operator has formed a new cluster from the data of this node"
                 );
                 let _ = done.send(identity);
                 continue;
+            }
+            let why =
+                damage.as_ref().map_or("the cluster has removed this node".to_owned(), ToString::to_string);
+            // Ephemeral nodes start over without their data when the majority is gone.
+            if !settings.ephemeral {
+                self.wait_for_refill(settings, &why, damage).await?;
             }
             tokio::time::sleep(RESTART_PAUSE).await;
             // On another thread, so that the node can be stopped if its disk hangs.
@@ -114,8 +131,31 @@ impl MemberNode {
                 tracing::warn!(aside = %aside.display(), "{why}; it joins as a new node, with its old data set aside");
                 Ok::<_, RunError>(Disk::open_for(&path, true)?)
             });
-            disk = replaced.await.map_err(|error| RunError::Panicked(error.to_string()))??;
+            disk = Ok(replaced.await.map_err(|error| RunError::Panicked(error.to_string()))??);
         }
+    }
+
+    /// Waits until there is a cluster from which this node can get the data again. Otherwise it could form an empty one that looks
+    /// healthy. Its folder stays in place meanwhile, so a restart changes nothing.
+    async fn wait_for_refill(
+        &self,
+        settings: &Settings,
+        why: &str,
+        damage: Option<DiskError>,
+    ) -> Result<(), RunError> {
+        let (cluster, ..) = self.new_cluster_node(settings, EndpointKeys::random()?).await?;
+        let result = match damage {
+            Some(error) if cluster.settings.expect == 1 && !cluster.sees_cluster().await => {
+                Err(RunError::corrupt(error, settings))
+            }
+            _ => {
+                cluster.wait_for_cluster(why).await;
+                Ok(())
+            }
+        };
+        cluster.stop().await;
+        self.forget_cluster();
+        result
     }
 
     /// Ends the membership, and forms a new cluster with its data; `None` if that has begun already.
@@ -127,26 +167,38 @@ impl MemberNode {
     }
 
     /// Runs as the member that has this data folder.
-    async fn run_once(&self, settings: &Settings, disk: &Disk, is_again: bool) -> Result<Ended, RunError> {
-        let of_cluster = cluster_settings(settings.clone()).await?;
-        let keys = endpoint_keys(disk).await?;
-        let links = Arc::new(Links::default());
-        let endpoint = self.bind(settings, keys, is_again).await?;
-        let (commands, receiver) = mpsc::unbounded_channel();
-        let (outlet, mut inlet) = PlaneOutlet::new();
-        let (of_plane, exchange) = (Arc::clone(&links), exchange_settings(settings));
-        self.node.on_shard(0, move |shard| shard.start_plane(of_plane, exchange, receiver, outlet));
+    async fn run_once(&self, settings: &Settings, disk: &Disk) -> Result<Ended, RunError> {
+        let (cluster, commands, mut inlet) =
+            self.new_cluster_node(settings, endpoint_keys(disk).await?).await?;
         if let Some((identity, history)) = Identity::load(disk)?.zip(history::load(disk)) {
             let _ = commands.send(PlaneCommand::Restore { node: identity.node, history: Box::new(history) });
         }
         *lock(&self.history_file) = Some(disk.history_file());
+        let ended = cluster.run(disk, raft_times(settings, disk), &mut inlet.events).await;
+        cluster.stop().await;
+        Ok(ended?)
+    }
+
+    /// Binds the peer socket and starts a data plane. The admin port shows the result until [`forget_cluster`](Self::forget_cluster).
+    async fn new_cluster_node(
+        &self,
+        settings: &Settings,
+        keys: EndpointKeys,
+    ) -> Result<(Arc<ClusterNode>, mpsc::UnboundedSender<PlaneCommand>, PlaneInlet), RunError> {
+        let of_cluster = cluster_settings(settings.clone()).await?;
+        let links = Arc::new(Links::default());
+        let endpoint = self.bind(settings, keys).await?;
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let (outlet, inlet) = PlaneOutlet::new();
+        let (of_plane, exchange) = (Arc::clone(&links), exchange_settings(settings));
+        self.node.on_shard(0, move |shard| shard.start_plane(of_plane, exchange, receiver, outlet));
         let cluster = ClusterNode::new(
             of_cluster,
             rand::random(),
             endpoint,
             links,
             Arc::clone(&self.clients) as _,
-            commands,
+            commands.clone(),
             &inlet,
         );
         self.census.set(Arc::clone(&cluster));
@@ -156,9 +208,7 @@ impl MemberNode {
         self.cluster.send_replace(Some(Arc::clone(&cluster)));
         // A reload since the bind has found no endpoint to renew.
         cluster.renew(&lock(&self.credentials)).map_err(EndpointError::from)?;
-        let ended = cluster.run(disk, raft_times(settings, disk), &mut inlet.events).await;
-        cluster.stop().await;
-        Ok(ended?)
+        Ok((cluster, commands, inlet))
     }
 
     /// Reloads the peer certificates for new links.
@@ -215,12 +265,7 @@ impl MemberNode {
     }
 
     /// Binds the UDP socket in the first shard's runtime, where quinn runs.
-    async fn bind(
-        &self,
-        settings: &Settings,
-        keys: EndpointKeys,
-        is_again: bool,
-    ) -> Result<PeerEndpoint, RunError> {
+    async fn bind(&self, settings: &Settings, keys: EndpointKeys) -> Result<PeerEndpoint, RunError> {
         let addr = settings.peer_addr.ok_or(RunError::Ended)?;
         let settings = EndpointSettings {
             idle: Duration::from_millis(settings.link_idle_ms),
@@ -228,6 +273,7 @@ impl MemberNode {
             // leader's links.
             keep_alive: Duration::from_millis(settings.link_idle_ms / 2),
         };
+        let is_again = self.has_bound.swap(true, Relaxed);
         for attempt in 1.. {
             let (answer, bound) = oneshot::channel();
             let (credentials, keys) = (Arc::clone(&lock(&self.credentials)), keys.clone());

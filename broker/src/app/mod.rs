@@ -26,7 +26,7 @@ mod users;
 use std::io;
 
 use carillon_cluster::StartError;
-use carillon_config::SettingsError;
+use carillon_config::{Settings, SettingsError};
 use carillon_mesh::quic::EndpointError;
 use carillon_raft::{RaftStartError, store::DiskError};
 use carillon_server::{ListenError, TlsError};
@@ -70,7 +70,7 @@ pub enum RunError {
     /// The membership has failed.
     #[error(transparent)]
     Cluster(#[from] StartError),
-    /// The data folder of a single node is corrupt. Only its owner may set it aside.
+    /// The data folder is corrupt, and no other node has its data. Only its owner may set it aside.
     #[error(
         "{error}; 'carillon set-aside --data-dir {path}' \
          renames it, so that the node starts with an empty one"
@@ -81,6 +81,13 @@ pub enum RunError {
         /// The folder.
         path: String,
     },
+    /// A node without a cluster was started on the data folder of a member.
+    #[error(
+        "the data folder {0} belongs to a member of a cluster, and a node without --peer-addr would serve without its keys and users; \
+         to keep them, start this node with its earlier settings, run 'carillon rescue' if the other nodes are lost, and then \
+         'carillon backup' for a node with another --data-dir; to start empty, run 'carillon set-aside --data-dir {0}'"
+    )]
+    FolderOfMember(String),
     /// A write to the disk has failed.
     #[error("cannot write to the data folder; the node stops because it cannot store what it acknowledges")]
     DiskFailed,
@@ -112,14 +119,19 @@ pub enum RunError {
 }
 
 impl RunError {
-    /// Whether the data folder is corrupt, whichever part of the node has found that.
-    fn is_damage(&self) -> bool {
+    fn corrupt(error: DiskError, settings: &Settings) -> Self {
+        Self::Corrupt { error, path: settings.data_dir.display().to_string() }
+    }
+
+    /// The damage of the data folder, whichever part of the node has found it. Any other error stays.
+    fn into_damage(self) -> Result<DiskError, Self> {
         match self {
-            Self::Disk(error)
-            | Self::Cluster(StartError::Disk(error) | StartError::Raft(RaftStartError::Disk(error))) => {
-                matches!(error, DiskError::Corrupt { .. })
-            }
-            _ => false,
+            Self::Disk(error @ DiskError::Corrupt { .. })
+            | Self::Cluster(
+                StartError::Disk(error @ DiskError::Corrupt { .. })
+                | StartError::Raft(RaftStartError::Disk(error @ DiskError::Corrupt { .. })),
+            ) => Ok(error),
+            other => Err(other),
         }
     }
 
@@ -128,6 +140,7 @@ impl RunError {
         match self {
             Self::Settings(_)
             | Self::Sidecar(_)
+            | Self::FolderOfMember(_)
             | Self::Access(_)
             | Self::Tls(_)
             | Self::File { .. }

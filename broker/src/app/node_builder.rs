@@ -6,7 +6,7 @@ use ahash::RandomState;
 use carillon_cluster::{Identity, joined_name};
 use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
-use carillon_raft::store::{Disk, DiskError, KeyLog, replace_folder};
+use carillon_raft::store::{Disk, DiskError, KeyLog};
 use carillon_server::{ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts};
 use carillon_system::{Contents, lock::lock};
 use futures_util::future::BoxFuture;
@@ -53,7 +53,8 @@ pub(crate) struct Prepared {
     /// The addresses for clients, with the assigned ports if the configuration has port 0.
     pub(crate) client_addrs: ClientAddrs,
     settings: Settings,
-    disk: Disk,
+    /// Only a member gets this far with a corrupt data folder.
+    disk: Result<Disk, DiskError>,
     /// Only for a single node.
     key_log: Option<KeyLog>,
     shards: Vec<JoinHandle<()>>,
@@ -95,24 +96,26 @@ impl Prepared {
             let token = settings.admin_token_file.as_ref().map(admin_token).transpose()?;
             let credentials = if is_member { Some(credentials(&settings).await?) } else { None };
             let disk = open_disk(&settings, is_member)?;
+            let own_disk = disk.as_ref().ok().filter(|_| !is_member);
             let node_settings = node_settings(&settings, &client_addrs, log);
             // After `node_settings`: a reload compares those with the sources, and would report a changed name.
             if is_member && let Some(name) = default_name {
                 // A member with an unreadable identity joins as a new node.
-                settings.name = joined_name(&disk, &settings.name).ok().flatten().unwrap_or(name);
+                let joined = disk.as_ref().ok().and_then(|disk| joined_name(disk, &settings.name).ok()?);
+                settings.name = joined.unwrap_or(name);
             }
             let node = Node::new(node_settings, is_member, RandomState::new(), random_hex()?);
-            let users = users::start(&settings, &node, &disk, default).await?;
+            let users = users::start(&settings, &node, own_disk, default).await?;
             if let Some(tls) = tls {
                 let _ = node.tls.set(tls);
             }
             if !is_member {
                 let _ = node.single_node_plane.set(member::exchange_settings(&settings));
             }
-            let key_log = if is_member { None } else { Some(open_keys(&settings, &disk, &node)?) };
+            let key_log = own_disk.map(|disk| open_keys(&settings, disk, &node)).transpose()?;
             let shards = node.start()?;
             let stop_on_drop = StopOnDrop(Arc::clone(&node));
-            if !is_member && let Some(history) = history::load(&disk) {
+            if let Some(history) = own_disk.and_then(history::load) {
                 node.continue_history(history).await;
             }
             users.follow_restore(&node.keys).await;
@@ -122,7 +125,7 @@ impl Prepared {
                 tls_addr = client_addrs.tls.map(tracing::field::display),
                 sentinel_addr = client_addrs.sentinel.map(tracing::field::display),
                 admin_addr = %admin.addr,
-                data_dir = %disk.path().display(),
+                data_dir = %settings.data_dir.display(),
                 shards = settings.shards,
                 version = env!("CARGO_PKG_VERSION"),
                 "started"
@@ -177,7 +180,7 @@ impl Prepared {
                 ..
             } = self;
             let member = admin_api.member.clone();
-            let history_file = member.is_none().then(|| disk.history_file());
+            let history_file = disk.as_ref().ok().filter(|_| member.is_none()).map(Disk::history_file);
             let of_recorder = Arc::clone(&admin_api);
             let tasks = &node.tasks;
             let recording = tasks.spawn("history of metrics", async move {
@@ -274,38 +277,29 @@ pub(super) fn admin_token(file: &Contents) -> Result<Token, RunError> {
     Token::read(file).map_err(|error| RunError::File { setting, file: file.clone(), error })
 }
 
-/// Opens the data folder. A member of a cluster replaces a corrupt one and joins as a new node.
-fn open_disk(settings: &Settings, is_member: bool) -> Result<Disk, RunError> {
-    let path = &settings.data_dir;
-    match Disk::open_for(path, is_member) {
-        Err(error @ DiskError::Corrupt { .. }) if is_member => {
-            let aside = replace_folder(path)?;
-            tracing::error!(
-                %error,
-                aside = %aside.display(),
-                "set a corrupt data folder aside; this node joins its cluster as a new one",
-            );
-            Ok(Disk::open_for(path, is_member)?)
-        }
-        Err(error @ DiskError::Corrupt { .. }) => {
-            Err(RunError::Corrupt { error, path: path.display().to_string() })
-        }
-        opened => Ok(opened?),
+/// Opens the data folder. The inner error is the damage of a member's folder, which its cluster may be able to replace.
+fn open_disk(settings: &Settings, is_member: bool) -> Result<Result<Disk, DiskError>, RunError> {
+    match Disk::open_for(&settings.data_dir, is_member) {
+        Err(error @ DiskError::Corrupt { .. }) if is_member => Ok(Err(error)),
+        Err(error @ DiskError::Corrupt { .. }) => Err(RunError::corrupt(error, settings)),
+        opened => Ok(Ok(opened?)),
     }
 }
 
 /// Restores the keys of a single node.
 fn open_keys(settings: &Settings, disk: &Disk, node: &Node) -> Result<KeyLog, RunError> {
-    if matches!(Identity::load(disk), Ok(Some(_))) {
+    if !matches!(Identity::load(disk), Ok(None)) {
+        // Earlier versions ran alone on such a folder, and may have stored something there.
+        if !KeyLog::is_used(disk) {
+            return Err(RunError::FolderOfMember(settings.data_dir.display().to_string()));
+        }
         tracing::warn!(
-            "the data folder belongs to a member of a cluster, and a node without --peer-addr does not use the cluster's keys and users; \
-             start it with its earlier settings, and move them with 'carillon backup' and 'carillon restore'"
+            "the data folder also has the keys and users of a cluster, which a node without --peer-addr does not use; \
+             to get them, start it with its earlier settings, and run 'carillon backup'"
         );
     }
     KeyLog::open(disk, &node.keys, rand::random()).map_err(|error| match error {
-        error @ DiskError::Corrupt { .. } => {
-            RunError::Corrupt { error, path: settings.data_dir.display().to_string() }
-        }
+        error @ DiskError::Corrupt { .. } => RunError::corrupt(error, settings),
         error => error.into(),
     })
 }

@@ -218,17 +218,17 @@ impl NodeUsers {
     }
 }
 
-/// Loads the users from where they are stored.
+/// Loads the users from where they are stored. `own_disk` is that of a node without a cluster.
 pub(super) async fn start(
     settings: &Settings,
     node: &Arc<Node>,
-    disk: &Disk,
+    own_disk: Option<&Disk>,
     default: User,
 ) -> Result<NodeUsers, super::RunError> {
-    let local = match &settings.acl_file {
-        Some(path) => LocalUsers::in_file(node, path, default)?,
-        None if settings.peer_addr.is_none() => LocalUsers::in_folder(node, disk, default)?,
-        None => {
+    let local = match (&settings.acl_file, own_disk) {
+        (Some(path), _) => LocalUsers::in_file(node, path, default)?,
+        (None, Some(disk)) => LocalUsers::in_folder(node, disk, default)?,
+        (None, None) => {
             let users = ClusterUsers::new(node, default.clone());
             drop(node.install_users(Users::new(default, [])));
             node.set_user_store(Arc::new(ClusterUserStore(Arc::clone(&users))));

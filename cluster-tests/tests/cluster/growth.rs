@@ -2,9 +2,12 @@
 
 use std::{net::SocketAddr, process::Command};
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Node, Server, Wire, run};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Node, Server, Wire};
 
-use crate::backups::{assert_has_sample, store_sample};
+use crate::{
+    backups::{assert_has_sample, store_sample},
+    only_copies::set_aside,
+};
 
 /// Runs a single node on the data folder of this one.
 fn run_alone(node: &Node, use_it: impl FnOnce(SocketAddr)) -> Server {
@@ -13,7 +16,7 @@ fn run_alone(node: &Node, use_it: impl FnOnce(SocketAddr)) -> Server {
     server
 }
 
-fn wait_for_reason(cluster: &Cluster, node: usize, words: &str) {
+pub(crate) fn wait_for_reason(cluster: &Cluster, node: usize, words: &str) {
     cluster.wait(words, || cluster.nodes[node].readiness().err().filter(|why| why.contains(words)));
 }
 
@@ -57,10 +60,7 @@ fn nodes_with_different_data_wait_for_a_choice_and_copies_do_not() {
     cluster.nodes.iter_mut().for_each(Node::start);
     (0..3).for_each(|node| wait_for_reason(&cluster, node, "have different keys or users"));
     cluster.nodes[0].kill();
-    assert_eq!(
-        run(&["set-aside", "--data-dir", cluster.nodes[0].data.to_str().unwrap()], &[], b"").code,
-        Some(0)
-    );
+    set_aside(&cluster.nodes[0]);
     cluster.nodes[0].start();
     cluster.wait_until_serving(&[0, 1, 2]);
     cluster.nodes.iter().for_each(|node| assert_has_sample(node.client));

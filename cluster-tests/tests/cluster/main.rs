@@ -28,6 +28,7 @@ mod lossy_links;
 mod many_keys;
 mod membership;
 mod networks;
+mod only_copies;
 mod operators;
 mod outages;
 mod partial_partitions;

@@ -29,6 +29,13 @@ pub(crate) enum Sighting {
     Silent(String),
 }
 
+impl Sighting {
+    /// Whether a member of a cluster has answered.
+    pub(crate) fn is_member(&self) -> bool {
+        matches!(self, Self::Who(who) if !who.cluster_id.is_empty())
+    }
+}
+
 /// The decision of a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Round {

@@ -89,6 +89,28 @@ impl ClusterNode {
         }
     }
 
+    /// Whether a member of a cluster answers at `--peers`.
+    pub async fn sees_cluster(&self) -> bool {
+        self.ask_peers().await.0.iter().any(|(_, answer)| answer.is_member())
+    }
+
+    /// Waits until [that is so](Self::sees_cluster), for a node that cannot use its data folder for this reason. The node answers no
+    /// peer meanwhile, so that new nodes do not form an empty cluster with it.
+    pub async fn wait_for_cluster(&self, why: &str) {
+        let why = format!(
+            "{why}, and no node of a cluster answers at --peers from which to get the data again; start the other nodes; \
+             if no node has the data, stop this one, run 'carillon set-aside' on its data folder, and restore a backup"
+        );
+        let mut is_logged = false;
+        while !self.sees_cluster().await {
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::error!(why, "this node serves no clients");
+                self.set_condition(Condition::Joining(why.clone()));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
     /// The decision of a round. This node forms a cluster only with the consent of the others.
     async fn conclude(&self, answers: Vec<(String, Sighting)>, unresolved: Vec<(String, String)>) -> Round {
         let blank = blank_runs(&answers);
@@ -167,9 +189,7 @@ impl ClusterNode {
         });
         let mut answers = futures_util::future::join_all(asked).await;
         // Only its cluster matters. It is no peer, and other nodes may not know it.
-        let has_cluster =
-            |answer: &Sighting| matches!(answer, Sighting::Who(who) if !who.cluster_id.is_empty());
-        answers.retain(|(addr, answer)| Some(addr) != former.as_ref() || has_cluster(answer));
+        answers.retain(|(addr, answer)| Some(addr) != former.as_ref() || answer.is_member());
         (answers, found.unresolved)
     }
 

@@ -73,6 +73,11 @@ struct Shortening {
 }
 
 impl KeyLog {
+    /// Whether a node without a cluster has stored keys or users in this folder. Ask before [`open`](Self::open).
+    pub fn is_used(disk: &Disk) -> bool {
+        [PREFIX, USERS_KEY].iter().any(|prefix| !disk.keys(prefix).is_empty())
+    }
+
     /// Restores `keys` from a data folder. `incarnation` identifies this run.
     pub fn open(disk: &Disk, keys: &NodeKeys, incarnation: u64) -> Result<Self, DiskError> {
         let (log, stored) = Self::load(disk, keys)?;
