@@ -86,6 +86,7 @@ announce_installations() {
 
 need_for_cluster() {
   need redis-server faketime ip=iproute2 openssl prometheus /usr/sbin/nutcracker=nutcracker
+  need /sbin/mkfs.ext4=e2fsprogs /sbin/mkfs.xfs=xfsprogs /sbin/mkfs.btrfs=btrfs-progs
   # Here, so that no test waits for a download.
   has_tool redis || true
   has_tool valkey || true

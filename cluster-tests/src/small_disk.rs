@@ -7,25 +7,49 @@ use std::{
     process::Command,
 };
 
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use tempfile::TempDir;
 
 /// Bytes of each write while it is filled; at the end single bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// A small file system in memory; unmounted when dropped.
+/// The size of the sparse image of a real file system. `mkfs.xfs` needs 300 MiB.
+const IMAGE_BYTES: u64 = 512 << 20;
+
+/// A small file system; unmounted when dropped.
 #[derive(Debug)]
 pub struct SmallDisk {
     folder: TempDir,
 }
 
 impl SmallDisk {
-    /// Mounts one of `mib` MiB, which needs root. `None`, with a message on standard error, where that is not
+    /// Mounts one of `mib` MiB in memory, which needs root. `None`, with a message on standard error, where that is not
     /// permitted.
     pub fn mount(mib: u32) -> Option<Self> {
+        Self::mount_with(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"])
+    }
+
+    /// Mounts a real file system, such as `xfs`, on which `mib` MiB are free.
+    pub fn format(kind: &str, mib: u32) -> Option<Self> {
+        // The loop device keeps the image until it is unmounted.
+        let image = tempfile::NamedTempFile::new().expect("a temporary file");
+        image.as_file().set_len(IMAGE_BYTES).expect("a sparse file");
+        let path = image.path().to_str().expect("UTF-8");
+        // ext4 would keep 5 % for root, which nodes usually are not.
+        let options: &[&str] = if kind == "ext4" { &["-q", "-m0", "-b4096"] } else { &["-q"] };
+        let made = Command::new(format!("/sbin/mkfs.{kind}")).args(options).arg(path).output();
+        assert!(made.as_ref().is_ok_and(|made| made.status.success()), "mkfs.{kind}: {made:?}");
+        let disk = Self::mount_with(&["-t", kind, "-o", "loop", path])?;
+        let padding = File::create(disk.path().join("padding")).expect("a file on the small disk");
+        let volume = fstatvfs(&padding).expect("a size");
+        let bytes = volume.f_bavail * volume.f_frsize - (u64::from(mib) << 20);
+        fallocate(&padding, FallocateFlags::empty(), 0, bytes).expect("that much is free");
+        Some(disk)
+    }
+
+    fn mount_with(args: &[&str]) -> Option<Self> {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let options = format!("size={mib}m");
-        let mounted =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(folder.path()).output();
+        let mounted = Command::new("mount").args(args).arg(folder.path()).output();
         match mounted {
             Ok(output) if output.status.success() => Some(Self { folder }),
             refused => {
@@ -56,6 +80,8 @@ impl SmallDisk {
             File::options().append(true).create(true).open(self.ballast()).expect("a file on the small disk");
         for bytes in [CHUNK_BYTES, 1] {
             while ballast.write_all(&vec![0; bytes]).is_ok() {}
+            // A real file system then releases what it has set aside for these writes.
+            let _ = ballast.sync_all();
         }
     }
 
@@ -70,6 +96,8 @@ impl SmallDisk {
     /// Deletes the file that fills it.
     pub fn free(&self) {
         fs::remove_file(self.ballast()).expect("it was filled");
+        // btrfs frees the blocks with its next commit.
+        rustix::fs::syncfs(File::open(self.path()).expect("it is mounted")).expect("a sync");
     }
 }
 

@@ -12,9 +12,13 @@ use crate::full_disks::disk_of;
 const ALL: [usize; 3] = [0, 1, 2];
 
 fn form(mib: u32) -> Option<Cluster> {
+    form_on(|| SmallDisk::mount(mib))
+}
+
+fn form_on(disk: impl Fn() -> Option<SmallDisk>) -> Option<Cluster> {
     let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
     for node in &mut cluster.nodes {
-        node.set_disk(SmallDisk::mount(mib)?);
+        node.set_disk(disk()?);
     }
     cluster.start();
     Some(cluster)
@@ -54,8 +58,8 @@ fn use_up(wire: &mut Wire) {
 }
 
 /// All nodes exited at the same moment, and none started again.
-fn stay_full(time: Duration, has_other_files: bool) {
-    let Some(mut cluster) = form(64) else { return };
+fn stay_full(cluster: Option<Cluster>, time: Duration, has_other_files: bool) {
+    let Some(mut cluster) = cluster else { return };
     let mut wire = Wire::connect(cluster.nodes[0].client);
     let refusal = wire.say("config set maxmemory 100mb");
     assert!(
@@ -98,18 +102,43 @@ fn stay_full(time: Duration, has_other_files: bool) {
 
 #[test]
 fn keys_that_fill_all_volumes_end_no_node() {
-    stay_full(Duration::ZERO, false);
+    stay_full(form(64), Duration::ZERO, false);
 }
 
 #[test]
 fn other_files_that_fill_all_volumes_end_no_node() {
-    stay_full(Duration::ZERO, true);
+    stay_full(form(64), Duration::ZERO, true);
+}
+
+#[test]
+fn keys_that_fill_all_volumes_end_no_node_on_ext4() {
+    stay_full(form_on(|| SmallDisk::format("ext4", 64)), Duration::ZERO, false);
+}
+
+#[test]
+fn other_files_that_fill_all_volumes_end_no_node_on_ext4() {
+    stay_full(form_on(|| SmallDisk::format("ext4", 64)), Duration::ZERO, true);
+}
+
+#[test]
+fn keys_that_fill_all_volumes_end_no_node_on_xfs() {
+    stay_full(form_on(|| SmallDisk::format("xfs", 64)), Duration::ZERO, false);
+}
+
+#[test]
+fn other_files_that_fill_all_volumes_end_no_node_on_xfs() {
+    stay_full(form_on(|| SmallDisk::format("xfs", 64)), Duration::ZERO, true);
+}
+
+#[test]
+fn keys_that_fill_all_volumes_end_no_node_on_btrfs() {
+    stay_full(form_on(|| SmallDisk::format("btrfs", 64)), Duration::ZERO, false);
 }
 
 #[test]
 #[ignore = "takes ten minutes"]
 fn all_volumes_stay_full_for_ten_minutes() {
-    stay_full(Duration::from_secs(600), true);
+    stay_full(form(64), Duration::from_secs(600), true);
 }
 
 #[test]
@@ -132,7 +161,21 @@ fn one_full_volume_does_not_restrict_the_other_nodes() {
 /// The parts of an interrupted snapshot must not take the space of the next one.
 #[test]
 fn a_single_node_on_a_full_volume_survives_kills() {
-    let Some(disk) = SmallDisk::mount(64) else { return };
+    survive_kills(SmallDisk::mount(64));
+}
+
+#[test]
+fn a_single_node_on_a_full_volume_survives_kills_on_ext4() {
+    survive_kills(SmallDisk::format("ext4", 64));
+}
+
+#[test]
+fn a_single_node_on_a_full_volume_survives_kills_on_xfs() {
+    survive_kills(SmallDisk::format("xfs", 64));
+}
+
+fn survive_kills(disk: Option<SmallDisk>) {
+    let Some(disk) = disk else { return };
     let mut server = Server::carillon(&["--data-dir", disk.data().to_str().expect("UTF-8")]);
     let (seed, value) = (carillon_cluster_tests::seed(), "x".repeat(200_000));
     eprintln!("seed {seed}");
@@ -164,4 +207,21 @@ fn a_folder_that_was_set_aside_goes_when_space_is_short() {
     cluster.wait_until_serving(&ALL);
     assert_eq!(Wire::connect(cluster.nodes[2].client).say("dbsize"), "60");
     cluster.wait("the folder goes", || cluster.nodes[2].log().contains("space is short").then_some(()));
+}
+
+/// btrfs has no reserve, because it needs new blocks for each write, and frees no part of a file.
+#[test]
+fn a_node_on_btrfs_loses_nothing_when_other_files_fill_it() {
+    let Some(disk) = SmallDisk::format("btrfs", 64) else { return };
+    let mut server = Server::carillon(&["--data-dir", disk.data().to_str().expect("UTF-8")]);
+    let mut wire = Wire::connect(server.addr);
+    write_strings(&mut wire, 10);
+    disk.fill();
+    let counted = (0..10_000).take_while(|_| wire.try_ask(&["incr", "n"]).is_ok()).count();
+    assert!(counted < 10_000, "the volume is full");
+    server.kill();
+    disk.free();
+    server.start_again();
+    let after = Wire::connect(server.addr).say("incr n;dbsize");
+    assert!([1, 2].iter().any(|more| after == format!("{};11", counted + more)), "{after} after {counted}");
 }

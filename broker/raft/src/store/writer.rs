@@ -553,7 +553,7 @@ impl StoreWriter {
             }
         }
         all.insert(BATCH_KEY, sealed(BATCH_KEY, &last_batch.to_be_bytes()));
-        self.space.spend_or_wait(TREE_GROWTH_BYTES, || self.allocate_ahead())?;
+        self.allocate_ahead()?;
         if may_need_files {
             self.space.spend(TREE_GROWTH_BYTES, || self.write_tree(all, &blobs))?;
         } else {
@@ -568,10 +568,21 @@ impl StoreWriter {
     }
 
     /// Gives sled's file its next blocks, and those of its holes, because sled cannot repeat a write. Only a lack of space is an error.
+    ///
+    /// XFS wants free space for a whole range, even for blocks that the file has. So this asks only if some are missing, and in steps.
     fn allocate_ahead(&self) -> io::Result<()> {
-        let end = self.file.metadata()?.len().next_multiple_of(TREE_GROWTH_BYTES / 2) + TREE_GROWTH_BYTES;
-        let result = os::allocate(&self.file, end.saturating_sub(8 * TREE_GROWTH_BYTES)..end);
-        result.or_else(|error| if is_lack_of_space(&error) { Err(error) } else { Ok(()) })
+        const STEP: u64 = TREE_GROWTH_BYTES / 2;
+        let file = self.file.metadata()?;
+        let end = file.len().next_multiple_of(STEP) + TREE_GROWTH_BYTES;
+        if file.blocks() * 512 >= end {
+            return Ok(());
+        }
+        (end.saturating_sub(8 * TREE_GROWTH_BYTES)..end).step_by(STEP as usize).try_for_each(|start| {
+            self.space.spend_or_wait(STEP, || match os::allocate(&self.file, start..start + STEP) {
+                Err(error) if is_lack_of_space(&error) => Err(error),
+                _ => Ok(()),
+            })
+        })
     }
 
     /// `blobs` are the files that sled has before this write.

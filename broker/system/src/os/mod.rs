@@ -22,6 +22,13 @@ pub fn free_bytes(file: &std::fs::File) -> Option<u64> {
     Some(volume.f_bavail.saturating_mul(volume.f_frsize))
 }
 
+/// Whether the blocks of a file are free when it is shortened. btrfs frees only whole extents, which can have hundreds of megabytes.
+pub fn frees_blocks_in_parts(file: &std::fs::File) -> bool {
+    /// `BTRFS_SUPER_MAGIC` of statfs(2). The type of the field differs between systems.
+    const BTRFS: i128 = 0x9123_683e;
+    !rustix::fs::fstatfs(file).is_ok_and(|volume| i128::from(volume.f_type) == BTRFS)
+}
+
 /// The same tests for this system's code and for the portable code.
 #[cfg(test)]
 mod tests {

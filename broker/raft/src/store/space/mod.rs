@@ -24,8 +24,8 @@ use self::{
 };
 use super::{aside, journal::Change, segments::Segments};
 
-/// Free space beside each write, for the blocks of the file system itself.
-const MARGIN: u64 = 64 * 1024;
+/// Free space beside each write, for the blocks of the file system itself. XFS wants about 200 KiB to create a file.
+const MARGIN: u64 = 384 * 1024;
 
 /// A write that can wait leaves this much for the next start.
 const START_BYTES: u64 = 3 * MIB / 2;

@@ -19,6 +19,9 @@ use crate::store::{
 /// The file is up to twice this much larger than needed, so that most writes do not change it.
 const STEP: u64 = 2 * MIB;
 
+/// Less than this is not worth another attempt to grow.
+const STEP_BYTES_MIN: u64 = 16 * 1024;
+
 /// A growing folder leaves this much. Another node on the same volume may have just released it for a write.
 const LEFT_BYTES: u64 = 8 * MIB;
 
@@ -52,10 +55,14 @@ impl Spare {
 impl Reserve {
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let file = private::options().open(folder.join(RESERVE_FILE))?;
-        let len = occupied(&file)?;
+        let is_supported = os::frees_blocks_in_parts(&file);
+        let len = if is_supported { occupied(&file)? } else { 0 };
         file.set_len(len)?;
         let mut reserve =
             Self { file, len, is_supported: true, folder: folder.to_owned(), spares: Vec::new() };
+        if !is_supported {
+            reserve.give_up();
+        }
         for path in spare_files(folder) {
             let file = private::options().open(&path)?;
             reserve.add(path, file.into())?;
@@ -81,7 +88,7 @@ impl Reserve {
     fn add(&mut self, path: PathBuf, file: Arc<File>) -> io::Result<()> {
         let len = occupied(&file)?;
         // After a crash it can still have its other name, and be needed.
-        if len == 0 || file.metadata()?.nlink() > 1 {
+        if len == 0 || !self.is_supported || file.metadata()?.nlink() > 1 {
             return fs::remove_file(path);
         }
         self.spares.push(Spare { path, file, len });
@@ -156,24 +163,32 @@ impl Reserve {
 
     /// A lack of space is no error.
     fn grow(&mut self, bytes: u64) -> io::Result<()> {
-        if bytes == 0 || !self.is_supported {
-            return Ok(());
-        }
-        let (before, result) = (self.len, os::allocate(&self.file, self.len..self.len + bytes));
-        let allocated = (self.file.metadata()?.blocks() * 512).clamp(before, before + bytes);
-        self.len = if result.is_ok() { allocated } else { before };
-        self.file.set_len(self.len)?;
-        match result {
-            Err(error) if is_lack_of_space(&error) || error.kind() == io::ErrorKind::Interrupted => {}
-            Ok(()) if self.len > before => {}
-            _ => {
-                tracing::info!(
-                    "this file system cannot reserve space; do not let other files fill the volume"
-                );
-                self.is_supported = false;
+        let (end, mut step) = (self.len + bytes, bytes);
+        while self.len < end && self.is_supported {
+            let range = self.len..end.min(self.len + step);
+            let result = os::allocate(&self.file, range.clone());
+            if result.is_ok() {
+                self.len = (self.file.metadata()?.blocks() * 512).clamp(range.start, range.end);
+            }
+            self.file.set_len(self.len)?;
+            match result {
+                Ok(()) if self.len > range.start => {}
+                Err(error) if is_lack_of_space(&error) || error.kind() == io::ErrorKind::Interrupted => {
+                    // XFS never gives away all that it reports as free.
+                    step /= 2;
+                    if step < STEP_BYTES_MIN {
+                        break;
+                    }
+                }
+                _ => self.give_up(),
             }
         }
         Ok(())
+    }
+
+    fn give_up(&mut self) {
+        tracing::info!("this file system cannot reserve space; do not let other files fill the volume");
+        self.is_supported = false;
     }
 }
 
