@@ -7,6 +7,7 @@
 //! with a real Redis byte by byte, and run it in a simulation.
 
 pub mod certificate;
+pub mod cluster_id;
 pub mod command;
 pub mod incident;
 mod labelled;

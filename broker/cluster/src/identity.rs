@@ -1,13 +1,16 @@
 //! The node's identity, assigned by its cluster and stored on disk.
 
 use carillon_mesh::quic::EndpointKeys;
+use carillon_proto::cluster_id;
 use carillon_raft::{
     Member,
     store::{Disk, DiskError, OwnData},
 };
+use carillon_system::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 
 const IDENTITY_KEY: &[u8] = b"identity";
+const SUCCESSOR_KEY: &[u8] = b"successor";
 const NAME_KEY: &[u8] = b"name";
 const ENDPOINT_KEY: &[u8] = b"endpoint";
 
@@ -15,7 +18,7 @@ const ENDPOINT_KEY: &[u8] = b"endpoint";
 /// an empty log could vote twice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The cluster's random id.
+    /// The [id of its cluster](cluster_id).
     pub cluster_id: String,
     /// The node's id.
     pub node: u64,
@@ -27,7 +30,7 @@ pub struct Identity {
 impl Identity {
     /// For the first node of a new cluster.
     pub(crate) fn first(own_data: Option<u64>) -> Self {
-        Self { cluster_id: format!("{:032x}", rand::random::<u128>()), node: 1, own_data }
+        Self { cluster_id: cluster_id::first(rand::random()), node: 1, own_data }
     }
 
     /// Loads the identity from a data folder, if there is one.
@@ -49,10 +52,13 @@ impl Identity {
         stored.map_err(|source| DiskError::Io { path: disk.path().to_owned(), source })
     }
 
-    /// Makes the data folder of a member that of a new cluster with the same keys and users. The other members cannot link to it,
-    /// because it has another id.
+    /// Makes the data folder of a member that of a new cluster with the same keys and users. That cluster replaces the member's,
+    /// and any successor of which the member knows.
     pub async fn rescue(disk: &Disk, member: Member) -> Result<Self, DiskError> {
-        let identity = Self::first(None);
+        let own = Self::load(disk)?.map(|own| own.cluster_id).unwrap_or_default();
+        let latest = stored_successor(disk)?.filter(|other| cluster_id::replaces(other, &own)).unwrap_or(own);
+        let cluster_id = cluster_id::after_rescue(&latest, unix_ms(), rand::random());
+        let identity = Self { cluster_id, node: 1, own_data: None };
         identity.store(disk, OwnData::of_member(disk).await?, Some(member)).await?;
         Ok(identity)
     }
@@ -68,6 +74,15 @@ pub fn joined_name(disk: &Disk, older_default: &str) -> Result<Option<String>, D
 /// Stores the name, before the node joins with it.
 pub(crate) async fn store_name(disk: &Disk, name: &str) -> Result<(), DiskError> {
     put(disk, NAME_KEY, &name).await
+}
+
+/// The last cluster that has replaced one of this data folder.
+pub(crate) fn stored_successor(disk: &Disk) -> Result<Option<String>, DiskError> {
+    disk.found(SUCCESSOR_KEY)
+}
+
+pub(crate) async fn store_successor(disk: &Disk, cluster_id: &str) -> Result<(), DiskError> {
+    put(disk, SUCCESSOR_KEY, &cluster_id).await
 }
 
 /// Loads the endpoint's keys from a data folder, or creates them.

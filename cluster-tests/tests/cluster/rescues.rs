@@ -1,10 +1,16 @@
 //! `carillon rescue`.
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Node, Server, Wire};
 
-use crate::backups::{assert_ends, assert_has_sample, operate, store_sample};
+use crate::{
+    backups::{assert_ends, assert_has_sample, operate, store_sample},
+    growth::wait_for_reason,
+    only_copies::set_aside,
+};
 
 const ALL: [usize; 3] = [0, 1, 2];
+
+const REPLACED: &str = "has replaced the cluster of this node";
 
 /// Waits until the command without `--force` says this.
 fn wait_for_refusal(cluster: &Cluster, node: usize, words: &str) {
@@ -69,4 +75,80 @@ fn of_two_survivors_only_the_one_with_the_newer_log_is_rescued() {
     wait_for_refusal(&cluster, older, "is in another cluster");
     assert_has_sample(cluster.nodes[newer].client);
     assert_eq!(Wire::connect(cluster.nodes[newer].client).say("incr n"), "8");
+}
+
+/// Both clusters were ready, and a lock had two holders.
+#[test]
+fn old_nodes_that_return_after_a_rescue_never_serve() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    store_sample(cluster.nodes[0].client);
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    rescue(&cluster, 0);
+    cluster.wait_until_serving(&[0]);
+    // The second time they have only their disks to tell them.
+    for _ in 0..2 {
+        cluster.nodes[1..].iter_mut().for_each(Node::start);
+        for old in [1, 2] {
+            wait_for_reason(&cluster, old, REPLACED);
+            assert!(!cluster.nodes[old].log_since_start().contains("ready for clients"));
+        }
+        assert_eq!(cluster.nodes[1].terminate(), Some(0));
+        cluster.nodes.iter_mut().for_each(Node::kill);
+    }
+    // A new node joins the rescued cluster, although it sees the old one, too.
+    set_aside(&cluster.nodes[1]);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.wait_until_serving(&[0, 1]);
+    assert_has_sample(cluster.nodes[1].client);
+    let status = operate(cluster.nodes[0].admin, &["status"], b"").output;
+    assert!(status.starts_with("Not healthy") && status.contains("only 2 of the 3 nodes"), "{status}");
+    assert_eq!(cluster.nodes[0].metric("carillon_members_expected"), Some(3.0));
+}
+
+#[test]
+fn a_rescue_of_a_node_that_was_only_cut_off_wins_and_can_be_undone() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    cluster.network.part(&[0]);
+    cluster.wait_until_serving(&[1, 2]);
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
+    let mut client = Wire::connect(sidecar.addr);
+    assert_eq!(client.say("set side old"), "OK");
+    rescue(&cluster, 0);
+    cluster.wait_until_serving(&[0]);
+    assert_eq!(Wire::connect(cluster.nodes[0].client).say("set side rescued"), "OK");
+
+    // The sidecar reaches both clusters, which cannot reach each other.
+    cluster.wait("the client moves", || (client.say("get side") == "rescued").then_some(()));
+    assert!((0..10).all(|_| Wire::connect(sidecar.addr).say("get side") == "rescued"));
+    let mut direct = Wire::connect(cluster.nodes[1].client);
+    assert_eq!(direct.say("get side"), "old");
+
+    cluster.network.heal();
+    for old in [1, 2] {
+        wait_for_reason(&cluster, old, REPLACED);
+    }
+    assert!(direct.try_ask(&["ping"]).is_err());
+
+    // The runbook's way back.
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes[1].start();
+    rescue(&cluster, 1);
+    cluster.wait_until_serving(&[1]);
+    assert_eq!(client.say("get side"), "old");
+    cluster.nodes[0].start();
+    wait_for_reason(&cluster, 0, REPLACED);
+}
+
+#[test]
+fn of_two_rescued_clusters_only_one_goes_on() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    cluster.nodes[2].kill();
+    cluster.network.part(&[0]);
+    for node in [0, 1] {
+        rescue(&cluster, node);
+    }
+    cluster.wait_until_serving(&[0]);
+    cluster.network.heal();
+    wait_for_reason(&cluster, 0, REPLACED);
+    cluster.wait_until_serving(&[1]);
 }

@@ -258,6 +258,9 @@ pub struct WhoReply {
     /// A digest of the keys and users that it had before it was in a cluster, if it had any.
     #[prost(uint64, optional, tag = "8")]
     pub own_data: Option<u64>,
+    /// The cluster that has replaced its own after a rescue; empty if it knows none.
+    #[prost(string, tag = "9")]
+    pub successor: String,
 }
 
 /// Asks to become a member, or to form a cluster.

@@ -30,7 +30,7 @@ pub fn rescue(settings: &RescueSettings) -> ExitCode {
     match run(settings) {
         Ok(formed) if settings.admin.json => super::print_line(&formed.to_string()),
         Ok(formed) => super::print_line(&format!(
-            "Formed cluster {}. Stop the other old members. Nodes with empty data folders then join it.",
+            "Formed cluster {}. Start the other nodes with empty data folders, so that they join it.",
             text(&formed["cluster_id"])
         )),
         Err(text) => return fail(&text),
@@ -48,7 +48,7 @@ fn run(RescueSettings { force, admin }: &RescueSettings) -> Result<Value, String
     eprintln!(
         "{} has {}{}.\n\
          Changes that have not reached it will be missing, even if clients got OK: counters can go back, and locks be lost.\n\
-         The data folders of {} can never join the new cluster. If those nodes are only out of reach, you get two clusters.",
+         The data folders of {} can never join the new cluster. If those nodes are only out of reach, they serve until they meet it, and what they store is lost.",
         text(&plan["name"]),
         amounts(&plan),
         changed.unwrap_or_default(),

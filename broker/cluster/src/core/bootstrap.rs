@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_proto::peer::WhoReply;
+use carillon_proto::{cluster_id::replaces, peer::WhoReply};
 
 /// The node's own data for the decision.
 #[derive(Clone, Debug)]
@@ -80,9 +80,10 @@ impl Round {
             }
         }
         // A node of an existing cluster decides, but not between two clusters.
-        let mut clusters = clusters.into_iter();
+        let mut clusters =
+            clusters.iter().filter(|(id, _)| !clusters.keys().any(|other| replaces(other, id)));
         match (clusters.next(), clusters.next()) {
-            (Some((_, addr)), None) if may_join => return Self::Join(addr),
+            (Some((_, addr)), None) if may_join => return Self::Join(addr.clone()),
             (Some((_, addr)), None) => {
                 return Self::Wait(format!(
                     "this node has keys or users from running alone, and the cluster at {addr} has not begun with them; \

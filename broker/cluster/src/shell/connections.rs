@@ -447,11 +447,15 @@ impl ClusterNode {
         Ok(Some(link))
     }
 
-    /// The answer may also be that this node was removed from the cluster.
+    /// The answer may also be that this node was removed from the cluster, or that the other one was rescued.
     async fn connect(&self, addr: SocketAddr, is_link: bool) -> Result<Link, PeerError> {
         let connected = self.endpoint.dial(addr, &self.hello(is_link)).await;
-        if matches!(&connected, Err(PeerError::Refused(refusal)) if refusal.is_removed) {
-            self.input(Input::Removed);
+        match &connected {
+            Err(PeerError::Refused(refusal)) if refusal.is_removed => self.input(Input::Removed),
+            Err(PeerError::Refused(refusal)) if !refusal.is_temporary && self.successor().is_none() => {
+                self.look_at(addr).await;
+            }
+            _ => {}
         }
         connected
     }

@@ -9,7 +9,10 @@ use std::{
 };
 
 use carillon_mesh::quic::Link;
-use carillon_proto::peer::{Hello, reply, request};
+use carillon_proto::{
+    cluster_id::replaces,
+    peer::{Hello, reply, request},
+};
 use carillon_system::lock::lock;
 use futures_util::future::join_all;
 
@@ -88,8 +91,15 @@ impl ClusterNode {
         if cluster_id.is_empty() || cluster_id == own {
             return;
         }
+        self.note_cluster(cluster_id);
         let is_new = self.foreign.see(cluster_id, name, addr.to_owned(), Instant::now());
-        if is_new {
+        if is_new && replaces(own, cluster_id) {
+            tracing::warn!(
+                node = name,
+                addr,
+                "a node from before the rescue is running; stop it, and run 'carillon set-aside' on its data folder"
+            );
+        } else if is_new && !replaces(cluster_id, own) {
             tracing::error!(
                 foreign = cluster_id,
                 own,
@@ -122,7 +132,8 @@ impl ClusterNode {
         }
     }
 
-    async fn look_at(&self, addr: std::net::SocketAddr) {
+    /// Asks the node at an address for its cluster.
+    pub(super) async fn look_at(&self, addr: std::net::SocketAddr) {
         // Connects without a cluster id, because a node of another cluster would reject a member of this one.
         let hello = Hello { cluster_id: String::new(), node: 0, ..self.hello(false) };
         let asked = async {
@@ -132,7 +143,15 @@ impl ClusterNode {
             answer
         };
         match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
-            Ok(Ok(reply::Kind::Who(who))) => self.meet(&who.cluster_id, &who.name, &addr.to_string()),
+            Ok(Ok(reply::Kind::Who(who))) => {
+                self.note_cluster(&who.successor);
+                self.meet(&who.cluster_id, &who.name, &addr.to_string());
+                let own = self.hello(false);
+                if replaces(&own.cluster_id, &who.cluster_id) && who.successor != own.cluster_id {
+                    // That node may not know this address. It rejects the connection, and has then met its successor.
+                    let _ = tokio::time::timeout(ANSWER_TIME_MAX, self.endpoint.dial(addr, &own)).await;
+                }
+            }
             Ok(Ok(_)) | Err(_) => {}
             Ok(Err(error)) => tracing::debug!(%addr, %error, "a peer did not identify itself"),
         }

@@ -37,7 +37,7 @@ impl ClusterNode {
     /// A text that names the missing voters, if no majority is reachable from here. Nodes that are too old for a link may be a majority
     /// that serves, and the advice for a lost one would destroy their data.
     fn lost_majority(&self) -> Option<String> {
-        if self.peers.too_old().is_some() {
+        if self.peers.too_old().is_some() || self.successor().is_some() {
             return None;
         }
         self.with_facts(self.membership.get()?, |facts| {
@@ -59,7 +59,7 @@ impl ClusterNode {
         }
     }
 
-    /// Fails unless the majority is lost, and no reachable member has a newer log. Returns the names of the other members.
+    /// Fails unless the majority is lost or the cluster is replaced, and no reachable member has a newer log. Returns the names of the other members.
     pub async fn check_rescue(&self) -> Result<Vec<String>, String> {
         let (Some(state), Some(raft)) =
             (self.state().filter(|state| !state.members.is_empty()), self.raft.get())
@@ -69,7 +69,7 @@ impl ClusterNode {
                     .to_owned(),
             );
         };
-        if self.majority.report().and(self.lost_majority()).is_none() {
+        if self.majority.report().and(self.lost_majority()).or(self.successor()).is_none() {
             return Err("this node reaches a majority of its cluster, or has missed it for only a few seconds; see 'carillon nodes'".to_owned());
         }
         self.look_at_peers().await;
@@ -97,6 +97,7 @@ impl ClusterNode {
 
     /// Ends the membership, as if the cluster had removed this node.
     pub fn give_up(&self) {
+        self.given_up.notify_one();
         self.input(Input::Removed);
     }
 
@@ -109,7 +110,7 @@ impl ClusterNode {
             interval.tick().await;
             let Some(why) = self.lost_majority() else {
                 since = None;
-                if self.majority.set(None) && self.peers.too_old().is_none() {
+                if self.majority.set(None) && self.peers.too_old().or(self.successor()).is_none() {
                     tracing::info!("the majority of the voters is reachable again");
                 }
                 continue;

@@ -21,6 +21,7 @@ mod rpc_server;
 mod slow_links;
 mod start;
 mod status;
+mod successor;
 mod trace;
 mod users;
 
@@ -52,7 +53,7 @@ pub use self::{
 };
 use self::{
     connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
-    member::Asker,
+    member::Asker, successor::Successor,
 };
 use crate::{Condition, Core, Identity, Input, LeaseTimes, census::Census, discovery};
 pub use counts::Counted;
@@ -147,6 +148,9 @@ pub struct ClusterNode {
     /// The latest [`Facts::slow_links`](crate::Facts::slow_links).
     slow_links: Mutex<Vec<u64>>,
     foreign: ForeignClusters,
+    successor: Successor,
+    /// Signals that the membership must end.
+    given_up: Notify,
     /// Held while names are listed for another node.
     listing: tokio::sync::Mutex<()>,
     census: Mutex<Census>,
@@ -206,6 +210,8 @@ impl ClusterNode {
             lateness: AtomicU64::default(),
             slow_links: Mutex::default(),
             foreign: ForeignClusters::default(),
+            successor: Successor::default(),
+            given_up: Notify::new(),
             listing: tokio::sync::Mutex::default(),
             census: Mutex::default(),
             rosters_due: AtomicU64::new(0),

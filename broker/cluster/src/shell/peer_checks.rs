@@ -122,6 +122,7 @@ impl ClusterNode {
         if let Ok(reply::Kind::Who(who)) = link.call(request::Kind::Who(()), ROUND).await
             && who.now_ms > 0
         {
+            self.note_cluster(&who.successor);
             let (pair, own) = (self.pair(link), self.checks.fingerprint());
             let warning = (who.fingerprint != own).then(|| {
                 format!(

@@ -43,7 +43,11 @@ impl ClusterNode {
             request::Kind::Who(()) => reply::Kind::Who(self.who_reply()),
             // The core would report a lost majority.
             request::Kind::Join(_) => {
-                match self.peers.too_old().filter(|_| self.condition() != Condition::Serving) {
+                match self
+                    .why_replaced()
+                    .or(self.peers.too_old())
+                    .filter(|_| self.condition() != Condition::Serving)
+                {
                     Some(why) => refuse(Refusal::temporary(why)),
                     None => self.ask_core(request).await,
                 }
@@ -102,6 +106,7 @@ impl ClusterNode {
             now_ms: unix_ms(),
             fingerprint: self.checks.fingerprint(),
             own_data: self.own_data(),
+            successor: self.successor().unwrap_or_default(),
             addr: self.settings.advertise.clone(),
         }
     }

@@ -18,10 +18,17 @@ use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{ClusterNode, Membership, reads};
-use crate::{Condition, Core, CoreSettings, Ended, Identity, identity::store_name};
+use crate::{
+    Condition, Core, CoreSettings, Ended, Identity,
+    identity::{store_name, stored_successor},
+};
 
 /// Timeout for the answer of another node's system. Later ones are useless: an election is about to begin.
 const PROBE_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// How long a restarted node waits for silent peers, which may belong to a rescued cluster. An answer needs three round trips, and an
+/// election runs meanwhile.
+const FIRST_LOOK_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// Timeout for the only voter to apply its own log.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(60);
@@ -154,7 +161,15 @@ impl ClusterNode {
                 tasks.spawn("majority", Arc::clone(self).watch_majority()),
                 tasks.spawn_endless("delays", Arc::clone(self).watch_delays(disk.clone(), raft.times())),
             ]);
-            Ok(self.run_core(membership, inbox, events).await)
+            self.note_cluster(&stored_successor(disk)?.unwrap_or_default());
+            if is_restart {
+                let _ = tokio::time::timeout(FIRST_LOOK_TIME_MAX, self.look_at_peers()).await;
+            }
+            let ended = self.run_core(membership, inbox, events).await;
+            if ended == Ended::Removed {
+                self.stand_by(disk).await?;
+            }
+            Ok(ended)
         })
     }
 

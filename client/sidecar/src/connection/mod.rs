@@ -23,17 +23,17 @@ use carillon_client::{
     relay::{Link, NodeSocket, READ_BYTES},
 };
 use carillon_proto::incident::Incident;
-use carillon_session::{Failover, Greeted, Place, Session, shown};
+use carillon_session::{Failover, Place, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
     confirmations::Confirmations,
     keys::Keys,
     requests::Requests,
-    sockets::{Sockets, Turn},
+    sockets::{Search, Sockets, Turn},
     tap::Tap,
 };
-use crate::{CloseReason, Sidecar, attempt::Dial, clients::Seat};
+use crate::{CloseReason, Sidecar, clients::Seat};
 
 pub(crate) use self::requests::UNKNOWN_CARILLON;
 
@@ -62,7 +62,7 @@ struct Connection {
     requests: Requests,
     session: Session,
     failover: Failover<NodeSocket>,
-    search: Option<Dial<Greeted<NodeSocket>>>,
+    search: Search,
     redis: Option<Box<AtRedis>>,
     /// When the client closed its side.
     closed: Option<Instant>,
@@ -86,7 +86,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String, ip: Op
         requests: Requests::new(Arc::clone(&seat.pod), settings.argument_bytes_max),
         session: Session::new(seat.first, sidecar.redis.is_some(), settings.clients_bytes_max, publications),
         failover: Failover::new(settings.patience),
-        search: None,
+        search: Search::default(),
         redis: sidecar.redis.as_ref().map(|_| Box::default()),
         closed: None,
         stalled_since: None,
@@ -280,7 +280,7 @@ impl Connection {
             self.session.give_up(&mut self.client.output);
             self.report_unknown_outcomes();
         }
-        (self.redis, self.search) = (None, None);
+        (self.redis, self.search) = (None, Search::default());
         if let Some(NodeSocket { mut link, .. }) = self.failover.take_link() {
             // Without QUIT, counts wait for a subscriber to arrive again. After a gap it does: its library reconnects.
             let is_final = reason != CloseReason::Gap && !self.session.subscriptions.is_empty();

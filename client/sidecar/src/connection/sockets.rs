@@ -20,8 +20,15 @@ pub(super) struct Sockets<'a, 'b> {
     pub(super) sidecar: &'a Sidecar,
     pub(super) pod: &'a Pod,
     pub(super) context: &'a mut Context<'b>,
+    pub(super) search: &'a mut Search,
+}
+
+#[derive(Default)]
+pub(super) struct Search {
     /// The client's attempt to reach a node.
-    pub(super) search: &'a mut Option<Dial<Greeted<NodeSocket>>>,
+    dial: Option<Dial<Greeted<NodeSocket>>>,
+    /// The number of rescues when the client last reached one.
+    rescues: u64,
 }
 
 impl NodeNetwork for Sockets<'_, '_> {
@@ -33,15 +40,23 @@ impl NodeNetwork for Sockets<'_, '_> {
             present.iter().for_each(|node| nodes.avoid(&node.endpoint));
             nodes.dial(failures, Some(Arc::clone(&self.pod.dials)))
         };
-        poll_dial(self.search, start, self.context)
-            .map(|found| found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())
+        // Read first, so that no rescue is missed. The client that discovers one therefore moves twice.
+        let rescues = nodes.rescues();
+        let found = std::task::ready!(poll_dial(&mut self.search.dial, start, self.context));
+        if found.is_ok() {
+            self.search.rescues = rescues;
+        }
+        Poll::Ready(found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())
     }
 
     fn stop_search(&mut self) {
-        *self.search = None;
+        self.search.dial = None;
     }
 
     fn read(&mut self, node: &mut NodeSocket) -> Poll<io::Result<()>> {
+        if self.search.rescues != self.sidecar.nodes.rescues() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         node.link.poll_read(self.context).map_ok(|()| self.sidecar.nodes.note_heard())
     }
 

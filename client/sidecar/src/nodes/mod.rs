@@ -1,5 +1,6 @@
 //! Opens connections to the nodes, and knows whether one answers.
 
+mod rescues;
 mod resolver;
 mod survey;
 
@@ -21,7 +22,7 @@ use carillon_session::{Greeted, shown};
 use carillon_system::lock::lock;
 use tokio::{sync::Semaphore, time::sleep};
 
-use self::resolver::Resolver;
+use self::{rescues::Rescues, resolver::Resolver};
 use crate::{
     attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, open, within},
     tcp,
@@ -32,8 +33,8 @@ pub(crate) use self::survey::{Finding, Survey};
 /// The problem of a sidecar that has just started.
 pub(crate) const NO_ANSWER_YET: &str = "no node has answered yet";
 
-/// The first commands on a connection to a node. Their replies say whether clients must log in, and the period.
-const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
+/// The first commands on a connection to a node. Their replies are the cluster's id, whether clients must log in, and the period.
+const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$7\r\nCLUSTER\r\n*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
 
 /// After this many failures in a row, or a timeout, the sidecar reports that no node answers.
 const FAILURES_MAX: u32 = 6;
@@ -45,6 +46,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Nodes {
     dialer: Dialer,
     resolver: Arc<Resolver>,
+    rescues: Arc<Rescues>,
     was_heard: AtomicBool,
     problem: Mutex<Option<String>>,
 }
@@ -66,6 +68,7 @@ impl Nodes {
                 BACKOFF,
             ),
             resolver,
+            rescues: Arc::default(),
             was_heard: AtomicBool::new(false),
             problem: Mutex::new(Some(NO_ANSWER_YET.to_owned())),
         }
@@ -82,8 +85,15 @@ impl Nodes {
             back_off(failures).await;
             let _permit = if let Some(dials) = &dials { dials.acquire().await.ok() } else { None };
             let open = |Address { endpoint, .. }| {
-                let resolver = Arc::clone(&nodes.resolver);
-                async move { within(CONNECT_TIME_MAX, &endpoint, greet(&*resolver, endpoint.clone())).await }
+                let nodes = Arc::clone(&nodes);
+                async move {
+                    within(
+                        CONNECT_TIME_MAX,
+                        &endpoint,
+                        greet(&*nodes.resolver, &nodes.rescues, endpoint.clone()),
+                    )
+                    .await
+                }
             };
             nodes.dialer.connect_with(open).await.map_err(|failed| failed.error)
         })
@@ -92,6 +102,11 @@ impl Nodes {
     /// Lets all other nodes come first.
     pub(crate) fn avoid(&self, endpoint: &Endpoint) {
         self.dialer.failed(&endpoint.to_string());
+    }
+
+    /// How often a rescued cluster has replaced the one that the sidecar was using.
+    pub(crate) fn rescues(&self) -> u64 {
+        self.rescues.count()
     }
 
     pub(crate) fn note_heard(&self) {
@@ -135,19 +150,32 @@ impl Nodes {
     }
 }
 
-async fn greet(network: &dyn Transport, endpoint: Endpoint) -> Result<Greeted<NodeSocket>, ConnectError> {
+async fn greet(
+    network: &dyn Transport,
+    rescues: &Rescues,
+    endpoint: Endpoint,
+) -> Result<Greeted<NodeSocket>, ConnectError> {
     let mut node = NodeSocket { link: open(network, &endpoint).await?, endpoint };
     node.link.output.push(GREETING);
-    let (needs_login, period) = (next_number(&mut node).await? != 0, next_number(&mut node).await?);
+    let number = |reply: &[u8]| Fields(reply).integer().map(|number| number as u64);
+    let cluster = next_reply(&mut node, |reply| Fields(reply).bulk().map(shown)).await?;
+    let (needs_login, period) =
+        (next_reply(&mut node, number).await? != 0, next_reply(&mut node, number).await?);
+    rescues
+        .admit(&cluster)
+        .map_err(|reply| ConnectError::Refused { endpoint: node.endpoint.clone(), reply })?;
     Ok(Greeted { link: node, needs_login, period: Some(period), sent_bytes: GREETING.len() as u64 })
 }
 
-async fn next_number(node: &mut NodeSocket) -> Result<u64, ConnectError> {
+async fn next_reply<T>(
+    node: &mut NodeSocket,
+    read: impl FnOnce(&[u8]) -> Option<T>,
+) -> Result<T, ConnectError> {
     const TOO_OLD: &str =
         "it does not know CARILLON SESSION; --to needs nodes of the sidecar's version or newer";
     const NO_NODE: &str = "it is a Redis or a sidecar, and no node of Carillon; name the nodes in --to, and your Redis in --keys-at";
     let reply = ask(&mut node.link, &node.endpoint, b"").await?;
-    Fields(&reply).integer().map(|number| number as u64).ok_or_else(|| {
+    read(&reply).ok_or_else(|| {
         let reply = if reply.starts_with(b"-ERR unknown command") {
             NO_NODE.to_owned()
         } else if reply.starts_with(b"-ERR unknown") {

@@ -129,9 +129,9 @@ async fn visit(
 ) -> (Vec<Sighting>, Vec<Failure>) {
     let mut visits = JoinSet::new();
     for endpoint in endpoints {
-        let resolver = Arc::clone(&nodes.resolver);
+        let (resolver, rescues) = (Arc::clone(&nodes.resolver), Arc::clone(&nodes.rescues));
         visits.spawn(async move {
-            let sighting = async { sight(greet(&*resolver, endpoint.clone()).await?.link).await };
+            let sighting = async { sight(greet(&*resolver, &rescues, endpoint.clone()).await?.link).await };
             match within(CONNECT_TIME_MAX, &endpoint, sighting).await.map_err(Failure::from) {
                 Err(failure) if doubts_protocol => Err(failure.or_wrong_protocol(&endpoint).await),
                 result => result,
@@ -169,6 +169,8 @@ async fn compare(nodes: &Nodes, mut living: Vec<Sighting>, known: &Finding) -> F
         let again: JoinSet<_> = living.into_iter().map(|one| sight(one.node)).collect();
         living = again.join_all().await.into_iter().flatten().collect();
     }
+    // Some have answered before their successor did.
+    living.retain(|one| nodes.rescues.admit(&one.cluster).is_ok());
     living.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     let found = match &living[..] {
         [] => Finding::Nothing,

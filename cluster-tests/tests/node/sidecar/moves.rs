@@ -404,12 +404,12 @@ fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
         let mut start = [0; 256];
         let len = socket.peek(&mut start).unwrap_or_default();
         let start = String::from_utf8_lossy(&start[..len]);
-        start.contains("SESSION") && !start.contains("CLUSTER")
+        start.contains("SESSION")
     });
     let mut next = Wire::on(of_client.expect("the listener stays open")).expect("a socket");
     stage.cable.lead_to(stage.node.addr);
-    assert_eq!(next.hear(2), "CARILLON RELAY;CARILLON SESSION");
-    next.send(b":1\r\n:1\r\n");
+    assert_eq!(next.hear(3), "CARILLON CLUSTER;CARILLON RELAY;CARILLON SESSION");
+    next.send(b"$2\r\nid\r\n:1\r\n:1\r\n");
     let _restore = next.try_receive();
     next.send(b">2\r\n$15\r\ncarillon-closed\r\n$12\r\nauth_timeout\r\n");
     assert_eq!(client.say("ping"), "PONG");
