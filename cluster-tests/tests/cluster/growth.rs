@@ -32,7 +32,7 @@ fn a_cluster_begins_with_the_keys_and_users_of_a_node_that_ran_alone() {
             assert!(server.terminate());
         }
         run_alone(&cluster.nodes[(single + 1) % 3], |addr| {
-            drop(Wire::connect(addr).say("set tried v;del tried"));
+            drop(Wire::connect(addr).say("config set maxmemory 5mb;set tried v;del tried"));
         })
         .kill();
         for _ in 0..2 {
@@ -74,4 +74,21 @@ fn a_node_does_not_lose_its_data_to_an_existing_cluster() {
     wait_for_reason(&cluster, 3, "has not begun with them");
     cluster.nodes[3].kill();
     run_alone(&cluster.nodes[3], assert_has_sample).kill();
+}
+
+#[test]
+fn a_node_without_keys_brings_its_limits_and_is_no_conflict() {
+    let mut cluster =
+        Cluster::prepare(ClusterSettings { spare: 1, ..ClusterSettings::with_default_times(3) });
+    for (node, size) in [(2, "7mb"), (3, "9mb")] {
+        let requests = format!("config set maxmemory {size} maxmemory-policy noeviction");
+        run_alone(&cluster.nodes[node], |addr| assert_eq!(Wire::connect(addr).say(&requests), "OK")).kill();
+    }
+    cluster.start();
+    cluster.nodes[3].start();
+    cluster.wait_until_serving(&[0, 1, 2, 3]);
+    for node in &cluster.nodes {
+        let limits = Wire::connect(node.client).say("config get maxmemory;config get maxmemory-policy");
+        assert_eq!(limits, "maxmemory 7340032;maxmemory-policy noeviction");
+    }
 }

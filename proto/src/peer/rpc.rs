@@ -255,7 +255,7 @@ pub struct WhoReply {
     /// A number that is equal on nodes with the same cluster secret; 0 without a secret.
     #[prost(uint64, tag = "7")]
     pub fingerprint: u64,
-    /// A digest of the keys and users that it had before it was in a cluster, if it had any.
+    /// A digest of the keys and users that it had before it was in a cluster, if it had any; 0 if it had only limits.
     #[prost(uint64, optional, tag = "8")]
     pub own_data: Option<u64>,
     /// The cluster that has replaced its own after a rescue; empty if it knows none.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use carillon_proto::{cluster_id::replaces, peer::WhoReply};
+use carillon_raft::store::OwnData;
 
 /// The node's own data for the decision.
 #[derive(Clone, Debug)]
@@ -59,7 +60,8 @@ impl Round {
         let mut silent: Vec<String> =
             unresolved.into_iter().map(|(name, error)| format!("{name} ({error})")).collect();
         let (mut refused, mut other_expectation) = (None, None);
-        let (mut clusters, mut may_join) = (BTreeMap::new(), own.data.is_none());
+        let (mut clusters, mut may_join) =
+            (BTreeMap::new(), own.data.is_none_or(|data| data == OwnData::ONLY_LIMITS));
         let mut with_data: BTreeMap<_, _> =
             own.data.map(|data| (own.name.clone(), data)).into_iter().collect();
         for (addr, answer) in answers {
@@ -107,6 +109,10 @@ impl Round {
                 "node '{name}' expects {expect} nodes and this one {}; set the same --expect on all nodes",
                 own.expect
             ));
+        }
+        // A new cluster should begin with such limits, but they are not worth a conflict.
+        if with_data.values().any(|data| *data != OwnData::ONLY_LIMITS) {
+            with_data.retain(|_, data| *data != OwnData::ONLY_LIMITS);
         }
         let first = with_data.first_key_value();
         if let Some((one, data)) = first

@@ -176,7 +176,7 @@ impl ClusterNode {
     /// Finds the cluster of a new node, and stores its identity.
     async fn get_identity(&self, disk: &Disk, data: OwnData) -> Result<Identity, DiskError> {
         store_name(disk, &self.settings.name).await?;
-        if self.own_data().is_some() {
+        if self.own_data().is_some_and(|data| data != OwnData::ONLY_LIMITS) {
             tracing::info!(
                 "this node has keys or users from running alone; they appear when its cluster has begun with them"
             );

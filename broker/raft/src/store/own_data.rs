@@ -75,10 +75,15 @@ impl OwnData {
         Ok(Self { users, ..data })
     }
 
-    /// A number that is equal for copies of a folder; `None` without keys and users.
+    /// The [digest](Self::digest) of a folder that has limits for keys, but no keys and no users.
+    pub const ONLY_LIMITS: u64 = 0;
+
+    /// A number that is equal for copies of a folder; `None` without keys, users and limits.
     pub fn digest(&self) -> Option<u64> {
         let users = self.users.as_ref().map(UserTable::rules).unwrap_or_default();
-        self.keys.read(|keys| keys.digest_with(users, unix_ms()))
+        self.keys.read(|keys| {
+            keys.digest_with(users, unix_ms()).or(keys.has_chosen_limits().then_some(Self::ONLY_LIMITS))
+        })
     }
 
     /// Stores the node's identity in place of the data, because its cluster has the same.
