@@ -110,13 +110,22 @@ pub(crate) struct StoredKey {
 }
 
 impl StoredKey {
+    /// Marks all entries of a stream as restored, or none of them, as in a backup.
+    pub(crate) fn with_restored(mut self, is_restored: bool) -> Self {
+        if let Some(stream) = &mut self.stream {
+            stream.restored = is_restored.then_some(stream.last);
+        }
+        self
+    }
+
     /// `stream` has its entries, unless it is a string.
     pub(crate) fn into_item(self, mut stream: Stream) -> Item {
         let value = if let Some(text) = self.text {
             Value::Text(text[..].into())
         } else {
-            let StoredStream { last, deleted, added } = self.stream.unwrap_or_default();
+            let StoredStream { last, deleted, added, restored } = self.stream.unwrap_or_default();
             (stream.last, stream.deleted, stream.added) = (last.into(), deleted.into(), added);
+            stream.restored = restored.map_or(StreamId::MIN, Into::into);
             Value::Stream(stream.into())
         };
         Item::new(self.database as u8, &self.key, value, self.deadline, self.revision)
@@ -131,6 +140,8 @@ pub(crate) struct StoredStream {
     deleted: StoredId,
     #[prost(uint64, tag = "3")]
     pub(crate) added: u64,
+    #[prost(message, optional, tag = "4")]
+    restored: Option<StoredId>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -176,6 +187,7 @@ pub(crate) fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
             last: stream.last.into(),
             deleted: stream.deleted.into(),
             added: stream.added,
+            restored: (stream.restored > StreamId::MIN).then(|| stream.restored.into()),
         }),
         revision: item.revision,
         entries: Vec::new(),

@@ -114,6 +114,8 @@ pub(crate) struct Stream {
     pub(crate) deleted: StreamId,
     /// Number of entries that were ever added.
     pub(crate) added: u64,
+    /// The ids up to this one come from a backup. Only readers that wait use it, so it needs no rules.
+    pub(crate) restored: StreamId,
 }
 
 /// Memory for an entry besides its fields.

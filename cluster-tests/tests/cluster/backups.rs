@@ -10,7 +10,7 @@ use std::{
 };
 
 use carillon_cluster_tests::{
-    Canary, Cluster, ClusterSettings, Ended, EntryLoad, Server, SmallDisk, Wire, run,
+    Canary, Cluster, ClusterSettings, Ended, EntryLoad, PATIENCE, Server, SmallDisk, Wire, eventually, run,
 };
 
 use crate::{many_keys::repeat, ms};
@@ -242,4 +242,20 @@ fn a_backup_under_load_has_one_moment() {
 #[ignore = "needs minutes and 8 GiB"]
 fn a_backup_of_a_gigabyte_delays_no_message() {
     back_up_under_load(915, 50);
+}
+
+/// The users of a Streams adapter got all old events again.
+#[test]
+fn a_reader_at_the_end_of_a_stream_gets_no_restored_entry() {
+    let (file, node) = (sample_backup(0), Server::carillon(&[]));
+    let [mut waiting, mut pausing, mut writer] = [(); 3].map(|()| Wire::connect(node.addr));
+    assert_eq!(pausing.say("xread block 1 streams s $"), writer.say("xread streams s 0"));
+    waiting.send(b"xread block 0 streams s $\r\n");
+    let is_waiting = || writer.say("info clients").contains("blocked_clients:1").then_some(());
+    eventually(PATIENCE, is_waiting).expect("the reader waits");
+    assert_ends(&operate(node.admin, &["restore", "-"], &file), 0, "The backup has");
+    assert_eq!(writer.say("xadd s 6 f new"), "6-0");
+    assert_eq!(waiting.hear(1), "s 6-0 f new");
+    assert_eq!(pausing.say("xread block 0 streams s $"), "s 6-0 f new");
+    assert_eq!(writer.say("xread block 0 streams s 0"), "s 5-0 f v 6-0 f new");
 }

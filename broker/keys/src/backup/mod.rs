@@ -92,7 +92,8 @@ impl BackupHead {
 impl Keyspace {
     /// The keys that have not expired at this time, in parts for a backup.
     pub fn backup_parts(&self, now_ms: u64) -> impl Iterator<Item = Vec<u8>> {
-        let mut pieces = self.items().filter(move |item| item.is_live(now_ms)).flat_map(pieces);
+        let live = self.items().filter(move |item| item.is_live(now_ms));
+        let mut pieces = live.flat_map(pieces).map(|piece| piece.with_restored(false));
         iter::from_fn(move || {
             let (keys, _) = take_part(&mut pieces);
             (!keys.is_empty()).then(|| BackupPart { keys }.encode_to_vec())

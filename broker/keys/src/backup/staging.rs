@@ -96,7 +96,7 @@ impl Staging {
         let is_in_range = crate::database(key.database.into()).is_some()
             && key.revision.max(key.stream.unwrap_or_default().added) <= COUNTER_MAX
             && i64::try_from(key.deadline.unwrap_or_default()).is_ok();
-        let item = key.into_item(Stream::default());
+        let item = key.with_restored(true).into_item(Stream::default());
         if !is_in_range || self.collides(&item) {
             return Err(RestoreError::Invalid("key"));
         }

@@ -238,7 +238,7 @@ pub(super) fn xsetid(keys: &mut Keyspace, request: Request<'_>, reply: &mut Enco
         return Err(KeyError::FewerThanLength);
     }
     keys.change_stream(request.arg(1), |stream| {
-        stream.last = last;
+        (stream.last, stream.restored) = (last, stream.restored.min(last));
         stream.added = added.unwrap_or(stream.added);
         stream.deleted = deleted.unwrap_or(stream.deleted);
     });

@@ -30,6 +30,8 @@ pub struct Reading {
     /// A stream is named more than [`COPIES_MAX`] times. A short request could ask for gigabytes in this way.
     has_many_copies: bool,
     streams: Vec<(Box<[u8]>, Start)>,
+    /// The revision of the last restore before the request. The entries of a later one are not new.
+    restore: u64,
 }
 
 impl Reading {
@@ -89,7 +91,7 @@ impl Reading {
         let mut names: Vec<&[u8]> = streams.iter().map(|(name, _)| &name[..]).collect();
         names.sort_unstable();
         let has_many_copies = names.windows(COPIES_MAX + 1).any(|names| names[0] == names[COPIES_MAX]);
-        Ok(Self { block_ms, count, has_many_copies, streams })
+        Ok(Self { block_ms, count, has_many_copies, streams, restore: 0 })
     }
 
     /// The id after which it continues to read a stream.
@@ -106,13 +108,15 @@ impl View<'_> {
         if reading.has_many_copies && self.rules < Rules::Fourth {
             return Err(KeyError::TooMuchAtOnce);
         }
+        reading.restore = self.keys.restores.revision;
         for (key, start) in &mut reading.streams {
             let stream = self.stream(key)?;
             match start {
                 Start::End => {
-                    let last = stream.map_or(StreamId::MIN, |stream| stream.last);
+                    let (restored, last) = stream
+                        .map_or((StreamId::MIN, StreamId::MIN), |stream| (stream.restored, stream.last));
                     let earlier = before.and_then(|before| before.position(key));
-                    *start = Start::After(earlier.map_or(last, |earlier| earlier.min(last)));
+                    *start = Start::After(earlier.map_or(last, |earlier| earlier.max(restored).min(last)));
                 }
                 Start::Invalid(error) => return Err(error.clone()),
                 Start::After(_) | Start::Last => {}
@@ -127,10 +131,12 @@ impl View<'_> {
         for (key, start) in &reading.streams {
             // Like Redis, a reader goes on waiting if the key gets a value of another type.
             let Ok(Some(stream)) = self.stream(key) else { continue };
+            let old =
+                if reading.restore == self.keys.restores.revision { StreamId::MIN } else { stream.restored };
             let entries: Vec<_> = match start {
                 Start::End | Start::Invalid(_) => Vec::new(),
-                Start::Last => self.entries(stream.last_entry()),
-                Start::After(id) => match id.next().filter(|_| *id < stream.last) {
+                Start::Last => self.entries(stream.last_entry().filter(|(id, _)| *id > old)),
+                Start::After(id) => match old.max(*id).next().filter(|from| *from <= stream.last) {
                     None => Vec::new(),
                     Some(from) => self.entries(stream.range(from, StreamId::MAX).take(reading.count)),
                 },
