@@ -29,7 +29,10 @@ pub use observe::{
     inspect::{ClientReport, SubscriberReport},
     stats::{CommandStats, CommandTable, Counter, ShardStats},
 };
-pub use settings::{LiveSettings, Log, OutboxLimit, Setting, limits::Limits, machine::clients_bytes_max};
+pub use settings::{
+    LiveSettings, Log, OutboxLimit, Setting, key_limits::check_key_limits, limits::Limits,
+    machine::clients_bytes_max,
+};
 pub use shard::{Shard, gate::Gate, inbox::Ticket};
 pub use subscriptions::{
     census::{Census, FutureAnswer},

@@ -4,7 +4,7 @@ use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     Json, Router,
-    body::{Body, BodyDataStream},
+    body::{Body, BodyDataStream, Bytes},
     extract::{ConnectInfo, Query, Request, State},
     http::{StatusCode, header::CONTENT_TYPE},
     middleware::{self, Next},
@@ -55,8 +55,8 @@ pub(crate) trait Data: Send + Sync + 'static {
     /// The bytes of a backup.
     fn backup(&self) -> impl Future<Output = Result<mpsc::Receiver<Vec<u8>>, DataError>> + Send;
 
-    /// What a restore would replace.
-    fn plan_restore(&self) -> impl Future<Output = Result<Value, DataError>> + Send;
+    /// What a restore would replace. With the `start` of a backup, also what that one would change.
+    fn plan_restore(&self, start: &[u8]) -> impl Future<Output = Result<Value, DataError>> + Send;
 
     /// Restores a backup.
     fn restore(
@@ -91,8 +91,8 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
         ),
         Route::get(
             "/restore",
-            async |State(data): State<Arc<S>>| data.plan_restore().await.map(Json),
-            "what a restore would replace",
+            async |State(data): State<Arc<S>>, start: Bytes| data.plan_restore(&start).await.map(Json),
+            "what a restore would replace; with the first record of a backup as the body, also how users and limits would change",
         ),
         Route::post(
             "/restore",

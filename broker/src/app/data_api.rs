@@ -78,10 +78,12 @@ impl Data for AdminApi {
         Ok(records)
     }
 
-    async fn plan_restore(&self) -> Result<Value, DataError> {
+    async fn plan_restore(&self, start: &[u8]) -> Result<Value, DataError> {
         let (_, head) = self.newest_data().await?;
+        let (has_default_user, notes) =
+            (head.rules_of("default").is_some(), restore::plan(self, &head, start)?);
         Ok(
-            json!({"keys": head.keys, "users": head.user_count(), "has_default_user": head.rules_of("default").is_some()}),
+            json!({"keys": head.keys, "users": head.user_count(), "has_default_user": has_default_user, "notes": notes}),
         )
     }
 

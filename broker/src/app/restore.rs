@@ -11,6 +11,19 @@ use futures_util::StreamExt as _;
 use super::{admin_api::AdminApi, restore_settings};
 use crate::admin::DataError;
 
+/// The notes of a restore of the backup with this start, or the reason against it. No start has no notes.
+pub(super) fn plan(api: &AdminApi, present: &BackupHead, start: &[u8]) -> Result<Vec<String>, String> {
+    if start.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut decoder = BackupDecoder::default();
+    decoder.push(start);
+    match decoder.next_record().map_err(|error| error.to_string())? {
+        Some(Record::Head(mut head)) => restore_settings::adapt(&mut head, present, &api.node),
+        _ => Err(BackupError::Foreign.to_string()),
+    }
+}
+
 /// Returns what was restored, and notes for the operator.
 pub(super) async fn run(
     api: &AdminApi,

@@ -1,9 +1,15 @@
-//! What a restore must not take from a backup, because the operator of this node has decided otherwise.
+//! What a restore does to users and limits. It takes nothing from a backup that contradicts the settings of this node, or does not fit it.
+
+use std::sync::Arc;
 
 use carillon_acl::{DEFAULT, User, UserTable, to_text};
 use carillon_config::{Settings, StringsWhenFull};
 use carillon_keys::backup::BackupHead;
-use carillon_server::Node;
+use carillon_server::{Node, check_key_limits};
+
+use super::users::default_user;
+
+const MIB: u64 = 1 << 20;
 
 /// Changes users and limits of a backup for this node. Returns what the operator must know.
 pub(super) fn adapt(
@@ -20,28 +26,77 @@ pub(super) fn adapt(
                 .to_owned(),
         );
     }
-    let (limits, string_bytes) = (&mut backup.limits, backup.bytes.saturating_sub(backup.stream_bytes));
-    let strings = limit("strings", string_bytes, &mut limits.string_bytes_max, settings.strings_bytes_max)?;
-    let streams =
-        limit("streams", backup.stream_bytes, &mut limits.stream_bytes_max, settings.streams_bytes_max)?;
+    notes.extend(changes_of_logins(backup, node, &settings)?);
+    notes.extend(fit_limits(backup, present, node, &settings)?);
+    Ok(notes)
+}
+
+/// Names the users whose present passwords will fail. Their open connections hide that until the application restarts.
+fn changes_of_logins(backup: &BackupHead, node: &Node, settings: &Settings) -> Result<Vec<String>, String> {
+    let Some(rules) = &backup.users else { return Ok(Vec::new()) };
+    let unstored = default_user(settings).map_err(|error| error.to_string())?;
+    let restored = UserTable::default().with_rules(rules.by_name.clone()).users(unstored);
+    let change = |user: &Arc<User>| {
+        let name = to_text(&user.name);
+        let Some(after) = restored.get(&user.name) else {
+            return Some(format!("The user '{name}' is not in the backup, so it is deleted."));
+        };
+        let has_all =
+            !user.is_nopass() && user.passwords().iter().all(|hash| after.passwords().contains(hash));
+        (!has_all && !after.is_nopass()).then(|| {
+            let source = if rules.by_name.contains_key(&name) { "the backup" } else { "--password-file" };
+            format!(
+                "The password of the user '{name}' changes to that of {source}. Open connections stay, but the next login with \
+                 the present one fails; to keep it, run 'ACL SETUSER {name} >PASSWORD' after the restore."
+            )
+        })
+    };
+    Ok(node.users().iter().filter_map(change).collect())
+}
+
+/// Gives the backup limits that hold its keys, agree with the settings, and fit this node.
+fn fit_limits(
+    backup: &mut BackupHead,
+    present: &BackupHead,
+    node: &Node,
+    settings: &Settings,
+) -> Result<Vec<String>, String> {
+    let (limits, mut notes) = (&mut backup.limits, Vec::new());
+    let (string_bytes, stream_bytes) =
+        (backup.bytes.saturating_sub(backup.stream_bytes), backup.stream_bytes);
+    limit("strings", string_bytes, &mut limits.string_bytes_max, settings.strings_bytes_max)?;
+    limit("streams", stream_bytes, &mut limits.stream_bytes_max, settings.streams_bytes_max)?;
+    if let Err(why) = check_key_limits(node, *limits) {
+        notes.push(format!("The limits of the backup are too high for this node: {why}."));
+        // The present limit, or what the keys need with a quarter to spare.
+        let lowered = |bytes: u64, present: Option<u64>| {
+            present.max(Some((bytes / 4).saturating_mul(5).div_ceil(MIB).saturating_mul(MIB)))
+        };
+        limits.string_bytes_max =
+            limits.string_bytes_max.min(lowered(string_bytes, present.limits.string_bytes_max));
+        limits.stream_bytes_max =
+            limits.stream_bytes_max.min(lowered(stream_bytes, present.limits.stream_bytes_max));
+    }
     limits.refuses_strings =
         settings.strings_when_full.map(|choice| choice == StringsWhenFull::Refuse).or(limits.refuses_strings);
-    if *limits != present.limits {
+    if *limits != present.limits || !notes.is_empty() {
+        let [strings, streams] =
+            [limits.string_bytes_max, limits.stream_bytes_max].map(|bytes| bytes.unwrap_or_default() / MIB);
         let choice = if limits.refuses_strings == Some(true) { "refuse" } else { "evict" };
-        notes.push(format!("The limits are now {strings} MiB for strings ({choice} when full), and {streams} MiB for streams."));
+        notes.push(format!("After the restore, the limits are {strings} MiB for strings ({choice} when full), and {streams} MiB for streams."));
     }
     Ok(notes)
 }
 
-/// A setting replaces the backup's limit. The node's next start would do that anyway, and evict what exceeds it. Returns the limit in MiB.
-fn limit(kind: &str, bytes: u64, of_backup: &mut Option<u64>, setting: Option<u64>) -> Result<u64, String> {
+/// A setting replaces the backup's limit. The node's next start would do that anyway, and evict what exceeds it.
+fn limit(kind: &str, bytes: u64, of_backup: &mut Option<u64>, setting: Option<u64>) -> Result<(), String> {
     if let Some(max) = setting.filter(|max| bytes > *max && setting < *of_backup) {
         return Err(format!(
             "the backup has {bytes} bytes of {kind}, and this node has --{kind}-bytes-max {max}; raise that setting"
         ));
     }
     *of_backup = setting.or(*of_backup);
-    Ok(of_backup.unwrap_or_default() >> 20)
+    Ok(())
 }
 
 /// Gives the backup the present default user, if its own would need no password here. Returns whether it did.

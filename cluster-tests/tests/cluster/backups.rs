@@ -166,7 +166,7 @@ fn a_restore_respects_the_password_and_the_limits_of_the_settings() {
     let node =
         Server::carillon(&["--password-file", password.to_str().unwrap(), "--strings-bytes-max", "1MiB"]);
     assert_ends(&operate(node.admin, &["restore", "-"], &sample_backup(2)), 1, "--strings-bytes-max 1048576");
-    assert_ends(&operate(node.admin, &["restore", &path], b""), 1, "password of the default user");
+    assert_ends(&operate(node.admin, &["restore", &path], b""), 1, "default user stays");
     assert_ends(&operate(node.admin, &["restore", &path, "--force"], b""), 0, "default user stays");
     let mut wire = Wire::connect(node.addr);
     assert!(wire.say("get k").starts_with("NOAUTH"));
@@ -258,4 +258,36 @@ fn a_reader_at_the_end_of_a_stream_gets_no_restored_entry() {
     assert_eq!(waiting.hear(1), "s 6-0 f new");
     assert_eq!(pausing.say("xread block 0 streams s $"), "s 6-0 f new");
     assert_eq!(writer.say("xread block 0 streams s 0"), "s 5-0 f v 6-0 f new");
+}
+
+/// Applications failed at their next restart.
+#[test]
+fn a_restore_says_beforehand_whose_password_changes() {
+    let (source, folder) = (Server::carillon(&[]), tempfile::tempdir().unwrap());
+    Wire::connect(source.addr)
+        .say("acl setuser ann on >same;acl setuser bob on >old;config set requirepass old");
+    let (path, password) = (save(source.admin, folder.path()), folder.path().join("password"));
+    fs::write(&password, "new").unwrap();
+    let node = Server::carillon(&["--password-file", password.to_str().unwrap()]);
+    Wire::connect(node.addr).say("auth new;acl setuser ann on >same;acl setuser bob on >new;acl setuser eve");
+    let asked = operate(node.admin, &["restore", &path], b"");
+    for words in ["'default' changes to that of the backup", "'bob' changes", "'eve' is not in the backup"] {
+        assert_ends(&asked, 1, words);
+    }
+    assert!(!asked.errors.contains("'ann'"), "{asked:?}");
+    assert_eq!(Wire::connect(node.addr).say("auth new"), "OK");
+}
+
+#[test]
+fn a_restore_takes_no_limits_that_do_not_fit() {
+    let Some(disk) = SmallDisk::mount(64) else { return };
+    let node = Server::carillon(&["--data-dir", disk.data().to_str().unwrap()]);
+    let mut wire = Wire::connect(node.addr);
+    for (megabytes, limit_mib) in [(0, 2), (3, 5)] {
+        assert_eq!(wire.say("config set maxmemory 2mb"), "OK");
+        let restored = operate(node.admin, &["restore", "-", "--force"], &sample_backup(megabytes));
+        assert_ends(&restored, 0, "limits of the backup are too high");
+        let expected = format!("maxmemory {};{}", limit_mib << 20, megabytes * 1000 + 2);
+        assert_eq!(wire.say("config get maxmemory;dbsize"), expected);
+    }
 }

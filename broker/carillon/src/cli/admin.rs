@@ -62,9 +62,11 @@ pub(super) fn in_query(value: &str) -> String {
     })
 }
 
-/// What a POST to `path` would do.
-pub(super) fn plan(settings: &AdminSettings, path: &str) -> Result<Value, Failure> {
-    json(send(settings, path, None::<()>, Some(PLAN_TIME_MAX))?)
+/// What a POST to `path` would do, if its body begins with `start`.
+pub(super) fn plan(settings: &AdminSettings, path: &str, start: &[u8]) -> Result<Value, Failure> {
+    json(request(settings, path, Some(PLAN_TIME_MAX), |agent, url, bearer| {
+        agent.get(url).header("Authorization", bearer).force_send_body().send(start)
+    })?)
 }
 
 pub(super) fn json(answer: Body) -> Result<Value, Failure> {
@@ -78,6 +80,19 @@ pub(super) fn send(
     path: &str,
     body: Option<impl AsSendBody>,
     time_max: Option<Duration>,
+) -> Result<Body, Failure> {
+    request(settings, path, time_max, |agent, url, bearer| match body {
+        Some(body) => agent.post(url).header("Authorization", bearer).send(body),
+        None => agent.get(url).header("Authorization", bearer).call(),
+    })
+}
+
+/// `call` gets the URL, and the value of `Authorization`.
+fn request(
+    settings: &AdminSettings,
+    path: &str,
+    time_max: Option<Duration>,
+    call: impl FnOnce(&ureq::Agent, &str, &str) -> Result<ureq::http::Response<Body>, ureq::Error>,
 ) -> Result<Body, Failure> {
     let mut addr = settings.admin_addr;
     if addr.ip().is_unspecified() {
@@ -93,10 +108,7 @@ pub(super) fn send(
         .into();
     let url = format!("http://{addr}{path}");
     let bearer = bearer(settings).map_err(|text| Failure { text, is_refusal: true })?;
-    let response = match body {
-        Some(body) => agent.post(&url).header("Authorization", &bearer).send(body),
-        None => agent.get(&url).header("Authorization", &bearer).call(),
-    };
+    let response = call(&agent, &url, &bearer);
     let unanswered = |error| Failure {
         text: format!("no node answers at {addr}: {error}; is --admin-addr right?"),
         is_refusal: false,

@@ -39,7 +39,7 @@ pub fn rescue(settings: &RescueSettings) -> ExitCode {
 }
 
 fn run(RescueSettings { force, admin }: &RescueSettings) -> Result<Value, String> {
-    let plan = admin::plan(admin, "/rescue")?;
+    let plan = admin::plan(admin, "/rescue", b"")?;
     let changed = plan["changed_ms"]
         .as_u64()
         .filter(|ms| *ms > 0)

@@ -37,10 +37,7 @@ pub struct RestoreSettings {
 pub fn restore(settings: &RestoreSettings) -> ExitCode {
     match run(settings) {
         Ok(restored) if settings.admin.json => super::print_line(&restored.to_string()),
-        Ok(restored) => {
-            super::print_line(&format!("Restored {}.", amounts(&restored)));
-            restored["notes"].as_array().into_iter().flatten().for_each(|note| eprintln!("{}", text(note)));
-        }
+        Ok(restored) => super::print_line(&format!("Restored {}.", amounts(&restored))),
         Err(reason) => return fail(&reason),
     }
     ExitCode::SUCCESS
@@ -50,7 +47,7 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
     let unreadable = |error| format!("cannot restore {}: {error}", path.display());
     let mut file = Checked::new(open(path).map_err(unreadable)?);
     let (head, start) = file.read_head().map_err(unreadable)?;
-    let mut present = admin::plan(admin, "/restore")?;
+    let mut present = admin::plan(admin, "/restore", &start)?;
     describe(&head);
     eprintln!(
         "Counters go back to that time, so ids and fencing tokens from INCR can repeat. Locks that were taken since then are lost."
@@ -61,13 +58,9 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
         );
         present["users"].take();
     }
-    let sets_password = !present["users"].is_null()
-        && (head.rules_of("default").is_some() || present["has_default_user"] == true);
-    if sets_password {
-        eprintln!(
-            "The password of the default user can change: one that was set with ACL or CONFIG SET overrides --password-file."
-        );
-    }
+    let announced = present["notes"].take();
+    notes(&announced).for_each(|note| eprintln!("{}", text(note)));
+    let sets_password = !present["users"].is_null() && head.rules_of("default").is_some();
     if sets_password || ["keys", "users"].iter().any(|count| present[count].as_u64() > Some(0)) {
         eprintln!("It replaces the present {} on all nodes.", amounts(&present));
         confirm::require(*force, "Restore it?")?;
@@ -87,7 +80,15 @@ fn run(RestoreSettings { file: path, force, admin }: &RestoreSettings) -> Result
             None => unknown(failure.into()),
         })
     });
-    sent.map_err(unknown)?
+    let restored = sent.map_err(unknown)??;
+    // The node may have changed since the plan, and an older one has announced nothing.
+    let is_new = |note: &&Value| notes(&announced).all(|other| other != *note);
+    notes(&restored["notes"]).filter(is_new).for_each(|note| eprintln!("{}", text(note)));
+    Ok(restored)
+}
+
+fn notes(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 /// Checks a regular file completely, before it causes a question or any work for the nodes.

@@ -53,6 +53,22 @@ pub(crate) fn check_volume(node: &Node, limits: ChosenLimits) -> Result<(), Stri
     ))
 }
 
+/// Fails if these limits are higher than the present ones, and do not fit on the volume or into the memory of this node.
+pub fn check_key_limits(node: &Node, limits: ChosenLimits) -> Result<(), String> {
+    check_volume(node, limits)?;
+    let bytes = limits.string_bytes_max.unwrap_or_default() + limits.stream_bytes_max.unwrap_or_default();
+    let (needed, available) = (MEMORY_FACTOR as u64 * bytes, os::memory_bytes());
+    if needed <= available || bytes <= node.keys.read(Keyspace::limits).bytes_max() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} MiB of keys can need {} MiB of memory, and the node has {}",
+        bytes >> 20,
+        needed >> 20,
+        available >> 20
+    ))
+}
+
 /// Warns when the limits begin to exceed the capacity, and when the keys come near it.
 #[derive(Default)]
 struct VolumeWarnings {
