@@ -46,6 +46,7 @@ pub(crate) struct ClusterStatus {
     pub(crate) term: u64,
     pub(crate) last_entry: Option<(u64, u64)>,
     pub(crate) voters: BTreeSet<u64>,
+    pub(crate) expect: u32,
     pub(crate) delays: Option<DelaysStatus>,
     pub(crate) foreign_clusters: Vec<ForeignStatus>,
     pub(crate) machine: Option<String>,

@@ -221,6 +221,7 @@ impl Broker {
     /// |---|---|
     /// | `node`, `leader` | its id, and that of the leader; `null` for none |
     /// | `role` | `leader`, `follower`, `candidate`, `learner`, or `none` before it is a member |
+    /// | `expect` | the number of nodes that form a cluster; one with fewer members is not healthy |
     /// | `epoch`, `term` | epoch of the view, term of Raft |
     /// | `lease_ms_left` | milliseconds until the lease expires |
     /// | `delays` | `disk_sync_ms` (the slowest sync of the last 30 to 60 seconds), `disk_sync_ms_max` (the slowest sync that still lets a new leader be elected before leases expire; `null` for none), `round_trip_us`, `election_ms_min`, `election_ms_max`, `commit_wait_ms` |

@@ -313,6 +313,7 @@ fn of_cluster(cluster: &ClusterNode) -> Vec<Metric> {
         Metric::gauge("view_epoch", "Epoch of the view", state.view.epoch as f64),
         Metric::gauge("view_members", "Nodes in the view", state.view.members.len() as f64),
         Metric::gauge("members", "Members of the cluster", state.members.len() as f64),
+        Metric::gauge("members_expected", "The value of --expect", f64::from(cluster.settings.expect)),
         Metric::gauge("lease_seconds", "Seconds until the lease expires", left as f64 / 1e9),
         Metric::gauge("raft_term", "Raft's term", role.term as f64),
         Metric::gauge("raft_is_leader", "1 on the leader", f64::from(u8::from(role.is_leader))),

@@ -2,7 +2,7 @@
 # and keeps its keys and users when you raise this number.
 replicas: 3
 
-# The number of nodes that form the cluster at the first install. Do not change it when you scale.
+# The number of nodes that form the cluster at the first install. Change it only if you scale below it.
 expect: 3
 
 # All objects are named after the release. In a parent chart, set one of these at the first install. A later change creates

@@ -197,6 +197,7 @@ impl ClusterNode {
                 last_entry: self.raft.get().map(RaftNode::last_entry),
                 // Until a change is complete, the cluster still needs the majority of the earlier voters.
                 voters: role.voters.configurations().first().cloned().unwrap_or_default(),
+                expect: self.settings.expect,
                 delays: self.delays_for_status(),
                 foreign_clusters: foreign.collect(),
                 machine: Some(self.settings.machine.clone()).filter(|machine| !machine.is_empty()),

@@ -49,6 +49,17 @@ pub fn of_cluster(status: &Value, restarts: impl Fn(&str) -> bool) -> Vec<Findin
             if lost_voters > 0 { "Stop none now." } else { "Run three nodes." },
         ));
     }
+    let members = list(&status["members"]).count() as u64;
+    if let Some(expect) =
+        status["expect"].as_u64().filter(|expect| members < *expect && status["condition"] == "serving")
+    {
+        let seen = format!("The cluster has only {members} of the {expect} nodes of --expect.");
+        all.push(Finding::new(
+            "missing_nodes",
+            seen,
+            "Start the others, or lower --expect if it is meant to be smaller.",
+        ));
+    }
     if let Some(host) = status["critical_host"].as_str() {
         let seen = format!("The cluster stops if one host fails: a majority depends on the host {host}.");
         all.push(Finding::new("critical_host", seen, "Move voters to other hosts, one at a time."));

@@ -56,6 +56,16 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} is not in the view"
             runbook: docs/OPERATION.md#a-node-is-out-of-the-view
+        - alert: CarillonMembersMissing
+          expr: >-
+            max by (namespace, app_kubernetes_io_instance) (carillon_members)
+            < max by (namespace, app_kubernetes_io_instance) (carillon_members_expected)
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "The cluster in {{ $labels.namespace }} has fewer members than expected"
+            runbook: docs/OPERATION.md#members-are-missing
         - alert: CarillonNoSpareNode
           expr: >-
             sum by (namespace, app_kubernetes_io_instance) (carillon_in_view)

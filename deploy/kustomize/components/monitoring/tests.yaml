@@ -64,6 +64,25 @@ tests:
             exp_annotations:
               summary: "The nodes in app have found a second cluster at their peer addresses"
               runbook: docs/OPERATION.md#two-clusters
+  - name: a rescued node that stays alone
+    interval: 1m
+    input_series:
+      - series: 'carillon_members{namespace="app",pod="carillon-0"}'
+        values: '3 3 1x20'
+      - series: 'carillon_members_expected{namespace="app",pod="carillon-0"}'
+        values: '3x22'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CarillonMembersMissing
+      - eval_time: 13m
+        alertname: CarillonMembersMissing
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+            exp_annotations:
+              summary: "The cluster in app has fewer members than expected"
+              runbook: docs/OPERATION.md#members-are-missing
   - name: one node out of the view
     interval: 1m
     input_series:
