@@ -31,6 +31,7 @@ struct KeysStatus {
     readers: usize,
     capacity: Option<u64>,
     volume_nearly_full: bool,
+    oldest_release: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -121,6 +122,7 @@ impl Status {
             readers: keys.readers(),
             capacity: keys.capacity(),
             volume_nearly_full: keys.is_volume_nearly_full(),
+            oldest_release: keys.rules().oldest_release(),
         };
         Self {
             name,

@@ -64,6 +64,16 @@ impl Rules {
     /// The rules of this version.
     pub const NEWEST: Self = Self::Fourth;
 
+    /// The first release that opens a data folder after a batch with these rules; `None` if they exclude none.
+    pub fn oldest_release(self) -> Option<&'static str> {
+        match self {
+            Self::First => None,
+            Self::Second => Some("0.1.0"),
+            Self::Third => Some("0.2.0"),
+            Self::Fourth => Some("0.3.0"),
+        }
+    }
+
     /// Fails unless these rules have the command.
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
         match self {

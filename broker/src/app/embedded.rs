@@ -213,7 +213,7 @@ impl Broker {
     /// | `condition`, `reason` | `joining`, `entering`, `serving` or `draining`; for the first two the reason |
     /// | `in_view` | whether the node accepts clients |
     /// | `clients` | number of connected clients |
-    /// | `keys` | numbers of `strings`, `streams`, their `entries`, and `readers` that wait for more; approximate memory in `bytes`; the `capacity` of the volume, and `volume_nearly_full` |
+    /// | `keys` | numbers of `strings`, `streams`, their `entries`, and `readers` that wait for more; approximate memory in `bytes`; the `capacity` of the volume, and `volume_nearly_full`; the `oldest_release` that can open the data folder, or `null` if the keys exclude none |
     ///
     /// For a member of a cluster also:
     ///

@@ -7,7 +7,7 @@ use std::{
 
 use carillon_cluster_tests::{Cluster, ClusterSettings, Node, SlowDisk, Status, Wire, scenario::Scenario};
 
-use crate::ms;
+use crate::{backups::operate, ms};
 
 /// Kills a follower, damages its disk and starts it again: it joins as a new node, and its old id is removed.
 fn come_back_as_new(harm: impl Fn(&mut carillon_cluster_tests::Node)) -> Scenario {
@@ -215,4 +215,22 @@ fn a_node_without_its_oldest_log_file_is_a_new_node() {
     assert_ne!(cluster.status(2).expect("answers").node, before);
     assert!(cluster.nodes[2].log().contains("log entry 0 is missing"));
     assert_eq!(Wire::connect(cluster.nodes[2].client).ask(&["xlen", "files"]), length);
+}
+
+/// An operator learned it when the rollback was stuck.
+#[test]
+fn status_and_log_say_when_older_versions_lose_the_data_folder() {
+    const CLOSED: &str = "versions before 0.3.0 cannot open the data folder";
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(1));
+    let node = &mut cluster.nodes[0];
+    let says = |node: &Node| {
+        [operate(node.admin, &["status"], b"").output, node.log_since_start()]
+            .map(|text| text.matches(CLOSED).count())
+    };
+    let mut wire = Wire::connect(node.client);
+    assert_eq!((wire.say("publish a b"), says(node)), ("0".to_owned(), [0, 0]));
+    assert_eq!((wire.say("watch k;set k v;set k w"), says(node)), ("OK;OK;OK".to_owned(), [1, 1]));
+    node.kill();
+    cluster.start();
+    assert_eq!(says(&cluster.nodes[0]), [1, 0]);
 }

@@ -182,6 +182,9 @@ fn summary(status: &Value, is_wide: bool) -> String {
             text(&keys["readers"])
         ),
     );
+    if let Some(release) = keys["oldest_release"].as_str() {
+        line("rollback", format!("versions before {} cannot open the data folder", line::printable(release)));
+    }
     lines
 }
 

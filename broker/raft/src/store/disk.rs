@@ -20,7 +20,8 @@ use super::{
     journal::{Change, JOURNAL_BYTES, Journal},
     layout::{
         ENTRIES_FOLDER, FILES, FORMAT, FORMAT_FILE, FORMAT_NEWEST, FORMAT_WITHOUT_JOURNAL, HISTORY_FILE,
-        JOURNAL_FILE, LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, write_format,
+        JOURNAL_FILE, LOCK_FILE, STORE_FILE, STORE_FOLDER, SYNCED_FILE, format_with, keeps_format,
+        write_format,
     },
     private,
     segments::{SegmentError, Segments, StoredValues},
@@ -201,9 +202,11 @@ impl Disk {
 
     /// Makes versions without these rules for keys reject this folder. Blocks until that is on disk.
     pub(super) fn exclude_older_versions(&self, rules: Rules) -> io::Result<()> {
-        self.space
-            .spend(0, || write_format(&self.path, format_with(rules)))
-            .inspect_err(|error| self.writer.fail(error))
+        let format = format_with(rules);
+        if let Some(release) = rules.oldest_release().filter(|_| !keeps_format(&self.path, format)) {
+            tracing::info!(format, "from now on, versions before {release} cannot open the data folder");
+        }
+        self.space.spend(0, || write_format(&self.path, format)).inspect_err(|error| self.writer.fail(error))
     }
 
     /// The folder.

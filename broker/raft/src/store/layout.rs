@@ -58,11 +58,15 @@ pub(super) const fn format_with(rules: Rules) -> u32 {
     }
 }
 
+/// Whether a folder has a format that it keeps, and at least this one.
+pub(super) fn keeps_format(folder: &Path, format: u32) -> bool {
+    fs::read_to_string(folder.join(FORMAT_FILE))
+        .is_ok_and(|text| text.trim().parse().is_ok_and(|found: u32| found > FORMAT && found >= format))
+}
+
 /// Writes the format of a folder atomically: an empty file would be an unknown format.
 pub(super) fn write_format(folder: &Path, format: u32) -> io::Result<()> {
-    if fs::read_to_string(folder.join(FORMAT_FILE))
-        .is_ok_and(|text| text.trim().parse().is_ok_and(|found: u32| found > FORMAT && found >= format))
-    {
+    if keeps_format(folder, format) {
         return Ok(());
     }
     let unnamed = folder.join(NEW_FORMAT_FILE);
