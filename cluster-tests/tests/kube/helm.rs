@@ -60,6 +60,7 @@ fn the_charts_test_uses_tls_and_fails_without_nodes() {
     stage.kube.apply(&[certifier.issue().0]);
     deploy(&stage, "install --set replicas=1,expect=1,tls.secret=carillon-tls");
     stage.service();
+    helm(&stage, "rollback carillon 1");
     helm(&stage, "test carillon --logs");
     stage.scale(0);
     wait_until("the node is gone", || stage.pods().is_empty());
@@ -150,6 +151,11 @@ fn data_survives_growth_a_restore_and_the_loss_of_two_volumes() {
     stage.wait_for_log(1, &["2 of 3 expected nodes are reachable"]);
     stage.kube.kubectl("delete pod carillon-0 --wait=false");
     stage.wait_for_rollout();
+    let shrunk =
+        try_deploy(&stage, "upgrade --reuse-values --set replicas=1").expect_err("one has no majority");
+    assert!(shrunk.contains("3 nodes cannot shrink to 1"), "{shrunk}");
+    let undone = run(&mut stage.kube.command("helm", "rollback carillon 1"), "").expect_err("nor that way");
+    assert!(undone.contains("no-rollback-below-three-nodes"), "{undone}");
     all_have_it();
 
     let file = tempfile::NamedTempFile::new().expect("a file");

@@ -94,8 +94,8 @@ preStopSeconds: 3
 terminationGracePeriodSeconds: 30
 minReadySeconds: 5
 
-# "helm upgrade" refuses to replace pods while no node can be spared, and names a revision. Set it here to upgrade anyway.
-# Later upgrades are checked again.
+# "helm upgrade" refuses to replace pods while no node can be spared, and to shrink below three nodes. It then names
+# a revision. Set it here to upgrade anyway. Later upgrades are checked again.
 insistOnRevision: 0
 
 resources:

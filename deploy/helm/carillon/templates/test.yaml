@@ -11,20 +11,10 @@ metadata:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
-  restartPolicy: Never
-  serviceAccountName: {{ $name }}
-  enableServiceLinks: false
-  {{- with .Values.image.pullSecrets }}
-  imagePullSecrets:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
-  {{- pick .Values "nodeSelector" "tolerations" | toYaml | nindent 2 }}
-  securityContext:
-    {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  {{- include "carillon.hookPod" . | nindent 2 }}
   containers:
     - name: publish
-      image: {{ include "carillon.image" . }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- include "carillon.hookContainer" . | nindent 6 }}
       args:
         - pub
         {{- if .Values.tls.secret }}
@@ -41,17 +31,6 @@ spec:
             secretKeyRef:
               name: {{ include "carillon.secret" . }}
               key: password
-      resources:
-        requests:
-          cpu: 10m
-        limits:
-          memory: 64Mi
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities:
-          drop:
-            - ALL
   {{- with .Values.tls.secret }}
       volumeMounts:
         - name: tls
