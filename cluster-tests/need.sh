@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Sourced by other scripts.
 
+no_services=$(realpath "$(dirname "${BASH_SOURCE[0]}")/no-services")
+
 is_installed() {
   command -v "$1" > /dev/null || [[ $1 == /* && -e $1 ]]
 }
@@ -24,8 +26,10 @@ need() {
   [ "$(id -u)" = 0 ] || root=(sudo)
   echo "installing ${packages[*]} with apt-get" >&2
   "${root[@]}" apt-get update -q
-  # RUNLEVEL=1: installing a server package must not start the server, for instance on Redis's own port.
-  "${root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -qy --no-install-recommends "${packages[@]}"
+  # A package must neither start nor enable its server, for instance on Redis's own port. Its scripts do that with programs from their
+  # PATH, so they get ours. A policy-rc.d would change the machine, and would leave the server enabled.
+  "${root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends \
+    --option "DPkg::Path=$no_services:/usr/sbin:/usr/bin:/sbin:/bin" "${packages[@]}"
 }
 
 # Installs a tool from conda-forge. Without micromamba it records a skip and returns false. Call it in the root of the checkout.

@@ -54,7 +54,7 @@ case ${1:-} in
     install_tools
     python3 -m packages.manifests --check
     find . \( -name target -o -name node_modules -o -name .venv -o -name .git \) -prune -o -name '*.sh' -print0 |
-      xargs -0 "$tools/bin/shellcheck" --external-sources .ci/run release/debian/*
+      xargs -0 "$tools/bin/shellcheck" --external-sources .ci/run release/debian/* cluster-tests/no-services/*
     "$tools/bin/ruff" format --no-cache --check release cluster-tests
     "$tools/bin/ruff" check --no-cache release cluster-tests
     "$tools/bin/mypy" --strict --cache-dir "$tools/mypy" release/packages release/proofs cluster-tests/python

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the units of deploy/systemd with a real systemd: it boots with this machine's files, under an overlay that is thrown
-# away, in separate namespaces. Needs root.
+# away, in separate namespaces. Needs root. Also tests that need.sh starts no service.
 #
 #   CARILLON_BIN=PATH ./run.sh
 #   CARILLON_DEB=PATH ./run.sh     installs the Debian package instead
@@ -38,6 +38,8 @@ else
   install -D -m 644 ../../deploy/carillon.toml "$tree/etc/carillon/carillon.toml"
 fi
 install -m 755 try.sh "$tree/usr/local/bin/try"
+install -m 755 packages.sh "$tree/usr/local/bin/try-packages"
+cp -R ../need.sh ../no-services "$tree/usr/local/lib"
 cat > "$tree/etc/systemd/system/try.service" << 'UNIT'
 [Unit]
 DefaultDependencies=no
@@ -48,6 +50,7 @@ Type=oneshot
 TimeoutStartSec=150
 StandardOutput=append:/var/log/try.log
 StandardError=append:/var/log/try.log
+ExecStart=/usr/local/bin/try-packages
 ExecStart=/usr/local/bin/try
 ExecStopPost=/bin/systemctl poweroff --force --force
 UNIT

@@ -1,0 +1,2 @@
+#!/bin/sh
+# For need.sh: starts no service of System V.
