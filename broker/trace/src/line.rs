@@ -35,14 +35,25 @@ pub fn escaped(line: &str) -> String {
         text.push_str(plain);
         for unit in part[plain.len()..].encode_utf16() {
             // Writing to a string cannot fail.
-            let _ = write!(text, "\\u{unit:04x}");
+            let _ = match unit {
+                0x0a => write!(text, "\\n"),
+                0x0d => write!(text, "\\r"),
+                _ => write!(text, "\\u{unit:04x}"),
+            };
         }
     }
     text
 }
 
 fn is_hidden(symbol: char) -> bool {
-    !matches!(symbol, ' '..='~') && !symbol.is_alphanumeric() && symbol.escape_debug().len() > 1
+    match symbol {
+        // U+FE0F is part of common emoji. The other variation selectors can carry text that nobody sees.
+        ' '..='~' | '\u{fe0f}' => false,
+        '\u{34f}' | '\u{200c}' | '\u{fe00}'..='\u{fe0e}' | '\u{e0000}'..='\u{e01ef}' => true,
+        _ if symbol.is_alphanumeric() => false,
+        // Behind a letter, Rust does not escape combining marks, which Thai or Hindi need.
+        _ => String::from_iter(['a', symbol]).escape_debug().count() > 2,
+    }
 }
 
 /// Microseconds since 1970.

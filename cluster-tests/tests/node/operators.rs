@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_cluster_tests::{Server, Wire, command, eventually, http, run};
+use carillon_cluster_tests::{Running, Server, Wire, command, eventually, http, run};
 use carillon_proto::resp::Value;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -29,6 +29,24 @@ fn a_slow_subscriber_is_visible_before_it_is_closed() {
     assert!(seen.is_some(), "no client is counted as blocked");
     assert!(server.metric("carillon_outbox_bytes_largest") > 100_000.0);
     assert!(server.metric("carillon_clients_held_bytes") > 100_000.0);
+}
+
+#[test]
+fn no_command_prints_a_change_of_direction() {
+    let server = Server::carillon(&[]);
+    let (channel, shown) = ("a\u{202e}b\u{2066}c", r"a\u202eb\u2066c");
+    let mut subscribers = [&[][..], &["--json"]]
+        .map(|form| Running::subscribed(&[form, &["--server", &server.addr.to_string(), channel]].concat()));
+    assert_eq!(Wire::connect(server.addr).ask(&["publish", channel, "x"]), Value::Integer(2));
+    let mut outputs: Vec<String> = subscribers.iter_mut().map(Running::line).collect();
+    for form in [&[][..], &["--json"]] {
+        outputs.push(
+            run(&[&["clients", "--admin-addr", &server.admin.to_string()], form].concat(), &[], b"").output,
+        );
+    }
+    for output in outputs {
+        assert!(output.contains(shown) && output.is_ascii(), "{output:?}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use carillon_client::{Message, Via};
+pub(super) use carillon_trace::escaped as printable;
 use serde::Serialize;
 
 /// `channel payload`. Control characters and invalid UTF-8 are escaped, so that a message stays on one line
@@ -17,22 +18,10 @@ pub(super) fn text(message: &Message) -> String {
     line
 }
 
-/// Formats text from the network for a terminal: on one line, with control characters escaped.
-pub(super) fn printable(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    escape(text.as_bytes(), &mut line);
-    line
-}
-
+/// Tabs stay, for payloads with columns.
 fn escape(bytes: &[u8], line: &mut String) {
     for chunk in bytes.utf8_chunks() {
-        for symbol in chunk.valid().chars() {
-            if symbol.is_control() && symbol != '\t' {
-                line.extend(symbol.escape_default());
-            } else {
-                line.push(symbol);
-            }
-        }
+        line.push_str(&chunk.valid().split('\t').map(printable).collect::<Vec<_>>().join("\t"));
         for byte in chunk.invalid() {
             // Writing to a string cannot fail.
             let _ = write!(line, "\\x{byte:02x}");
@@ -67,9 +56,7 @@ pub(super) fn json(message: &Message) -> String {
         Via::Channel | Via::Shard => (None, None),
     };
     let json = Json { pattern, pattern_base64, channel, channel_base64, payload, payload_base64 };
-    let mut line = serde_json::to_string(&json).expect("strings are always JSON");
-    line.push('\n');
-    line
+    printable(&serde_json::to_string(&json).expect("strings are always JSON")) + "\n"
 }
 
 fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<String>) {
@@ -90,7 +77,8 @@ mod tests {
     #[test]
     fn text_output_is_one_line_without_control_characters() {
         let payload = "grüß\tdich\n\x1b[2J\u{9b}".as_bytes();
-        assert_eq!(text(&message(b"a", payload, Via::Channel)), "a grüß\tdich\\n\\u{1b}[2J\\u{9b}\n");
+        assert_eq!(text(&message(b"a", payload, Via::Channel)), "a grüß\tdich\\n\\u001b[2J\\u009b\n");
+        assert_eq!(text(&message(b"a", "น้ำ नमस्ते ❤️".as_bytes(), Via::Channel)), "a น้ำ नमस्ते ❤️\n");
         assert_eq!(text(&message(b"\xff", b"", Via::Channel)), "\\xff \n");
     }
 

@@ -270,7 +270,7 @@ mod tests {
         let status = json!({"name": name, "critical_host": name, "members": [{"id": 1, "name": name}]});
         let shown = [verdict(&status), summary(&status, true), nodes_table(&status, false)].concat();
         assert!(!shown.chars().any(|symbol| symbol.is_control() && symbol != '\n'), "{shown:?}");
-        assert!(shown.contains("a\\u{1b}]0;owned"), "{shown}");
+        assert!(shown.contains("a\\u001b]0;owned"), "{shown}");
         let body = escaped(&status.to_string());
         assert!(!body.contains(char::is_control), "{body:?}");
         assert_eq!(serde_json::from_str::<Value>(&body).expect("JSON as before"), status);
