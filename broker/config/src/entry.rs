@@ -1,6 +1,6 @@
 //! A setting as a source gives it, before its value is checked.
 
-use super::{ConfigError, Given, Origin, Row, error::told_again};
+use super::{ConfigError, Given, Origin, Row};
 
 /// A setting from a source.
 #[derive(Clone)]
@@ -21,5 +21,5 @@ pub(super) fn place(row: &Row, origin: &Origin) -> String {
 /// The error for an invalid value.
 pub(super) fn wrong_value(row: &Row, origin: &Origin, given: &Given) -> ConfigError {
     let text = given.text();
-    ConfigError::Value { place: place(row, origin), value: told_again(&text), allowed: row.advice(&text) }
+    ConfigError::Value { place: place(row, origin), value: row.told_again(&text), allowed: row.advice(&text) }
 }

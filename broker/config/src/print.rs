@@ -33,6 +33,10 @@ Most installations set only addresses and secrets. You can give each setting in 
 | time | `500ms`, `15s`, `10m`, `1h`. A number without a unit has the unit that ends the setting's name |
 | switch | `true`, `yes`, `on`, `1`, and `false`, `no`, `off`, `0`. The flag alone means `true` |
 | list of addresses | `a:7379,b:7379`. Spaces, semicolons and a JSON list work, too |
+| address to listen on | `0.0.0.0:6379`, `[::1]:6379`, `localhost:6379` |
+
+A node does not do a shell's work. It refuses a value that still has its quotes, a leading `~`, or a variable such as `$(POD_IP)`, because env files and
+manifests pass these on as they are. If a folder really has such a name, write `./~`.
 
 A node reloads its file when it changes, and at SIGHUP. Settings marked **live** then take effect, and replace values of CONFIG SET. For the others, the log
 asks for a restart. If the file is invalid, the node keeps all its present values.

@@ -3,7 +3,7 @@
 use carillon_proto::secret;
 use carillon_system::Contents;
 
-use super::{Given, Kind, Settings, Value, bytes, error::told_again, spelling};
+use super::{Given, Kind, Settings, Value, bytes, error::told_again, shell, spelling};
 
 /// The heading of a setting in the help, the sample file and the reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,8 +68,8 @@ pub struct Row {
     pub is_live: bool,
     /// The setting's name in Redis, for CONFIG GET and CONFIG SET.
     pub redis: Option<&'static str>,
-    /// The smallest size that can work, for a setting in which 0 has a meaning of its own.
-    pub(super) working_bytes_min: u64,
+    /// The smallest size or time that can work, for a setting in which 0 has a meaning of its own.
+    pub(super) working_min: u64,
     pub(super) used_by: UsedBy,
     pub(super) doc: &'static str,
     pub(super) get: fn(&Settings) -> Value,
@@ -87,7 +87,7 @@ impl Row {
         why: None,
         is_live: false,
         redis: None,
-        working_bytes_min: 0,
+        working_min: 0,
         used_by: UsedBy::Node,
         doc: "",
         get: |_| Value::Unset,
@@ -112,8 +112,8 @@ impl Row {
 
     /// If the text is a secret that this setting would print as a path or a name: what to use instead.
     pub(super) fn objection_to_secret(&self, text: &str) -> Option<String> {
-        let takes_login = matches!(self.name, "to" | "keys-at");
-        let is_misplaced = if secret::has_login(text) { !takes_login } else { secret::is_contents(text) };
+        let is_misplaced =
+            if secret::has_login(text) { !self.takes_login() } else { secret::is_contents(text) };
         is_misplaced.then(|| match self.contents_variable() {
             Some(variable) => format!("the path of a file, or put its contents into {variable}"),
             None => self.allowed(),
@@ -139,9 +139,18 @@ impl Row {
 
     /// Whether the setting may have this value.
     pub fn allows(&self, value: &Value) -> bool {
-        let is_too_small =
-            matches!(value, Value::Number(bytes) if (1..self.working_bytes_min).contains(bytes));
-        self.kind.allows(value) && !is_too_small
+        let is_too_small = matches!(value, Value::Number(number) if (1..self.working_min).contains(number));
+        self.kind.allows(value) && !is_too_small && self.leftover(&self.kind.show(value)).is_none()
+    }
+
+    /// If the text has something that a shell should have replaced: the cause, and what to do.
+    pub(super) fn leftover(&self, text: &str) -> Option<&'static str> {
+        if self.takes_login() { shell::leftover_in_url(text) } else { shell::leftover(text) }
+    }
+
+    /// Whether the value can be an address with a password.
+    pub(super) fn takes_login(&self) -> bool {
+        matches!(self.name, "to" | "keys-at")
     }
 
     /// For a time, the milliseconds in the unit that ends its name.
@@ -155,6 +164,10 @@ impl Row {
 
     /// What to use instead of this invalid text, with a hint at the likely mistake.
     pub(super) fn advice(&self, text: &str) -> String {
+        // Only a path keeps the white space around it.
+        if let Some(cause) = self.leftover(if matches!(self.kind, Kind::Path) { text } else { text.trim() }) {
+            return format!("{}; {cause}", self.allowed());
+        }
         let hint = match self.kind {
             Kind::Bytes { .. } => {
                 self.with_likely_unit(text).map(|size| format!("; did you mean {}?", told_again(&size)))
@@ -166,12 +179,25 @@ impl Row {
             {
                 Some("; the number can have one unit: ms, s, m or h".to_owned())
             }
+            Kind::Number { min: 1.., .. } if self.unit_ms().is_some() && text.trim() == "0" => {
+                Some("; 0 does not turn it off".to_owned())
+            }
+            Kind::Number { .. } if self.unit_ms() == Some(1) => {
+                let seconds = format!("{}s", text.trim());
+                self.parse(&Given::Text(seconds.clone()))
+                    .map(|_| format!("; did you mean {}?", told_again(&seconds)))
+            }
             Kind::List(_) if spelling::entries(self, text).contains(&"") => {
                 Some("; an entry is empty: set its variable, or remove the extra comma or space".to_owned())
             }
             _ => None,
         };
         self.allowed() + &hint.unwrap_or_default()
+    }
+
+    /// An invalid text for its error. A login need not have the form of a URL.
+    pub(super) fn told_again(&self, text: &str) -> String {
+        if self.takes_login() && text.contains('@') { secret::HIDDEN.to_owned() } else { told_again(text) }
     }
 
     /// The number with a unit that makes it a valid size. The unit of the default comes first.
@@ -220,8 +246,11 @@ impl Row {
     pub fn allowed(&self) -> String {
         match (self.narrowed, self.kind) {
             (Some(words), _) => words.to_owned(),
-            (None, Kind::Bytes { max, .. }) if self.working_bytes_min > 0 => {
-                format!("0, or {}", Kind::Bytes { min: self.working_bytes_min, max }.allowed())
+            (None, Kind::Bytes { max, .. }) if self.working_min > 0 => {
+                format!("0, or {}", Kind::Bytes { min: self.working_min, max }.allowed())
+            }
+            (None, Kind::Number { max, .. }) if self.working_min > 0 => {
+                format!("0, or {}", Kind::Number { min: self.working_min, max }.allowed())
             }
             (None, kind) => kind.allowed(),
         }

@@ -16,6 +16,9 @@ pub struct SettingsError {
 /// Limit for the eviction time in milliseconds: clients give up after 5 seconds.
 const EVICTION_MS_MAX: u64 = 5_000;
 
+/// A shorter lease expires in the ordinary pauses of a busy machine.
+const LEASE_MS_MIN: u64 = 250;
+
 /// Possible difference between the speeds of two clocks, as a fraction of the lease, with a minimum of some
 /// milliseconds.
 const CLOCK_MARGIN_PART: u64 = 10;
@@ -101,8 +104,9 @@ impl Settings {
         for row in TABLE {
             let value = row.get(self);
             if !row.allows(&value) || row.objection_to_secret(&row.kind.show(&value)).is_some() {
-                let (name, shown) = (row.name, told_again(&row.kind.show(&value)));
-                let text = format!("--{name} '{shown}' is invalid; use {}", row.advice(&shown));
+                let (name, given) = (row.name, row.kind.show(&value));
+                let text =
+                    format!("--{name} '{}' is invalid; use {}", row.told_again(&given), row.advice(&given));
                 return wrong(std::slice::from_ref(&row.name), text);
             }
         }
@@ -186,6 +190,12 @@ impl Settings {
                  be above {slowest_election}, or the leader's death would fence every node"
             );
             return wrong(&["lease-ms", "election-ms"], text);
+        }
+        if *lease_ms < LEASE_MS_MIN {
+            let text = format!(
+                "--lease-ms {lease_ms} must be at least {LEASE_MS_MIN}, or healthy nodes would be fenced"
+            );
+            return wrong(&["lease-ms"], text);
         }
         let margin = CLOCK_MARGIN_MS.max(lease_ms / CLOCK_MARGIN_PART);
         if *eviction_ms < lease_ms + margin {

@@ -14,6 +14,7 @@ use super::{
     redis::RedisSettings,
     retired::{RETIRED, is_retired, row_or_retired},
     row::PREFIX,
+    shell,
 };
 
 /// The variable with the path of the file.
@@ -184,6 +185,16 @@ impl Configuration {
                 place: place(entry.row, &entry.origin),
                 value: HIDDEN.to_owned(),
                 allowed,
+            });
+        }
+        if let Given::Contents(secret) = &entry.given
+            && secret.text().is_ok_and(|text| shell::is_placeholder(&String::from_utf8_lossy(&text)))
+        {
+            // Anybody who reads the manifest would know this secret.
+            return Err(ConfigError::Value {
+                place: place(entry.row, &entry.origin),
+                value: HIDDEN.to_owned(),
+                allowed: format!("the secret itself; {}", shell::VARIABLE),
             });
         }
         let value = entry.row.parse(&entry.given);

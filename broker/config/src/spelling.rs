@@ -1,5 +1,7 @@
 //! Reads a value as people and their templates write it, for the strict parser of its [`Kind`].
 
+use std::net::{AddrParseError, SocketAddr};
+
 use super::{Given, Kind, Row, forms::begins_with_ipv6, quantity};
 
 const ON: [&str; 4] = ["true", "yes", "on", "1"];
@@ -7,8 +9,19 @@ const OFF: [&str; 4] = ["false", "no", "off", "0"];
 
 /// The same value in the one spelling that [`Kind::parse`] takes. An invalid value stays invalid.
 pub(super) fn plain(row: &Row, given: &Given) -> Given {
-    let list =
-        |entries: Vec<&str>| Given::List(entries.into_iter().map(|entry| single(row, entry)).collect());
+    let list = |entries: Vec<&str>| {
+        let mut plain: Vec<_> = entries.iter().map(|entry| single(row, entry)).collect();
+        if row.name == "client-addr" {
+            // As in the default: a client's `localhost` can be either address.
+            for addr in entries.into_iter().filter_map(port_of_localhost).map(|port| format!("[::1]:{port}"))
+            {
+                if !plain.contains(&addr) {
+                    plain.push(addr);
+                }
+            }
+        }
+        Given::List(plain)
+    };
     match (row.kind, given) {
         // A path may begin or end with a space.
         (Kind::Path, _) | (_, Given::Contents(_)) => given.clone(),
@@ -19,7 +32,10 @@ pub(super) fn plain(row: &Row, given: &Given) -> Given {
 }
 
 fn single(row: &Row, text: &str) -> String {
-    let text = text.trim();
+    let mut text = text.trim();
+    if matches!(row.name, "peers" | "peer-addr" | "advertise-addr") {
+        text = text.trim_start_matches("udp://").trim_start_matches("quic://");
+    }
     let word = text.to_ascii_lowercase();
     match row.kind {
         Kind::Bool if ON.contains(&&*word) => true.to_string(),
@@ -29,11 +45,21 @@ fn single(row: &Row, text: &str) -> String {
             let time = row.unit_ms().and_then(|unit_ms| quantity::parse_time(text, unit_ms));
             time.map_or(word, |number| number.to_string())
         }
-        _ if matches!(row.name, "peers" | "peer-addr" | "advertise-addr") => {
-            text.trim_start_matches("udp://").trim_start_matches("quic://").to_owned()
+        _ if matches!(row.kind, Kind::Addr) || row.name == "client-addr" => {
+            parse_addr(text).map_or(word, |addr| addr.to_string())
         }
         _ => text.to_owned(),
     }
+}
+
+/// Parses an IP address with its port. `localhost` stands for 127.0.0.1.
+pub fn parse_addr(text: &str) -> Result<SocketAddr, AddrParseError> {
+    port_of_localhost(text).map_or_else(|| text.parse(), |port| format!("127.0.0.1:{port}").parse())
+}
+
+fn port_of_localhost(text: &str) -> Option<&str> {
+    let (host, port) = text.trim().split_once(':')?;
+    host.eq_ignore_ascii_case("localhost").then_some(port)
 }
 
 /// Splits at commas, semicolons and white space. An empty entry stays, and is refused: it often stands for a variable that is
@@ -85,6 +111,8 @@ mod tests {
             ("log-format", &["JSON"], "json"),
             ("log-level", &["warning"], "warning"),
             ("advertise-addr", &["udp://a:1"], "a:1"),
+            ("peer-addr", &["localhost:1", "udp://LocalHost:1"], "127.0.0.1:1"),
+            ("client-addr", &["localhost:1", "localhost:1,[::1]:1"], "127.0.0.1:1,[::1]:1"),
             ("to", &["[::1], [::2]", "[[::1] [::2]]"], "[::1],[::2]"),
             ("to", &["unix:///a b"], "unix:///a b"),
             ("node-streams", &["a-[12], b", "[a-[12] b]", "['a-[12]', 'b']"], "a-[12],b"),

@@ -158,7 +158,7 @@ settings! {
     outbox_bytes_max: u64 = 32 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 4 * KIB,
+        working_min: 4 * KIB,
         why: Some("Redis's for subscribers"),
         is_live: true,
         redis: Some(OUTBOX_LIMIT),
@@ -168,7 +168,7 @@ settings! {
     outbox_soft_bytes: u64 = 8 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 4 * KIB,
+        working_min: 4 * KIB,
         why: Some("Redis's for subscribers"),
         is_live: true,
         redis: Some(OUTBOX_LIMIT),
@@ -204,6 +204,8 @@ settings! {
     tcp_user_timeout_ms: u64 = 6_000, {
         group: Group::Limits,
         kind: Kind::Number { min: 0, max: MS_MAX },
+        // A healthy host can delay an acknowledgement by 200 ms, and TCP needs as long to repeat a packet.
+        working_min: 500,
         why: Some("the kernel's default is about 15 minutes"),
     }
     /// Maximum number of connections from one address; 0 disables the limit.
@@ -231,7 +233,7 @@ settings! {
     unauthenticated_input_bytes_max: u64 = 16 * 1024, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 128,
+        working_min: 128,
         why: Some("Redis's for one argument, enough for HELLO and AUTH"),
         is_live: true,
     }
@@ -249,7 +251,7 @@ settings! {
         group: Group::Limits,
         used_by: UsedBy::Both,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 64 * KIB,
+        working_min: 64 * KIB,
         why: Some("the other half is for the node and the messages of other nodes"),
         is_live: true,
         redis: Some("maxmemory-clients"),
@@ -279,7 +281,7 @@ settings! {
     transaction_bytes_max: u64 = 33 * MIB, {
         group: Group::Limits,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 4 * KIB,
+        working_min: 4 * KIB,
         why: Some("one payload of maximum length, and small commands"),
         is_live: true,
     }
@@ -320,13 +322,14 @@ settings! {
     recent_bytes_max: u64 = 32 * MIB, {
         group: Group::Node,
         kind: Kind::Bytes { min: 0, max: TIB },
-        working_bytes_min: 4 * KIB,
+        working_min: 4 * KIB,
         why: Some("the same as for a connected client"),
     }
     /// Milliseconds for which clients can resume from recent messages.
     recent_ms: u64 = 15_000, {
         group: Group::Node,
-        kind: Kind::Number { min: 1, max: MS_MAX },
+        // No client notices a failure and reconnects in less time.
+        kind: Kind::Number { min: 100, max: MS_MAX },
         why: Some("most clients reconnect within a few seconds"),
     }
     /// UDP address for other nodes. Without it the node runs alone.
@@ -435,10 +438,11 @@ settings! {
         group: Group::Cluster,
         kind: Kind::Bytes { min: MIB, max: 64 * 1024 * MIB },
     }
-    /// Seconds of absence after which the cluster removes a node permanently.
+    /// Seconds of absence after which the cluster removes a node permanently. To keep absent nodes, give a long time, such as `8760h`.
     dead_after_s: u64 = 600, {
         group: Group::Cluster,
-        kind: Kind::Number { min: 0, max: S_MAX },
+        // A new member is absent until its link is up.
+        kind: Kind::Number { min: 1, max: S_MAX },
         why: Some("a machine that restarts returns earlier"),
     }
     /// The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it.

@@ -126,7 +126,7 @@ export interface BrokerSettings {
   linkIdleMs?: number | string;
   /** Bytes of messages that a node may leave unacknowledged before publishers wait for it. Set it to at least the bytes published during `evictionMs`, so that no publisher waits for a dead node. While a node lags, the others store up to twice as much for each of their peers. Default: `32MiB`. */
   unackedBytesMax?: number | string;
-  /** Seconds of absence after which the cluster removes a node permanently. Default: `600`. */
+  /** Seconds of absence after which the cluster removes a node permanently. To keep absent nodes, give a long time, such as `8760h`. Default: `600`. */
   deadAfterS?: number | string;
   /** The data folder does not outlive the process, as in a container without a volume. When the node stops, its cluster forgets it. Restarting the nodes one by one keeps all keys. If a majority is lost at once, the remaining nodes form a new, empty cluster with the replacements. Default: `false`. */
   ephemeral?: boolean;

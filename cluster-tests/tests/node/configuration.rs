@@ -305,3 +305,61 @@ fn check_warns_of_an_election_time_that_needs_a_longer_lease() {
     assert_eq!(warnings(" --election-ms 350 --lease-ms 2900 --eviction-ms 3900"), "");
     assert_eq!(warnings(""), "");
 }
+
+#[test]
+fn leftovers_of_a_shell_are_refused_with_their_cause() {
+    for (name, text, cause) in [
+        ("CARILLON_DATA_DIR", "~/carillon", "only a shell replaces ~"),
+        ("CARILLON_DATA_DIR", "\"/var/lib/carillon\"", "only a shell removes quotes"),
+        ("CARILLON_DATA_DIR", "/var/lib/carillon\r", "line end"),
+        ("CARILLON_DATA_DIR", "/var/lib/carillon # ours", "comment"),
+        ("CARILLON_ANNOUNCE_CLIENT_ADDR", "$(POD_IP):6379", "nothing has replaced its variable"),
+        ("CARILLON_CLIENT_ADDR", "$(POD_IP):6379", "nothing has replaced its variable"),
+        ("CARILLON_NAME", "node-${HOSTNAME}", "nothing has replaced its variable"),
+        ("CARILLON_KEYS_AT", "redis://:$(PASSWORD)@redis", "nothing has replaced its variable"),
+        ("CARILLON_KEYS_AT", ":hush@$(HOST)", "nothing has replaced its variable"),
+        ("CARILLON_CLUSTER_SECRET", "$(openssl rand -hex 32)", "nothing has replaced its variable"),
+    ] {
+        let ended = run(&["check"], &[(name, text)], b"");
+        assert_refused(&ended, &format!("carillon: {name} "));
+        assert!(ended.errors.contains(cause) && !ended.errors.contains("hush"), "{}", ended.errors);
+    }
+}
+
+#[test]
+fn localhost_works_in_addresses() {
+    let (folder, client, admin) = (Folder::new(""), free_addr(), free_addr());
+    let [client_addr, admin_addr] = [client, admin].map(|addr| format!("localhost:{}", addr.port()));
+    let data = folder.path("data");
+    let mut node = Running::start(&[
+        "serve",
+        "--data-dir",
+        &data,
+        "--client-addr",
+        &client_addr,
+        "--admin-addr",
+        &admin_addr,
+    ]);
+    node.errors_until(&["started"]);
+    assert_eq!(Wire::connect(client).say("ping"), "PONG");
+    let status = run(&["status", "--admin-addr", &admin_addr], &[], b"");
+    assert_eq!(status.code, Some(0), "{}", status.errors);
+}
+
+#[test]
+fn a_time_that_cannot_work_is_refused() {
+    let folder = Folder::new("peer-addr = '127.0.0.1:7379'");
+    let secret = [("CARILLON_CLUSTER_SECRET", "b1946ac92492d2347c6235b4d2611184")];
+    for (flags, says) in [
+        ("--dead-after-s 0", "0 does not turn it off"),
+        ("--recent-ms 15", "did you mean 15s?"),
+        ("--tcp-user-timeout-ms 6", "did you mean 6s?"),
+        ("--lease-ms 40 --election-ms 3 --link-idle-ms 30", "at least 250"),
+    ] {
+        let flags: Vec<_> = flags.split(' ').collect();
+        let ended = folder.run("check", &secret, &flags);
+        assert_refused(&ended, &format!("carillon: {} ", flags[0]));
+        assert!(ended.errors.contains(says), "{}", ended.errors);
+    }
+    assert_eq!(folder.run("check", &secret, &["--tcp-user-timeout-ms", "0"]).code, Some(0));
+}

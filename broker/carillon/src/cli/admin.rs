@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use carillon_broker::config::parse_addr;
 use clap::Args;
 use serde_json::Value;
 use ureq::{AsSendBody, Body};
@@ -23,7 +24,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Args, Clone, Debug)]
 pub struct AdminSettings {
     /// Admin address of the node.
-    #[arg(long, env = "CARILLON_ADMIN_ADDR", default_value = "127.0.0.1:9379")]
+    #[arg(long, env = "CARILLON_ADMIN_ADDR", default_value = "127.0.0.1:9379", value_parser = parse_addr)]
     pub admin_addr: SocketAddr,
     /// File with the node's admin token, if it requires one. The variable `CARILLON_ADMIN_TOKEN` can hold the token instead.
     #[arg(long, env = "CARILLON_ADMIN_TOKEN_FILE")]

@@ -37,7 +37,7 @@ pub struct BridgeArgs {
     #[arg(long, default_value = "*", value_name = "PATTERN")]
     pub pattern: String,
     /// Address for Prometheus (`/metrics`).
-    #[arg(long, env = "CARILLON_METRICS_ADDR", value_name = "IP:PORT")]
+    #[arg(long, env = "CARILLON_METRICS_ADDR", value_name = "IP:PORT", value_parser = carillon_broker::config::parse_addr)]
     pub metrics_addr: Option<SocketAddr>,
     /// Log level.
     #[arg(long, env = "CARILLON_LOG_LEVEL", default_value = "info", value_name = "FILTER")]
