@@ -25,6 +25,7 @@ const OF_THE_CHART: &[&str] = &[
     "drain-ms",
     "expect",
     "machine",
+    "metrics-allow-anonymous",
     "name",
     "password-file",
     "peer-addr",

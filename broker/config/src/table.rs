@@ -478,6 +478,14 @@ settings! {
         kind: Kind::Bool,
         why: Some("everyone who reaches the admin port can then stop the node"),
     }
+    /// Serve `/metrics` without the token, so that Prometheus has none of its rights. Metrics contain no messages, keys, channels or
+    /// users.
+    metrics_allow_anonymous: bool = false, {
+        group: Group::Operators,
+        used_by: UsedBy::Both,
+        kind: Kind::Bool,
+        why: Some("everyone who reaches the admin port then sees the load and the names of the nodes"),
+    }
     /// Format of the log on standard error: `text`, or `json` with one object a line.
     log_format: LogFormat = LogFormat::Text, {
         group: Group::Operators,

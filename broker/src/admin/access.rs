@@ -7,13 +7,15 @@ use std::{
 };
 
 use axum::{
-    extract::{Request, State},
+    extract::{ConnectInfo, Request, State},
     http::{StatusCode, header},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
 use carillon_system::{Contents, lock::lock};
 use ring::digest::{Digest, SHA256, digest};
+
+use super::{METRICS, connections::Caller};
 
 /// Timeout for reading the file.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);
@@ -26,12 +28,14 @@ pub(crate) struct Token {
     file: Contents,
     /// The last readable content of the file.
     last: Mutex<Digest>,
+    /// Metrics need no token, so that their collector has no other right.
+    exempts_metrics: bool,
 }
 
 impl Token {
     /// Reads the token from a file, without surrounding white space.
-    pub(crate) fn read(file: &Contents) -> io::Result<Self> {
-        Ok(Self { file: file.clone(), last: Mutex::new(load(file)?) })
+    pub(crate) fn read(file: &Contents, exempts_metrics: bool) -> io::Result<Self> {
+        Ok(Self { file: file.clone(), last: Mutex::new(load(file)?), exempts_metrics })
     }
 
     /// Compares hashes, so that the time reveals nothing about the token.
@@ -62,10 +66,22 @@ impl fmt::Debug for Token {
     }
 }
 
-pub(super) async fn check(State(token): State<Option<Arc<Token>>>, request: Request, next: Next) -> Response {
+pub(super) async fn check(
+    State(token): State<Option<Arc<Token>>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
     let is_allowed = match (&token, shown(&request)) {
         (None, _) => true,
-        (Some(token), Some(shown)) => token.is(shown).await,
+        (Some(token), _) if token.exempts_metrics && request.uri().path() == METRICS => true,
+        (Some(token), Some(shown)) if token.is(shown).await => true,
+        (Some(_), Some(_)) => {
+            // The log limits repeated lines.
+            tracing::warn!(%caller, path = request.uri().path(), "rejected a wrong admin token");
+            false
+        }
+        // The console asks without a token first, to learn whether it needs one.
         (Some(_), None) => false,
     };
     if is_allowed {

@@ -16,15 +16,15 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 
+use super::METRICS;
+
 /// The browser's statement about the page that sends a request
 /// ([Fetch Metadata](https://www.w3.org/TR/fetch-metadata/)).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The path that Prometheus may request with any host name, because it finds nodes by name.
-const FOR_ANY_NAME: &str = "/metrics";
-
 pub(super) async fn check(State(has_token): State<bool>, request: Request, next: Next) -> Response {
-    let is_for_any_name = has_token || request.uri().path() == FOR_ANY_NAME;
+    // Prometheus finds nodes by name.
+    let is_for_any_name = has_token || request.uri().path() == METRICS;
     match objection(request.headers(), has_token, is_for_any_name) {
         None => next.run(request).await,
         Some(text) => (StatusCode::FORBIDDEN, format!("{text}\n")).into_response(),

@@ -4,6 +4,7 @@
 use std::{
     collections::VecDeque,
     convert::Infallible,
+    fmt,
     future::Future as _,
     io,
     net::SocketAddr,
@@ -40,15 +41,16 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The other end of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
-    /// This end and the other one.
-    addrs: Option<(SocketAddr, SocketAddr)>,
+    addr: SocketAddr,
+    /// The address at which it has reached this port.
+    local: Option<SocketAddr>,
     is_transfer: Arc<AtomicBool>,
 }
 
 impl Caller {
     /// Whether it could read the data folder anyway.
     pub(super) fn is_own_user(&self) -> bool {
-        self.addrs.is_some_and(|(local, client)| sock_diag::is_own_user(local, client))
+        self.local.is_some_and(|local| sock_diag::is_own_user(local, self.addr))
     }
 
     /// Lets the connection last as long as bytes move. New connections replace others first.
@@ -57,11 +59,19 @@ impl Caller {
     }
 }
 
+/// The caller's address, for the log.
+impl fmt::Display for Caller {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        SocketAddr::new(self.addr.ip().to_canonical(), self.addr.port()).fmt(formatter)
+    }
+}
+
 impl Connected<IncomingStream<'_, Connections>> for Caller {
     fn connect_info(incoming: IncomingStream<'_, Connections>) -> Self {
         let Connection { stream, is_transfer, .. } = incoming.io();
         Self {
-            addrs: stream.local_addr().ok().map(|local| (local, *incoming.remote_addr())),
+            addr: *incoming.remote_addr(),
+            local: stream.local_addr().ok(),
             is_transfer: Arc::clone(is_transfer),
         }
     }

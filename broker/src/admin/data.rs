@@ -96,9 +96,7 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
         ),
         Route::post(
             "/restore",
-            async |State(data): State<Arc<S>>, file: Body| {
-                data.restore(file.into_data_stream()).await.map(Json)
-            },
+            restore::<S>,
             "restores the backup in the request's body; 409 if it is refused, and the old data stays",
         ),
         Route::get(
@@ -106,11 +104,7 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
             async |State(data): State<Arc<S>>| data.plan_rescue().await.map(Json),
             "what a rescue would keep, or 409 with the reason against it",
         ),
-        Route::post(
-            "/rescue",
-            async |State(data): State<Arc<S>>| data.rescue().await.map(Json),
-            "forms a new cluster with the data of this node",
-        ),
+        Route::post("/rescue", rescue::<S>, "forms a new cluster with the data of this node"),
     ]
 }
 
@@ -122,6 +116,7 @@ async fn admit(
     next: Next,
 ) -> Response {
     if !has_token && !caller.is_own_user() {
+        tracing::warn!(%caller, path = request.uri().path(), "rejected a request: without an admin token, only the node's own user may send it");
         let text =
             "the node has no --admin-token-file, so only root and its own user may do this, on its machine\n";
         return (StatusCode::FORBIDDEN, text).into_response();
@@ -130,14 +125,37 @@ async fn admit(
     next.run(request).await
 }
 
-async fn backup<S: Data>(State(data): State<Arc<S>>) -> Result<Response, DataError> {
+async fn restore<S: Data>(
+    State(data): State<Arc<S>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    file: Body,
+) -> Result<Json<Value>, DataError> {
+    tracing::info!(%caller, "restore requested");
+    data.restore(file.into_data_stream()).await.map(Json)
+}
+
+async fn rescue<S: Data>(
+    State(data): State<Arc<S>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+) -> Result<Json<Value>, DataError> {
+    tracing::info!(%caller, "rescue requested");
+    data.rescue().await.map(Json)
+}
+
+async fn backup<S: Data>(
+    State(data): State<Arc<S>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+) -> Result<Response, DataError> {
+    tracing::info!(%caller, "backup requested");
     Ok(streamed("application/octet-stream", data.backup().await?))
 }
 
 async fn trace<S: Data>(
     State(data): State<Arc<S>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
     Query(wanted): Query<Wanted>,
 ) -> Result<Response, DataError> {
+    tracing::info!(%caller, payloads = wanted.payloads, "trace requested");
     let content_type = if wanted.json { "application/x-ndjson" } else { "text/plain; charset=utf-8" };
     Ok(streamed(content_type, data.trace(wanted)?))
 }

@@ -17,7 +17,7 @@ use std::{
 
 use axum::{
     Json, Router,
-    extract::{Query, State},
+    extract::{ConnectInfo, Query, State},
     http::{
         HeaderMap, StatusCode,
         header::{ACCEPT, CONTENT_TYPE},
@@ -36,6 +36,8 @@ use route::Route;
 pub(crate) use access::Token;
 pub(crate) use data::{Data, DataError};
 pub(crate) use metrics::{Kind, Metric};
+
+const METRICS: &str = "/metrics";
 
 /// Provides the answers that a node and a sidecar both have.
 pub(crate) trait Observed: Send + Sync + 'static {
@@ -158,7 +160,7 @@ fn probes<S: Observed>() -> [Route<S>; 2] {
 fn reports<S: Observed>() -> [Route<S>; 2] {
     [
         Route::get("/status", status::<S>, "condition, view, lease, role and keys of this node"),
-        Route::get("/metrics", scrape::<S>, "the metrics, for Prometheus"),
+        Route::get(METRICS, scrape::<S>, "the metrics, for Prometheus"),
     ]
 }
 
@@ -216,7 +218,8 @@ async fn scrape<S: Observed>(State(source): State<Arc<S>>, headers: HeaderMap) -
     }
 }
 
-async fn drain<S: Source>(State(source): State<Arc<S>>) -> String {
+async fn drain<S: Source>(State(source): State<Arc<S>>, ConnectInfo(caller): ConnectInfo<Caller>) -> String {
+    tracing::info!(%caller, "drain requested");
     let warning = source.stop().map(|warning| format!("warning: {warning}\n"));
     format!("draining\n{}", warning.unwrap_or_default())
 }
@@ -255,7 +258,13 @@ async fn subscribers<S: Source>(
     Json(source.subscribers(query.channel, query.shard).await)
 }
 
-async fn log_level<S: Source>(State(source): State<Arc<S>>, level: String) -> impl IntoResponse {
+async fn log_level<S: Source>(
+    State(source): State<Arc<S>>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    level: String,
+) -> impl IntoResponse {
+    // Before the change, which may hide this caller's next requests.
+    tracing::info!(%caller, "change of the log level requested");
     match source.set_log_level(level.trim()) {
         Ok(()) => (StatusCode::OK, format!("log level: {}\n", level.trim())),
         Err(why) => (StatusCode::BAD_REQUEST, format!("{why}\n")),

@@ -71,7 +71,6 @@ impl Observed for AdminApi {
 
 impl Source for AdminApi {
     fn stop(&self) -> Option<String> {
-        tracing::info!("drain requested");
         let warning = self.cluster().and_then(|cluster| cluster.warning_of_stop());
         self.node.stop();
         warning

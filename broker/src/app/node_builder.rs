@@ -8,7 +8,7 @@ use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
 use carillon_raft::store::{Disk, DiskError, KeyLog};
 use carillon_server::{ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts};
-use carillon_system::{Contents, lock::lock};
+use carillon_system::lock::lock;
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
@@ -93,7 +93,7 @@ impl Prepared {
                 ClientPorts::Open(Listeners::bind(wanted)?)
             };
             let client_addrs = ports.addrs().clone();
-            let token = settings.admin_token_file.as_ref().map(admin_token).transpose()?;
+            let token = admin_token(&settings)?;
             let credentials = if is_member { Some(credentials(&settings).await?) } else { None };
             let disk = open_disk(&settings, is_member)?;
             let own_disk = disk.as_ref().ok().filter(|_| !is_member);
@@ -272,9 +272,11 @@ impl Drop for StopOnDrop {
     }
 }
 
-pub(super) fn admin_token(file: &Contents) -> Result<Token, RunError> {
+pub(super) fn admin_token(settings: &Settings) -> Result<Option<Token>, RunError> {
+    let Some(file) = &settings.admin_token_file else { return Ok(None) };
     let setting = "--admin-token-file";
-    Token::read(file).map_err(|error| RunError::File { setting, file: file.clone(), error })
+    let token = Token::read(file, settings.metrics_allow_anonymous);
+    token.map(Some).map_err(|error| RunError::File { setting, file: file.clone(), error })
 }
 
 /// Opens the data folder. The inner error is the damage of a member's folder, which its cluster may be able to replace.

@@ -33,7 +33,6 @@ pub(super) fn start(api: &Arc<AdminApi>, wanted: Wanted) -> Result<mpsc::Receive
         return Err("this node is not in a cluster yet; use another one".to_owned());
     }
     let (courier, node) = (Courier::new(api)?, Arc::clone(&api.node));
-    tracing::info!(payloads = wanted.payloads, "a trace begins");
     let (output, lines) = mpsc::channel(1);
     api.node.tasks.spawn("trace", async move {
         tokio::select! {

@@ -138,6 +138,8 @@ export interface BrokerSettings {
   adminTokenFile?: string | Uint8Array;
   /** Accept operators from other machines without a token. Default: `false`. */
   adminAllowAnonymous?: boolean;
+  /** Serve `/metrics` without the token, so that Prometheus has none of its rights. Metrics contain no messages, keys, channels or users. Default: `false`. */
+  metricsAllowAnonymous?: boolean;
   /** Format of the log on standard error: `text`, or `json` with one object a line. Default: `text`. */
   logFormat?: 'text' | 'json';
   /** Log level, or a filter with levels of modules. Default: `info`. */

@@ -2,7 +2,7 @@
 //! requests.
 
 use std::{
-    io::{Read as _, Write as _},
+    io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
@@ -130,4 +130,68 @@ fn metrics_have_the_format_that_the_collector_accepts() {
         assert_eq!(answer.contains("# TYPE carillon_keys_evicted_total counter\n"), is_plain, "{accept}");
         assert_eq!(answer.ends_with("# EOF\n"), !is_plain, "{accept}");
     }
+}
+
+fn token_file() -> (tempfile::NamedTempFile, String) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "sesame").expect("writes");
+    let path = file.path().display().to_string();
+    (file, path)
+}
+
+#[test]
+fn metrics_can_be_read_without_any_other_right() {
+    let (_file, token) = token_file();
+    let flags = ["--admin-token-file", &token, "--metrics-allow-anonymous"];
+    let node = Server::carillon(&flags);
+    let sidecar = Server::sidecar(&[node.addr], &flags);
+    for admin in [node.admin, sidecar.admin] {
+        let code = |path, token| http::get_with(admin, path, token, PATIENCE).map(|answer| answer.0);
+        assert_eq!([code("/metrics", None), code("/metrics", Some("sesame"))], [Some(200); 2]);
+        for path in ["/status", "/nodes"] {
+            assert_eq!(code(path, None), Some(401), "{path}");
+        }
+    }
+}
+
+#[test]
+fn the_log_names_who_reads_replaces_or_stops() {
+    let (server, log) = Server::carillon_with_log_pipe(&[]);
+    let mut lines = BufReader::new(log).lines().map_while(Result::ok);
+    let mut callers = Vec::new();
+    for (path, says) in [
+        ("/backup", "backup requested"),
+        ("/restore", "restore requested"),
+        ("/rescue", "rescue requested"),
+        ("/trace?payloads=true", "payloads=true"),
+        ("/log-level", "log level requested"),
+        ("/drain", "drain requested"),
+    ] {
+        let mut socket = TcpStream::connect(server.admin).expect("the admin port listens");
+        write!(socket, "POST {path} HTTP/1.0\r\n\r\n").expect("is sent");
+        socket.read_exact(&mut [0]).expect("an answer begins");
+        callers.push((says, format!("caller={}", socket.local_addr().expect("is connected"))));
+    }
+    // The drain ends the log.
+    for (says, caller) in callers {
+        assert!(lines.any(|line| line.contains(says) && line.contains(&caller)), "no {says} with {caller}");
+    }
+}
+
+#[test]
+fn wrong_tokens_are_logged_with_a_limit() {
+    let (_file, token) = token_file();
+    let (server, log) = Server::carillon_with_log_pipe(&["--admin-token-file", &token]);
+    let reader = std::thread::spawn(|| std::io::read_to_string(log).expect("is text"));
+    let (start, guesses) = (std::time::Instant::now(), 200);
+    for _ in 0..guesses {
+        let answer = http::get_with(server.admin, "/status", Some("a-guess"), PATIENCE);
+        assert_eq!(answer.map(|answer| answer.0), Some(401));
+    }
+    let lines_max = 20 * (start.elapsed().as_secs() as usize + 1);
+    assert!(server.terminate());
+    let log = reader.join().expect("reads");
+    let lines = log.matches("rejected a wrong admin token caller=127.0.0.1:").count();
+    assert!((1..=lines_max).contains(&lines) && !log.contains("a-guess"), "{log}");
+    assert!(lines == guesses || log.contains("dropped similar log lines"), "{log}");
 }

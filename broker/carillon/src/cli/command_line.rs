@@ -33,7 +33,7 @@ pub enum Command {
     Check(Box<SettingFlags>),
     /// Run beside an application, as a Redis that keeps its connections when a node fails.
     Sidecar(Box<SidecarFlags>),
-    /// Rename a corrupt or unwanted data folder, so that the node can start with an empty one.
+    /// Rename a corrupt or unwanted data folder, so that the node starts with an empty one.
     SetAside {
         /// The folder.
         #[arg(long, env = "CARILLON_DATA_DIR", default_value = "carillon-data")]

@@ -35,7 +35,7 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
     let (files, hangup) = (Servers::files(settings), signal(SignalKind::hangup())?);
     let servers = Servers::read(settings).map_err(RunError::Sidecar)?;
     let sidecar = Sidecar::new(servers.sidecar_settings(settings));
-    let token = settings.admin_token_file.as_ref().map(admin_token).transpose()?;
+    let token = admin_token(settings)?;
     let stopped = stopped(&sidecar)?;
     let door = Door { sidecar: Arc::clone(&sidecar), clients_max: clients_max(settings) };
     let plain = settings.client_addr.clone();
