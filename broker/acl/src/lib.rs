@@ -26,4 +26,4 @@ pub use rule::{Known, RuleError, merge_selectors, without_plain_passwords};
 pub use selector::Selector;
 pub use table::{Change, ChangeError, Changed, USER_BYTES_MAX, UserTable, from_text, to_text};
 pub use user::{User, is_valid_name};
-pub use users::{DEFAULT, Users};
+pub use users::{APP, DEFAULT, Users};

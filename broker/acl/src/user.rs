@@ -10,7 +10,7 @@ use super::{
 pub struct User {
     /// The user's name.
     pub name: Box<[u8]>,
-    /// Distinguishes it from an earlier user with the same name.
+    /// Distinguishes it from an earlier user with the same name; 0 if it is not stored.
     pub created: u64,
     is_enabled: bool,
     /// Accepts any password.

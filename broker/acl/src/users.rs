@@ -10,6 +10,9 @@ use super::{Selector, User};
 /// The initial user of a connection.
 pub const DEFAULT: &[u8] = b"default";
 
+/// The user for applications, which the settings provide.
+pub const APP: &[u8] = b"carillon-app";
+
 /// Users by name. There is always a default user.
 #[derive(Clone, Debug)]
 pub struct Users {
@@ -25,6 +28,13 @@ impl Users {
             users.into_iter().map(|user| (user.name.clone(), Arc::new(user))).collect();
         let default = Arc::clone(by_name.entry(DEFAULT.into()).or_insert_with(|| Arc::new(default)));
         Self { by_name, default }
+    }
+
+    /// Adds a user, unless there is one with its name.
+    #[must_use]
+    pub fn with(mut self, user: User) -> Self {
+        self.by_name.entry(user.name.clone()).or_insert_with(|| Arc::new(user));
+        self
     }
 
     /// Only a default user with all rights.

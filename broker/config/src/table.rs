@@ -94,6 +94,17 @@ settings! {
         group: Group::Clients,
         kind: Kind::Path,
     }
+    /// File with the password of the user `carillon-app`, which can use channels and keys, but cannot operate the node. If the file is
+    /// missing, there is no such user.
+    app_password_file: Option<Contents> = None, {
+        group: Group::Clients,
+        kind: Kind::Path,
+    }
+    /// File with a second valid password of `carillon-app`, for the time of a password change. The file may be missing.
+    previous_app_password_file: Option<Contents> = None, {
+        group: Group::Clients,
+        kind: Kind::Path,
+    }
     /// Accept clients from other machines without a password.
     allow_anonymous: bool = false, {
         group: Group::Clients,

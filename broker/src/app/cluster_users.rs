@@ -5,13 +5,15 @@ use std::{
     time::Duration,
 };
 
-use carillon_acl::{Change, Changed, User, UserTable};
+use carillon_acl::{Change, Changed, UserTable};
 use carillon_cluster::ClusterNode;
 use carillon_keys::{KeysCopy, NodeKeys};
 use carillon_raft::{ClusterState, store::StateWatch};
 use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
 use carillon_system::lock::lock;
 use tokio::{sync::watch, task::JoinHandle};
+
+use super::configured_users::ConfiguredUsers;
 
 /// How long this node may take to apply a committed change.
 const NOTICED_TIME_MAX: Duration = Duration::from_secs(4);
@@ -20,8 +22,7 @@ const NOTICED_TIME_MAX: Duration = Duration::from_secs(4);
 #[derive(Debug)]
 pub(super) struct ClusterUsers {
     cluster: Mutex<Option<Arc<ClusterNode>>>,
-    /// The default user until a change of it is stored.
-    default: Mutex<User>,
+    configured: Mutex<ConfiguredUsers>,
     /// The revision of the users that all connections of this node have applied.
     installed: watch::Sender<u64>,
     follower: Mutex<Option<JoinHandle<()>>>,
@@ -30,10 +31,10 @@ pub(super) struct ClusterUsers {
 }
 
 impl ClusterUsers {
-    pub(super) fn new(node: &Arc<Node>, default: User) -> Arc<Self> {
+    pub(super) fn new(node: &Arc<Node>, configured: ConfiguredUsers) -> Arc<Self> {
         Arc::new(Self {
             cluster: Mutex::default(),
-            default: Mutex::new(default),
+            configured: Mutex::new(configured),
             installed: watch::Sender::new(0),
             follower: Mutex::default(),
             node: Arc::downgrade(node),
@@ -78,10 +79,10 @@ impl ClusterUsers {
 
     fn install(&self, state: &StateWatch) -> impl Future<Output = ()> + Send + use<> {
         // Two threads call this. With the lock, the later one installs the newer users.
-        let default = lock(&self.default);
-        let users = state.borrow().users.clone().unwrap_or_default().users(default.clone());
+        let configured = lock(&self.configured);
+        let users = configured.with(&state.borrow().users.clone().unwrap_or_default());
         let installing = self.node.upgrade().map(|node| node.install_users(users));
-        drop(default);
+        drop(configured);
         async move {
             if let Some(installing) = installing {
                 installing.await;
@@ -89,9 +90,9 @@ impl ClusterUsers {
         }
     }
 
-    /// Sets the default user that applies until a change of it is stored.
-    pub(super) async fn set_default(&self, default: User) {
-        *lock(&self.default) = default;
+    /// Sets the users of the settings.
+    pub(super) async fn set_configured(&self, configured: ConfiguredUsers) {
+        *lock(&self.configured) = configured;
         let state = lock(&self.cluster).as_ref().and_then(|cluster| cluster.follow_state());
         // Without a cluster there are no clients, and the next one starts with this value.
         if let Some(state) = state {

@@ -5,6 +5,7 @@ mod census;
 mod clients;
 mod cluster_thread;
 mod cluster_users;
+mod configured_users;
 mod data_api;
 mod embedded;
 mod history;

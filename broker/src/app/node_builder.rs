@@ -82,7 +82,7 @@ impl Prepared {
     ) -> BoxFuture<'static, Result<Self, RunError>> {
         Box::pin(async move {
             settings.check()?;
-            let (default, tls) = (users::checked_default(&settings)?, ports::load_tls(&settings)?);
+            let (configured, tls) = (users::checked(&settings)?, ports::load_tls(&settings)?);
             let is_member = settings.peer_addr.is_some();
             // Bound before the client port: a client that can connect there also finds the admin port.
             let admin = Admin::bind(settings.admin_addr).await?;
@@ -105,7 +105,7 @@ impl Prepared {
                 settings.name = joined.unwrap_or(name);
             }
             let node = Node::new(node_settings, is_member, RandomState::new(), random_hex()?);
-            let users = users::start(&settings, &node, own_disk, default).await?;
+            let users = users::start(&settings, &node, own_disk, configured).await?;
             if let Some(tls) = tls {
                 let _ = node.tls.set(tls);
             }

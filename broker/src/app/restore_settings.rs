@@ -7,7 +7,7 @@ use carillon_config::{Settings, StringsWhenFull};
 use carillon_keys::backup::BackupHead;
 use carillon_server::{Node, check_key_limits};
 
-use super::users::default_user;
+use super::configured_users::ConfiguredUsers;
 
 const MIB: u64 = 1 << 20;
 
@@ -34,8 +34,8 @@ pub(super) fn adapt(
 /// Names the users whose present passwords will fail. Their open connections hide that until the application restarts.
 fn changes_of_logins(backup: &BackupHead, node: &Node, settings: &Settings) -> Result<Vec<String>, String> {
     let Some(rules) = &backup.users else { return Ok(Vec::new()) };
-    let unstored = default_user(settings).map_err(|error| error.to_string())?;
-    let restored = UserTable::default().with_rules(rules.by_name.clone()).users(unstored);
+    let configured = ConfiguredUsers::read(settings).map_err(|error| error.to_string())?;
+    let restored = configured.with(&UserTable::default().with_rules(rules.by_name.clone()));
     let change = |user: &Arc<User>| {
         let name = to_text(&user.name);
         let Some(after) = restored.get(&user.name) else {

@@ -8,9 +8,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use carillon_acl::{
-    Change, Changed, DEFAULT, FileError, Known, User, UserTable, Users, parse_file, write_file,
-};
+use carillon_acl::{Change, Changed, FileError, User, UserTable, Users, parse_file, write_file};
 use carillon_config::{Settings, TlsClientAuth};
 use carillon_keys::{KeysCopy, NodeKeys};
 use carillon_proto::text;
@@ -24,6 +22,7 @@ use tokio::sync::Mutex;
 
 use super::{
     cluster_users::{ClusterUserStore, ClusterUsers},
+    configured_users::{ConfiguredUsers, warn_of_encoding},
     ports::client_addrs,
 };
 
@@ -48,9 +47,9 @@ pub enum AccessError {
         /// The error.
         error: FileError,
     },
-    /// The password file is empty.
-    #[error("--password-file {0} is empty; its first line must be a password")]
-    NoPassword(Contents),
+    /// The password file of this setting is empty.
+    #[error("{0} {1} is empty; its first line must be a password")]
+    NoPassword(&'static str, Contents),
     /// Strangers would have all rights.
     #[error(
         "{0} listens beyond loopback without a client password; \
@@ -65,79 +64,19 @@ pub enum AccessError {
 #[error("cannot write the change to the disk: {0}")]
 struct NotWritten(io::Error);
 
-/// The default user until a change of it is stored. Fails if strangers could use it without
+/// The users of the settings. Fails if strangers could use the default user without
 /// `--allow-anonymous`. Users in the data folder do not count, because the first start has the same settings
 /// and an empty folder.
-pub(super) fn checked_default(settings: &Settings) -> Result<User, AccessError> {
-    let default = default_user(settings)?;
+pub(super) fn checked(settings: &Settings) -> Result<ConfiguredUsers, AccessError> {
+    let configured = ConfiguredUsers::read(settings)?;
     let users = match &settings.acl_file {
-        Some(path) => Users::new(default.clone(), read(path)?.1),
-        None => Users::new(default.clone(), []),
+        Some(path) => Users::new(configured.default.clone(), read(path)?.1),
+        None => Users::new(configured.default.clone(), []),
     };
     if users.default_user().is_open() && !settings.allow_anonymous {
         check_open(settings)?;
     }
-    Ok(default)
-}
-
-/// With the passwords of the settings, or without one.
-pub(super) fn default_user(settings: &Settings) -> Result<User, AccessError> {
-    let mut default = User::unrestricted(DEFAULT);
-    let Some(file) = &settings.password_file else { return Ok(default) };
-    let current = passwords("--password-file", file)?;
-    if current.is_empty() {
-        return Err(AccessError::NoPassword(file.clone()));
-    }
-    let before = settings.previous_password_file.as_ref();
-    let before = match before.map(|file| passwords("--previous-password-file", file)) {
-        // The file exists only during a change of the password.
-        None => Vec::new(),
-        Some(Err(AccessError::Unreadable { source, .. })) if source.kind() == io::ErrorKind::NotFound => {
-            Vec::new()
-        }
-        Some(read) => read?,
-    };
-    for password in current.iter().chain(&before) {
-        let added = default.apply(&[b">", password.as_slice()].concat(), Known::Table);
-        debug_assert_eq!(added, Ok(()), "every password is one");
-    }
-    Ok(default)
-}
-
-/// The first line of a file's text, if there is one. An application that reads the same file may send that line with its byte-order mark
-/// or its spaces, so that form is valid, too.
-fn passwords(setting: &'static str, file: &Contents) -> Result<Vec<Vec<u8>>, AccessError> {
-    let saved =
-        file.read().map_err(|source| AccessError::Unreadable { setting, file: file.clone(), source })?;
-    let clean = |bytes| first_line(text::decode(bytes).trim_ascii()).trim_ascii().to_vec();
-    let (password, as_saved) = (clean(&saved), first_line(&saved));
-    warn_of_encoding(setting, file, &password);
-    Ok(match password {
-        password if password.is_empty() => Vec::new(),
-        password if file.path().is_none() && saved.trim_ascii().contains(&b'\n') => {
-            tracing::warn!(
-                "{setting} {file} has several lines; clients can log in with all of them, or with only the first"
-            );
-            vec![password, saved.trim_ascii().to_vec()]
-        }
-        password if password != as_saved && password == clean(as_saved) => vec![password, as_saved.to_vec()],
-        password => vec![password],
-    })
-}
-
-fn first_line(text: &[u8]) -> &[u8] {
-    let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    line.strip_suffix(b"\r").unwrap_or(line)
-}
-
-/// Passwords and names can be any bytes, but most clients send UTF-8.
-fn warn_of_encoding(setting: &str, file: &Contents, text: &[u8]) {
-    if str::from_utf8(text).is_err() {
-        tracing::warn!(
-            "{setting} {file} is not UTF-8, perhaps Windows-1252: \
-             clients must send the same bytes; save it as UTF-8"
-        );
-    }
+    Ok(configured)
 }
 
 /// Where the node's users are stored.
@@ -150,16 +89,15 @@ pub(super) enum NodeUsers {
 }
 
 impl NodeUsers {
-    /// Sets the default user that applies until a change of it is stored. Returns when every connection has
-    /// applied it.
-    pub(super) async fn set_default(&self, default: User) {
+    /// Sets the users of the settings. Returns when every connection has applied them.
+    pub(super) async fn set_configured(&self, configured: ConfiguredUsers) {
         match self {
             Self::OwnUsers(local) => {
-                *lock(&local.default) = default;
+                *lock(&local.configured) = configured;
                 let table = local.table.lock().await;
                 local.install(&table).await;
             }
-            Self::Cluster(users) => users.set_default(default).await,
+            Self::Cluster(users) => users.set_configured(configured).await,
         }
     }
 
@@ -223,14 +161,14 @@ pub(super) async fn start(
     settings: &Settings,
     node: &Arc<Node>,
     own_disk: Option<&Disk>,
-    default: User,
+    configured: ConfiguredUsers,
 ) -> Result<NodeUsers, super::RunError> {
     let local = match (&settings.acl_file, own_disk) {
-        (Some(path), _) => LocalUsers::in_file(node, path, default)?,
-        (None, Some(disk)) => LocalUsers::in_folder(node, disk, default)?,
+        (Some(path), _) => LocalUsers::in_file(node, path, configured)?,
+        (None, Some(disk)) => LocalUsers::in_folder(node, disk, configured)?,
         (None, None) => {
-            let users = ClusterUsers::new(node, default.clone());
-            drop(node.install_users(Users::new(default, [])));
+            drop(node.install_users(configured.with(&UserTable::default())));
+            let users = ClusterUsers::new(node, configured);
             node.set_user_store(Arc::new(ClusterUserStore(Arc::clone(&users))));
             return Ok(NodeUsers::Cluster(users));
         }
@@ -258,8 +196,7 @@ pub(super) struct OwnUsers {
     /// Locked during a change, so that changes reach the disk and the connections in the same order.
     table: Mutex<UserTable>,
     storage: UserStorage,
-    /// The default user until a change of it is stored.
-    default: std::sync::Mutex<User>,
+    configured: std::sync::Mutex<ConfiguredUsers>,
     /// The ACL file as this node has read or written it last.
     text: std::sync::Mutex<Vec<u8>>,
     /// The node owns this value.
@@ -277,27 +214,35 @@ enum UserStorage {
 
 impl LocalUsers {
     /// Users in the data folder.
-    pub(super) fn in_folder(node: &Arc<Node>, disk: &Disk, default: User) -> Result<Self, super::RunError> {
+    pub(super) fn in_folder(
+        node: &Arc<Node>,
+        disk: &Disk,
+        configured: ConfiguredUsers,
+    ) -> Result<Self, super::RunError> {
         let table: UserTable = disk.found(USERS_KEY)?.unwrap_or_default();
-        Ok(Self::new(node, table, UserStorage::Folder(disk.clone()), default))
+        Ok(Self::new(node, table, UserStorage::Folder(disk.clone()), configured))
     }
 
     /// Users in an ACL file.
-    pub(super) fn in_file(node: &Arc<Node>, path: &Path, default: User) -> Result<Self, AccessError> {
+    pub(super) fn in_file(
+        node: &Arc<Node>,
+        path: &Path,
+        configured: ConfiguredUsers,
+    ) -> Result<Self, AccessError> {
         let (text, users) = read(path)?;
         let table = UserTable::default().replaced(users);
-        let local = Self::new(node, table, UserStorage::File(path.to_owned()), default);
+        let local = Self::new(node, table, UserStorage::File(path.to_owned()), configured);
         *lock(&local.0.text) = text;
         Ok(local)
     }
 
-    fn new(node: &Arc<Node>, table: UserTable, storage: UserStorage, default: User) -> Self {
+    fn new(node: &Arc<Node>, table: UserTable, storage: UserStorage, configured: ConfiguredUsers) -> Self {
         let node = Arc::downgrade(node);
-        let default = std::sync::Mutex::new(default);
+        let configured = std::sync::Mutex::new(configured);
         Self(Arc::new(OwnUsers {
             table: Mutex::new(table),
             storage,
-            default,
+            configured,
             text: std::sync::Mutex::default(),
             node,
         }))
@@ -314,7 +259,7 @@ impl LocalUsers {
 
 impl OwnUsers {
     fn users(&self, table: &UserTable) -> Users {
-        table.users(lock(&self.default).clone())
+        lock(&self.configured).with(table)
     }
 
     async fn install(&self, table: &UserTable) {
@@ -376,7 +321,8 @@ impl UserStore for LocalUsers {
         Box::pin(async move {
             let UserStorage::File(path) = &local.storage else { return Err(StoreError::NoFile) };
             let table = local.table.lock().await;
-            let users = local.users(&table);
+            // In the file, the user for applications would no longer follow its password file.
+            let users = table.users(lock(&local.configured).default.clone());
             let text = write_file(users.iter().map(|user| &**user));
             let file = path.clone();
             lock(&local.text).clone_from(&text);

@@ -26,6 +26,10 @@ export interface BrokerSettings {
   passwordFile?: string | Uint8Array;
   /** File with a second valid password in its first line, for the time of a password change. The file may be missing. */
   previousPasswordFile?: string | Uint8Array;
+  /** File with the password of the user `carillon-app`, which can use channels and keys, but cannot operate the node. If the file is missing, there is no such user. */
+  appPasswordFile?: string | Uint8Array;
+  /** File with a second valid password of `carillon-app`, for the time of a password change. The file may be missing. */
+  previousAppPasswordFile?: string | Uint8Array;
   /** Accept clients from other machines without a password. Default: `false`. */
   allowAnonymous?: boolean;
   /** Answer CLUSTER, so that clients that are configured for a Redis Cluster can connect. They see a cluster of one node that has all slots. Default: `false`. */

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin_port;
+mod app_user;
 mod bad_input;
 mod bench;
 mod bridge;

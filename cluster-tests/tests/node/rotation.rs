@@ -102,6 +102,34 @@ fn a_password_change_always_accepts_one_of_both() {
 }
 
 #[test]
+fn the_app_password_changes_without_a_disconnect() {
+    // As in a Secret of 0.3.0, the file is missing at first.
+    let mut files = Mounted::new(&[("app", ""), ("previous", "")]);
+    files.exchange(&[]);
+    let flags =
+        ["--app-password-file", &files.text("app"), "--previous-app-password-file", &files.text("previous")];
+    let (server, log) = Server::carillon_with_log_pipe(&flags);
+    let takes = |password| Wire::connect(server.addr).ask(&["auth", "carillon-app", password]) == ok();
+    assert!(!takes(""));
+    files.exchange(&[("app", "old")]);
+    wait("the user exists", || takes("old"));
+    let mut connected = Wire::connect(server.addr);
+    assert_eq!(connected.say("auth carillon-app old"), "OK");
+    files.exchange(&[("app", "new"), ("previous", "old")]);
+    wait("the new one is taken", || {
+        assert!(takes("old"), "the old one still is");
+        takes("new")
+    });
+    files.exchange(&[("app", "new")]);
+    wait("the old one is not taken any more", || !takes("old"));
+    files.exchange(&[]);
+    let mut lines = BufReader::new(log).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.contains("--app-password-file is gone")));
+    assert!(takes("new"));
+    assert_eq!(connected.say("acl whoami"), "carillon-app");
+}
+
+#[test]
 fn users_follow_the_mounted_file() {
     let mut files =
         Mounted::new(&[("users.acl", "user default on nopass ~* &* +@all\nuser bob on >pw +@all\n")]);

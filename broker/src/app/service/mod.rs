@@ -18,7 +18,7 @@ pub fn check(settings: &Settings) -> Result<(), RunError> {
     if settings.peer_addr.is_some() {
         member::credentials(settings)?;
     }
-    users::checked_default(settings)?;
+    users::checked(settings)?;
     ports::load_tls(settings)?;
     Ok(())
 }

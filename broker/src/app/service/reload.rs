@@ -2,16 +2,15 @@
 
 use std::{io, ops::Range, sync::Arc};
 
-use carillon_acl::User;
 use carillon_config::{Row, Settings, Sources, TABLE};
 use carillon_server::Node;
 use carillon_system::{Contents, FileChange, WatchedFiles};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::app::{member::MemberNode, ports, users, users::NodeUsers};
+use crate::app::{configured_users::ConfiguredUsers, member::MemberNode, ports, users, users::NodeUsers};
 
 /// Settings with files whose new content a node applies at run time.
-const FILES: [FileOf; 11] = [
+const FILES: [FileOf; 13] = [
     |settings| &settings.cluster_secret_file,
     |settings| &settings.previous_cluster_secret_file,
     |settings| &settings.tls_cert_file,
@@ -19,6 +18,8 @@ const FILES: [FileOf; 11] = [
     |settings| &settings.tls_ca_file,
     |settings| &settings.password_file,
     |settings| &settings.previous_password_file,
+    |settings| &settings.app_password_file,
+    |settings| &settings.previous_app_password_file,
     |settings| &settings.peer_ca_file,
     |settings| &settings.peer_cert_file,
     |settings| &settings.peer_key_file,
@@ -36,8 +37,8 @@ pub(super) struct Watched {
     settings: Settings,
     /// The configuration file, the ACL file, and each of [`FILES`].
     files: WatchedFiles,
-    /// The default user from the password files at that time.
-    default: Option<User>,
+    /// The users from the password files at that time.
+    configured: Option<ConfiguredUsers>,
 }
 
 impl Watched {
@@ -46,7 +47,7 @@ impl Watched {
         let named = FILES.iter().map(|file| file(settings).as_ref().and_then(Contents::path));
         let mut files =
             WatchedFiles::new([sources.file(), settings.acl_file.as_deref()].into_iter().chain(named));
-        let default = users::default_user(settings).ok();
+        let configured = ConfiguredUsers::read(settings).ok();
         // The sources were read earlier, and may have changed since.
         let is_same = sources
             .load()
@@ -54,7 +55,7 @@ impl Watched {
         if !is_same {
             files.forget();
         }
-        Self { sources, settings: settings.clone(), files, default }
+        Self { sources, settings: settings.clone(), files, configured }
     }
 
     /// Reloads the sources at each SIGHUP and when a file has changed. `keeper` has the node's users,
@@ -66,7 +67,7 @@ impl Watched {
         member: Option<Arc<MemberNode>>,
     ) -> io::Result<impl Future<Output = ()>> {
         let mut hangup = signal(SignalKind::hangup())?;
-        let Self { sources, settings, mut files, mut default } = self;
+        let Self { sources, settings, mut files, mut configured } = self;
         Ok(async move {
             loop {
                 let FileChange { is_asked, is_new } = files.changed(&mut hangup).await;
@@ -80,14 +81,14 @@ impl Watched {
                     reload(&sources, &node);
                 }
                 if settings.acl_file.is_some() {
-                    match users::checked_default(&settings) {
+                    match users::checked(&settings) {
                         Ok(_) => keeper.reload_file().await,
                         Err(error) => {
                             tracing::error!(%error, "rejected the changed ACL file; all users stay as they are");
                         }
                     }
                 }
-                reload_passwords(&settings, &node, &keeper, &mut default).await;
+                reload_passwords(&settings, &node, &keeper, &mut configured).await;
                 if is_new_secret && let Some(member) = &member {
                     member.reload_secret(&settings).await;
                 }
@@ -121,21 +122,38 @@ fn reload(sources: &Sources, node: &Node) {
 }
 
 /// Applies the passwords from the files. Open connections continue.
-async fn reload_passwords(settings: &Settings, node: &Node, keeper: &NodeUsers, default: &mut Option<User>) {
-    match users::default_user(settings) {
-        Ok(now) if default.as_ref().map(User::describe) == Some(now.describe()) => {}
-        Ok(now) => {
-            *default = Some(now.clone());
-            keeper.set_default(now.clone()).await;
-            if node.users().default_user().describe() == now.describe() {
-                tracing::info!("reloaded the passwords");
-            } else {
-                tracing::warn!(
-                    "the new passwords have no effect: ACL or CONFIG SET requirepass has changed the default user; \
-                     use the same command again"
-                );
-            }
-        }
-        Err(error) => tracing::error!(%error, "cannot use the new passwords; keeping the old ones"),
+async fn reload_passwords(
+    settings: &Settings,
+    node: &Node,
+    keeper: &NodeUsers,
+    last: &mut Option<ConfiguredUsers>,
+) {
+    let mut now = match ConfiguredUsers::read(settings) {
+        Ok(now) => now,
+        Err(error) => return tracing::error!(%error, "cannot use the new passwords; keeping the old ones"),
+    };
+    if now.app.is_none()
+        && let Some(app) = last.as_ref().and_then(|last| last.app.clone())
+    {
+        // A failed deployment must not disconnect all applications.
+        tracing::error!(
+            "--app-password-file is gone; carillon-app keeps its passwords until the node restarts"
+        );
+        now.app = Some(app);
+    }
+    let before = last.replace(now.clone()).map(|before| before.describe());
+    if before == Some(now.describe()) {
+        return;
+    }
+    let default = now.default.describe();
+    keeper.set_configured(now).await;
+    let is_new_default = before.is_none_or(|(before, _)| before != default);
+    if is_new_default && node.users().default_user().describe() != default {
+        tracing::warn!(
+            "the new passwords have no effect: ACL or CONFIG SET requirepass has changed the default user; \
+             use the same command again"
+        );
+    } else {
+        tracing::info!("reloaded the passwords");
     }
 }

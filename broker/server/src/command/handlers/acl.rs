@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use carillon_acl::{
-    Change, ChangeError, Changed, DEFAULT, Denied, Known, LogEntry, Selector, USER_BYTES_MAX, User, Users,
-    is_valid_name, merge_selectors, to_text, without_plain_passwords,
+    APP, Change, ChangeError, Changed, DEFAULT, Denied, Known, LogEntry, Selector, USER_BYTES_MAX, User,
+    Users, is_valid_name, merge_selectors, to_text, without_plain_passwords,
 };
 use carillon_proto::{
     command::{self, Categories, CommandSpec},
@@ -87,6 +87,9 @@ pub(super) fn setuser(call: &Call<'_>) -> Flow {
     if !is_valid_name(name) {
         return call.error("ERR Usernames can't contain spaces or null characters");
     }
+    if is_configured_app(call, name) {
+        return call.error(APP_IS_CONFIGURED);
+    }
     let rules = match merge_selectors(call.request.args(3)) {
         Ok(rules) => rules,
         Err(start) => {
@@ -112,6 +115,14 @@ pub(super) fn setuser(call: &Call<'_>) -> Flow {
     })
 }
 
+const APP_IS_CONFIGURED: &str =
+    "ERR The 'carillon-app' user comes from --app-password-file; change that file, or create another user";
+
+/// A stored change would end the connections of that user, and its password would no longer follow the file.
+fn is_configured_app(call: &Call<'_>, name: &[u8]) -> bool {
+    name == APP && current(call).get(name).is_some_and(|user| user.created == 0)
+}
+
 /// The change that applies rules to a user.
 pub(super) fn set(users: &Users, name: &[u8], rules: Vec<Vec<u8>>) -> Change {
     // Only the default user can exist without being stored: its password may come from the settings.
@@ -126,6 +137,9 @@ pub(super) fn set(users: &Users, name: &[u8], rules: Vec<Vec<u8>>) -> Change {
 pub(super) fn deluser(call: &Call<'_>) -> Flow {
     if call.request.args(2).any(|name| name == DEFAULT) {
         return call.error("ERR The 'default' user cannot be removed");
+    }
+    if call.request.args(2).any(|name| is_configured_app(call, name)) {
+        return call.error(APP_IS_CONFIGURED);
     }
     let names = call.request.args(2).map(to_text).collect();
     let (client, addr, first) = (call.connection.id, call.connection.peer.clone(), call.arg(2).to_vec());
