@@ -64,8 +64,9 @@ fn secrets(kustomize: &Kustomize) -> String {
         std::fs::read_to_string(path).expect("secrets.sh has made it")
     };
     format!(
-        "secret.password={},secret.clusterSecret={},secret.adminToken={}",
+        "secret.password={},secret.appPassword={},secret.clusterSecret={},secret.adminToken={}",
         read("password"),
+        read("app-password"),
         read("cluster-secret"),
         read("admin-token")
     )
@@ -259,6 +260,23 @@ fn the_chart_creates_a_secret_or_uses_an_existing_one() {
     assert!(given.iter().all(|object| object["kind"] != "Secret"));
     let text = serde_json::to_string(&given).expect("JSON");
     assert!(text.contains(r#""secretName":"ours""#), "{text}");
+}
+
+#[test]
+fn applications_and_prometheus_get_no_secret_of_operators() {
+    if !has_tools() {
+        return;
+    }
+    let objects =
+        by_name(helm("carillon", &["--set", "monitoring.enabled=true,secret.previousAppPassword=old"]));
+    let find = |kind: &str| &objects[&(kind.to_owned(), "carillon".to_owned())];
+    assert_eq!(find("ServiceMonitor")["spec"]["endpoints"], json!([{"port": "admin", "interval": "15s"}]));
+    let keys = &find("Secret")["data"];
+    assert!(keys["app-password"].is_string() && keys["app-password"] != keys["password"]);
+    assert_eq!(keys["previous-app-password"], "old");
+    for example in ["README.md", "examples/kubernetes-chat/chat.yaml", "../docs/TUTORIAL.md"] {
+        assert!(deployed(example).contains("key: app-password"), "{example}");
+    }
 }
 
 /// A release that was installed with five nodes and scaled down no longer waits for five.

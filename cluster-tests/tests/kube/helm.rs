@@ -1,6 +1,8 @@
 //! The chart, through the real `helm`.
 
+use carillon_cluster_tests::http;
 use carillon_proto::resp::Value;
+use serde_json::json;
 
 use crate::{
     load::Load,
@@ -8,7 +10,7 @@ use crate::{
     overlays::Certifier,
     pod::Pod,
     program::{ours, run},
-    stage::{CPU_REQUEST, PORT, Stage, claim, find, ok},
+    stage::{ADMIN_PORT, CPU_REQUEST, PORT, Stage, claim, find, ok},
     unchanged::{PAUSE_OF_AN_UPDATE, Unchanged},
 };
 
@@ -28,8 +30,8 @@ pub(crate) fn deploy(stage: &Stage, args: &str) -> Vec<Pod> {
     stage.wait_for_rollout()
 }
 
-fn secrets(stage: &Stage) -> [String; 3] {
-    ["password", "cluster-secret", "admin-token"].map(|key| stage.secret(key))
+fn secrets(stage: &Stage) -> [String; 4] {
+    ["password", "app-password", "cluster-secret", "admin-token"].map(|key| stage.secret(key))
 }
 
 #[test]
@@ -136,13 +138,52 @@ fn the_secret_outlasts_an_uninstall_and_secret_existing() {
     stage.finish(0);
 }
 
+#[test]
+#[ignore = "./test.sh release runs it"]
+fn prometheus_keeps_the_token_only_while_old_pods_need_it() {
+    let stage = Stage::with_volumes(1);
+    stage.kube.apply(&["ServiceMonitor", "PodMonitor", "PrometheusRule"].map(|kind| {
+        let plural = format!("{}s", kind.to_lowercase());
+        let schema =
+            json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.monitoring.coreos.com")},
+            "spec": {
+                "group": "monitoring.coreos.com",
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+            },
+        })
+    }));
+    stage.kube.kubectl("wait --for condition=established customresourcedefinitions --all");
+    let sends_token = |command: &str| {
+        deploy(&stage, &format!("{command} --set replicas=1,expect=1,monitoring.enabled=true"));
+        stage.kube.kubectl("get servicemonitor carillon --output json").contains("admin-token")
+    };
+    let scraped = || http::get(stage.pod(0).addr(ADMIN_PORT), "/metrics").map(|answer| answer.0);
+    assert!(!sends_token("install"));
+    wait_until("metrics need no token", || scraped() == Some(200));
+
+    // As the chart 0.3.0 has created the pods.
+    stage.kube.kubectl("set env statefulset/carillon CARILLON_METRICS_ALLOW_ANONYMOUS-");
+    stage.wait_for_rollout();
+    wait_until("metrics need the token", || scraped() == Some(401));
+    assert!(sends_token("upgrade"));
+    assert!(!sends_token("upgrade"));
+    wait_until("metrics need no token", || scraped() == Some(200));
+}
+
 /// "From one node to three", "Backups" and "Lost majority".
 #[test]
 fn data_survives_growth_a_restore_and_the_loss_of_two_volumes() {
     let stage = Stage::with_volumes(3);
     let say = |ordinal, requests| stage.connect(stage.pod(ordinal).addr(PORT)).say(requests);
-    let all_have_it =
-        || (0..3).for_each(|ordinal| assert_eq!(say(ordinal, "get n;acl users"), "1;ann default"));
+    let all_have_it = || {
+        (0..3).for_each(|ordinal| assert_eq!(say(ordinal, "get n;acl users"), "1;ann carillon-app default"));
+    };
     let first = deploy(&stage, "install --set replicas=1,expect=1");
     say(0, "incr n;acl setuser ann");
     // The new pods must form no cluster of their own while the first one does not answer.

@@ -41,7 +41,10 @@ pub(crate) fn add_python(stage: &Stage, pod: &Pod, options: &str) -> Program {
         .args(["--net", "--target", &pod.pid().to_string()])
         .args(["cluster-tests/compat/.venv/bin/python", "cluster-tests/tests/kube/unchanged.py"].map(ours))
         .env("LOCALDOMAIN", format!("{}.svc.cluster.local", stage.kube.name))
-        .env("REDIS_URL", format!("redis://:{}@carillon-local:6379{options}", stage.secret("password")));
+        .env(
+            "REDIS_URL",
+            format!("redis://carillon-app:{}@carillon-local:6379{options}", stage.secret("app-password")),
+        );
     Program::start(&mut command)
 }
 

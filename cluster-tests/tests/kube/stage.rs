@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = "carillon";
 
 /// Redis's port.
 pub(crate) const PORT: u16 = 6379;
-const ADMIN_PORT: u16 = 9379;
+pub(crate) const ADMIN_PORT: u16 = 9379;
 
 /// Less than in the manifests, so that the pods of all scenarios fit on hosts with two cores.
 pub(crate) const CPU_REQUEST: &str = "100m";

@@ -15,8 +15,8 @@ spec:
           image: carillon-chat
           args: [node, unchanged.mjs]
           env:
-            - { name: PASSWORD, valueFrom: { secretKeyRef: { name: carillon, key: password } } }
-            - { name: REDIS_URL, value: "redis://:$(PASSWORD)@localhost:6379" }
+            - { name: PASSWORD, valueFrom: { secretKeyRef: { name: carillon, key: app-password } } }
+            - { name: REDIS_URL, value: "redis://carillon-app:$(PASSWORD)@localhost:6379" }
           startupProbe: { tcpSocket: { port: 3001 }, periodSeconds: 1, failureThreshold: 120 }
           resources: { requests: { cpu: 100m } }
           securityContext:

@@ -45,11 +45,13 @@ spec:
             # The only change when Carillon replaces Redis. With this name, ioredis skips the node of a dead host.
             - name: REDIS_HOST
               value: carillon-ready
+            - name: REDIS_USERNAME
+              value: carillon-app
             - name: REDIS_PASSWORD
               valueFrom:
                 secretKeyRef:
                   name: carillon
-                  key: password
+                  key: app-password
             # After SIGTERM, the pages move to other pods over this time.
             - name: DRAIN_MS
               value: "10000"

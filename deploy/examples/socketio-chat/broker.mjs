@@ -30,13 +30,14 @@ export async function connectBroker(env, instance) {
 }
 
 /**
- * The options of both connections. `env` holds REDIS_HOST, REDIS_PORT, REDIS_PASSWORD, and REDIS_TLS_CA_FILE if the broker uses
- * TLS: the certificate authority of its certificate. BROKER=sidecar says that the host is a sidecar.
+ * The options of both connections. `env` holds REDIS_HOST, REDIS_PORT, REDIS_USERNAME, REDIS_PASSWORD, and REDIS_TLS_CA_FILE if
+ * the broker uses TLS: the certificate authority of its certificate. BROKER=sidecar says that the host is a sidecar.
  */
 function redisOptions(env) {
   return {
     host: env.REDIS_HOST ?? "127.0.0.1",
     port: Number(env.REDIS_PORT ?? 6379),
+    username: env.REDIS_USERNAME || undefined,
     // An empty password means that there is none.
     password: env.REDIS_PASSWORD || undefined,
     tls: env.REDIS_TLS_CA_FILE ? { ca: readFileSync(env.REDIS_TLS_CA_FILE) } : undefined,

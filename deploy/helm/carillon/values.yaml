@@ -18,13 +18,15 @@ image:
   pullSecrets: []
 
 secret:
-  # The name of your own Secret, with the keys password, cluster-secret and admin-token. If empty, the chart creates a
-  # Secret with random values, which outlasts upgrades and "helm uninstall". "helm template" and Argo CD cannot read the
-  # existing values and create new ones each time: use your own Secret there.
+  # The name of your own Secret, with the keys password, app-password, cluster-secret and admin-token. If empty, the
+  # chart creates a Secret with random values, which outlasts upgrades and "helm uninstall". "helm template" and Argo CD
+  # cannot read the existing values and create new ones each time: use your own Secret there.
   existing: ""
   # Values for the Secret that the chart creates; random if empty.
-  password: ""
+  password: ""  # of the default user, which has all rights: for operators
   previousPassword: ""  # also accepted, while you change the password
+  appPassword: ""  # of the user carillon-app, which cannot operate the nodes: for applications
+  previousAppPassword: ""  # also accepted, while you change that password
   clusterSecret: ""
   previousClusterSecret: ""  # also accepted, while you change the cluster's secret
   adminToken: ""
@@ -146,7 +148,7 @@ networkPolicy:
   # The list also holds for the sidecars of the hosts. They and the pod of "helm test" are always admitted to the nodes.
   clients:
     - podSelector: {}
-  # Admitted to the admin port, for instance Prometheus.
+  # Admitted to the admin port, for instance Prometheus. They can read the metrics; the rest needs the admin token.
   operators: []
   # Other traffic to the nodes, as rules of a NetworkPolicy, for instance that of a service mesh.
   ingress: []

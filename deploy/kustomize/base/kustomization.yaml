@@ -29,5 +29,6 @@ secretGenerator:
   - name: carillon
     files:
       - password=secrets/password
+      - app-password=secrets/app-password
       - cluster-secret=secrets/cluster-secret
       - admin-token=secrets/admin-token

@@ -81,9 +81,16 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            # Not in carillon.toml: during an upgrade, nodes of version 0.1.0 would reject that file.
+            # Not in carillon.toml: during an upgrade, older nodes would reject that file with these settings.
             - name: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
               value: /etc/carillon/secrets/previous-cluster-secret
+            - name: CARILLON_APP_PASSWORD_FILE
+              value: /etc/carillon/secrets/app-password
+            - name: CARILLON_PREVIOUS_APP_PASSWORD_FILE
+              value: /etc/carillon/secrets/previous-app-password
+            # Prometheus then needs no token. The NetworkPolicy says who reaches the port.
+            - name: CARILLON_METRICS_ALLOW_ANONYMOUS
+              value: "true"
           ports:
             - name: redis
               containerPort: 6379

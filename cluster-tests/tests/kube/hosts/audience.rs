@@ -28,7 +28,7 @@ impl Audience {
             command.env("LOCALDOMAIN", format!("{}.svc.cluster.local", stage.kube.name));
             command
                 .env("RES_OPTIONS", "timeout:1 attempts:1")
-                .env("REDIS_PASSWORD", stage.secret("password"));
+                .env("REDIS_PASSWORD", stage.secret("app-password"));
             Program::start(&mut command)
         };
         let chat = deploy_chat(stage, &[]);

@@ -16,7 +16,7 @@ const { connect } = require('../../client/node');
 const { Connector } = require('../../client/node/dist/connector.js');
 const AsyncFunction = (async () => {}).constructor;
 const page = readFileSync(process.argv[2], 'utf8');
-const password = process.env.REDIS_PASSWORD;
+const login = { username: 'carillon-app', password: process.env.REDIS_PASSWORD };
 
 /** Runs the code below a heading, with these values in place of its imports. */
 function documented(heading, imports) {
@@ -28,12 +28,12 @@ const libraries = {
   'ioredis 5': documented('ioredis', { Redis: require('ioredis').Redis }),
   'ioredis 6': documented('ioredis', { Redis: require('ioredis6').Redis }),
   'node-redis 6': documented('node-redis', { createClient: require('redis6').createClient }),
-  'carillon Connector': () => [0, 1].map(() => new (require('ioredis6').Redis)({ host: 'carillon', password, Connector })),
+  'carillon Connector': () => [0, 1].map(() => new (require('ioredis6').Redis)({ host: 'carillon', ...login, Connector })),
 };
 // Several, because the Service leads only every third attempt to a dead host.
 for (const number of [1, 2, 3]) {
   libraries[`carillon ${number}`] = () => {
-    const { pub, sub } = connect('carillon:6379', { password });
+    const { pub, sub } = connect('carillon:6379', login);
     return [pub, sub];
   };
 }

@@ -53,7 +53,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- fail (printf "the release's name '%s' must start with a letter, because a Service gets this name" .Release.Name) }}
 {{- end }}
 {{- with .Values.secret }}
-{{- if and .existing (or .password .previousPassword .clusterSecret .previousClusterSecret .adminToken) }}
+{{- if and .existing (or .password .previousPassword .appPassword .previousAppPassword .clusterSecret .previousClusterSecret .adminToken) }}
 {{- fail "the chart does not change the Secret of secret.existing: set the values there" }}
 {{- end }}
 {{- end }}

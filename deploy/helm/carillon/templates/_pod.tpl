@@ -79,6 +79,12 @@ spec:
               fieldPath: spec.nodeName
         - name: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
           value: /etc/carillon/secrets/previous-cluster-secret
+        - name: CARILLON_APP_PASSWORD_FILE
+          value: /etc/carillon/secrets/app-password
+        - name: CARILLON_PREVIOUS_APP_PASSWORD_FILE
+          value: /etc/carillon/secrets/previous-app-password
+        - name: CARILLON_METRICS_ALLOW_ANONYMOUS
+          value: "true"
         {{- if .Values.tls.secret }}
         - name: CARILLON_TLS_ADDR
           value: {{ printf "%s:6379" .Values.listen | quote }}

@@ -22,10 +22,14 @@ spec:
   endpoints:
     - port: admin
       interval: 15s
+      {{- /* Pods of the chart 0.3.0 need the token, so it stays for the upgrade that replaces them. */}}
+      {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+      {{- if and $live (not (contains "CARILLON_METRICS_ALLOW_ANONYMOUS" (toJson $live.spec.template))) }}
       authorization:
         credentials:
           name: {{ include "carillon.secret" . }}
           key: admin-token
+      {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

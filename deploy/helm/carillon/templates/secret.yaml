@@ -22,7 +22,7 @@ data:
   {{- if $existing }}
   {{- toYaml $old | nindent 2 }}
   {{- else }}
-  {{- $given := dict "password" .Values.secret.password "cluster-secret" .Values.secret.clusterSecret "admin-token" .Values.secret.adminToken }}
+  {{- $given := dict "password" .Values.secret.password "app-password" .Values.secret.appPassword "cluster-secret" .Values.secret.clusterSecret "admin-token" .Values.secret.adminToken }}
   {{- range $key, $value := $given }}
   {{- if $value }}
   {{ $key }}: {{ $value | b64enc }}
@@ -32,6 +32,9 @@ data:
   {{- end }}
   {{- with .Values.secret.previousPassword }}
   previous-password: {{ . | b64enc }}
+  {{- end }}
+  {{- with .Values.secret.previousAppPassword }}
+  previous-app-password: {{ . | b64enc }}
   {{- end }}
   {{- with .Values.secret.previousClusterSecret }}
   previous-cluster-secret: {{ . | b64enc }}

@@ -18,7 +18,3 @@ spec:
   endpoints:
     - port: admin
       interval: 15s
-      authorization:
-        credentials:
-          name: carillon
-          key: admin-token
