@@ -28,6 +28,8 @@ pub fn run(
     log: &Log,
     greeting: Greeting,
 ) -> Result<(), RunError> {
+    // Before the folder is created.
+    Settings::default().data_dir(&settings.data_dir).check()?;
     fs::create_dir_all(&settings.data_dir)?;
     let secret = secret_file(&settings.data_dir.join("secret"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

@@ -327,6 +327,15 @@ fn leftovers_of_a_shell_are_refused_with_their_cause() {
 }
 
 #[test]
+fn dev_creates_no_folder_for_an_unreplaced_variable() {
+    let folder = Folder::new("");
+    let data = folder.path("$(NAME)");
+    let ended = run(&["dev", "--data-dir", &data], &[], b"");
+    assert!(ended.errors.contains("nothing has replaced its variable"), "{}", ended.errors);
+    assert!(!fs::exists(data).expect("can be asked"));
+}
+
+#[test]
 fn localhost_works_in_addresses() {
     let (folder, client, admin) = (Folder::new(""), free_addr(), free_addr());
     let [client_addr, admin_addr] = [client, admin].map(|addr| format!("localhost:{}", addr.port()));
