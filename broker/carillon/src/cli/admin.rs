@@ -8,11 +8,10 @@ use std::{
 };
 
 use carillon_broker::config::parse_addr;
+use carillon_trace::escaped;
 use clap::Args;
 use serde_json::Value;
 use ureq::{AsSendBody, Body};
-
-use super::line;
 
 /// Timeout for an answer for which the node waits for others.
 pub(super) const PLAN_TIME_MAX: Duration = Duration::from_secs(15);
@@ -121,7 +120,7 @@ fn request(
             let path = path.split_once('?').map_or(path, |(route, _)| route);
             format!("{addr} does not know {path}: it is a sidecar, or an older version")
         }
-        _ => format!("{addr}: {}", line::printable(answer.read_to_string().map_err(unanswered)?.trim_end())),
+        _ => format!("{addr}: {}", escaped(answer.read_to_string().map_err(unanswered)?.trim_end())),
     };
     Err(Failure { text, is_refusal: head.status.is_client_error() })
 }

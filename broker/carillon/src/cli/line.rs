@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use carillon_client::{Message, Via};
-pub(super) use carillon_trace::escaped as printable;
+use carillon_trace::escaped;
 use serde::Serialize;
 
 /// `channel payload`. Control characters and invalid UTF-8 are escaped, so that a message stays on one line
@@ -21,7 +21,7 @@ pub(super) fn text(message: &Message) -> String {
 /// Tabs stay, for payloads with columns.
 fn escape(bytes: &[u8], line: &mut String) {
     for chunk in bytes.utf8_chunks() {
-        line.push_str(&chunk.valid().split('\t').map(printable).collect::<Vec<_>>().join("\t"));
+        line.push_str(&chunk.valid().split('\t').map(escaped).collect::<Vec<_>>().join("\t"));
         for byte in chunk.invalid() {
             // Writing to a string cannot fail.
             let _ = write!(line, "\\x{byte:02x}");
@@ -56,7 +56,7 @@ pub(super) fn json(message: &Message) -> String {
         Via::Channel | Via::Shard => (None, None),
     };
     let json = Json { pattern, pattern_base64, channel, channel_base64, payload, payload_base64 };
-    printable(&serde_json::to_string(&json).expect("strings are always JSON")) + "\n"
+    escaped(&serde_json::to_string(&json).expect("strings are always JSON")) + "\n"
 }
 
 fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<String>) {

@@ -9,7 +9,7 @@ use carillon_trace::{
 use clap::Args;
 use serde_json::Value;
 
-use super::{AdminSettings, ask, line};
+use super::{AdminSettings, ask};
 
 /// Settings of `carillon status` and `carillon nodes`.
 #[derive(Args, Clone, Debug)]
@@ -67,7 +67,7 @@ fn verdict(status: &Value) -> String {
         _ => format!("Healthy: the cluster serves with {}.\n", counted(serving, "node")),
     };
     troubles.iter().fold(start, |lines, Finding { seen, advice, .. }| {
-        lines + &line::printable(&format!("{seen} {advice}")) + "\n"
+        lines + &escaped(&format!("{seen} {advice}")) + "\n"
     })
 }
 
@@ -77,7 +77,7 @@ pub fn drain(settings: &AdminSettings) -> ExitCode {
         Ok(answer) => {
             super::print_line("the node disconnects its clients, leaves the view and stops");
             for warning in answer.lines().skip(1) {
-                super::print_line(&line::printable(warning));
+                super::print_line(&escaped(warning));
             }
             ExitCode::SUCCESS
         }
@@ -110,20 +110,20 @@ pub(super) fn fail(text: &str) -> ExitCode {
 pub(super) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => line::printable(text),
-        other => line::printable(&other.to_string()),
+        Value::String(text) => escaped(text),
+        other => escaped(&other.to_string()),
     }
 }
 
 fn sidecar_summary(status: &Value) -> String {
     let counts = |name: &str| {
         let seen = status[name].as_object().into_iter().flatten().filter(|(_, count)| **count != 0);
-        let seen: Vec<_> = seen.map(|(label, count)| line::printable(&format!("{count} {label}"))).collect();
+        let seen: Vec<_> = seen.map(|(label, count)| escaped(&format!("{count} {label}"))).collect();
         if seen.is_empty() { "none".to_owned() } else { seen.join(", ") }
     };
     let lines = [
         ("sidecar", format!("version {}", text(&status["version"]))),
-        ("condition", line::printable(status["problem"].as_str().unwrap_or("a node answers"))),
+        ("condition", escaped(status["problem"].as_str().unwrap_or("a node answers"))),
         ("to", text(&status["to"])),
         ("keys at", text(&status["keys_at"])),
         ("redis", text(&status["redis"])),
@@ -136,7 +136,7 @@ fn sidecar_summary(status: &Value) -> String {
         .filter(|state| state.starts_with("silent"))
         .map(|state| format!("the Redis is {state}"));
     let verdict = match status["problem"].as_str().or(silent_redis.as_deref()) {
-        Some(problem) => format!("Not healthy: {}.", line::printable(problem)),
+        Some(problem) => format!("Not healthy: {}.", escaped(problem)),
         None => "Healthy: this sidecar reaches a node.".to_owned(),
     };
     format!("{verdict}\n\n{}", lines.map(|(label, value)| format!("{label:<10} {value}\n")).concat())
@@ -148,7 +148,7 @@ fn summary(status: &Value, is_wide: bool) -> String {
         let _ = writeln!(lines, "{label:<10} {value}");
     };
     line("node", format!("{}, version {}", text(&status["name"]), text(&status["version"])));
-    let why = status["reason"].as_str().map(|why| format!(": {}", line::printable(why))).unwrap_or_default();
+    let why = status["reason"].as_str().map(|why| format!(": {}", escaped(why))).unwrap_or_default();
     line("condition", format!("{}{why}", text(&status["condition"])));
     if is_single_node(status) {
         line("cluster", "none: this node runs alone".to_owned());
@@ -183,7 +183,7 @@ fn summary(status: &Value, is_wide: bool) -> String {
         ),
     );
     if let Some(release) = keys["oldest_release"].as_str() {
-        line("rollback", format!("versions before {} cannot open the data folder", line::printable(release)));
+        line("rollback", format!("versions before {} cannot open the data folder", escaped(release)));
     }
     lines
 }
