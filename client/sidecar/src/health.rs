@@ -59,7 +59,7 @@ impl Health {
                 false,
             ),
             (Condition::Answers(endpoint), Some(failure)) => {
-                (format!("{endpoint} answers, but no Sentinel does: {failure}"), false, false)
+                (format!("{endpoint} answers, but no Sentinel names it: {failure}"), false, false)
             }
             (Condition::Answers(endpoint), None) => (format!("{endpoint} answers"), false, false),
         };

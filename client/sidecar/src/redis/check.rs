@@ -39,6 +39,7 @@ const LASTING_FIELDS: [&str; 11] = [
 
 /// What kind of Redis a server is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Traits {
     /// The server asks for a password, and the check had none that works.
     pub(super) needs_login: bool,
@@ -48,10 +49,11 @@ pub(super) struct Traits {
     /// The server's error for HELLO 3.
     pub(super) hello_error: Option<Vec<u8>>,
     pub(super) has_pubsub: bool,
+    pub(super) is_replica: bool,
 }
 
 impl Traits {
-    pub(super) fn says(&self, line_end: &str) -> bool {
+    fn says(&self, line_end: &str) -> bool {
         self.info.iter().flat_map(|info| info.lines()).any(|line| line.ends_with(line_end))
     }
 }
@@ -61,6 +63,8 @@ pub(super) struct Check<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) login: Option<Setup>,
     pub(super) database: Option<&'a str>,
+    /// Sentinels have named the server, and may be wrong. Other servers can be proxies that lack ROLE.
+    pub(super) needs_role: bool,
 }
 
 impl Check<'_> {
@@ -87,6 +91,8 @@ impl Check<'_> {
         if traits.says("_mode:cluster") {
             return Err(self.refusal(IS_CLUSTER));
         }
+        let is_replica = if self.needs_role { self.is_replica(&mut link).await? } else { None };
+        traits.is_replica = is_replica.unwrap_or_else(|| traits.says("role:slave"));
         if let Some(database) = self.database {
             let reply = self.try_command(&mut link, &["SELECT", database]).await?;
             // The rights of one client say nothing about those of the others.
@@ -110,6 +116,19 @@ impl Check<'_> {
         }
         link.close().await;
         Ok(traits)
+    }
+
+    /// Asks with ROLE, as the specification for Sentinel's clients says. `None` if the server does not tell.
+    async fn is_replica(&self, link: &mut Link) -> Result<Option<bool>, Failure> {
+        let reply = self.try_command(link, &["ROLE"]).await?.unwrap_or_default();
+        let mut fields = Fields(&reply);
+        if let Some(role) = fields.aggregate().and(fields.bulk()) {
+            return Ok(Some(role != b"master"));
+        }
+        // `-@dangerous` takes ROLE and INFO, but every user may send HELLO.
+        let reply = self.try_command(link, &["HELLO", "2"]).await?.unwrap_or_default();
+        let reply = String::from_utf8_lossy(&reply);
+        Ok(reply.split_once("\nrole\r\n").map(|(_, role)| !role.starts_with("$6\r\nmaster\r")))
     }
 
     async fn hello_error(&self, link: &mut Link) -> Result<Option<Vec<u8>>, Failure> {

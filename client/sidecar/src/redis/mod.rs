@@ -82,7 +82,7 @@ struct State {
     borrowed: Option<Identity>,
     /// The Redis has asked a client for a password, and no login has worked since.
     has_client_without_login: bool,
-    /// Why no Sentinel names a primary.
+    /// Why no Sentinel names the primary.
     of_sentinels: Option<Failure>,
 }
 
@@ -276,7 +276,7 @@ impl State {
             if traits.needs_login {
                 tracing::info!(%redis, "the Redis asks for a password, and --keys-at has none: each client must send it");
             }
-            if traits.says("role:slave") {
+            if traits.is_replica {
                 tracing::warn!(%redis, "the Redis is a replica; for changes, name the primary or its Sentinels in --keys-at");
             }
             if !traits.has_pubsub {

@@ -23,6 +23,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Questions on one connection. A name can stand for several Sentinels, and the next connection may reach a better one.
 const QUESTIONS_MAX: usize = 50;
 
+/// Connections for the first answer of an address, of which the newest counts.
+const FIRST_CONNECTIONS: u32 = 5;
+
+/// After this many connections in a row with an older epoch, the address has no better Sentinel.
+const OUTDATED_MAX: u32 = 15;
+
 /// How long the first answer waits for the others, which may be newer.
 const OTHERS_TIME: Duration = Duration::from_millis(500);
 
@@ -52,8 +58,17 @@ impl Sentinels {
     pub(super) async fn start(redis: &Arc<Redis>, endpoints: &[Endpoint], name: &str) -> Self {
         let (all, mut answers) = watch::channel(vec![None; endpoints.len()]);
         let task = |(at, endpoint)| {
-            Sentinel { redis: Arc::clone(redis), endpoint, name: name.to_owned(), at, all: all.clone() }
-                .follow()
+            Sentinel {
+                redis: Arc::clone(redis),
+                endpoint,
+                name: name.to_owned(),
+                at,
+                all: all.clone(),
+                epoch: 0,
+                connections: 0,
+                outdated: 0,
+            }
+            .follow()
         };
         let tasks = endpoints.iter().cloned().enumerate().map(task).collect();
         let _ = answers.wait_for(|all| !all.contains(&None) || all.iter().flatten().any(Result::is_ok)).await;
@@ -66,7 +81,7 @@ impl Sentinels {
         let answers = self.answers.borrow();
         let are_all_informed =
             self.chosen_at.elapsed() >= SPREAD_TIME && answers.iter().all(|one| matches!(one, Some(Ok(_))));
-        let chosen = choose(self.chosen.clone(), &answers, has_failed || are_all_informed);
+        let chosen = choose(self.chosen.clone(), &answers, has_failed);
         if chosen != self.chosen {
             (self.chosen, self.chosen_at) = (chosen, Instant::now());
         } else if are_all_informed
@@ -78,11 +93,19 @@ impl Sentinels {
         self.chosen.as_ref().map(|primary| primary.endpoint.clone())
     }
 
-    /// Why none names a primary, if that is so.
+    /// Why none names the primary, if that is so.
     pub(super) fn failure(&self) -> Option<Failure> {
         let answers = self.answers.borrow();
-        let failures: Option<Vec<_>> = answers.iter().flatten().map(|answer| answer.as_ref().err()).collect();
-        failures?.into_iter().max_by_key(|failure| failure.is_refusal()).cloned()
+        let Some(newest) = answers.iter().flatten().flatten().max_by_key(|one| one.epoch) else {
+            let failures = answers.iter().flatten().filter_map(|answer| answer.as_ref().err());
+            return failures.max_by_key(|failure| failure.is_refusal()).cloned();
+        };
+        let own =
+            self.chosen.as_ref().filter(|own| own.epoch > newest.epoch && own.endpoint != newest.endpoint)?;
+        Some(Failure::Silence(format!(
+            "they name {} with epoch {}, which is older than {}; if they are right, stop {} or make it a replica",
+            newest.endpoint, newest.epoch, own.epoch, own.endpoint
+        )))
     }
 
     /// Waits for a newer primary.
@@ -93,11 +116,11 @@ impl Sentinels {
 }
 
 /// The newest opinion wins, then the most frequent one, then the present one. Sentinels that are set up anew begin with epoch 0, so a
-/// primary that nobody names can lose its claim.
-fn choose(present: Option<Primary>, answers: &[Answer], needs_naming: bool) -> Option<Primary> {
+/// primary that has failed, and that nobody names, loses its claim.
+fn choose(present: Option<Primary>, answers: &[Answer], has_failed: bool) -> Option<Primary> {
     let opinions = || answers.iter().flatten().flatten();
     let votes = |primary: &Primary| opinions().filter(|one| *one == primary).count();
-    let confirmed = present.as_ref().filter(|present| !needs_naming || votes(present) > 0);
+    let confirmed = present.as_ref().filter(|present| !has_failed || votes(present) > 0);
     opinions().chain(confirmed).max_by_key(|one| (one.epoch, votes(one))).cloned().or(present)
 }
 
@@ -109,10 +132,16 @@ struct Sentinel {
     /// The place of its answer.
     at: usize,
     all: watch::Sender<Vec<Answer>>,
+    /// The epoch of the best Sentinel behind the address.
+    epoch: i64,
+    /// Connections that have got an answer, up to [`FIRST_CONNECTIONS`].
+    connections: u32,
+    /// Connections in a row that have got an older epoch.
+    outdated: u32,
 }
 
 impl Sentinel {
-    async fn follow(self) {
+    async fn follow(mut self) {
         loop {
             let Err(mut failure) = self.ask_repeatedly().await else { continue };
             if !self.redis.has_answered() {
@@ -141,7 +170,8 @@ impl Sentinel {
         });
     }
 
-    async fn ask_repeatedly(&self) -> Result<(), Failure> {
+    /// Returns when it is time for another connection.
+    async fn ask_repeatedly(&mut self) -> Result<(), Failure> {
         let endpoint = &self.endpoint;
         let mut link = within(CONNECT_TIME_MAX, endpoint, open(&self.redis.network, endpoint)).await?;
         let asks_for_login =
@@ -156,7 +186,19 @@ impl Sentinel {
             }
         }
         for _ in 0..QUESTIONS_MAX {
-            self.tell(Ok(self.primary(&mut link).await?));
+            let primary = self.primary(&mut link).await?;
+            self.connections = FIRST_CONNECTIONS.min(self.connections + 1);
+            if self.connections < FIRST_CONNECTIONS {
+                self.epoch = self.epoch.max(primary.epoch);
+                break;
+            }
+            if primary.epoch < self.epoch && self.outdated < OUTDATED_MAX {
+                self.outdated += 1;
+                sleep(INTERVAL).await;
+                break;
+            }
+            (self.epoch, self.outdated) = (primary.epoch, 0);
+            self.tell(Ok(primary));
             sleep(INTERVAL).await;
         }
         Ok(())
@@ -210,11 +252,11 @@ mod tests {
     use super::*;
 
     /// The port of the choice, for pairs of a port and an epoch.
-    fn chosen(present: (u16, i64), named: &[(u16, i64)], needs_naming: bool) -> String {
+    fn chosen(present: (u16, i64), named: &[(u16, i64)], has_failed: bool) -> String {
         let primary =
             |&(port, epoch)| Primary { endpoint: Endpoint::Tcp { host: String::new(), port }, epoch };
         let answers: Vec<_> = named.iter().map(|one| Some(Ok(primary(one)))).collect();
-        choose(Some(primary(&present)), &answers, needs_naming).unwrap().endpoint.to_string()
+        choose(Some(primary(&present)), &answers, has_failed).unwrap().endpoint.to_string()
     }
 
     #[test]

@@ -104,7 +104,7 @@ async fn check_primary(
             (_, second) => second,
         };
     }
-    if result.as_ref().is_ok_and(|(_, traits)| traits.says("role:slave")) {
+    if result.as_ref().is_ok_and(|(_, traits)| traits.is_replica) {
         if usable.is_some() {
             redis.leave_primary(clients);
         }
@@ -115,8 +115,13 @@ async fn check_primary(
 
 async fn check(redis: &Redis, endpoint: &Endpoint) -> Result<(Endpoint, Traits), Failure> {
     let (login, known) = redis.begin_check();
-    let check =
-        Check { network: &redis.network, endpoint, login, database: redis.address.database.as_deref() };
+    let check = Check {
+        network: &redis.network,
+        endpoint,
+        login,
+        database: redis.address.database.as_deref(),
+        needs_role: redis.has_sentinels(),
+    };
     match check.run(known.as_ref()).await {
         Ok(traits) => Ok((endpoint.clone(), traits)),
         Err(failure @ Failure::Silence(_)) if !redis.has_answered() => {

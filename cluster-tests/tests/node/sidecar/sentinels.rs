@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_cluster_tests::{Server, Signal, Wire, eventually};
+use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
 use carillon_proto::resp::Value;
 
 use super::{beside, expect_close, mistakes::expect_refusal, wait_for_page};
@@ -129,16 +129,67 @@ fn the_primary_serves_while_sentinels_hang_or_are_gone() {
     );
     expect_refusal(&node, &format!("redis+sentinel://{}/shop", sentinels[1].addr), &[], "sentinel_password");
     drop(sentinels);
-    wait_for_page(sidecar.admin, "/status", 200, "answers, but no Sentinel does");
+    wait_for_page(sidecar.admin, "/status", 200, "answers, but no Sentinel names it");
     assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
 }
 
+/// A Sentinel that names this server, and hears of no other Sentinel.
+fn naming(redis: &Server, epoch: u32) -> Server {
+    let monitor = format!("sentinel monitor shop 127.0.0.1 {} 2", redis.addr.port());
+    Server::redis_of_file(&format!("{monitor}\nsentinel config-epoch shop {epoch}"), false)
+}
+
 #[test]
-fn a_primary_that_no_sentinel_names_is_left_whatever_its_epoch() {
-    let (node, [old, new]) = (Server::carillon(&[]), [(); 2].map(|()| Server::redis()));
-    let monitor = |redis: &Server| format!("sentinel monitor shop 127.0.0.1 {} 1", redis.addr.port());
-    let sentinel = Server::redis_of_file(&format!("{}\nsentinel config-epoch shop 5", monitor(&old)), false);
-    let sidecar = beside(&node, &format!("redis+sentinel://{}/shop", sentinel.addr), &[]);
-    assert_eq!(Wire::connect(sentinel.addr).say(&format!("sentinel remove shop;{}", monitor(&new))), "OK;OK");
-    wait_for_page(sidecar.admin, "/status", 200, &format!("{} answers", new.addr));
+fn an_older_epoch_counts_only_when_the_primary_has_failed() {
+    let (node, [mut present, other]) = (Server::carillon(&[]), [(); 2].map(|()| Server::redis()));
+    let sentinels = [naming(&present, 5), naming(&other, 0)];
+    let service = Cable::to(sentinels[0].addr);
+    let sidecar = beside(&node, &format!("redis+sentinel://{}/shop", service.addr), &[]);
+    service.lead_to(sentinels[1].addr);
+    service.cut();
+    wait_for_page(sidecar.admin, "/status", 200, &format!("they name {} with epoch 0", other.addr));
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+    assert_eq!(Wire::connect(present.addr).say("get n"), "1");
+
+    // The Sentinels may have been set up anew.
+    present.kill();
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+    wait_for_page(sidecar.admin, "/status", 200, &format!("{} answers", other.addr));
+}
+
+#[test]
+fn a_stale_sentinel_behind_a_service_gets_no_write() {
+    let (node, [mut present, deposed]) = (Server::carillon(&[]), [(); 2].map(|()| Server::redis()));
+    let [stale, informed] = [naming(&deposed, 4), naming(&present, 5)];
+    let service = Cable::to(stale.addr);
+    service.balance(&[stale.addr, informed.addr]);
+    let sidecar = beside(&node, &format!("redis+sentinel://{}/shop", service.addr), &[]);
+    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+
+    // The sidecar reaches the stale Sentinel while the primary restarts.
+    present.kill();
+    let mut client = Wire::connect(sidecar.addr);
+    client.tell("incr n");
+    let before = service.accepted();
+    service.lead_to(stale.addr);
+    service.cut();
+    eventually(PATIENCE, || (service.accepted() > before + 2).then_some(()))
+        .expect("it looks for another one");
+    service.lead_to(informed.addr);
+    present.start_again();
+    assert_eq!(client.hear(1), "1");
+    assert_eq!(Wire::connect(deposed.addr).say("dbsize"), "0");
+}
+
+#[test]
+fn a_replica_is_recognised_without_the_right_to_info() {
+    let (node, primary) = (Server::carillon(&[]), Server::redis());
+    let replica = Server::redis_with(&["--replicaof", "127.0.0.1", &primary.addr.port().to_string()]);
+    let sentinel = naming(&replica, 1);
+    for (user, rule) in [("role", "-info"), ("hello", "-@dangerous")] {
+        Wire::connect(replica.addr).say(&format!("acl setuser {user} on >pw ~* &* +@all {rule}"));
+        let keys_at = format!("redis+sentinel://{user}:pw@{}/shop", sentinel.addr);
+        let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &keys_at]);
+        wait_for_page(sidecar.admin, "/status", 200, "which is a replica");
+    }
 }
