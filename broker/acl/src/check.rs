@@ -75,6 +75,23 @@ impl User {
         self.selectors.iter().any(|selector| selector.all_keys && allows(selector))
     }
 
+    /// The patterns of the channels on which this user may run a command, such as PUBLISH.
+    pub fn channels_of(&self, spec: &CommandSpec) -> Vec<Vec<u8>> {
+        let mut patterns = Vec::new();
+        for selector in &self.selectors {
+            if !selector.commands.contains(spec.id) {
+                let names = selector.first_args.iter().filter(|(id, _)| *id == spec.id).map(|(_, name)| name);
+                let allowed = names.filter(|name| selector.allows_channel(name, false));
+                patterns.extend(allowed.map(|name| name.iter().flat_map(|byte| [b'\\', *byte]).collect()));
+            } else if selector.all_channels {
+                return vec![b"*".to_vec()];
+            } else {
+                patterns.extend(selector.channels.iter().map(|pattern| pattern.text.to_vec()));
+            }
+        }
+        patterns
+    }
+
     /// Whether this user may subscribe to a channel or a pattern.
     pub fn may_hear(&self, name: &[u8], is_pattern: bool) -> bool {
         self.selectors.iter().any(|selector| selector.allows_channel(name, is_pattern))

@@ -222,6 +222,9 @@ pub(crate) fn check_rights_again(shard: &Shard, connection: &Connection) {
     let session = connection.session.borrow();
     let is_known = session.is_authenticated || shard.users.borrow().default_user().is_open();
     connection.is_unchecked.set(is_known && session.user.is_unrestricted());
+    if is_known {
+        crate::resume::relay::tell_rights(shard, connection, &session.user);
+    }
 }
 
 /// Marks it as a connection of the embedding program, which has all rights until it logs in as a user.

@@ -90,7 +90,10 @@ impl Restore {
                     self.complete(session, to_node);
                     Step::Done
                 }
-                Step::Done => return true,
+                Step::Done => {
+                    session.rights.get_or_insert_default();
+                    return true;
+                }
             };
         }
         false
@@ -149,6 +152,9 @@ impl Restore {
         let mut words = [secret, generation, first, first_new].map(|number| number.to_string()).to_vec();
         words.extend(session.has_moved.then(|| "MOVED".to_owned()));
         self.extension("SESSION", &words, true, to_node);
+        if session.has_redis {
+            self.extension("RELAY", &["RIGHTS"], false, to_node);
+        }
         session.host.iter().for_each(|host| self.extension("HOST", &[host], false, to_node));
         session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
     }

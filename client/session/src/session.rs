@@ -80,6 +80,8 @@ pub struct Session {
     pub needs_node: bool,
     /// Whether the nodes ask for a password; `None` before one has answered.
     pub needs_login: Option<bool>,
+    /// The values of the last push `carillon-rights`: empty if the node has sent none, and `None` before one has restored the session.
+    pub rights: Option<Vec<u8>>,
     /// The client has sent a command that only the Redis can run, and shares its failures.
     pub uses_redis: bool,
     /// The client's pod or machine, for traces.
@@ -131,6 +133,7 @@ impl Session {
             lacked: None,
             needs_node: false,
             needs_login: None,
+            rights: None,
             uses_redis: false,
             host: None,
             has_redis,
@@ -277,6 +280,7 @@ impl Session {
             + self.subscriptions.bytes()
             + self.identity.bytes()
             + self.scripts.bytes()
+            + self.rights.as_ref().map_or(0, Vec::len)
     }
 
     /// Appends the commands that the Redis has not got.
@@ -336,6 +340,10 @@ impl Session {
                 self.reading.note_waiting(self.queue.awaited()?, &ids)
             }
             b"carillon-script" => fields.bulk().map(|text| self.scripts.note(text)),
+            b"carillon-rights" => {
+                self.rights = Some(fields.0.to_vec());
+                Some(())
+            }
             verb if verb.ends_with(b"message") => None,
             verb if verb.ends_with(b"subscribe") => {
                 self.confirm(push, fields.bulk(), !verb.ends_with(b"unsubscribe"), output)

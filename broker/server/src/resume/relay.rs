@@ -13,8 +13,10 @@ use std::{
     time::Duration,
 };
 
+use carillon_acl::{Denied, User};
 use carillon_keys::Reading;
 use carillon_proto::{
+    command,
     position::Stamp,
     resp::{Encoder, Protocol},
 };
@@ -41,11 +43,17 @@ pub(crate) struct Relay {
     lacked: Option<Stamp>,
     /// The relay has sent CARILLON SESSION, and gets the pushes for it.
     pub(crate) has_session: bool,
+    /// The relay has sent CARILLON RELAY RIGHTS.
+    wants_rights: bool,
 }
 
 impl Relay {
     pub(crate) fn with_session(self) -> Self {
         Self { has_session: true, ..self }
+    }
+
+    pub(crate) fn with_rights(self) -> Self {
+        Self { wants_rights: true, ..self }
     }
 }
 
@@ -111,6 +119,26 @@ pub(crate) fn tell_leaving(shard: &Shard, connection: &Connection) {
     notify(shard, connection, |push| {
         push.push(1);
         push.bulk("carillon-leaving");
+    });
+}
+
+/// Names the channels to which the user may publish. The node does not see the transactions that a relay sends to a Redis.
+pub(crate) fn tell_rights(shard: &Shard, connection: &Connection, user: &User) {
+    if !connection.relay.get().is_some_and(|relay| relay.wants_rights) {
+        return;
+    }
+    let commands = [&b"publish"[..], b"spublish"].map(command::find);
+    notify(shard, connection, |push| {
+        push.push(1 + 2 * commands.len());
+        push.bulk("carillon-rights");
+        for spec in commands.into_iter().flatten() {
+            // The check of any channel shows whether the user lacks the command itself.
+            let denied = user.check(spec, 3, |_| b"").err().unwrap_or(Denied::Channel(1));
+            push.bulk(denied.text(&user.name, spec));
+            let patterns = user.channels_of(spec);
+            push.array(patterns.len());
+            patterns.iter().for_each(|pattern| push.bulk(pattern));
+        }
     });
 }
 

@@ -5,6 +5,7 @@ mod keys;
 mod outage;
 mod redis_link;
 mod requests;
+mod rights;
 mod router;
 mod sockets;
 mod tap;

@@ -11,7 +11,10 @@ use carillon_proto::{
 use carillon_session::{CloseReason, Command, Kind, Place, Session, Subscriptions, encode, shown};
 use tokio::time::Instant;
 
-use super::router::{Route, objection};
+use super::{
+    rights::denial,
+    router::{Route, objection},
+};
 use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys, pod::Pod};
 
 /// Carillon's own clients then work as with a Redis.
@@ -220,7 +223,16 @@ impl Requests {
             Kind::Watch => self.is_watching = true,
             Kind::Unwatch => self.is_watching = false,
             Kind::Exec | Kind::Discard | Kind::Reset => (self.transaction, self.is_watching) = (None, false),
-            Kind::Publish if place == Place::Redis => command.kind = Kind::Plain,
+            Kind::Publish if place == Place::Redis => {
+                let Some(rights) = &session.rights else {
+                    self.next = Some((command, route));
+                    return false;
+                };
+                match denial(rights, &command) {
+                    Some(error) => command = refused(encoded(&String::from_utf8_lossy(error)), true),
+                    None => command.kind = Kind::Plain,
+                }
+            }
             _ => {}
         }
         session.push(command, place);

@@ -131,6 +131,37 @@ fn a_user_that_the_redis_rejects_is_not_its_default_user() {
 }
 
 #[test]
+fn a_transaction_publishes_only_where_its_user_may() {
+    let servers = start();
+    let [mut node, mut redis, _] = connect(&servers);
+    let sidecar = &servers[2];
+    redis.say("acl setuser app on nopass ~* &* +@all");
+    node.say("acl setuser app on >pw ~* +@all -spublish &own:* (+publish &second) (+spublish|first &*)");
+    let mut clients = [&servers[0], sidecar].map(|server| Wire::connect(server.addr));
+    let mut expect = |requests: &str, end: &str| {
+        let [theirs, ours] = clients.each_mut().map(|client| client.say(requests));
+        assert_eq!(ours, theirs, "{requests}");
+        assert!(ours.ends_with(end), "{requests}: {ours}");
+    };
+    let aborted = "EXECABORT Transaction discarded because of previous errors.";
+    expect("auth app pw;multi;incr n;publish other x;exec", aborted);
+    expect("multi;spublish own:1 x;exec", aborted);
+    expect("multi;incr n;publish own:1 x;publish second x;spublish first x;exec", "1 0 0 0");
+    // Open connections follow a change of the user, and RESET.
+    node.say("acl setuser app resetchannels &other");
+    expect("ping", "PONG");
+    expect("multi;publish own:1 x;exec", aborted);
+    expect("multi;publish other x;exec", "QUEUED;0");
+    expect("reset;multi;publish own:1 x;exec", "QUEUED;0");
+
+    let mut unlimited = Wire::connect(sidecar.addr);
+    unlimited.send(b"multi\r\npublish '' x\r\nexec\r\n");
+    assert_eq!(unlimited.hear(3), "OK;QUEUED;0", "the empty name");
+    node.say("acl setuser default resetchannels");
+    assert!(Wire::connect(sidecar.addr).say("multi;publish a x;exec").ends_with(aborted), "without a login");
+}
+
+#[test]
 fn the_database_of_the_url_applies_until_a_client_selects_one() {
     let [node, redis, _] = start();
     let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &format!("redis://{}/3", redis.addr)]);

@@ -69,12 +69,18 @@ pub(super) fn publisher(call: &Call<'_>) -> Flow {
 pub(super) fn relay(call: &Call<'_>) -> Flow {
     let (shard, connection) = (call.shard, call.connection);
     let has_watched = call.len() == 5 && call.is(4, "WATCHED");
-    if !matches!(call.len(), 2 | 4) && !has_watched {
-        return call.error("ERR syntax error; use CARILLON RELAY [publisher number [WATCHED]]");
+    let wants_rights = call.len() == 3 && call.is(2, "RIGHTS");
+    if !matches!(call.len(), 2 | 4) && !has_watched && !wants_rights {
+        return call.error("ERR syntax error; use CARILLON RELAY [RIGHTS | publisher number [WATCHED]]");
     }
     let Some(relay) = as_relay(call) else {
         return call.error("ERR CARILLON RELAY needs a connection without subscriptions");
     };
+    if wants_rights {
+        connection.relay.set(Some(relay.with_rights()));
+        access::check_rights_again(shard, connection);
+        return call.ok();
+    }
     connection.relay.set(Some(relay));
     if has_watched {
         // Nobody has watched the keys during the move, so the next EXEC fails.
