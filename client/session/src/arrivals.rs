@@ -49,6 +49,10 @@ impl Arrivals {
         Self { seen: Seen::default(), publications, last: None }
     }
 
+    pub(crate) fn has_any(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Records a message. Returns false for a duplicate, and for the copy of a message that was published again.
     pub(crate) fn note(
         &mut self,

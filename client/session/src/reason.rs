@@ -11,7 +11,7 @@ labelled! {
         NoNode "no_node" "no node has served the client for `--patience-s`"
         ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"
         NotRestored "not_restored" "a node or the Redis rejected the client's login, database or subscriptions"
-        RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection"
+        RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection; or the subscriber may have missed messages of that Redis"
         ProtocolError "protocol_error" "the client sent data that is not RESP"
         SlowClient "slow_client" "the client's buffer was full, and it read nothing for `--outbox-soft-s`"
         MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most in the pod that needed the most"

@@ -170,6 +170,11 @@ impl Session {
         &self.arrivals.seen
     }
 
+    /// Whether the client has got a message from a node.
+    pub fn has_heard_nodes(&self) -> bool {
+        self.arrivals.has_any()
+    }
+
     /// The subscriptions of the next commands begin at this position, if the node still has all later messages. It must have no others.
     pub fn inherit(&mut self, position: Seen) {
         debug_assert!(self.subscriptions.is_empty() && self.is_answered());

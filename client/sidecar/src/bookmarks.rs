@@ -1,4 +1,4 @@
-//! Where subscribers were closed because of a gap. Their libraries reconnect, and must not also miss the messages until then.
+//! Where subscribers were closed because of a gap, or of the Redis. Their libraries reconnect, and must not also miss the messages until then.
 //!
 //! Nothing identifies a client across connections, except that it comes from the same pod and subscribes to all its names again. Each
 //! Socket.IO server has a name of its own among them.

@@ -1,6 +1,6 @@
 //! Holds the confirmation of a subscription until the Redis has it, too: the client may then run a script whose message it expects.
 //!
-//! Messages of earlier subscriptions pass. Anything else must stay behind the confirmation, and therefore cuts its wait short.
+//! Messages of earlier subscriptions pass. Anything else must stay behind the confirmation, and therefore cuts a lenient wait short.
 
 use std::time::Duration;
 
@@ -14,6 +14,17 @@ use super::{OUTPUT_BYTES_MAX, sockets::Turn};
 /// How long a reply or a message waits behind a confirmation. A Redis that is not busy answers sooner.
 const BLOCKING_TIME: Duration = Duration::from_millis(20);
 
+/// How confirmations wait for the Redis.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Wait {
+    #[default]
+    No,
+    /// The subscriber expects no message of the Redis, and its events matter more.
+    Lenient,
+    /// After an early confirmation, the subscriber could miss a message.
+    Strict,
+}
+
 #[derive(Default)]
 pub(super) struct Confirmations {
     /// Empty, or it begins with the confirmation of a new name.
@@ -26,8 +37,8 @@ pub(super) struct Confirmations {
 
 impl Confirmations {
     /// Sorts the output of this turn, which follows the first `old_len` bytes.
-    pub(super) fn sort(&mut self, is_redis_behind: bool, old_len: usize, turn: &mut Turn<'_, '_>) {
-        if !is_redis_behind && self.held.is_empty() {
+    pub(super) fn sort(&mut self, wait: Wait, old_len: usize, turn: &mut Turn<'_, '_>) {
+        if wait == Wait::No && self.held.is_empty() {
             return;
         }
         let new = turn.output.split_off(old_len);
@@ -39,8 +50,15 @@ impl Confirmations {
             if self.may_pass(value, turn) { turn.output.push(value) } else { self.held.push(value) }
         }
         self.held.push(rest);
-        let is_late = self.blocking_since.is_some_and(|since| turn.is_due(since + BLOCKING_TIME));
-        if !is_redis_behind || is_late || self.held.len() >= OUTPUT_BYTES_MAX {
+        let is_over = match wait {
+            Wait::No => true,
+            Wait::Lenient => {
+                self.blocking_since.is_some_and(|since| turn.is_due(since + BLOCKING_TIME))
+                    || self.held.len() >= OUTPUT_BYTES_MAX
+            }
+            Wait::Strict => false,
+        };
+        if is_over {
             turn.output.push(&std::mem::take(self).held);
         }
     }

@@ -1,5 +1,6 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
+mod audience;
 mod confirmations;
 mod keys;
 mod outage;
@@ -28,7 +29,7 @@ use carillon_session::{Failover, Place, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
-    confirmations::Confirmations,
+    confirmations::{Confirmations, Wait},
     keys::Keys,
     requests::Requests,
     sockets::{Search, Sockets, Turn},
@@ -153,11 +154,13 @@ impl Connection {
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
         let has_pipelines = self.session.uses_redis && self.session.subscriptions.is_empty();
+        let held_bytes = self.redis.as_deref().map_or(0, |at| at.confirmations.held_bytes());
         let mut turn = Turn {
             io: Sockets { sidecar: &self.sidecar, pod: &self.seat.pod, context, search: &mut self.search },
             session: &mut self.session,
             output: &mut self.client.output,
-            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX },
+            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX }
+                .saturating_sub(held_bytes),
             has_client_left: self.closed.is_some(),
             is_last: has_all && self.closed.is_some(),
             now,
@@ -167,12 +170,14 @@ impl Connection {
         let at_nodes = self.failover.poll(&mut turn);
         let mut is_held = false;
         if let (Some(redis), Some(at)) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
-            let is_behind = at_nodes
+            let wait = at_nodes
                 .and_then(|()| at.keys.poll(redis, !has_all, &mut turn))
-                .and_then(|()| at.tap.poll(redis, &mut turn));
+                .and_then(|()| at.tap.poll(redis, self.requests.audience, &mut turn));
             // A client that is disconnected gets all its output.
-            at.confirmations.sort(is_behind == Ok(true), old_len, &mut turn);
-            is_held = is_behind? && at.confirmations.held_bytes() > 0;
+            at.confirmations.sort(wait.unwrap_or_default(), old_len, &mut turn);
+            is_held = at.confirmations.held_bytes() > 0;
+            let is_paused = wait? == Wait::Strict && is_held;
+            turn.has_progress |= std::mem::replace(&mut self.requests.is_paused, is_paused) && !is_paused;
         }
         at_nodes?;
         if let Some(time) = self.requests.held_until {
@@ -282,9 +287,16 @@ impl Connection {
             self.report_unknown_outcomes();
         }
         (self.redis, self.search) = (None, Search::default());
+        // A bookmark delays the next SUBSCRIBE. A subscriber that has only messages of the Redis would miss more for it.
+        let has_bookmark = match reason {
+            CloseReason::Gap => self.failover.has_passed_gap(),
+            CloseReason::RedisLost => self.session.has_heard_nodes(),
+            _ => false,
+        };
         if let Some(NodeSocket { mut link, .. }) = self.failover.take_link() {
-            // Without QUIT, counts wait for a subscriber to arrive again. After a gap it does: its library reconnects.
-            let is_final = reason != CloseReason::Gap && !self.session.subscriptions.is_empty();
+            // Without QUIT, counts wait for a subscriber to arrive again. After a loss it does: its library reconnects.
+            let is_final =
+                reason != CloseReason::Gap && !has_bookmark && !self.session.subscriptions.is_empty();
             if is_final && link.output.is_empty() && link.is_open() {
                 link.output.push(b"QUIT\r\n");
             } else {
@@ -293,7 +305,7 @@ impl Connection {
             tokio::spawn(async move { link.close().await });
         }
         let names = std::mem::take(&mut self.session.subscriptions);
-        if reason == CloseReason::Gap && self.failover.has_passed_gap() {
+        if has_bookmark {
             pod.bookmarks.keep(names, self.session.position().clone());
         } else {
             pod.bookmarks.forget(&names);

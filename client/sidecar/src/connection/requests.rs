@@ -12,6 +12,7 @@ use carillon_session::{CloseReason, Command, Kind, Place, Session, Subscriptions
 use tokio::time::Instant;
 
 use super::{
+    audience::Audience,
     rights::denial,
     router::{Route, objection},
 };
@@ -40,6 +41,9 @@ pub(super) struct Requests {
     is_watching: bool,
     pod: Arc<Pod>,
     has_subscribed: bool,
+    pub(super) audience: Audience,
+    /// Commands wait behind a confirmation. With ever more subscriptions, the Redis would never have all.
+    pub(super) is_paused: bool,
     /// Until then its first SUBSCRIBE waits for further ones, because it may have a [bookmark](crate::bookmarks).
     pub(super) held_until: Option<Instant>,
     /// No command follows, for this reason.
@@ -58,6 +62,8 @@ impl Requests {
             is_watching: false,
             pod,
             has_subscribed: false,
+            audience: Audience::default(),
+            is_paused: false,
             held_until: None,
             end: None,
         }
@@ -81,7 +87,10 @@ impl Requests {
         now: Instant,
     ) -> usize {
         let mut used = 0;
-        while !self.waits_for_bookmark(&input[used..], session, now) && self.pass_on(sidecar, session) {
+        while (!self.is_paused || self.next.is_none())
+            && !self.waits_for_bookmark(&input[used..], session, now)
+            && self.pass_on(sidecar, session)
+        {
             if self.end.is_some() {
                 return input.len();
             }
@@ -232,6 +241,9 @@ impl Requests {
                     Some(error) => command = refused(encoded(&String::from_utf8_lossy(error)), true),
                     None => command.kind = Kind::Plain,
                 }
+            }
+            Kind::Subscriptions(..) if sidecar.redis.is_some() && command.subscribes() => {
+                self.audience.note(&command);
             }
             _ => {}
         }

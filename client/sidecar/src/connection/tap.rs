@@ -1,6 +1,9 @@
 //! Repeats a client's subscriptions at the Redis of `--keys-at`, where scripts and transactions publish.
 //!
 //! A bridge carries these messages to the nodes. While the Redis has one, the tap stands by.
+//!
+//! A subscriber that may have missed such a message is closed, but only when the tap works again. Its library reconnects at once, and
+//! can catch up only then.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -14,17 +17,23 @@ use tokio::time::Instant;
 
 use super::{
     OUTPUT_BYTES_MAX,
+    audience::Audience,
+    confirmations::Wait,
     redis_link::RedisLink,
     sockets::{self, Turn},
 };
 use crate::{
     CloseReason,
     attempt::rejects_connection,
-    redis::{Condition, Redis, is_lacking, rejected_login},
+    redis::{Condition, HANDSHAKE_TIME, Redis, is_lacking, rejected_login},
 };
 
-/// How long the confirmation of a subscription waits for the Redis. It waits once, until the Redis has caught up.
+/// How long a confirmation waits for the Redis if the subscriber does not need it. It waits once, until the Redis has caught up.
 const CONFIRMATION_TIME: Duration = Duration::from_millis(250);
+
+/// Within this time after an outage, all sidecars have sent the commands that they have held. A subscriber that catches up meanwhile can
+/// miss their messages between its read and its SUBSCRIBE, so it is closed only afterwards.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
 
 /// The interval of the questions whether a bridge is still there.
 const BRIDGE_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,16 +48,23 @@ const REJECTION_TIME: Duration = Duration::from_secs(30);
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Tap {
     link: RedisLink,
     failures: u32,
     stage: Stage,
     /// Commands without a reply. Each has one name.
     unanswered: usize,
-    /// Since when the Redis lacks a subscription.
+    /// Those of them up to the last one that subscribes.
+    lacking: usize,
+    /// Since when the Redis lacks a subscription, without the time in which earlier messages kept its reply back.
     behind_since: Option<Instant>,
-    /// Messages have waited at the Redis because the client was slow, and some may still wait.
-    has_backlog: bool,
+    /// The subscriber has got a message on this link, so it needs the Redis, whatever its names are.
+    has_delivered: bool,
+    /// The subscriber may need the Redis, and had a confirmed subscription that the Redis lacked.
+    may_have_missed: bool,
+    /// When it is closed for that.
+    close_at: Option<Instant>,
     is_beside_bridge: bool,
     needs_login: bool,
 }
@@ -68,39 +84,73 @@ enum Stage {
 }
 
 impl Tap {
-    /// Returns whether confirmations should wait, because the Redis lacks a subscription.
-    pub(super) fn poll(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> Result<bool, CloseReason> {
+    /// Returns how confirmations wait, because the Redis lacks a subscription.
+    pub(super) fn poll(
+        &mut self,
+        redis: &Arc<Redis>,
+        audience: Audience,
+        turn: &mut Turn<'_, '_>,
+    ) -> Result<Wait, CloseReason> {
         let is_used = !turn.session.subscriptions.is_empty();
+        if !is_used {
+            (self.may_have_missed, self.close_at, self.failures) = (false, None, 0);
+        }
+        if self.close_at.is_some_and(|time| turn.is_due(time)) {
+            return Err(CloseReason::RedisLost);
+        }
         if !self.link.exists() && (!is_used || !self.may_connect(redis, turn)) {
             self.behind_since = None;
-            return Ok(false);
+            self.may_have_missed |= is_used && audience.may_need_redis();
+            return Ok(Wait::No);
+        }
+        if !self.link.exists() && redis.returned().is_some_and(|time| turn.now < time + RELEASE_TIME) {
+            self.may_have_missed |= audience.may_need_redis();
         }
         if self.link.is_superfluous(is_used, turn) {
             (*self, turn.session.subscriptions.changes) = (Self::default(), None);
-            return Ok(false);
+            return Ok(Wait::No);
         }
-        if let Err(error) = self.exchange(redis, turn) {
-            if self.has_backlog {
-                // The Redis has probably disconnected a slow subscriber.
-                return Err(CloseReason::Gap);
-            }
-            if self.failures == 0 {
-                tracing::warn!(redis = %redis.address, %error, "a subscriber gets no messages from the Redis; retrying");
-                turn.io.sidecar.stats.redis_interruptions.add(1);
-            }
-            *self = Self { failures: self.failures.saturating_add(1), ..Self::default() };
-            if error.kind() == io::ErrorKind::PermissionDenied && !redis.has_own_login() {
-                self.stage = Stage::Rejected(turn.now + REJECTION_TIME);
-            }
-            redis.check_soon();
-            (turn.session.subscriptions.changes, turn.has_progress) = (None, true);
+        if let Err(error) = self.exchange(redis, audience, turn) {
+            self.start_over(&error, redis, turn);
         }
-        if self.stage == Stage::Subscribed && self.unanswered == 0 || self.is_beside_bridge {
+        if self.stage == Stage::Subscribed && self.lacking == 0 || self.is_beside_bridge {
             (self.behind_since, self.failures) = (None, 0);
-            return Ok(false);
+            if self.may_have_missed {
+                turn.is_due(*self.close_at.get_or_insert(turn.now + RELEASE_TIME));
+            }
+            return Ok(Wait::No);
         }
         let since = *self.behind_since.get_or_insert(turn.now);
-        Ok(self.failures == 0 && !turn.is_due(since + CONFIRMATION_TIME))
+        let (wait, time) = if audience.may_need_redis() {
+            (Wait::Strict, HANDSHAKE_TIME)
+        } else {
+            (Wait::Lenient, CONFIRMATION_TIME)
+        };
+        if self.failures == 0 && !turn.is_due(since + time) {
+            return Ok(wait);
+        }
+        if wait == Wait::Strict && !std::mem::replace(&mut self.may_have_missed, true) {
+            // If the Redis hangs, the next subscribers need not wait.
+            redis.check_soon();
+        }
+        Ok(Wait::No)
+    }
+
+    fn start_over(&mut self, error: &io::Error, redis: &Redis, turn: &mut Turn<'_, '_>) {
+        if self.failures == 0 {
+            tracing::warn!(redis = %redis.address, %error, "a subscriber gets no messages from the Redis; retrying");
+            turn.io.sidecar.stats.redis_interruptions.add(1);
+        }
+        *self = Self {
+            failures: self.failures.saturating_add(1),
+            may_have_missed: self.may_have_missed || self.has_delivered,
+            ..Self::default()
+        };
+        if error.kind() == io::ErrorKind::PermissionDenied && !redis.has_own_login() {
+            self.stage = Stage::Rejected(turn.now + REJECTION_TIME);
+        }
+        redis.check_soon();
+        (turn.session.subscriptions.changes, turn.has_progress) = (None, true);
     }
 
     fn may_connect(&mut self, redis: &Redis, turn: &mut Turn<'_, '_>) -> bool {
@@ -112,11 +162,19 @@ impl Tap {
         redis.has_pubsub() && !matches!(self.stage, Stage::Rejected(until) if !turn.is_due(until))
     }
 
-    fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+    fn exchange(
+        &mut self,
+        redis: &Arc<Redis>,
+        audience: Audience,
+        turn: &mut Turn<'_, '_>,
+    ) -> io::Result<()> {
         let Some(mut link) = self.take_link(redis, turn)? else { return Ok(()) };
-        if turn.output.len() < OUTPUT_BYTES_MAX {
-            self.receive(&mut link, turn)?;
+        let was_beside_bridge = self.is_beside_bridge;
+        let is_busy = turn.output.len() >= OUTPUT_BYTES_MAX || self.receive(&mut link, turn)?;
+        if is_busy && audience.may_need_redis() {
+            self.behind_since = None;
         }
+        let mut has_bridge_died = was_beside_bridge && self.stage == Stage::Subscribed;
         if matches!(self.stage, Stage::StandingBy(until) if turn.is_due(until)) {
             self.send(
                 &mut link,
@@ -124,12 +182,16 @@ impl Tap {
             );
             self.stage = Stage::Asking;
         } else if matches!(self.stage, Stage::TakingOver(until) if turn.is_due(until)) {
-            self.stage = Stage::Subscribed;
+            (self.stage, has_bridge_died) = (Stage::Subscribed, true);
         }
+        self.may_have_missed |= has_bridge_died && audience.may_need_redis();
         let subscriptions = &mut turn.session.subscriptions;
         for (is_added, (kind, name)) in subscriptions.changes.iter_mut().flat_map(std::mem::take) {
             let command = if is_added { kind.subscribe() } else { kind.unsubscribe() };
             self.send(&mut link, &encode(&[command.as_bytes(), &name]));
+            if is_added {
+                self.lacking = self.unanswered;
+            }
         }
         link.write(turn.io.context);
         if link.output.len() > UNSENT_BYTES_MAX + subscriptions.bytes() {
@@ -158,18 +220,17 @@ impl Tap {
         self.unanswered += 1;
     }
 
-    fn receive(&mut self, link: &mut Link, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+    /// Returns whether there was input.
+    fn receive(&mut self, link: &mut Link, turn: &mut Turn<'_, '_>) -> io::Result<bool> {
         if !sockets::read(turn, link)? {
-            // tokio also stops a task that has read much.
-            self.has_backlog &= !tokio::task::coop::has_budget_remaining();
-            return Ok(());
+            return Ok(false);
         }
         while let Some(value) = link.frame()? {
             let len = value.len();
             self.take(value, turn)?;
             link.consume(len);
         }
-        Ok(())
+        Ok(true)
     }
 
     fn take(&mut self, value: &[u8], turn: &mut Turn<'_, '_>) -> io::Result<()> {
@@ -187,13 +248,14 @@ impl Tap {
             if fields.bulk() == Some(BRIDGE_HANDED_OVER) {
                 self.stage = Stage::Subscribed;
             } else if self.stage == Stage::Subscribed {
-                self.has_backlog = false;
+                // Otherwise a rollout that begins with the sidecars would disconnect Socket.IO's servers.
+                self.has_delivered = false;
                 return Err(io::Error::other("a bridge has started"));
             }
         } else if self.stage == Stage::Subscribed && turn.session.subscriptions.of_kind(kind).contains(name) {
             turn.io.sidecar.hints.note_message(channel);
             turn.session.forward_push(value, turn.output);
-            self.has_backlog |= turn.output.len() >= OUTPUT_BYTES_MAX;
+            self.has_delivered = true;
         }
         Ok(())
     }
@@ -206,6 +268,7 @@ impl Tap {
         turn: &mut Turn<'_, '_>,
     ) -> io::Result<()> {
         self.unanswered = self.unanswered.checked_sub(1).ok_or_else(|| io::Error::other(shown(reply)))?;
+        self.lacking = self.lacking.saturating_sub(1);
         let is_login = self.stage == Stage::Asking && self.unanswered > 0;
         if rejects_connection(reply) {
             return Err(io::Error::other(shown(reply)));

@@ -77,6 +77,8 @@ struct State {
     /// From the last check that has passed.
     traits: Option<Traits>,
     passed_checks: u64,
+    /// The end of the last outage or failover.
+    returned: Option<Instant>,
     logins: Logins,
     /// The login of a client, for the checks of a sidecar that has none.
     borrowed: Option<Identity>,
@@ -93,6 +95,7 @@ impl Redis {
             condition: Condition::Checking,
             traits: None,
             passed_checks: 0,
+            returned: None,
             logins,
             borrowed: None,
             has_client_without_login: false,
@@ -120,6 +123,10 @@ impl Redis {
 
     pub(crate) fn has_answered(&self) -> bool {
         self.passed_checks() > 0
+    }
+
+    pub(crate) fn returned(&self) -> Option<Instant> {
+        lock(&self.state).returned
     }
 
     pub(crate) fn failovers(&self) -> u64 {
@@ -282,6 +289,11 @@ impl State {
             if !traits.has_pubsub {
                 tracing::warn!(%redis, "the Redis has no pub/sub: messages of its scripts and keyspace events reach no subscriber");
             }
+        }
+        match self.condition {
+            Condition::Answers(_) => {}
+            Condition::Checking if self.passed_checks == 0 => {}
+            Condition::Checking | Condition::Fails { .. } => self.returned = Some(Instant::now()),
         }
         (self.condition, self.traits) = (Condition::Answers(redis), Some(traits));
         self.passed_checks += 1;

@@ -2,7 +2,7 @@
 
 use carillon_cluster_tests::{PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run};
 
-use super::{beside, expect_close, wait_for};
+use super::{ROOM, beside, expect_close, wait_for};
 
 /// A node, a Redis, and a sidecar for both.
 pub(super) fn start() -> [Server; 3] {
@@ -69,19 +69,19 @@ fn only_users_of_the_redis_see_it_fail() {
     for signal in [Signal::CONT, Signal::STOP, Signal::KILL] {
         redis.signal(signal);
         let mut subscriber = greeted();
-        subscriber.say("subscribe a");
+        subscriber.say(&format!("subscribe {ROOM}"));
         subscribers.push(subscriber);
-        publisher.say(&format!("publish a {}", signal.as_raw()));
+        publisher.say(&format!("publish {ROOM} {}", signal.as_raw()));
         subscribers
             .iter_mut()
-            .for_each(|one| assert_eq!(one.hear(1), format!("message a {}", signal.as_raw())));
+            .for_each(|one| assert_eq!(one.hear(1), format!("message {ROOM} {}", signal.as_raw())));
     }
     expect_close(&sidecar, &mut user, "redis_lost");
 
     redis.kill();
     redis.start_again();
     let mut direct = Wire::connect(redis.addr);
-    wait_for(&mut direct, "pubsub numsub a", "a 3");
+    wait_for(&mut direct, &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 3"));
     assert_eq!(publisher.say("incr n"), "1");
     assert_eq!(direct.say("select 20;get n"), "OK;1");
 }
@@ -214,21 +214,21 @@ fn a_publish_does_not_block_a_pipeline_that_is_read_at_its_end() {
 fn beside_a_bridge_each_message_arrives_once() {
     let servers = start();
     let ([_, mut redis, mut publisher], [.., mut subscriber]) = (connect(&servers), connect(&servers));
-    subscriber.say("subscribe a");
-    wait_for(&mut redis, "pubsub numsub a", "a 1");
+    subscriber.say(&format!("subscribe {ROOM}"));
+    wait_for(&mut redis, &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 1"));
     let [to, from, _] = servers.each_ref().map(|server| server.addr.to_string());
     let bridge = Running::start(&["bridge", "--from", &from, "--to", &to]);
-    wait_for(&mut redis, "pubsub numsub a", "a 0");
+    wait_for(&mut redis, &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 0"));
     for number in 0..3 {
         for wire in [&mut redis, &mut publisher] {
-            wire.say(&format!("publish a {number}"));
-            assert_eq!(subscriber.hear(1), format!("message a {number}"));
+            wire.say(&format!("publish {ROOM} {number}"));
+            assert_eq!(subscriber.hear(1), format!("message {ROOM} {number}"));
         }
     }
     drop(bridge);
-    wait_for(&mut redis, "pubsub numsub a", "a 1");
-    redis.say("publish a alone");
-    assert_eq!(subscriber.hear(1), "message a alone");
+    wait_for(&mut redis, &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 1"));
+    redis.say(&format!("publish {ROOM} alone"));
+    assert_eq!(subscriber.hear(1), format!("message {ROOM} alone"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod certificates;
 mod keys_at;
 mod kinds_of_redis;
 mod limits;
+mod missed;
 mod mistakes;
 mod moves;
 mod node_streams;
@@ -15,6 +16,9 @@ mod shared;
 use std::net::SocketAddr;
 
 use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_addr, http};
+
+/// A channel of Socket.IO, whose subscribers do not need the Redis.
+const ROOM: &str = "io#/#";
 
 /// A sidecar that has reached this node and this Redis.
 #[track_caller]

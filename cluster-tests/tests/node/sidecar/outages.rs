@@ -3,7 +3,7 @@
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually, http};
 
 use super::{
-    beside, expect_close, keys_at::start, wait_for, wait_for_close, wait_for_readiness, wait_for_redis,
+    ROOM, beside, expect_close, keys_at::start, wait_for, wait_for_close, wait_for_readiness, wait_for_redis,
 };
 
 /// A connection of this library, which has sent these requests.
@@ -120,19 +120,20 @@ fn a_cache_fails_at_once_and_no_part_of_a_transaction_runs() {
 fn a_busy_redis_delays_only_confirmations() {
     let [_node, redis, sidecar] = start();
     let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
-    subscriber.say("subscribe a");
+    subscriber.say(&format!("subscribe {ROOM}"));
     // On a busy machine, the message can take longer than the confirmation waits.
-    let passes = |room| {
-        wait_for(&mut Wire::connect(redis.addr), "publish a ready", "1");
-        assert_eq!(subscriber.hear(1), "message a ready");
+    let passes = |number| {
+        let room = format!("{ROOM}{number}#");
+        wait_for(&mut Wire::connect(redis.addr), &format!("publish {ROOM} ready"), "1");
+        assert_eq!(subscriber.hear(1), format!("message {ROOM} ready"));
         redis.signal(Signal::STOP);
         subscriber.tell(&format!("subscribe {room}"));
         wait_for(&mut publisher, &format!("pubsub numsub {room}"), &format!("{room} 1"));
-        publisher.say(&format!("publish a 1;publish {room} 2;publish a 3"));
+        publisher.say(&format!("publish {ROOM} 1;publish {room} 2;publish {ROOM} 3"));
         let first = subscriber.hear(2);
-        assert_eq!(subscriber.hear(2), format!("message {room} 2;message a 3"), "after {first}");
+        assert_eq!(subscriber.hear(2), format!("message {room} 2;message {ROOM} 3"), "after {first}");
         redis.signal(Signal::CONT);
-        first.starts_with("message a 1;subscribe")
+        first.starts_with(&format!("message {ROOM} 1;subscribe"))
     };
     assert!((0..5).any(passes), "messages wait behind the confirmation");
 }

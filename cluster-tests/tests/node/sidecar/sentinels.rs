@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
 use carillon_proto::resp::Value;
 
-use super::{beside, expect_close, mistakes::expect_refusal, wait_for_page};
+use super::{ROOM, beside, expect_close, mistakes::expect_refusal, wait_for_page};
 
 /// Sentinels repeat an election that has failed, and pause for 30 s when their machine stalls.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(90);
@@ -55,7 +55,7 @@ fn fail_over(count: i64) {
     let sidecar =
         beside(&node, &format!("redis+sentinel://:keys@{hosts}/shop/2?sentinel_password=watch"), &[]);
     let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
-    subscriber.say("subscribe a");
+    subscriber.say(&format!("subscribe {ROOM}"));
 
     let (mut primary, mut replica) = (first, second);
     for round in 1..=count {
@@ -72,7 +72,8 @@ fn fail_over(count: i64) {
         };
         eventually(FAILOVER_TIME_MAX, || sentinels.iter().all(is_settled).then_some(()))
             .expect("the Sentinels agree");
-        let mut user = Wire::connect(sidecar.addr);
+        let [mut user, mut waiting] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+        waiting.say("subscribe task");
         assert_eq!(user.say("incr n;wait 1 0"), format!("{};1", 2 * round - 1));
 
         match round % 3 {
@@ -80,19 +81,24 @@ fn fail_over(count: i64) {
             1 => primary.signal(Signal::STOP),
             _ => assert_eq!(ask(&sentinels[0], "watch", "sentinel failover shop"), "OK"),
         }
-        assert_eq!(publisher.say("publish a during"), "1");
-        assert_eq!(subscriber.hear(1), "message a during");
+        assert_eq!(publisher.say(&format!("publish {ROOM} during")), "1");
+        assert_eq!(subscriber.hear(1), format!("message {ROOM} during"));
         user.socket.set_read_timeout(Some(FAILOVER_TIME_MAX)).expect("a timeout");
         expect_close(&sidecar, &mut user, "redis_lost");
         assert_eq!(plainly(&sidecar, &["incr", "n"]), Value::Integer(2 * round));
+        expect_close(&sidecar, &mut waiting, "redis_lost");
         assert_eq!(
             ask(&replica, "keys", "select 2;get n"),
             format!("OK;{}", 2 * round),
             "the new primary has it"
         );
-        eventually(FAILOVER_TIME_MAX, || (ask(&replica, "keys", "publish a after") == "1").then_some(()))
-            .expect("the tap follows");
-        assert_eq!(subscriber.hear(1), "message a after");
+        // After a message from the Redis, the next failover would close the subscriber.
+        let has_tap = || ask(&replica, "keys", &format!("pubsub numsub {ROOM}")) == format!("{ROOM} 1");
+        eventually(FAILOVER_TIME_MAX, || has_tap().then_some(())).expect("the tap follows");
+        waiting = Wire::connect(sidecar.addr);
+        waiting.say("subscribe task");
+        assert_eq!(ask(&replica, "keys", "publish task after"), "1");
+        assert_eq!(waiting.hear(1), "message task after");
 
         // For some time, it calls itself the primary.
         if round % 3 == 0 {

@@ -1,0 +1,155 @@
+//! A subscriber misses no message of the Redis of `--keys-at` while it stays connected.
+
+use carillon_cluster_tests::{Cable, Running, Server, Signal, Wire};
+
+use super::{ROOM, beside, expect_close, keys_at::start, wait_for, wait_for_redis};
+
+/// A connection with these subscriptions.
+fn subscriber(sidecar: &Server, requests: &str) -> Wire {
+    let mut wire = Wire::connect(sidecar.addr);
+    wire.say(requests);
+    wire
+}
+
+/// The library reconnects, and gets what a transaction publishes directly after the confirmation.
+#[track_caller]
+fn expect_recovery(sidecar: &Server, channel: &str) {
+    let mut again = subscriber(sidecar, &format!("subscribe {channel}"));
+    Wire::connect(sidecar.addr).say(&format!("multi;publish {channel} next;exec"));
+    assert_eq!(again.hear(1), format!("message {channel} next"));
+}
+
+/// Celery's `get()` timed out: the worker's sidecar sent the result before the subscriber's had subscribed again.
+#[test]
+fn a_subscriber_is_closed_when_the_redis_returns() {
+    let [node, mut redis, sidecar] = start();
+    let of_worker = beside(&node, &redis.addr, &[]);
+    let before = subscriber(&sidecar, "subscribe task");
+    redis.kill();
+    wait_for_redis(&sidecar, false);
+    let during = subscriber(&sidecar, "psubscribe *");
+    let mut worker = Wire::connect(of_worker.addr);
+    worker.tell("multi;set task done;publish task done;exec");
+
+    sidecar.signal(Signal::STOP);
+    redis.start_again();
+    assert_eq!(worker.hear(4), "OK;QUEUED;QUEUED;OK 0");
+    sidecar.signal(Signal::CONT);
+    for mut wire in [before, during] {
+        expect_close(&sidecar, &mut wire, "redis_lost");
+    }
+    expect_recovery(&sidecar, "task");
+}
+
+/// Celery reads its results, and then subscribes. The end of the outage releases its read together with the worker's transaction.
+#[test]
+fn a_subscriber_that_catches_up_too_early_is_closed_again() {
+    let [_node, mut redis, sidecar] = start();
+    redis.kill();
+    wait_for_redis(&sidecar, false);
+    let mut client = Wire::connect(sidecar.addr);
+    client.tell("get task;subscribe task");
+    redis.start_again();
+    assert_eq!(client.hear(2), "null;subscribe task 1");
+    expect_close(&sidecar, &mut client, "redis_lost");
+}
+
+#[test]
+fn a_closed_subscriber_misses_no_message_of_the_nodes() {
+    let [node, mut redis, sidecar] = start();
+    let (mut first, mut publisher) = (subscriber(&sidecar, "subscribe a"), Wire::connect(node.addr));
+    redis.kill();
+    wait_for_redis(&sidecar, false);
+    publisher.say("publish a during");
+    assert_eq!(first.hear(1), "message a during");
+    redis.start_again();
+    expect_close(&sidecar, &mut first, "redis_lost");
+    publisher.say("publish a between");
+    assert_eq!(subscriber(&sidecar, "subscribe a").hear(1), "message a between");
+}
+
+#[test]
+fn adapters_stay_unless_they_have_other_names_or_messages() {
+    let [node, mut redis, sidecar] = start();
+    let adapters = [
+        "psubscribe socket.io#/#*;subscribe socket.io-request#/chat#;ssubscribe shop#/#room#",
+        "subscribe socketio",
+        "subscribe flask-socketio",
+        "subscribe _action_cable_internal;subscribe chat_1",
+    ];
+    let mut adapters = adapters.map(|requests| subscriber(&sidecar, &format!("{requests};subscribe {ROOM}")));
+    let mut shared = subscriber(&sidecar, &format!("subscribe {ROOM};subscribe jobs"));
+    let mut of_emitter = subscriber(&sidecar, "subscribe emitter#/#");
+    wait_for(&mut Wire::connect(redis.addr), "publish emitter#/# x", "1");
+    assert_eq!(of_emitter.hear(1), "message emitter#/# x");
+
+    redis.kill();
+    redis.start_again();
+    expect_close(&sidecar, &mut shared, "redis_lost");
+    expect_close(&sidecar, &mut of_emitter, "redis_lost");
+    wait_for(&mut Wire::connect(redis.addr), &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 4"));
+    for (server, text) in [(&redis, "first"), (&node, "second")] {
+        Wire::connect(server.addr).say(&format!("publish {ROOM} {text}"));
+        for adapter in &mut adapters {
+            assert_eq!(adapter.hear(1), format!("message {ROOM} {text}"));
+        }
+    }
+}
+
+#[test]
+fn a_subscriber_is_closed_when_only_its_link_to_the_redis_ends() {
+    let [_node, redis, sidecar] = start();
+    let mut client = subscriber(&sidecar, "psubscribe __key*");
+    let mut direct = Wire::connect(redis.addr);
+    assert_eq!(direct.say("multi;client kill type pubsub;hset missed f v;exec"), "OK;QUEUED;QUEUED;1 1");
+    // A close just now would cost it the messages of the commands that sidecars have held.
+    wait_for(&mut direct, "publish __key held", "1");
+    assert_eq!(client.hear(1), "pmessage __key* __key held");
+    expect_close(&sidecar, &mut client, "redis_lost");
+}
+
+/// A reply behind the confirmation released it after 20 ms.
+#[test]
+fn a_confirmation_waits_for_a_slow_redis() {
+    let [node, redis, _] = start();
+    let cable = Cable::to(redis.addr);
+    let sidecar = beside(&node, &cable.addr, &[]);
+    let mut client = subscriber(&sidecar, "subscribe a");
+    cable.hold_requests();
+    client.tell("subscribe task;ping");
+    client.socket.set_read_timeout(Some(std::time::Duration::from_millis(300))).expect("a timeout");
+    assert!(client.try_receive().is_err(), "the Redis lacks the subscription");
+    client.socket.set_read_timeout(Some(carillon_cluster_tests::PATIENCE)).expect("a timeout");
+    cable.release_requests();
+    assert_eq!(client.hear(2), "subscribe task 2;pong ");
+    Wire::connect(redis.addr).say("publish task done");
+    assert_eq!(client.hear(1), "message task done");
+}
+
+#[test]
+fn a_subscription_during_a_hang_is_closed_after_it() {
+    let [node, redis, sidecar] = start();
+    let mut earlier = subscriber(&sidecar, "subscribe a;subscribe b");
+    redis.signal(Signal::STOP);
+    earlier.say("unsubscribe b");
+    let mut client = subscriber(&sidecar, "subscribe task");
+    Wire::connect(node.addr).say("publish task plain");
+    assert_eq!(client.hear(1), "message task plain");
+    redis.signal(Signal::CONT);
+    expect_close(&sidecar, &mut client, "redis_lost");
+    Wire::connect(redis.addr).say("publish a x");
+    assert_eq!(earlier.hear(1), "message a x", "a hang alone loses nothing");
+}
+
+#[test]
+fn a_subscriber_is_closed_when_a_bridge_starts_or_dies() {
+    let [node, redis, sidecar] = start();
+    let mut client = subscriber(&sidecar, "subscribe task");
+    let bridge =
+        Running::start(&["bridge", "--from", &redis.addr.to_string(), "--to", &node.addr.to_string()]);
+    expect_close(&sidecar, &mut client, "redis_lost");
+    let mut client = subscriber(&sidecar, "subscribe task");
+    drop(bridge);
+    expect_close(&sidecar, &mut client, "redis_lost");
+    expect_recovery(&sidecar, "task");
+}
