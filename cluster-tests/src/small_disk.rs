@@ -26,7 +26,7 @@ impl SmallDisk {
     /// Mounts one of `mib` MiB in memory, which needs root. `None`, with a message on standard error, where that is not
     /// permitted.
     pub fn mount(mib: u32) -> Option<Self> {
-        Self::mount_with(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"])
+        Self::mount_with(&["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"], "full-disks")
     }
 
     /// Mounts a real file system, such as `xfs`, on which `mib` MiB are free.
@@ -39,7 +39,7 @@ impl SmallDisk {
         let options: &[&str] = if kind == "ext4" { &["-q", "-m0", "-b4096"] } else { &["-q"] };
         let made = Command::new(format!("/sbin/mkfs.{kind}")).args(options).arg(path).output();
         assert!(made.as_ref().is_ok_and(|made| made.status.success()), "mkfs.{kind}: {made:?}");
-        let disk = Self::mount_with(&["-t", kind, "-o", "loop", path])?;
+        let disk = Self::mount_with(&["-t", kind, "-o", "loop", path], "file-systems")?;
         let padding = File::create(disk.path().join("padding")).expect("a file on the small disk");
         let volume = fstatvfs(&padding).expect("a size");
         let bytes = volume.f_bavail * volume.f_frsize - (u64::from(mib) << 20);
@@ -47,14 +47,18 @@ impl SmallDisk {
         Some(disk)
     }
 
-    fn mount_with(args: &[&str]) -> Option<Self> {
+    /// `check` is the name of the skip.
+    fn mount_with(args: &[&str], check: &str) -> Option<Self> {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mounted = Command::new("mount").args(args).arg(folder.path()).output();
         match mounted {
             Ok(output) if output.status.success() => Some(Self { folder }),
             refused => {
                 eprintln!("mount failed: {refused:?}");
-                crate::not_checked("full-disks", "mounting a small file system needs root");
+                crate::not_checked(
+                    check,
+                    "mounting a small file system needs root, and a kernel that has it",
+                );
                 None
             }
         }
