@@ -1,7 +1,7 @@
 //! A disk that can be filled or made read-only.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::Write as _,
     path::{Path, PathBuf},
     process::Command,
@@ -52,7 +52,12 @@ impl SmallDisk {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mounted = Command::new("mount").args(args).arg(folder.path()).output();
         match mounted {
-            Ok(output) if output.status.success() => Some(Self { folder }),
+            Ok(output) if output.status.success() => {
+                let disk = Self { folder };
+                // Now, because a node may leave too little space to create a file.
+                File::create(disk.ballast()).expect("a file on the small disk");
+                Some(disk)
+            }
             refused => {
                 eprintln!("mount failed: {refused:?}");
                 crate::not_checked(
@@ -81,7 +86,7 @@ impl SmallDisk {
     /// Fills it completely, also what has become free since the last time.
     pub fn fill(&self) {
         let mut ballast =
-            File::options().append(true).create(true).open(self.ballast()).expect("a file on the small disk");
+            File::options().append(true).open(self.ballast()).expect("a file on the small disk");
         for bytes in [CHUNK_BYTES, 1] {
             while ballast.write_all(&vec![0; bytes]).is_ok() {}
             // A real file system then releases what it has set aside for these writes.
@@ -97,9 +102,9 @@ impl SmallDisk {
         assert!(done.status.success(), "mount -o {option}: {}", String::from_utf8_lossy(&done.stderr));
     }
 
-    /// Deletes the file that fills it.
+    /// Empties the file that fills it.
     pub fn free(&self) {
-        fs::remove_file(self.ballast()).expect("it was filled");
+        File::create(self.ballast()).expect("it exists");
         // btrfs frees the blocks with its next commit.
         rustix::fs::syncfs(File::open(self.path()).expect("it is mounted")).expect("a sync");
     }
