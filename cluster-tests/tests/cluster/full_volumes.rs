@@ -192,6 +192,8 @@ fn survive_kills(disk: Option<SmallDisk>) {
         server.start_again();
         assert_eq!(Wire::connect(server.addr).say("dbsize;xlen events"), sizes);
     }
+    disk.fill();
+    assert_eq!(Wire::connect(server.addr).say("acl setuser ann;acl deluser ann"), "OK;1");
 }
 
 /// The node joined, filled its volume, and exited at every start.

@@ -322,8 +322,10 @@ impl Disk {
     pub async fn put_if_room<T: Serialize>(&self, key: &[u8], value: &T) -> io::Result<()> {
         // The store writes whole segments, and copies of what is in them.
         let bytes = ROOM_BYTES + 4 * serde_json::to_vec(value)?.len();
-        let path = self.path.clone();
-        tokio::task::spawn_blocking(move || with_room(&path, bytes, |_| Ok(()))).await??;
+        let (path, space) = (self.path.clone(), self.space.clone());
+        // The write itself gets no more than this from the reserve.
+        let check = move || space.spend(ROOM_BYTES as u64, || with_room(&path, bytes, |_| Ok(())));
+        tokio::task::spawn_blocking(check).await??;
         self.put(key, value).await
     }
 
@@ -376,9 +378,9 @@ fn find_room(path: &Path) -> Result<SyncTimes, DiskError> {
 /// Passes a temporary file with this many bytes to `use_file`, or fails if the disk lacks the space.
 fn with_room<T>(folder: &Path, bytes: usize, use_file: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
     let path = folder.join(ROOM_FILE);
-    let used = private::create_file(&path).and_then(|mut file| {
-        // In small parts. sled's sparse table of pages would reuse a large buffer, and keep all of it in memory.
-        io::copy(&mut io::repeat(0xa5).take(bytes as u64), &mut file)?;
+    let mut file = private::create_file(&path)?;
+    // In small parts. sled's sparse table of pages would reuse a large buffer, and keep all of it in memory.
+    let used = io::copy(&mut io::repeat(0xa5).take(bytes as u64), &mut file).and_then(|_| {
         // Some file systems report the error only now.
         file.sync_all()?;
         use_file(&file)
