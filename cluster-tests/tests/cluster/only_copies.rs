@@ -23,11 +23,15 @@ pub(crate) fn set_aside(node: &Node) {
     );
 }
 
+fn remove(node: &Node, files: &[&str]) {
+    files.iter().for_each(|file| std::fs::remove_file(node.data.join(file)).expect("it exists"));
+}
+
 /// The node formed an empty cluster, and was healthy.
 #[test]
 fn the_only_member_exits_with_a_corrupt_folder() {
-    let damages: [fn(&mut Node); 2] =
-        [Node::corrupt, |node| std::fs::remove_file(node.data.join("format")).unwrap()];
+    let damages: [fn(&mut Node); 3] =
+        [Node::corrupt, |node| remove(node, &["format"]), |node| remove(node, &["journal", "synced"])];
     for damage in damages {
         let mut cluster = with_sample(1);
         let node = &mut cluster.nodes[0];

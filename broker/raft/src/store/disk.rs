@@ -120,6 +120,14 @@ impl Disk {
             TryLockError::Error(source) => io_error(source),
         })?;
         let found_format = check_format(path)?;
+        // Only a folder that was completely open gets such a format. Without these files, nothing else shows what it lacks.
+        let is_empty = |name| !path.join(name).metadata().is_ok_and(|file| file.len() > 0);
+        let corrupt = |what: String| DiskError::Corrupt { path: path.to_owned(), what };
+        if found_format > Some(FORMAT) && is_empty(JOURNAL_FILE) && is_empty(SYNCED_FILE) {
+            return Err(corrupt(format!(
+                "it had keys, but its files {JOURNAL_FILE} and {SYNCED_FILE} are missing or empty"
+            )));
+        }
         // Before anything needs space.
         let history = history_file::take(path, &lock).map_err(io_error)?;
         let space = Space::open(path, is_member, (ROOM_BYTES + JOURNAL_BYTES) as u64).map_err(io_error)?;
@@ -129,7 +137,6 @@ impl Disk {
         private::create_folder(&path.join(STORE_FOLDER)).map_err(io_error)?;
         private::close_to_others(path, &FILES);
         let times = space.spend(ROOM_BYTES as u64, || Ok(find_room(path))).map_err(io_error)??;
-        let corrupt = |what: String| DiskError::Corrupt { path: path.to_owned(), what };
         let mark = Mark::open(&path.join(SYNCED_FILE)).map_err(io_error)?;
         let (acknowledged, stored) = mark.read().map_err(io_error)?;
         let read = space.spend(ROOM_BYTES as u64, || Ok(read_store(&path.join(STORE_FOLDER))));
