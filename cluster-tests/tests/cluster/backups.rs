@@ -248,16 +248,19 @@ fn a_backup_of_a_gigabyte_delays_no_message() {
 #[test]
 fn a_reader_at_the_end_of_a_stream_gets_no_restored_entry() {
     let (file, node) = (sample_backup(0), Server::carillon(&[]));
-    let [mut waiting, mut pausing, mut writer] = [(); 3].map(|()| Wire::connect(node.addr));
+    let [mut waiting, mut pausing, mut with_id, mut writer] = [(); 4].map(|()| Wire::connect(node.addr));
     assert_eq!(pausing.say("xread block 1 streams s $"), writer.say("xread streams s 0"));
+    assert_eq!(with_id.say("xread block 1 streams s 2"), writer.say("xread streams s 0"));
     waiting.send(b"xread block 0 streams s $\r\n");
     let is_waiting = || writer.say("info clients").contains("blocked_clients:1").then_some(());
     eventually(PATIENCE, is_waiting).expect("the reader waits");
     assert_ends(&operate(node.admin, &["restore", "-"], &file), 0, "The backup has");
+    assert_eq!(with_id.say("xread block 1 streams s 2"), writer.say("xread streams s 5"));
     assert_eq!(writer.say("xadd s 6 f new"), "6-0");
     assert_eq!(waiting.hear(1), "s 6-0 f new");
     assert_eq!(pausing.say("xread block 0 streams s $"), "s 6-0 f new");
-    assert_eq!(writer.say("xread block 0 streams s 0"), "s 5-0 f v 6-0 f new");
+    assert_eq!(with_id.say("xread block 0 streams s 2"), "s 6-0 f new");
+    assert_eq!(writer.say("xread block 0 streams s 2"), "s 5-0 f v 6-0 f new");
 }
 
 /// Applications failed at their next restart.

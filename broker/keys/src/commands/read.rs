@@ -30,7 +30,7 @@ pub struct Reading {
     /// A stream is named more than [`COPIES_MAX`] times. A short request could ask for gigabytes in this way.
     has_many_copies: bool,
     streams: Vec<(Box<[u8]>, Start)>,
-    /// The revision of the last restore before the request. The entries of a later one are not new.
+    /// The revision of the last restore before the reader began to wait. The entries of a later one are not new.
     restore: u64,
 }
 
@@ -119,6 +119,12 @@ impl View<'_> {
                     *start = Start::After(earlier.map_or(last, |earlier| earlier.max(restored).min(last)));
                 }
                 Start::Invalid(error) => return Err(error.clone()),
+                // The reader goes on waiting after a timeout. With 0, it wants all entries.
+                Start::After(id) if *id > StreamId::MIN => {
+                    if let Some(before) = before.filter(|before| before.position(key) == Some(*id)) {
+                        reading.restore = before.restore;
+                    }
+                }
                 Start::After(_) | Start::Last => {}
             }
         }
