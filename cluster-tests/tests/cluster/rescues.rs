@@ -103,6 +103,11 @@ fn old_nodes_that_return_after_a_rescue_never_serve() {
     let status = operate(cluster.nodes[0].admin, &["status"], b"").output;
     assert!(status.starts_with("Not healthy") && status.contains("only 2 of the 3 nodes"), "{status}");
     assert_eq!(cluster.nodes[0].metric("carillon_members_expected"), Some(3.0));
+    cluster.nodes[2].kill();
+    set_aside(&cluster.nodes[2]);
+    cluster.nodes[2].start();
+    cluster.wait_until_serving(&ALL);
+    assert_eq!(cluster.nodes[0].metric("carillon_foreign_clusters"), Some(0.0));
 }
 
 #[test]

@@ -204,6 +204,7 @@ impl ClusterNode {
     fn add_link(&self, link: &Link) {
         tracing::info!(peer = link.peer.node, name = link.peer.name, addr = %link.addr(), "linked");
         self.note_run(&link.peer);
+        self.forget_predecessor(&link.peer.name);
         lock(&self.peers.linked_at).insert(link.peer.node, link.addr());
         self.links.set(link.clone());
     }

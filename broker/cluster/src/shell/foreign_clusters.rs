@@ -111,6 +111,12 @@ impl ClusterNode {
         }
     }
 
+    /// A node from before the rescue is no other cluster any more if it has joined this one with an empty data folder.
+    pub(super) fn forget_predecessor(&self, name: &str) {
+        let Some(own) = self.identity().map(|identity| &identity.cluster_id) else { return };
+        lock(&self.foreign.0).retain(|other, node| node.name != name || !replaces(own, other));
+    }
+
     /// Checks `--peers` regularly as long as the node runs.
     pub(super) async fn look_for_foreign_clusters(self: Arc<Self>) {
         let mut pause = FIRST;

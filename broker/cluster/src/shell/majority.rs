@@ -70,7 +70,7 @@ impl ClusterNode {
             );
         };
         if self.majority.report().and(self.lost_majority()).or(self.successor()).is_none() {
-            return Err("this node reaches a majority of its cluster, or has missed it for only a few seconds; see 'carillon nodes'".to_owned());
+            return Err("this node reaches a majority of its cluster, or has missed it for only a few seconds; try again in ten seconds, or see 'carillon nodes'".to_owned());
         }
         self.look_at_peers().await;
         if let Some(other) = self.foreign().values().next() {

@@ -22,7 +22,7 @@ impl Rescues {
         let mut latest = lock(&self.latest);
         if replaces(&latest, cluster) {
             return Err(format!(
-                "'carillon rescue' has replaced its cluster by {latest}; stop that node, and run 'carillon set-aside' on its data folder"
+                "'carillon rescue' has replaced its cluster by {latest}; start the nodes of that cluster, or restart this sidecar if you have given it up"
             ));
         }
         if replaces(cluster, &latest) {
