@@ -2,6 +2,7 @@
 
 mod audience;
 mod confirmations;
+mod denials;
 mod keys;
 mod outage;
 mod redis_link;

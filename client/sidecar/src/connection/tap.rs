@@ -5,20 +5,21 @@
 //! A subscriber that may have missed such a message is closed, but only when the tap works again. Its library reconnects at once, and
 //! can catch up only then.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use carillon_client::{
     SubscriptionKind,
     relay::{BRIDGE_CHANNEL, BRIDGE_HANDED_OVER, BRIDGE_LEAVING_CHANNEL, Link},
 };
 use carillon_proto::resp::Fields;
-use carillon_session::{encode, shown};
+use carillon_session::{Name, encode, shown};
 use tokio::time::Instant;
 
 use super::{
     OUTPUT_BYTES_MAX,
     audience::Audience,
     confirmations::Wait,
+    denials::Denials,
     redis_link::RedisLink,
     sockets::{self, Turn},
 };
@@ -53,8 +54,8 @@ pub(super) struct Tap {
     link: RedisLink,
     failures: u32,
     stage: Stage,
-    /// Commands without a reply. Each has one name.
-    unanswered: usize,
+    /// Commands without a reply. Each has one name, which is here if the command subscribes to it for the client.
+    unanswered: VecDeque<Option<Name>>,
     /// Those of them up to the last one that subscribes.
     lacking: usize,
     /// Since when the Redis lacks a subscription, without the time in which earlier messages kept its reply back.
@@ -65,6 +66,7 @@ pub(super) struct Tap {
     may_have_missed: bool,
     /// When it is closed for that.
     close_at: Option<Instant>,
+    denials: Denials,
     is_beside_bridge: bool,
     needs_login: bool,
 }
@@ -188,11 +190,18 @@ impl Tap {
         let subscriptions = &mut turn.session.subscriptions;
         for (is_added, (kind, name)) in subscriptions.changes.iter_mut().flat_map(std::mem::take) {
             let command = if is_added { kind.subscribe() } else { kind.unsubscribe() };
-            self.send(&mut link, &encode(&[command.as_bytes(), &name]));
+            link.output.push(&encode(&[command.as_bytes(), &name]));
+            let is_wanted = is_added && audience.may_need_redis() && *name != *BRIDGE_CHANNEL;
+            self.unanswered.push_back(is_wanted.then_some((kind, name)));
             if is_added {
-                self.lacking = self.unanswered;
+                self.lacking = self.unanswered.len();
             }
         }
+        for (kind, name) in self.denials.take_due(turn) {
+            link.output.push(&encode(&[kind.subscribe().as_bytes(), &name]));
+            self.unanswered.push_back(Some((kind, name)));
+        }
+        let subscriptions = &turn.session.subscriptions;
         link.write(turn.io.context);
         if link.output.len() > UNSENT_BYTES_MAX + subscriptions.bytes() {
             return Err(io::Error::other("it does not read"));
@@ -217,7 +226,7 @@ impl Tap {
 
     fn send(&mut self, link: &mut Link, request: &[u8]) {
         link.output.push(request);
-        self.unanswered += 1;
+        self.unanswered.push_back(None);
     }
 
     /// Returns whether there was input.
@@ -267,9 +276,9 @@ impl Tap {
         mut counts: Fields<'_>,
         turn: &mut Turn<'_, '_>,
     ) -> io::Result<()> {
-        self.unanswered = self.unanswered.checked_sub(1).ok_or_else(|| io::Error::other(shown(reply)))?;
+        let name = self.unanswered.pop_front().ok_or_else(|| io::Error::other(shown(reply)))?;
         self.lacking = self.lacking.saturating_sub(1);
-        let is_login = self.stage == Stage::Asking && self.unanswered > 0;
+        let is_login = self.stage == Stage::Asking && !self.unanswered.is_empty();
         if rejects_connection(reply) {
             return Err(io::Error::other(shown(reply)));
         } else if reply.starts_with(b"-NOAUTH") || is_login && self.needs_login && reply.starts_with(b"-") {
@@ -277,9 +286,13 @@ impl Tap {
         } else if is_login {
             return Ok(());
         } else if reply.starts_with(b"-NOPERM") || is_lacking(reply) {
-            tracing::warn!(reply = shown(reply), "the Redis rejects a command for a subscriber");
+            if name.filter(|_| !is_lacking(reply)).is_none_or(|name| self.denials.add(name, turn)) {
+                tracing::warn!(reply = shown(reply), "the Redis rejects a command for a subscriber");
+            }
         } else if reply.starts_with(b"-") {
             return Err(io::Error::other(shown(reply)));
+        } else if let Some(name) = name {
+            self.may_have_missed |= self.denials.remove(&name);
         }
         if self.stage == Stage::Asking {
             self.follow_bridge(

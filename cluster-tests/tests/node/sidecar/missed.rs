@@ -153,3 +153,15 @@ fn a_subscriber_is_closed_when_a_bridge_starts_or_dies() {
     expect_close(&sidecar, &mut client, "redis_lost");
     expect_recovery(&sidecar, "task");
 }
+
+/// The subscriber stayed deaf after the operator had granted the right.
+#[test]
+fn a_subscriber_is_closed_when_the_redis_grants_its_channel() {
+    let [_node, redis, sidecar] = start();
+    let mut operator = Wire::connect(redis.addr);
+    assert_eq!(operator.say("acl setuser default resetchannels"), "OK");
+    let mut denied = subscriber(&sidecar, "subscribe job");
+    assert_eq!(operator.say("acl setuser default allchannels;publish job missed"), "OK;0");
+    expect_close(&sidecar, &mut denied, "redis_lost");
+    expect_recovery(&sidecar, "job");
+}
