@@ -36,7 +36,7 @@ Most installations set only addresses and secrets. You can give each setting in 
 | address to listen on | `0.0.0.0:6379`, `[::1]:6379`, `localhost:6379` |
 
 A node does not do a shell's work. It refuses a value that still has its quotes, a leading `~`, or a variable such as `$(POD_IP)`, because env files and
-manifests pass these on as they are. If a folder really has such a name, write `./~`.
+manifests pass these on as they are. If a folder really has such a name, write `./~`. A password can contain these signs, so it is refused only if all of it is `$(…)` or `${…}`.
 
 A node reloads its file when it changes, and at SIGHUP. Settings marked **live** then take effect, and replace values of CONFIG SET. For the others, the log
 asks for a restart. If the file is invalid, the node keeps all its present values.

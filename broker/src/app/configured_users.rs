@@ -49,7 +49,6 @@ fn default_user(settings: &Settings) -> Result<User, AccessError> {
 fn app_user(settings: &Settings) -> Result<Option<User>, AccessError> {
     let Some(file) = &settings.app_password_file else { return Ok(None) };
     let Some(current) = unless_missing(required_passwords("--app-password-file", file))? else {
-        tracing::info!("there is no user carillon-app, because --app-password-file {file} is missing");
         return Ok(None);
     };
     let previous =

@@ -163,6 +163,9 @@ pub(super) async fn start(
     own_disk: Option<&Disk>,
     configured: ConfiguredUsers,
 ) -> Result<NodeUsers, super::RunError> {
+    if let Some(file) = settings.app_password_file.as_ref().filter(|_| configured.app.is_none()) {
+        tracing::info!("there is no user carillon-app, because --app-password-file {file} is missing");
+    }
     let local = match (&settings.acl_file, own_disk) {
         (Some(path), _) => LocalUsers::in_file(node, path, configured)?,
         (None, Some(disk)) => LocalUsers::in_folder(node, disk, configured)?,
