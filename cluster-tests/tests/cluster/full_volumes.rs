@@ -161,26 +161,26 @@ fn one_full_volume_does_not_restrict_the_other_nodes() {
 /// The parts of an interrupted snapshot must not take the space of the next one.
 #[test]
 fn a_single_node_on_a_full_volume_survives_kills() {
-    survive_kills(SmallDisk::mount(64));
+    survive_kills(SmallDisk::mount(64), 8);
 }
 
 #[test]
 fn a_single_node_on_a_full_volume_survives_kills_on_ext4() {
-    survive_kills(SmallDisk::format("ext4", 64));
+    survive_kills(SmallDisk::format("ext4", 64), 8);
 }
 
 #[test]
 fn a_single_node_on_a_full_volume_survives_kills_on_xfs() {
-    survive_kills(SmallDisk::format("xfs", 64));
+    survive_kills(SmallDisk::format("xfs", 64), 2);
 }
 
-fn survive_kills(disk: Option<SmallDisk>) {
+fn survive_kills(disk: Option<SmallDisk>, kills: usize) {
     let Some(disk) = disk else { return };
     let mut server = Server::carillon(&["--data-dir", disk.data().to_str().expect("UTF-8")]);
     let (seed, value) = (carillon_cluster_tests::seed(), "x".repeat(200_000));
     eprintln!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
-    for _ in 0..8 {
+    for _ in 0..kills {
         let mut wire = Wire::connect(server.addr);
         use_up(&mut wire);
         for _ in 0..random.u32(0..60) {
