@@ -510,7 +510,8 @@ fn carillon_subscribe_needs_the_permission_for_each_kind() {
 
 #[test]
 fn users_can_change_again_after_a_full_disk() {
-    let Some(disk) = SmallDisk::mount(24) else { return };
+    // Too small for a reserve, with which the change would succeed.
+    let Some(disk) = SmallDisk::mount(8) else { return };
     let data = disk.data();
     let mut server = Server::carillon(&["--data-dir", data.to_str().expect("a path in UTF-8")]);
     let mut operator = Wire::connect(server.addr);
