@@ -29,7 +29,9 @@ impl<S: FirstShard> Plane<S> {
         Stamp { origin: Origin { node, incarnation }, number }: Stamp,
         gone: &[u64],
     ) -> bool {
-        let query = CompletionQueryRequest { epoch: 0, origin: node, incarnation };
+        // A member that has not installed this view knows no such origin yet, and would answer as if it had ended.
+        let epoch = self.state.borrow().exchange.view().epoch;
+        let query = CompletionQueryRequest { epoch, origin: node, incarnation };
         let has_it = |awaited| awaited == 0 || awaited > number;
         let (own, peers): (_, Vec<_>) = {
             let exchange = &self.state.borrow().exchange;
