@@ -5,7 +5,7 @@
 //! none of its values is needed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Read as _},
     os::unix::fs::{FileExt as _, MetadataExt as _},
@@ -282,12 +282,17 @@ impl Segments {
     /// Writes the files again that consist largely of removed values. Otherwise a single entry would keep such a file and all later
     /// ones, for example with the parts of a snapshot that a crash has interrupted.
     pub(super) fn drop_removed_values(&mut self) -> io::Result<()> {
+        let budget = self.space.budget();
         let is_wasteful = |segment: &Segment| {
+            let wasted = segment.bytes - segment.live_bytes;
             !segment.has_readers()
-                && segment.bytes - segment.live_bytes > (segment.bytes / 4).max(WASTED_BYTES_MIN)
+                && wasted > WASTED_BYTES_MIN
+                && budget.is_worth_copying(segment.bytes, wasted)
         };
         let earlier = self.files.range(..self.end.segment).filter(|(_, segment)| is_wasteful(segment));
-        for number in earlier.map(|(number, _)| *number).collect::<Vec<_>>() {
+        // The smallest copies first, because a larger one may fit only afterwards.
+        let by_size: BTreeSet<_> = earlier.map(|(number, segment)| (segment.live_bytes, *number)).collect();
+        for (_, number) in by_size {
             if self.is_in_place() {
                 self.write_again(number)?;
             }

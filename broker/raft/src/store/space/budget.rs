@@ -81,6 +81,11 @@ impl Budget {
         self.removals == 0 && self.used > self.keys + FREED_BYTES_MIN && self.has_for_snapshot(self.keys)
     }
 
+    /// Whether to write a file of this size again, without its wasted bytes. If no snapshot fits, nothing else frees space.
+    pub(crate) fn is_worth_copying(&self, bytes: u64, wasted: u64) -> bool {
+        wasted > bytes / 4 || self.promised == 0 && !self.has_for_snapshot(self.keys)
+    }
+
     /// Whether the log takes changes of this size now. If no snapshot can help, only a deletion can, so changes may use its space.
     pub(super) fn admits(&self, bytes: u64) -> bool {
         let is_help_coming =
@@ -126,6 +131,14 @@ mod tests {
         let budget = Budget { available: 6 * MIB, used: 30 * MIB, keys: 7 * MIB, ..Budget::default() };
         assert!(budget.is_short() && budget.admits(200_000));
         assert!(!Budget { has_replaced_entries: true, ..budget }.admits(200_000));
+    }
+
+    /// A kill just after the start of a snapshot left parts that were too small to remove, and too large for the next snapshot.
+    #[test]
+    fn little_waste_goes_if_no_snapshot_fits() {
+        let budget = Budget { available: 19 * MIB, used: 43 * MIB, keys: 18 * MIB, ..Budget::default() };
+        assert!(budget.is_worth_copying(8 * MIB, 2 * MIB));
+        assert!(!Budget { available: 21 * MIB, ..budget }.is_worth_copying(8 * MIB, 2 * MIB));
     }
 
     #[test]
