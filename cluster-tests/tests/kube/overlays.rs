@@ -20,7 +20,7 @@ use rustls::{
 use serde_json::{Value, json};
 
 use crate::{
-    namespace::{text, wait, wait_until},
+    namespace::{wait, wait_until},
     program::Program,
     stage::{NAME, PORT, Stage},
 };
@@ -191,9 +191,7 @@ impl Prometheus {
             }
         }
         assert_eq!(targets.len(), 3, "{targets:?}");
-        let credentials = &endpoint["authorization"]["credentials"];
-        assert_eq!(credentials["name"], NAME);
-        write("token", stage.secret(text(&credentials["key"])));
+        assert!(endpoint["authorization"].is_null(), "Prometheus gets no token");
         write("rules.json", rule["spec"].to_string());
         let config = json!({
             // The interval in the ServiceMonitor is 15 seconds.
@@ -201,7 +199,6 @@ impl Prometheus {
             "rule_files": ["rules.json"],
             "scrape_configs": [{
                 "job_name": "operator",
-                "authorization": {"credentials_file": "token"},
                 "static_configs": targets,
             }],
         });
