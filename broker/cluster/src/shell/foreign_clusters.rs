@@ -111,7 +111,7 @@ impl ClusterNode {
         }
     }
 
-    /// A node from before the rescue is no other cluster any more if it has joined this one with an empty data folder.
+    /// Ends the report about a node from before the rescue, because that node has joined this cluster.
     pub(super) fn forget_predecessor(&self, name: &str) {
         let Some(own) = self.identity().map(|identity| &identity.cluster_id) else { return };
         lock(&self.foreign.0).retain(|other, node| node.name != name || !replaces(own, other));
