@@ -44,7 +44,7 @@ for (const [id, mode] of [
     for (const [feature, run] of Object.entries(features)) test(feature, () => run(stage));
     if (mode === 'streams') {
       test('a client recovers its state', async () => {
-        const [client] = stage.listeners;
+        const client = stage.a1;
         await stage.A.ask('emit', { event: 'before', args: [] });
         await client.got('before');
         await leave(stage, client);
