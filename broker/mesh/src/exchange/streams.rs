@@ -215,6 +215,13 @@ impl<T> Exchange<T> {
         }
     }
 
+    /// The question whether a member has this message, or never will. It names this node's view, because a member that has not
+    /// installed that view may know no such origin yet, and would answer as if it had ended.
+    pub fn query_for(&self, Stamp { origin, .. }: Stamp) -> CompletionQueryRequest {
+        let (epoch, incarnation) = (self.view().epoch, origin.incarnation);
+        CompletionQueryRequest { epoch, origin: origin.node, incarnation }
+    }
+
     /// Which messages of a departed node are here. The view of the request must be installed.
     pub fn answer_query(&self, request: &CompletionQueryRequest) -> CompletionQueryReply {
         let key = (request.origin, request.incarnation);

@@ -1,13 +1,13 @@
 use bytes::Bytes;
 use carillon_proto::{
     message::Message,
-    peer::{Ack, CompletionFetchReply, DataStart, PublishRef, reply},
+    peer::{Ack, CompletionFetchReply, DataStart, PublishRef, reply, request},
     position::{Cursor, Origin, Position, Stamp},
 };
 
 use super::{
     Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, LossReason, NodeIncarnation, OriginReport,
-    PlaneEvent, PublishOptions, completion::PAUSE, streams::ACK_DELAY,
+    PlaneEvent, PublishOptions, completion::PAUSE, epoch_of, streams::ACK_DELAY,
 };
 use crate::{Inbound, Nanos, RecentBounds, View, Voters, ring::held_bytes};
 
@@ -94,6 +94,22 @@ fn a_new_incarnation_is_not_asked_for_earlier_messages() {
     assert_eq!(ask.to, 2);
     exchange.take_held(&ask, Held { last: Some(2) }, 1);
     assert_eq!(exchange.advance(1), [CompletionStep::Complete((3, 30), 0)]);
+}
+
+/// A script's message overtook earlier ones of its connection at a member that had not installed the view with their origin.
+#[test]
+fn a_member_in_an_older_view_does_not_confirm_a_message() {
+    let query = one_of_three([1, 2, 3].into(), 1).query_for(stamp((3, 30), 1));
+    let mut late = Exchange::<u32>::new(SETTINGS);
+    late.begin(2, 20, 0);
+    late.install(view(4, &[(1, 10), (2, 20)]), [1, 2, 3].into(), 0);
+    assert_eq!(late.answer_query(&query).awaited, 0, "it would say that the message never comes");
+    assert!(
+        late.view().epoch < epoch_of(&request::Kind::CompletionQuery(query.clone())),
+        "the question waits"
+    );
+    late.install(view(5, &[(1, 10), (2, 20), (3, 30)]), [1, 2, 3].into(), 0);
+    assert_eq!(late.answer_query(&query).awaited, 1);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use carillon_proto::{
-    peer::{CompletionQueryRequest, reply, request},
-    position::{Origin, Stamp},
+    peer::{reply, request},
+    position::Stamp,
 };
 use futures_util::future::join_all;
 
@@ -24,21 +24,15 @@ impl<S: FirstShard> Plane<S> {
         }
     }
 
-    async fn is_everywhere(
-        &self,
-        Stamp { origin: Origin { node, incarnation }, number }: Stamp,
-        gone: &[u64],
-    ) -> bool {
-        // A member that has not installed this view knows no such origin yet, and would answer as if it had ended.
-        let epoch = self.state.borrow().exchange.view().epoch;
-        let query = CompletionQueryRequest { epoch, origin: node, incarnation };
-        let has_it = |awaited| awaited == 0 || awaited > number;
+    async fn is_everywhere(&self, stamp: Stamp, gone: &[u64]) -> bool {
+        let query = self.state.borrow().exchange.query_for(stamp);
+        let has_it = |awaited| awaited == 0 || awaited > stamp.number;
         let (own, peers): (_, Vec<_>) = {
             let exchange = &self.state.borrow().exchange;
             let peers = exchange
                 .received()
                 .map(|((peer, _), _)| peer)
-                .filter(|peer| *peer != node && !gone.contains(peer));
+                .filter(|peer| *peer != stamp.origin.node && !gone.contains(peer));
             (exchange.answer_query(&query).awaited, peers.collect())
         };
         let ask = async |peer| {

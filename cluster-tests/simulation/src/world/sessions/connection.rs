@@ -11,7 +11,7 @@ use carillon_keys::{Applied, Numbering, Proposal};
 use carillon_mesh::{PublishOptions, origin};
 use carillon_proto::{
     message::Message,
-    peer::{CompletionQueryRequest, PublishRef},
+    peer::PublishRef,
     position::{Cursor, Label, Position, Publication, Stamp},
     resp::{Encoder, Protocol, Request, RequestDecoder},
     session::SessionStart,
@@ -206,13 +206,17 @@ impl Connection {
             }
             ["SUBSCRIBE", "POSITION", ref position @ ..] => return self.replay(position, false, world),
             ["AFTER", ref lacked @ ..] => {
-                let Stamp { origin, number } = stamp(lacked);
-                let query =
-                    CompletionQueryRequest { epoch: 0, origin: origin.node, incarnation: origin.incarnation };
-                let mut processes = world.hosts.iter().filter_map(|host| host.process.as_ref());
-                if processes
-                    .any(|process| (1..=number).contains(&process.exchange.answer_query(&query).awaited))
-                {
+                let stamp = stamp(lacked);
+                let asker = &world.hosts[self.host].running().exchange;
+                let (query, view) = (asker.query_for(stamp), asker.view().clone());
+                let mut exchanges =
+                    world.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.exchange));
+                let is_awaited = exchanges.any(|exchange| {
+                    let (node, incarnation) = exchange.me();
+                    let cannot_answer = view.has(node, incarnation) && exchange.view().epoch < query.epoch;
+                    cannot_answer || (1..=stamp.number).contains(&exchange.answer_query(&query).awaited)
+                });
+                if is_awaited {
                     return false;
                 }
             }
