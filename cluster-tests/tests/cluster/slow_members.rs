@@ -183,9 +183,8 @@ fn a_leader_with_3_percent_of_a_core_harms_only_itself() {
     with_3_percent_of_a_core(Slow::Leader);
 }
 
-/// Changes keys at full speed beside a follower with a limit on its processor time, until that is fenced or the time is over. Returns
-/// whether it was fenced.
-fn import_beside(percent: u32, time: Duration) -> bool {
+/// Changes keys at full speed beside a follower with a limit on its processor time, until that is fenced or the time is over.
+fn import_beside(percent: u32, time: Duration, expects_fence: bool) {
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let leader = cluster.wait_for_leader(&[0, 1, 2]);
     let (mut writer, slower) = (Wire::connect(cluster.nodes[leader].client), (leader + 1) % 3);
@@ -197,17 +196,18 @@ fn import_beside(percent: u32, time: Duration) -> bool {
         scripts += 1;
     }
     eprintln!("{scripts} scripts in {:?}", start.elapsed());
-    is_fenced()
+    // While the cluster exists, so that a failure shows its logs.
+    assert_eq!(is_fenced(), expects_fence, "whether the slower node was fenced");
 }
 
 #[test]
 fn an_import_waits_for_a_node_with_less_processor_time() {
-    assert!(!import_beside(25, duration(12)));
+    import_beside(25, duration(12), false);
 }
 
 #[test]
 fn an_import_does_not_wait_for_a_sick_node() {
-    assert!(import_beside(3, PATIENCE));
+    import_beside(3, PATIENCE, true);
 }
 
 /// A node that stored entries faster than it applied them had all of them in memory.
