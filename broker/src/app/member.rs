@@ -145,8 +145,12 @@ impl MemberNode {
     ) -> Result<(), RunError> {
         let (cluster, ..) = self.new_cluster_node(settings, EndpointKeys::random()?).await?;
         let result = match damage {
-            Some(error) if cluster.settings.expect == 1 && !cluster.sees_cluster().await => {
-                Err(RunError::corrupt(error, settings))
+            Some(error) if cluster.settings.expect == 1 => {
+                if cluster.sees_cluster().await {
+                    Ok(())
+                } else {
+                    Err(RunError::corrupt(error, settings))
+                }
             }
             _ => {
                 cluster.wait_for_cluster(why).await;
