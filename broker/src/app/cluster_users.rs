@@ -90,6 +90,10 @@ impl ClusterUsers {
         }
     }
 
+    pub(super) fn configured(&self) -> ConfiguredUsers {
+        lock(&self.configured).clone()
+    }
+
     /// Sets the users of the settings.
     pub(super) async fn set_configured(&self, configured: ConfiguredUsers) {
         *lock(&self.configured) = configured;

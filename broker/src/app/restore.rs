@@ -19,7 +19,7 @@ pub(super) fn plan(api: &AdminApi, present: &BackupHead, start: &[u8]) -> Result
     let mut decoder = BackupDecoder::default();
     decoder.push(start);
     match decoder.next_record().map_err(|error| error.to_string())? {
-        Some(Record::Head(mut head)) => restore_settings::adapt(&mut head, present, &api.node),
+        Some(Record::Head(mut head)) => restore_settings::adapt(&mut head, present, api),
         _ => Err(BackupError::Foreign.to_string()),
     }
 }
@@ -34,7 +34,7 @@ pub(super) async fn run(
     let Some(Record::Head(mut head)) = next_record(&mut decoder, file).await? else {
         return Err(BackupError::Foreign.to_string().into());
     };
-    let notes = restore_settings::adapt(&mut head, &present, node)?;
+    let notes = restore_settings::adapt(&mut head, &present, api)?;
     check_memory(present.bytes.saturating_add(head.bytes))?;
     let (id, bytes, generation) = (rand::random(), head.bytes, node.gate.fences());
     let propose = |action| {

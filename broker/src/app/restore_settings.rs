@@ -7,7 +7,7 @@ use carillon_config::{Settings, StringsWhenFull};
 use carillon_keys::backup::BackupHead;
 use carillon_server::{Node, check_key_limits};
 
-use super::configured_users::ConfiguredUsers;
+use super::{admin_api::AdminApi, configured_users::ConfiguredUsers};
 
 const MIB: u64 = 1 << 20;
 
@@ -15,26 +15,26 @@ const MIB: u64 = 1 << 20;
 pub(super) fn adapt(
     backup: &mut BackupHead,
     present: &BackupHead,
-    node: &Node,
+    api: &AdminApi,
 ) -> Result<Vec<String>, String> {
+    let (node, configured) = (&*api.node, api.users.configured());
     let (settings, mut notes) = (node.settings.live.current(), Vec::new());
     // An ACL file keeps its users.
     backup.users.take_if(|_| present.users.is_none());
-    if !node.users().default_user().is_open() && keep_password(backup, present, &settings) {
+    if !node.users().default_user().is_open() && keep_password(backup, present, &configured) {
         notes.push(
             "The default user stays as it is, because the backup would admit clients without a password."
                 .to_owned(),
         );
     }
-    notes.extend(changes_of_logins(backup, node, &settings)?);
+    notes.extend(changes_of_logins(backup, node, &configured));
     notes.extend(fit_limits(backup, present, node, &settings)?);
     Ok(notes)
 }
 
 /// Names the users whose present passwords will fail. Their open connections hide that until the application restarts.
-fn changes_of_logins(backup: &BackupHead, node: &Node, settings: &Settings) -> Result<Vec<String>, String> {
-    let Some(rules) = &backup.users else { return Ok(Vec::new()) };
-    let configured = ConfiguredUsers::read(settings).map_err(|error| error.to_string())?;
+fn changes_of_logins(backup: &BackupHead, node: &Node, configured: &ConfiguredUsers) -> Vec<String> {
+    let Some(rules) = &backup.users else { return Vec::new() };
     let restored = configured.with(&UserTable::default().with_rules(rules.by_name.clone()));
     let change = |user: &Arc<User>| {
         let name = to_text(&user.name);
@@ -51,7 +51,7 @@ fn changes_of_logins(backup: &BackupHead, node: &Node, settings: &Settings) -> R
             )
         })
     };
-    Ok(node.users().iter().filter_map(change).collect())
+    node.users().iter().filter_map(change).collect()
 }
 
 /// Gives the backup limits that hold its keys, agree with the settings, and fit this node.
@@ -100,11 +100,9 @@ fn limit(kind: &str, bytes: u64, of_backup: &mut Option<u64>, setting: Option<u6
 }
 
 /// Gives the backup the present default user, if its own would need no password here. Returns whether it did.
-fn keep_password(backup: &mut BackupHead, present: &BackupHead, settings: &Settings) -> bool {
+fn keep_password(backup: &mut BackupHead, present: &BackupHead, configured: &ConfiguredUsers) -> bool {
     let Some(users) = backup.users.as_mut().map(|users| &mut users.by_name) else { return false };
-    let unstored =
-        if settings.password_file.is_some() { User::new(DEFAULT) } else { User::unrestricted(DEFAULT) };
-    let is_open = UserTable::default().with_rules(users.clone()).users(unstored).default_user().is_open();
+    let is_open = configured.with(&UserTable::default().with_rules(users.clone())).default_user().is_open();
     if is_open {
         let name = to_text(DEFAULT);
         users.remove(&name);

@@ -89,6 +89,14 @@ pub(super) enum NodeUsers {
 }
 
 impl NodeUsers {
+    /// The users of the settings, as this node has loaded them last.
+    pub(super) fn configured(&self) -> ConfiguredUsers {
+        match self {
+            Self::OwnUsers(local) => lock(&local.configured).clone(),
+            Self::Cluster(users) => users.configured(),
+        }
+    }
+
     /// Sets the users of the settings. Returns when every connection has applied them.
     pub(super) async fn set_configured(&self, configured: ConfiguredUsers) {
         match self {

@@ -282,6 +282,18 @@ fn a_restore_says_beforehand_whose_password_changes() {
 }
 
 #[test]
+fn a_restore_does_not_need_the_password_file() {
+    let (source, folder) = (Server::carillon(&[]), tempfile::tempdir().unwrap());
+    Wire::connect(source.addr).say("acl setuser ann;set k v");
+    let (path, password) = (save(source.admin, folder.path()), folder.path().join("password"));
+    fs::write(&password, "pw").unwrap();
+    let node = Server::carillon(&["--password-file", password.to_str().unwrap()]);
+    fs::remove_file(&password).unwrap();
+    assert_ends(&operate(node.admin, &["restore", &path, "--force"], b""), 0, "The backup has");
+    assert_eq!(Wire::connect(node.addr).say("auth pw;get k;acl users"), "OK;v;ann default");
+}
+
+#[test]
 fn a_restore_takes_no_limits_that_do_not_fit() {
     let Some(disk) = SmallDisk::mount(64) else { return };
     let node = Server::carillon(&["--data-dir", disk.data().to_str().unwrap()]);
