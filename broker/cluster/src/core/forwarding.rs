@@ -37,6 +37,21 @@ enum Stage {
     Paused { until: Nanos },
 }
 
+/// How long the last batches of changes have taken. An import has long ones again and again, perhaps between the short ones of other clients.
+#[derive(Debug, Default)]
+struct BatchTimes([Nanos; 4]);
+
+impl BatchTimes {
+    /// Records the time of a batch, and returns the rest after it. A batch counts as at most twice as long as those before it: a single
+    /// long one shows a stall of the disk or the machine, and the rest would multiply that for every client.
+    fn rest_after(&mut self, time: Nanos, percent: u64) -> Nanos {
+        let usual = self.0.into_iter().max().unwrap_or_default();
+        self.0.rotate_right(1);
+        self.0[0] = time;
+        time.min(2 * usual).saturating_mul(percent) / 100
+    }
+}
+
 /// The requests about keys that are on their way.
 #[derive(Debug, Default)]
 pub(super) struct Forwarding {
@@ -49,6 +64,7 @@ pub(super) struct Forwarding {
     readers: Vec<WaitingReader>,
     /// Changes wait until then. Reads do not.
     rests_until: Option<Nanos>,
+    batch_times: BatchTimes,
     /// When to report that requests fail.
     report_at: Option<Nanos>,
 }
@@ -140,7 +156,7 @@ impl Forwarding {
         if self.bytes > 0 {
             let (now, time) = (cx.facts.now, cx.facts.now - self.began);
             change_times.note(time, self.bytes, own_delay);
-            let rest = (time.saturating_mul(rest_percent) / 100).min(cx.settings.times.eviction / 2);
+            let rest = self.batch_times.rest_after(time, rest_percent).min(cx.settings.times.eviction / 2);
             self.rests_until = (rest > 0).then_some(now + rest);
         }
         if !self.readers.is_empty() {
@@ -158,5 +174,26 @@ impl Forwarding {
             self.report_at = Some(now + REPEAT);
             tracing::warn!(%error, "clients wait: changes of keys cannot be written yet");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BatchTimes;
+
+    fn rests<const N: usize>(times: [u64; N]) -> [u64; N] {
+        let mut batches = BatchTimes::default();
+        times.map(|time| batches.rest_after(time, 500))
+    }
+
+    /// Beside a sick member, a stall of 250 ms made the clients of healthy nodes wait for 1.5 s.
+    #[test]
+    fn a_rest_does_not_multiply_a_stall() {
+        assert_eq!(rests([6, 6, 250, 6]), [0, 30, 60, 30]);
+    }
+
+    #[test]
+    fn an_import_rests_also_between_short_batches() {
+        assert_eq!(rests([300, 2, 2, 400, 2, 300]), [0, 10, 10, 2000, 10, 1500]);
     }
 }
