@@ -26,11 +26,12 @@ fn sentinel_of(primary: &Server, password: &str) -> Server {
         primary.addr.port()
     );
     let sentinel = Server::redis_of_file(&lines, false);
+    // A Sentinel demotes an unknown primary after four publish periods. The leader of a failover needs over a second to announce its own.
     assert_eq!(
         ask(
             &sentinel,
             password,
-            "sentinel debug info-period 200 publish-period 200 ping-period 200 ask-period 200"
+            "sentinel debug info-period 200 publish-period 750 ping-period 200 ask-period 200"
         ),
         "OK"
     );
@@ -117,7 +118,7 @@ fn plain_clients_follow_three_failovers() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[ignore = "takes two minutes"]
 fn plain_clients_follow_twenty_failovers() {
     fail_over(20);
 }
