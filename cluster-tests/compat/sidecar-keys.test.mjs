@@ -34,6 +34,7 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   let sidecars;
   let bullMq;
   let bull;
+  let bullWorker;
   let hashClients;
   /** Replies to commands that are sent during the outage. */
   let waiting;
@@ -129,7 +130,8 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
 
   test('Bull runs jobs, and each event arrives once', async () => {
     bull = watched(new Bull('old', sidecars[0].url)).setMaxListeners(0);
-    watched(new Bull('old', sidecars[1].url)).process(double);
+    bullWorker = watched(new Bull('old', sidecars[1].url));
+    bullWorker.process(double);
     await bullWorks();
   });
 
@@ -171,9 +173,15 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
   });
 
   test('the Redis returns: the same queues and clients work again', async () => {
+    // The sidecars close Bull's subscribers a second after the return. Jobs must not end while those reconnect.
+    const reconnects = [bull, bullWorker].map(async ({ eclient }) => {
+      await new Promise((resolve) => eclient.once('ready', resolve));
+      await eclient.ping();
+    });
     redis.start();
     await redis.complete();
     for (const reply of await within('the waiting commands', waiting)) assert.deepEqual(reply, { status: 'fulfilled', value: 1 });
+    await within("the reconnects of Bull's subscribers", Promise.all(reconnects), RECONNECT_TIMEOUT_MS);
     await Promise.all([bullMqWorks(), bullWorks(), hashesWork()]);
   });
 
