@@ -187,3 +187,15 @@ fn rates_of_lossy_links() {
         assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
     }
 }
+
+/// Prints the rate of a flood while each node may run for only a part of the time, as under a container's limit.
+#[test]
+#[ignore = "a benchmark"]
+fn rates_of_lossy_links_between_throttled_nodes() {
+    for percent in [50, 30] {
+        let mut cluster = form(link(30, 0.01, 100));
+        cluster.nodes.iter_mut().for_each(|node| node.set_throttle(Some(percent)));
+        eprintln!("{percent} % of the time: {} messages a second", flood(&cluster, ms(12_000)).0);
+        assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
+    }
+}

@@ -25,6 +25,12 @@ const RECENT_BYTES: u64 = 512 * 1024;
 /// A link has a queue if its round trip has grown by half, and by more than a node's rest between two turns.
 const QUEUE_MIN: Duration = Duration::from_millis(2);
 
+/// A queue delays every packet for at least this long. A wait for a processor, at either end, lets some through in time.
+const QUEUE_LASTS: Duration = Duration::from_millis(200);
+
+/// A queue lets packets out steadily, and a peer acknowledges within 25 ms. A longer pause is one of the ends.
+const PAUSE_MIN: Duration = Duration::from_millis(30);
+
 /// Ten packets. A peer acknowledges fewer than four only after 25 ms, so CUBIC's own minimum of two would stall.
 const WINDOW_BYTES_MIN: u64 = 12_000;
 
@@ -48,9 +54,27 @@ impl ControllerFactory for Congestion {
     }
 }
 
+/// Tells a queue from other delays.
+#[derive(Clone, Copy)]
+struct Queue {
+    /// The last acknowledgement that showed no queue.
+    last_empty: Instant,
+    is_standing: bool,
+}
+
+impl Queue {
+    /// A packet has taken this long, on a link whose shortest round trip is `shortest`. `pause` is the time since the last acknowledgement.
+    fn note(&mut self, took: Duration, shortest: Duration, pause: Duration, now: Instant) {
+        if pause > PAUSE_MIN || took <= shortest + (shortest / 2).max(QUEUE_MIN) {
+            self.last_empty = now;
+        }
+        self.is_standing = now - self.last_empty > QUEUE_LASTS;
+    }
+}
+
 struct TolerantCubic {
     cubic: Box<dyn Controller>,
-    has_queue: bool,
+    queue: Queue,
     arrived_bytes: u64,
     lost_bytes: u64,
     /// The bytes in the acknowledgement that is being read.
@@ -74,7 +98,7 @@ impl TolerantCubic {
         config.initial_window(window.max(WINDOW_BYTES_MIN));
         Self {
             cubic: Arc::new(config).build(now, mtu),
-            has_queue: false,
+            queue: Queue { last_empty: now, is_standing: false },
             arrived_bytes: RECENT_BYTES / 2,
             lost_bytes: 0,
             acked_bytes: 0,
@@ -90,10 +114,11 @@ impl TolerantCubic {
 
 impl Controller for TolerantCubic {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
-        if now - std::mem::replace(&mut self.last_ack, now) > 2 * rtt.get() + SILENCE_MIN {
+        let pause = now - std::mem::replace(&mut self.last_ack, now);
+        if pause > 2 * rtt.get() + SILENCE_MIN {
             self.silence_end = now;
         }
-        self.has_queue = rtt.get() > rtt.min() + (rtt.min() / 2).max(QUEUE_MIN);
+        self.queue.note(now - sent, rtt.min(), pause, now);
         self.acked_bytes += bytes;
         self.arrived_bytes += bytes;
         if self.arrived_bytes > RECENT_BYTES {
@@ -112,14 +137,15 @@ impl Controller for TolerantCubic {
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
         self.lost_bytes = (self.lost_bytes + lost_bytes).min(self.arrived_bytes / LOST_PART * 2);
         // Without lost bytes, a router has reported congestion (ECN).
-        let counts = lost_bytes == 0 || self.has_queue || self.lost_bytes > self.arrived_bytes / LOST_PART;
+        let counts =
+            lost_bytes == 0 || self.queue.is_standing || self.lost_bytes > self.arrived_bytes / LOST_PART;
         let shrinks = counts && !self.is_quiet && sent > self.last_loss;
         let accidents = if now - self.last_loss < CALM_MIN { self.accidents } else { 0 };
         if is_persistent || shrinks && sent < self.silence_end {
-            *self = Self { accidents, ..Self::new(now, self.mtu, WINDOW_BYTES_MIN) };
+            *self = Self { accidents, queue: self.queue, ..Self::new(now, self.mtu, WINDOW_BYTES_MIN) };
         } else if shrinks && accidents < ACCIDENTS_MAX {
             let window = self.window() * KEPT_PERCENT / 100;
-            *self = Self { accidents: accidents + 1, ..Self::new(now, self.mtu, window) };
+            *self = Self { accidents: accidents + 1, queue: self.queue, ..Self::new(now, self.mtu, window) };
         } else if shrinks {
             self.last_loss = now;
             self.cubic.on_congestion_event(now, sent, false, lost_bytes);
@@ -171,7 +197,8 @@ mod tests {
     #[test]
     fn only_scattered_losses_without_a_queue_are_ignored() {
         let shrinks = |has_queue, lost_bytes| {
-            let mut link = TolerantCubic { has_queue, ..link() };
+            let mut link = link();
+            link.queue.is_standing = has_queue;
             lose(&mut link, lost_bytes);
             link.window() < WINDOW
         };
@@ -179,10 +206,27 @@ mod tests {
         assert!(shrinks(true, 1200) && shrinks(false, 20_000) && shrinks(false, 0));
     }
 
+    /// On a busy machine, the average round trip was long, so each scattered loss shrank the window.
+    #[test]
+    fn waits_for_a_processor_are_no_queue() {
+        let finds_queue = |pause_ms: u64, took_ms: fn(u64) -> u64| {
+            let (ms, mut queue) = (Duration::from_millis, link().queue);
+            let start = queue.last_empty;
+            (0..1000).step_by(pause_ms as usize).any(|at| {
+                queue.note(ms(took_ms(at)), ms(30), ms(pause_ms), start + ms(at));
+                queue.is_standing
+            })
+        };
+        assert!(!finds_queue(1, |at| if at % 150 < 5 { 32 } else { 90 }));
+        assert!(!finds_queue(100, |_| 100), "the node runs once in 100 ms");
+        assert!(finds_queue(1, |_| 50) && finds_queue(25, |_| 50));
+    }
+
     #[test]
     fn a_loss_on_a_quiet_link_does_not_limit_the_next_burst() {
         for (in_flight, shrinks) in [(300, false), (30_000, true)] {
-            let mut link = TolerantCubic { has_queue: true, ..link() };
+            let mut link = link();
+            link.queue.is_standing = true;
             link.on_end_acks(link.last_loss, in_flight, true, None);
             lose(&mut link, 200);
             assert_eq!(link.window() < WINDOW, shrinks);
