@@ -151,7 +151,13 @@ impl AsyncUdpSocket for PeerSocket {
         loop {
             let mut readable = ready!(self.socket.poll_read_ready(context))?;
             match self.state.recv(self.socket.get_ref().into(), buffers, meta) {
-                Ok(count) => return Poll::Ready(Ok(count)),
+                Ok(count) => {
+                    if count < buffers.len() {
+                        // The socket is empty, which saves the call that would say so.
+                        readable.clear_ready();
+                    }
+                    return Poll::Ready(Ok(count));
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => readable.clear_ready(),
                 Err(_) => self.read_errors(),
             }
