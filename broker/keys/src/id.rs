@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use carillon_proto::resp::Encoder;
+
 /// The [id](https://redis.io/docs/latest/develop/data-types/streams/#entry-ids) of an entry: a time, and a number that distinguishes
 /// the entries of the same millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,6 +34,12 @@ impl StreamId {
             Some(seq) => Some(Self { seq, ..self }),
             None => Some(Self { ms: self.ms.checked_sub(1)?, seq: u64::MAX }),
         }
+    }
+
+    /// Replies with the id. It is the same text as that of `Display`, which needs several allocations.
+    pub(crate) fn reply(self, reply: &mut Encoder<'_>) {
+        let (mut ms, mut seq) = (itoa::Buffer::new(), itoa::Buffer::new());
+        reply.bulk([ms.format(self.ms), "-", seq.format(self.seq)].concat());
     }
 
     /// Parses `ms-seq`, or `ms` alone, which means this `seq`.

@@ -233,6 +233,9 @@ fn encoded<'a>(requests: impl IntoIterator<Item = Request<'a>>) -> Bytes {
     bytes.into()
 }
 
+/// Enough for a number, or the id of an entry.
+const SHORT_REPLY_BYTES: usize = 32;
+
 /// No further proposals of a batch run when they have read this many bytes: nodes may run a batch on the thread that extends their
 /// leases.
 const BATCH_READ_MAX: usize = 8 * 1024 * 1024;
@@ -339,7 +342,7 @@ impl Replica {
             }
             self.applied.insert(proposal.proposer, proposal.number);
             if let Some(protocol) = protocol(proposal) {
-                let mut reply = Vec::new();
+                let mut reply = Vec::with_capacity(SHORT_REPLY_BYTES);
                 let is_replaced = !self.run_once(proposal, protocol, &mut reply);
                 let published = self.take_published(proposal).collect();
                 replies.push((proposal.number, Applied { reply, published, is_replaced }));

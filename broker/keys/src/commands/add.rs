@@ -166,7 +166,7 @@ pub(super) fn xadd(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
         options.trim(stream)
     });
     keys.note_grown();
-    reply.bulk(id.to_string());
+    id.reply(reply);
     Ok(())
 }
 

@@ -31,7 +31,7 @@ pub(super) fn stream(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<
     let first = stream.first_entry().map_or(StreamId::MIN, |(id, _)| id);
     for (name, id) in [("last-generated-id", stream.last), ("max-deleted-entry-id", stream.deleted)] {
         reply.bulk(name);
-        reply.bulk(id.to_string());
+        id.reply(reply);
     }
     reply.bulk("entries-added");
     reply.integer(stream.added);

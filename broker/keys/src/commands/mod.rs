@@ -341,7 +341,7 @@ impl Keyspace {
 
 fn write_entry(reply: &mut Encoder<'_>, (id, fields): Entry<'_>) {
     reply.array(2);
-    reply.bulk(id.to_string());
+    id.reply(reply);
     reply.encoded(fields);
 }
 
