@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { carillonBinary } from '../compat/lib/binary.mjs';
+import { takePorts } from '../compat/lib/ports.mjs';
 import { eventually } from '../compat/lib/wait.mjs';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -37,6 +38,17 @@ export async function servers(ports, commands) {
     rmSync(folder, { recursive: true });
   };
   return { pids: children.map(({ pid }) => pid), stop };
+}
+
+/** Starts three nodes of etcd. Returns their addresses for clients, too. */
+export async function etcdCluster() {
+  const { ports, release } = await takePorts(6);
+  const urls = ports.map((port) => `http://127.0.0.1:${port}`);
+  const members = [0, 1, 2].map((index) => `n${index}=${urls[3 + index]}`).join();
+  const server = (folder, index) => [tool('etcd', 'etcd'), '--name', `n${index}`, '--data-dir', join(folder, `${index}`), '--initial-cluster', members,
+    '--listen-client-urls', urls[index], '--advertise-client-urls', urls[index], '--listen-peer-urls', urls[3 + index], '--initial-advertise-peer-urls', urls[3 + index]];
+  const { pids, stop } = await servers(ports, (folder) => [0, 1, 2].map((index) => server(folder, index)));
+  return { urls: urls.slice(0, 3), pids, stop: async () => (await stop(), release()) };
 }
 
 /** The results of `carillon bench` for the servers on these ports. Fails if a message is lost. */

@@ -7,7 +7,7 @@
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import { median, processorTime, servers, tool } from './benchmark.mjs';
+import { etcdCluster, median, processorTime, servers, tool } from './benchmark.mjs';
 import { Cluster } from '../compat/lib/cluster.mjs';
 import { takePorts } from '../compat/lib/ports.mjs';
 import { eventually } from '../compat/lib/wait.mjs';
@@ -82,12 +82,7 @@ const nats = (storage) => async (onEntry) => {
 
 /** An entry is a new value of one key, which the reader watches. */
 async function etcd(onEntry) {
-  const { ports, release } = await takePorts(6);
-  const urls = ports.map((port) => `http://127.0.0.1:${port}`);
-  const members = [0, 1, 2].map((index) => `n${index}=${urls[3 + index]}`).join();
-  const server = (folder, index) => [tool('etcd', 'etcd'), '--name', `n${index}`, '--data-dir', join(folder, `${index}`), '--initial-cluster', members,
-    '--listen-client-urls', urls[index], '--advertise-client-urls', urls[index], '--listen-peer-urls', urls[3 + index], '--initial-advertise-peer-urls', urls[3 + index]];
-  const { pids, stop } = await servers(ports, (folder) => [0, 1, 2].map((index) => server(folder, index)));
+  const { urls, pids, stop } = await etcdCluster();
   const [writer, reader] = [0, 1].map((index) => new Etcd3({ hosts: urls[index] }));
   const watcher = await reader.watch().key('s').create();
   watcher.on('put', onEntry);
@@ -95,7 +90,7 @@ async function etcd(onEntry) {
     await watcher.cancel();
     for (const client of [writer, reader]) client.close();
   };
-  return { add: () => writer.put('s').value(PAYLOAD).exec(), close, pids, stop: async () => (await stop(), release()) };
+  return { add: () => writer.put('s').value(PAYLOAD).exec(), close, pids, stop };
 }
 
 async function measure(start) {

@@ -25,9 +25,9 @@ export class Cluster {
 
   /**
    * `flags` returns additional flags of a node; `takePort` reserves a port for them. With `hasLinks`, nodes can be isolated. `parent` is the
-   * folder for the nodes' data.
+   * folder for the nodes' data, and `binary` replaces the one under test.
    */
-  static async start({ flags = () => [], morePorts = 0, hasLinks = false, parent = tmpdir() } = {}) {
+  static async start({ flags = () => [], morePorts = 0, hasLinks = false, parent = tmpdir(), binary } = {}) {
     const cluster = new Cluster();
     cluster.#folder = mkdtempSync(join(parent, 'carillon-cluster-'));
     const { ports, release } = await takePorts(SIZE * (PORTS_OF_A_NODE + Number(hasLinks)) + morePorts);
@@ -48,7 +48,7 @@ export class Cluster {
         ...['--data-dir', join(cluster.#folder, name)],
         ...flags({ name, takePort: () => ports.pop() }),
       ];
-      return new Node({ name, peerPort, clientPort: ports.shift(), adminPort: ports.shift(), args });
+      return new Node({ name, peerPort, clientPort: ports.shift(), adminPort: ports.shift(), args, binary });
     });
     for (const node of cluster.nodes) node.start();
     await cluster.complete().catch(async (error) => {

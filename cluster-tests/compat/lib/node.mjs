@@ -13,16 +13,18 @@ export class Node {
   /** The program of each run. */
   #runs = [];
   #args;
+  #binary;
 
-  constructor({ name, peerPort, clientPort, adminPort = 0, args = [] }) {
+  constructor({ name, peerPort, clientPort, adminPort = 0, args = [], binary }) {
     Object.assign(this, { name, peerPort, clientPort, adminPort });
     this.#args = args;
+    this.#binary = binary;
   }
 
   /** The command without the additional arguments. */
   get command() {
     const addresses = ['--client-addr', `127.0.0.1:${this.clientPort}`, '--admin-addr', `127.0.0.1:${this.adminPort}`];
-    return [carillonBinary(), 'serve', '--name', this.name, ...addresses];
+    return [this.#binary ?? carillonBinary(), 'serve', '--name', this.name, ...addresses];
   }
 
   start() {
