@@ -38,7 +38,7 @@ pub use error::KeyError;
 pub use id::StreamId;
 pub use keyspace::{Evicted, KeyCounts, Keyspace};
 pub use limits::{ChosenLimits, KeyLimits};
-pub use node::{LIMITS, LogEvent, NodeKeys, OnApplied, ReadAuthority, WaitingReader};
+pub use node::{LIMITS, LogEvent, NodeKeys, OnApplied, ReadAuthority, WaitingReader, Watcher};
 pub use replica::{Applied, Batch, NOSCRIPT, Proposal, Proposer, Replica, ScriptMessage, Watched};
 pub use rules::Rules;
 pub use sessions::{Numbering, SessionCommand};

@@ -51,6 +51,12 @@ pub struct ReadAuthority {
     pub index: u64,
 }
 
+/// See [`NodeKeys::watcher`].
+#[derive(Debug)]
+pub struct Watcher {
+    _counted: Arc<()>,
+}
+
 /// A proposal of this run that is not applied yet.
 struct Waiting {
     proposal: Proposal,
@@ -94,6 +100,8 @@ struct Shared {
     capacity: Mutex<Option<u64>>,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
+    /// Has a reference for each client that watches keys.
+    watchers: Arc<()>,
     /// Called while `clients` is locked, so that events keep their order.
     on_event: Box<dyn Fn(LogEvent) + Send + Sync>,
 }
@@ -127,6 +135,7 @@ impl NodeKeys {
             authority: Mutex::default(),
             capacity: Mutex::default(),
             grown: watch::Sender::new(0),
+            watchers: Arc::default(),
             on_event: Box::new(on_event),
         }))
     }
@@ -329,6 +338,21 @@ impl NodeKeys {
     /// The number of clients that wait for entries.
     pub fn readers(&self) -> usize {
         self.0.grown.receiver_count()
+    }
+
+    /// Changes when a stream gets entries, and with the number of streams.
+    pub fn revision_of_streams(&self) -> (u64, usize) {
+        (*self.0.grown.borrow(), self.read(Keyspace::counts).streams)
+    }
+
+    /// Counts a client that watches keys, until the result is dropped.
+    pub fn watcher(&self) -> Watcher {
+        Watcher { _counted: Arc::clone(&self.0.watchers) }
+    }
+
+    /// Whether any client watches keys. Its transaction may be checked at this node alone.
+    pub fn has_watchers(&self) -> bool {
+        Arc::strong_count(&self.0.watchers) > 1
     }
 
     /// Applies an entry of the log. Only the runs that are `present` may change keys.

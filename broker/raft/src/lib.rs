@@ -2,6 +2,7 @@
 //!
 //! openraft's types stay in this folder as far as possible.
 
+mod append;
 mod commit_wait;
 pub mod compaction;
 mod compactor;
@@ -21,6 +22,7 @@ pub mod store;
 mod succession;
 mod times;
 mod types;
+mod urgency;
 mod wire;
 
 pub use durable_logs::{DurableLogs, OwnLog, lost_entries};

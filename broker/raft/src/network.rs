@@ -5,21 +5,21 @@ use std::{
     future::Future,
     io,
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
-use carillon_proto::peer::RaftRequest;
+use carillon_proto::peer::{RaftRequest, VERSION};
 use carillon_system::lock::lock;
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, stream};
 use openraft::{
     OptionalSend, RaftNetworkFactory,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+        VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -29,13 +29,14 @@ use tokio::sync::watch;
 
 use super::{
     NodeId, RaftMember, TypeConfig,
+    append::{Append, Encoding},
     durable_logs::DurableLogs,
     elections::{Ballot, VOTE_TIME_MAX},
-    keys,
     snapshot_transfer::{SnapshotTransfer, send_keys},
     store::StateCopy,
     types::{LogId, Vote},
-    wire::{AppendAnswer, SentVoteRequest},
+    urgency::{HeldRequests, Urgency},
+    wire::SentVoteRequest,
 };
 
 /// Timeout for appending entries. openraft would use one heartbeat interval, which is too short for a distant
@@ -76,6 +77,11 @@ pub trait Peers: Send + Sync + 'static {
         Box::pin(async { false })
     }
 
+    /// The version of the peer protocol with this node.
+    fn version(&self, _node: NodeId) -> u32 {
+        VERSION
+    }
+
     /// Whether there is a link to this node.
     fn is_reachable(&self, node: NodeId) -> bool;
 
@@ -89,6 +95,7 @@ pub struct Network {
     peers: Arc<dyn Peers>,
     logs: Arc<DurableLogs>,
     pub(super) ballot: Ballot,
+    pub(super) urgency: Arc<Urgency>,
     /// The first entry that is still sent.
     first_kept: watch::Sender<u64>,
     /// The last entry in the snapshot that a node got or is getting.
@@ -103,6 +110,7 @@ impl Network {
             peers,
             logs: Arc::default(),
             ballot: Ballot::default(),
+            urgency: Arc::default(),
             first_kept: watch::Sender::new(0),
             in_snapshots: Arc::default(),
             is_stopping: watch::Sender::new(false),
@@ -176,17 +184,20 @@ impl Client {
         timeout: Duration,
     ) -> Result<A, RPCError<TypeConfig>> {
         let body = serde_json::to_vec(argument).map_err(network_error)?;
-        self.send(method, body, Vec::new(), timeout).await
+        self.call_encoded(method, body, timeout).await
     }
 
-    pub(super) async fn send<A: DeserializeOwned>(
+    pub(super) async fn call_encoded<A: DeserializeOwned>(
         &self,
         method: &str,
         body: Vec<u8>,
-        batches: Vec<Bytes>,
         timeout: Duration,
     ) -> Result<A, RPCError<TypeConfig>> {
-        let request = RaftRequest { method: method.to_owned(), body: body.into(), batches };
+        let request = RaftRequest { method: method.to_owned(), body: body.into(), ..RaftRequest::default() };
+        serde_json::from_slice(&self.send(request, timeout).await?).map_err(network_error)
+    }
+
+    async fn send(&self, request: RaftRequest, timeout: Duration) -> Result<Bytes, RPCError<TypeConfig>> {
         let timeout = timeout + transfer_time_max(request.encoded_len());
         let answer = self.network.peers.call(self.target, request, timeout).await;
         if *self.network.is_stopping.borrow() {
@@ -194,8 +205,35 @@ impl Client {
             return Err(network_error(io::Error::other("this node is stopping")));
         }
         // After this error, openraft waits a little before it retries.
-        let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        serde_json::from_slice(&answer).map_err(network_error)
+        answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
+    fn encoding(&self) -> Encoding {
+        Encoding::of_version(self.network.peers.version(self.target))
+    }
+
+    async fn append(
+        &self,
+        rpc: &Append,
+        timeout: Duration,
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let encoding = self.encoding();
+        let answer = self.send(encoding.write_request(rpc).map_err(network_error)?, timeout).await?;
+        let (answer, has_watchers) = encoding.read_answer(&answer).map_err(network_error)?;
+        if has_watchers {
+            self.network.urgency.note_reader(self.target);
+        }
+        answer.into_result(rpc).map_err(network_error)
+    }
+
+    /// Sends a request without entries as a notice, and returns whether it did. After the first request of a stream, it only says what
+    /// is committed. The answer would contain nothing new, and the next heartbeat repeats a lost notice.
+    async fn notify(&self, rpc: &Append) -> bool {
+        rpc.entries.is_empty()
+            && match self.encoding().write_request(rpc) {
+                Ok(notice) => self.network.peers.notify(self.target, notice).await,
+                Err(_) => false,
+            }
     }
 
     /// Asks for a vote. The vote of a node with an older disk does not count: entries that it has lost may
@@ -225,23 +263,18 @@ impl RaftNetworkV2<TypeConfig> for Client {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        rpc: Append,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         // An only voter leads before its vote is on disk. After a crash it could write other entries in the same term.
         self.network.ballot.stored().await;
-        let body = serde_json::to_vec(&rpc).map_err(network_error)?;
-        let batches = rpc.entries.iter().filter_map(keys::batch_of).cloned().collect();
-        let append = async {
-            let timeout = option.hard_ttl().max(self.append_time_min);
-            let answer: AppendAnswer = self.send("append", body, batches, timeout).await?;
-            answer.into_result(&rpc).map_err(network_error)
-        };
+        let append = self.append(&rpc, option.hard_ttl().max(self.append_time_min));
         let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
             return append.await;
         };
         let mut kept = self.network.first_kept.subscribe();
-        tokio::select! {
+        self.network.urgency.needs().ask(self.target, Instant::now());
+        let answer = tokio::select! {
             biased;
             Ok(_) = kept.wait_for(|kept| first < *kept) => {
                 let reason = format!("it lacks entry {first}, which the log has no more: it gets a snapshot");
@@ -249,7 +282,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 Err(RPCError::Unreachable(Unreachable::new(&lags)))
             }
             answer = append => answer,
-        }
+        };
+        self.network.urgency.needs().end(self.target, matches!(answer, Ok(Ok(_))), Instant::now());
+        answer
     }
 
     fn stream_append<S>(
@@ -261,16 +296,21 @@ impl RaftNetworkV2<TypeConfig> for Client {
         Result<BoxStream<'_, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+        S: Stream<Item = Append> + OptionalSend + Unpin + 'static,
     {
         async move {
-            // The first request needs an answer. The stream of a replaced leader ends at once, and must not be read again.
-            let mut input = input.fuse();
-            let first = input.next().await;
-            let (peers, target) = (Arc::clone(&self.network.peers), self.target);
-            let later = input.filter_map(move |request| unless_notified(Arc::clone(&peers), target, request));
-            let input = futures_util::stream::iter(first).chain(Box::pin(later));
-            stream_append_sequential(self, input, option).await
+            let requests = HeldRequests::new(Arc::clone(&self.network.urgency), self.target, input);
+            let state = Box::new((requests, self.network.client(self.target), true));
+            let answered = stream::unfold(state, |mut state| async move {
+                let (requests, client, is_first) = &mut *state;
+                loop {
+                    let request = requests.next().await?;
+                    if std::mem::take(is_first) || !client.notify(&request).await {
+                        return Some((request, state));
+                    }
+                }
+            });
+            stream_append_sequential(self, Box::pin(answered), option).await
         }
         .boxed()
     }
@@ -338,20 +378,4 @@ impl RaftNetworkV2<TypeConfig> for Client {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.call("transfer_leader", &request, option.hard_ttl()).await
     }
-}
-
-/// Sends a request without entries as a notice, and returns any other. After the first request of a stream, it only says what is committed.
-/// The answer would contain nothing new, and the next heartbeat repeats a lost notice.
-async fn unless_notified(
-    peers: Arc<dyn Peers>,
-    target: NodeId,
-    request: AppendEntriesRequest<TypeConfig>,
-) -> Option<AppendEntriesRequest<TypeConfig>> {
-    if request.entries.is_empty()
-        && let Ok(body) = serde_json::to_vec(&request)
-    {
-        let notice = RaftRequest { method: "append".to_owned(), body: body.into(), batches: Vec::new() };
-        return (!peers.notify(target, notice).await).then_some(request);
-    }
-    Some(request)
 }

@@ -12,7 +12,7 @@ use std::{
 
 use carillon_keys::NodeKeys;
 use carillon_status::SnapshotProgress;
-use carillon_system::{Tasks, lock::lock};
+use carillon_system::{Tasks, lending::lendable, lock::lock};
 use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config, EntryPayload, Membership, ReadPolicy, ServerState, SnapshotPolicy,
@@ -71,6 +71,7 @@ pub struct RaftNode {
     id: NodeId,
     raft: Raft,
     state: StateWatch,
+    pub(super) keys: NodeKeys,
     views: Arc<Mutex<Option<Views>>>,
     /// Whether writing to the data folder has failed. openraft does not wait for the end of some writes.
     disk_has_failed: watch::Receiver<bool>,
@@ -155,10 +156,12 @@ impl RaftNode {
             let compaction = tasks.spawn("Raft's log", compaction).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();
+            network.urgency.own_disk.get_or_init(|| sync_times.clone());
             Ok(Self {
                 id,
                 raft,
                 state,
+                keys: keys.clone(),
                 views,
                 disk_has_failed,
                 network,
@@ -233,11 +236,16 @@ impl RaftNode {
                 }
                 _ => None,
             };
+            let streams = self.keys.revision_of_streams();
             let written = self.raft.client_write(command).await.map_err(write_error).inspect_err(|_| {
                 if self.role().is_leader {
                     lock(&self.commit_wait).refused(Instant::now());
                 }
             })?;
+            if self.keys.revision_of_streams() != streams {
+                // A blocking XREAD does not ask the leader, and may wait at any node.
+                self.network.urgency.spread(written.log_id.index());
+            }
             written.data.into_result()
         })
     }
@@ -247,6 +255,11 @@ impl RaftNode {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
         let (index, _) = read.map_err(failed)?;
         Ok(index.log_id().index())
+    }
+
+    /// Only on the leader: clients of this node read, so it needs the log without a delay.
+    pub fn note_reader(&self, node: NodeId) {
+        self.network.urgency.note_reader(node);
     }
 
     /// Waits until this node has applied the log up to an index. Returns whether it did in this time.
@@ -299,6 +312,7 @@ impl RaftNode {
     /// unfit, so it lets the others try first.
     pub fn transfer_leadership(&self, to: NodeId) -> BoxFuture<'_, Result<(), WriteError>> {
         Box::pin(async move {
+            self.network.urgency.hurry();
             self.raft.runtime_config().elect(false);
             let result = self.raft.trigger().transfer_leader(to).await.map_err(failed);
             let wait = self.raft.wait(Some(self.times.two_elections()));
@@ -342,6 +356,7 @@ impl RaftNode {
         }
         *members = Arc::clone(&metrics.membership_config);
         let before = std::mem::replace(role, self.role_in(metrics));
+        self.network.urgency.needs().set_voters(self.id, role.voters.clone(), &role.replicated_to);
         role.is_change_from(&before)
     }
 
@@ -417,33 +432,36 @@ impl RaftNode {
     pub fn watch_role(&self) -> watch::Receiver<Role> {
         let (sender, receiver) = watch::channel(self.role());
         let node = self.clone();
-        let watching = self.tasks.spawn_endless("Raft", async move {
-            let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
-            let mut members = Arc::default();
-            loop {
-                disk_has_failed.borrow_and_update();
-                sender.send_if_modified(|role| {
-                    let is_change = node.update(role, &mut members, &metrics.borrow_watched());
-                    lock(&node.commit_wait).note(role, Instant::now());
-                    is_change
-                });
-                let is_over = tokio::select! {
-                    changed = metrics.changed() => changed.is_err(),
-                    // The writer ends with its last user, after Raft.
-                    Ok(()) = disk_has_failed.changed() => false,
-                };
-                if is_over {
-                    if *disk_has_failed.borrow()
-                        || matches!(metrics.borrow_watched().running_state, Err(Fatal::StorageError(_)))
-                    {
-                        // The core ends the node with that cause. The end of this task would count as a bug.
-                        sender.send_modify(|role| role.has_failed = true);
-                        std::future::pending::<()>().await;
+        let watching = self.tasks.spawn_endless(
+            "Raft",
+            lendable(async move {
+                let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
+                let mut members = Arc::default();
+                loop {
+                    disk_has_failed.borrow_and_update();
+                    sender.send_if_modified(|role| {
+                        let is_change = node.update(role, &mut members, &metrics.borrow_watched());
+                        lock(&node.commit_wait).note(role, Instant::now());
+                        is_change
+                    });
+                    let is_over = tokio::select! {
+                        changed = metrics.changed() => changed.is_err(),
+                        // The writer ends with its last user, after Raft.
+                        Ok(()) = disk_has_failed.changed() => false,
+                    };
+                    if is_over {
+                        if *disk_has_failed.borrow()
+                            || matches!(metrics.borrow_watched().running_state, Err(Fatal::StorageError(_)))
+                        {
+                            // The core ends the node with that cause. The end of this task would count as a bug.
+                            sender.send_modify(|role| role.has_failed = true);
+                            std::future::pending::<()>().await;
+                        }
+                        return;
                     }
-                    return;
                 }
-            }
-        });
+            }),
+        );
         lock(&self.running).push(watching.abort_handle());
         receiver
     }

@@ -1,10 +1,10 @@
-//! tokio for openraft, with one difference: its tasks belong to the node.
+//! tokio for openraft, with one difference: its tasks belong to the node, which may run them on its first shard.
 //!
 //! openraft does not watch the tasks that replicate, apply and keep time. After a panic of one, the node would continue without it.
 
 use std::time::Duration;
 
-use carillon_system::Tasks;
+use carillon_system::{Tasks, lending::lendable};
 use futures_util::FutureExt as _;
 use openraft::{AsyncRuntime, OptionalSend, impls::TokioRuntime};
 
@@ -41,7 +41,7 @@ impl AsyncRuntime for WatchedRuntime {
         T::Output: OptionalSend + 'static,
     {
         let tasks = TASKS.try_with(Tasks::clone).unwrap_or_default();
-        tasks.spawn("Raft", with_tasks(tasks.clone(), future.boxed()))
+        tasks.spawn("Raft", lendable(with_tasks(tasks.clone(), future.boxed())))
     }
 
     fn sleep(time: Duration) -> Self::Sleep {

@@ -3,22 +3,19 @@
 use bytes::Bytes;
 use carillon_proto::peer::RaftRequest;
 use futures_util::future::BoxFuture;
-use openraft::{
-    async_runtime::watch::WatchReceiver as _,
-    raft::{AppendEntriesRequest, VoteRequest},
-};
+use openraft::{async_runtime::watch::WatchReceiver as _, raft::VoteRequest};
 use prost::Message as _;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     RaftNode,
+    append::{self, Encoding},
     elections::Candidate,
-    keys,
     snapshot_transfer::{KeysPart, SnapshotTransfer},
     store::StateCopy,
     succession::CONFIRM_END,
-    types::{Entry, LogId, TypeConfig, Vote},
-    wire::{AppendAnswer, SentVoteRequest},
+    types::{LogId, TypeConfig, Vote},
+    wire::SentVoteRequest,
 };
 
 fn candidate_of(vote: &Vote) -> Candidate {
@@ -29,22 +26,21 @@ fn undecodable(error: &dyn std::fmt::Display) -> String {
     format!("cannot decode a Raft request: {error}")
 }
 
-/// Adds the batches that JSON does not contain.
-fn add_batches(entries: &mut [Entry], batches: Vec<Bytes>) -> Result<(), String> {
-    let missing: Vec<_> = entries.iter_mut().filter_map(keys::batch_in).collect();
-    if missing.len() != batches.len() {
-        return Err(undecodable(&format!(
-            "{} batches for {} entries about keys",
-            batches.len(),
-            missing.len()
-        )));
-    }
-    missing.into_iter().zip(batches).for_each(|(missing, batch)| *missing = batch);
-    Ok(())
+async fn append(node: &RaftNode, request: RaftRequest) -> Result<Bytes, String> {
+    let bytes = request.batches.iter().map(Bytes::len).sum();
+    let (append, encoding) = Encoding::read_request(request).map_err(|error| undecodable(&error))?;
+    let _claim = if bytes > 0 { Some(node.space.admit(bytes).await?) } else { None };
+    let answer = node.raft().append_entries(append).await;
+    node.network.ballot.stored().await;
+    let answer = answer.map_err(|error| error.to_string())?.into();
+    encoding.write_answer(&answer, node.keys.has_watchers()).map_err(|error| error.to_string())
 }
 
 /// Answers a Raft RPC of another node.
 pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<Bytes, String>> {
+    if request.append.is_some() || request.method == append::METHOD {
+        return Box::pin(append(node, request));
+    }
     Box::pin(async move {
         fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
             serde_json::from_slice(body).map_err(|error| undecodable(&error))
@@ -61,15 +57,6 @@ pub fn serve_rpc(node: &RaftNode, request: RaftRequest) -> BoxFuture<'_, Result<
             node.logs.lost(request.vote.leader_id.node_id, log_end).map_or(Ok(request), Err)
         };
         match request.method.as_str() {
-            "append" => {
-                let mut append: AppendEntriesRequest<TypeConfig> = read(body)?;
-                let bytes = request.batches.iter().map(Bytes::len).sum();
-                let _claim = if bytes > 0 { Some(node.space.admit(bytes).await?) } else { None };
-                add_batches(&mut append.entries, request.batches)?;
-                let answer = raft.append_entries(append).await.map(AppendAnswer::from);
-                node.network.ballot.stored().await;
-                write(answer)
-            }
             "vote" => {
                 let answer = raft.vote(vote_request()?).await;
                 node.network.ballot.stored().await;

@@ -2,6 +2,7 @@
 //! program run elsewhere, and cannot delay it.
 //!
 //! Leases share it with openraft on purpose: a member must learn of its own vote for a new leader before it asks the old one again.
+//! While the thread sleeps, it [lends](carillon_system::lending) both to the first shard.
 
 use std::{
     io,
@@ -12,7 +13,7 @@ use std::{
 
 use carillon_config::Settings;
 use carillon_raft::store::{Disk, DiskError};
-use carillon_system::chores;
+use carillon_system::{chores, lending::Lender};
 use tokio::sync::oneshot;
 
 use super::{RunError, member::MemberNode};
@@ -36,7 +37,9 @@ impl ClusterThread {
         let ((abort, aborted), (done, result)) = (oneshot::channel(), oneshot::channel());
         let run = move || {
             chores::start();
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let lender = Arc::new(Lender::default());
+            let (runtime, borrowing) = (lender.runtime()?, Arc::clone(&lender).borrow());
+            member.node.on_shard(0, |shard| drop(shard.node().tasks.spawn("control plane", borrowing)));
             let running = AssertUnwindSafe(|| {
                 carillon_system::block_on(&runtime, run(&member, &settings, disk, aborted))
             });

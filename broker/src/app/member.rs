@@ -172,13 +172,12 @@ impl MemberNode {
 
     /// Runs as the member that has this data folder.
     async fn run_once(&self, settings: &Settings, disk: &Disk) -> Result<Ended, RunError> {
-        let (cluster, commands, mut inlet) =
-            self.new_cluster_node(settings, endpoint_keys(disk).await?).await?;
+        let (cluster, commands, inlet) = self.new_cluster_node(settings, endpoint_keys(disk).await?).await?;
         if let Some((identity, history)) = Identity::load(disk)?.zip(history::load(disk)) {
             let _ = commands.send(PlaneCommand::Restore { node: identity.node, history: Box::new(history) });
         }
         *lock(&self.history_file) = Some(disk.history_file());
-        let ended = cluster.run(disk, raft_times(settings, disk), &mut inlet.events).await;
+        let ended = cluster.run(disk, raft_times(settings, disk), inlet.events).await;
         cluster.stop().await;
         Ok(ended?)
     }

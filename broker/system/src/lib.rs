@@ -6,6 +6,7 @@ pub mod chores;
 pub mod clock;
 mod contents;
 pub mod host;
+pub mod lending;
 pub mod lock;
 pub mod open_files;
 pub mod os;

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, thread};
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, carillon_binary, command};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Wire, carillon_binary, command, eventually};
 use carillon_proto::resp::Value;
 
 use crate::ms;
@@ -107,4 +107,51 @@ fn an_idle_cluster_wakes_up_less_than_280_times_a_second() {
         rates.last() < Some(&280)
     });
     assert!(is_quiet, "{rates:?}");
+}
+
+/// Once it needed 39 wake-ups and 8 datagrams: each of them woke two threads, and the third node got the entry and its commit at once.
+#[test]
+fn a_lone_change_needs_less_than_17_wake_ups_and_5_datagrams() {
+    const CHANGES: u64 = 200;
+    // The network of the tests counts datagrams, and its threads are not the nodes'.
+    let cluster = Cluster::form(ClusterSettings { shards: 1, ..ClusterSettings::with_default_times(3) });
+    let follower = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
+    let (mut client, mut costs) = (Wire::connect(cluster.nodes[follower].client), Vec::new());
+    let counts = || [sleeps(&cluster), cluster.network.totals().passed];
+    // For 5 s after a stall, all nodes get each entry at once.
+    let is_cheap = eventually(ms(60_000), || {
+        let before = counts();
+        (0..CHANGES).for_each(|_| drop(client.ask(&["incr", "n"])));
+        let after = counts();
+        let [wake_ups, datagrams] = [0, 1].map(|at| after[at].saturating_sub(before[at]) / CHANGES);
+        costs.push((wake_ups, datagrams));
+        (wake_ups < 17 && datagrams < 5).then_some(())
+    });
+    assert!(is_cheap.is_some(), "{costs:?}");
+}
+
+/// These clients do not ask the leader. The third node must not wait for a heartbeat with the changes that they can notice.
+#[test]
+fn a_blocking_read_and_a_watch_see_recent_changes_at_the_third_node() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let [mut writer, mut third] =
+        [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client));
+    // A busy machine can delay any change. Heartbeats would bring one in ten in time.
+    let mut most_arrive = |change: &str, has_arrived: &mut dyn FnMut(usize) -> bool| {
+        let arrived = (1..=30).filter(|number| {
+            writer.say(&change.replace('#', &number.to_string()));
+            thread::sleep(ms(20));
+            has_arrived(*number)
+        });
+        arrived.count() > 15
+    };
+    let mut has_entry =
+        |id: usize| third.say(&format!("xread block 1 streams s {}", id - 1)).contains("field");
+    assert!(most_arrive("xadd s # field value", &mut has_entry));
+    third.say("watch other");
+    // The question of WATCH counts only for a second.
+    thread::sleep(ms(1200));
+    let mut has_key = |count: usize| third.say("info keyspace").contains(&format!("keys={},", count + 1));
+    assert!(most_arrive("set k# value", &mut has_key));
 }

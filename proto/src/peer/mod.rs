@@ -10,6 +10,7 @@ mod hello;
 mod history;
 mod keys;
 mod leases;
+mod raft;
 mod rpc;
 #[cfg(test)]
 mod schema;
@@ -24,12 +25,13 @@ pub use history::{
 };
 pub use keys::{KeysReply, KeysRequest};
 pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
+pub use raft::{AppendReply, AppendRequest, AppendedEntry, EntryId, RaftPayload, RaftRequest, RaftVote};
 pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
     CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, JoinReply, JoinRequest, LeaseReply,
-    LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, RaftPayload, RaftRequest,
-    Refusal, Reply, StreamHead, SubscribedSessions, SubscriberRecord, SubscriberRecords, ViewChangeRequest,
-    WhoReply, query_request, reply, request, stream_head,
+    LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, Refusal, Reply, StreamHead,
+    SubscribedSessions, SubscriberRecord, SubscriberRecords, ViewChangeRequest, WhoReply, query_request,
+    reply, request, stream_head,
 };
 pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
 pub use users::{UsersReply, UsersRequest};
@@ -39,6 +41,9 @@ pub const VERSION: u32 = 12;
 
 /// The first version that answers questions about its history.
 pub const VERSION_WITH_HISTORY: u32 = 12;
+
+/// The first version that reads an [`AppendRequest`].
+pub const VERSION_WITH_APPEND: u32 = 12;
 
 /// The oldest protocol version that this build supports: that of the release before it.
 pub const VERSION_OLDEST: u32 = 11;

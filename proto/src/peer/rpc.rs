@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::{RaftPayload, RaftRequest};
+
 /// The first frame of every stream after the handshake.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct StreamHead {
@@ -286,28 +288,6 @@ pub struct JoinReply {
     /// Addresses of the other members.
     #[prost(string, repeated, tag = "3")]
     pub addrs: Vec<String>,
-}
-
-/// A Raft RPC, as openraft serialises it.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct RaftRequest {
-    /// `append`, `vote`, `pre_vote`, `snapshot` or `transfer_leader`.
-    #[prost(string, tag = "1")]
-    pub method: String,
-    /// The method's argument.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub body: Bytes,
-    /// The requests about keys in the entries of `append`.
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub batches: Vec<Bytes>,
-}
-
-/// What a Raft RPC returned.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct RaftPayload {
-    /// The payload's value.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub body: Bytes,
 }
 
 /// Asks the leader to extend a lease.

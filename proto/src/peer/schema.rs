@@ -20,9 +20,10 @@ package carillon.peer;
 import \"google/protobuf/empty.proto\";
 ";
 
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     include_str!("hello.rs"),
     include_str!("rpc.rs"),
+    include_str!("raft.rs"),
     include_str!("leases.rs"),
     include_str!("data.rs"),
     include_str!("history.rs"),

@@ -18,7 +18,7 @@ use carillon_proto::peer::{
 };
 use carillon_raft::serve_rpc;
 use carillon_status::Trouble;
-use carillon_system::lock::lock;
+use carillon_system::{lending::lendable, lock::lock};
 
 use super::{
     ClusterNode,
@@ -233,11 +233,14 @@ impl ClusterNode {
     async fn serve_streams(self: &Arc<Self>, link: &Link) {
         while let Ok(channel) = link.accept().await {
             let (node, link) = (Arc::clone(self), link.clone());
-            self.tasks().spawn("stream from a peer", async move {
-                if let Err(error) = node.serve_stream(&link, channel).await {
-                    tracing::debug!(peer = link.peer.node, %error, "a stream from a peer failed");
-                }
-            });
+            self.tasks().spawn(
+                "stream from a peer",
+                lendable(async move {
+                    if let Err(error) = node.serve_stream(&link, channel).await {
+                        tracing::debug!(peer = link.peer.node, %error, "a stream from a peer failed");
+                    }
+                }),
+            );
         }
     }
 
@@ -268,7 +271,9 @@ impl ClusterNode {
                     }
                 }
                 Some(stream_head::Kind::Read(())) if self.is_member(&link.peer) => {
-                    let answers = reads::answer(self.clients.keys().clone(), self.inputs.clone(), channel);
+                    let Some(raft) = self.raft.get().cloned() else { return Ok(()) };
+                    let (keys, core) = (self.clients.keys().clone(), self.inputs.clone());
+                    let answers = reads::answer(keys, core, (raft, link.peer.node), channel);
                     self.endpoint.on_its_thread(|| drop(self.tasks().spawn("reads of a peer", answers)));
                     return Ok(());
                 }

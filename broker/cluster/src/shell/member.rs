@@ -13,6 +13,7 @@ use carillon_mesh::{
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Outcome, RaftNode, WriteError};
 use carillon_system::{clock, lock::lock};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ClusterNode, Membership};
@@ -30,14 +31,18 @@ const LATENESS_TIMERS: u64 = 8;
 /// Waits for the core's reply.
 pub(super) type Asker = oneshot::Sender<reply::Kind>;
 
+/// Questions and writes of the core that have not ended. As tasks, each would wake the thread of the control plane.
+type Pending = FuturesUnordered<BoxFuture<'static, Option<Input<Asker>>>>;
+
 impl ClusterNode {
     /// Keeps this node in the view as far as possible. Returns when it can no longer be a member.
     pub(super) async fn run_core(
-        self: &Arc<Self>,
-        membership: &Membership,
+        self: Arc<Self>,
         mut inbox: mpsc::UnboundedReceiver<Input<Asker>>,
-        events: &mut mpsc::UnboundedReceiver<PlaneEvent>,
+        mut events: mpsc::UnboundedReceiver<PlaneEvent>,
     ) -> Ended {
+        let Some(membership) = self.membership.get() else { return Ended::Removed };
+        let mut pending = Pending::new();
         let (mut views, mut role) = (membership.raft.views(), membership.role.clone());
         let (mut progress, mut links) = (self.progress.clone(), self.links.subscribe());
         let (mut input, mut outputs) = (Input::Links, Vec::new());
@@ -50,7 +55,10 @@ impl ClusterNode {
                 facts.keys.set_authority(core.read_authority(facts));
                 (facts.now, core.next_wake(facts), core.wants_keys())
             });
-            if let Some(ended) = outputs.drain(..).find_map(|output| self.execute(&membership.raft, output)) {
+            let execute = |output| self.execute(&membership.raft, output, &pending);
+            if let Some(ended) = outputs.drain(..).find_map(execute) {
+                // The last question may report the end to the leader.
+                self.tasks().spawn("last questions", pending.count());
                 return ended;
             }
             if std::mem::replace(&mut timer_at, wake) != wake || timer.is_elapsed() {
@@ -58,6 +66,7 @@ impl ClusterNode {
                 timer.as_mut().reset(tokio::time::Instant::now() + wait);
             }
             input = tokio::select! {
+                Some(result) = next_result(&mut pending) => result,
                 Some(view) = views.recv() => Input::View(view),
                 Ok(()) = role.changed() => Input::Role,
                 Ok(()) = links.changed() => Input::Links,
@@ -106,7 +115,7 @@ impl ClusterNode {
     }
 
     /// Returns the reason if the member has ended.
-    fn execute(self: &Arc<Self>, raft: &RaftNode, output: Output<Asker>) -> Option<Ended> {
+    fn execute(self: &Arc<Self>, raft: &RaftNode, output: Output<Asker>, results: &Pending) -> Option<Ended> {
         match output {
             Output::Begin(incarnation) => {
                 self.clients.keys().begin(self.node(), incarnation);
@@ -140,28 +149,26 @@ impl ClusterNode {
             Output::Show(condition) => self.set_condition(condition),
             Output::Ask { to, request, time_max, pending } => {
                 let node = Arc::clone(self);
-                self.tasks().spawn("question to another node", async move {
-                    node.input(Input::Reply(pending, node.ask(to, request, time_max).await));
-                });
+                results.push(Box::pin(async move {
+                    Some(Input::Reply(pending, node.ask(to, request, time_max).await))
+                }));
             }
             Output::Reply(asker, reply) => drop(asker.send(reply)),
             Output::Write(change, pending) => {
-                let (node, raft) = (Arc::clone(self), raft.clone());
-                self.tasks().spawn("change of the log", async move {
-                    if let Some(result) = raft.unless_stopped(write(&raft, change)).await {
-                        node.input(Input::Written(pending, result));
-                    }
-                });
+                let raft = raft.clone();
+                results.push(Box::pin(async move {
+                    Some(Input::Written(pending, raft.unless_stopped(write(&raft, change)).await?))
+                }));
             }
             Output::AwaitApplied { index, time_max } => {
                 let (node, raft) = (Arc::clone(self), raft.clone());
-                self.tasks().spawn("change of keys", async move {
-                    if raft.has_applied(index, time_max).await {
+                results.push(Box::pin(async move {
+                    raft.has_applied(index, time_max).await.then(|| {
                         let nearest = node.links.all().iter().map(Link::round_trip).min().unwrap_or_default();
                         let own_delay = (raft.sync_times().write_time() + nearest).as_nanos() as u64;
-                        node.input(Input::Applied { index, own_delay });
-                    }
-                });
+                        Input::Applied { index, own_delay }
+                    })
+                }));
             }
             // Some may have left.
             Output::Read(readers, now_ms) => readers.into_iter().for_each(|reader| _ = reader.send(now_ms)),
@@ -246,6 +253,11 @@ impl ClusterNode {
             () = self.inputs.closed() => {}
         }
     }
+}
+
+/// The next result for the core; `None` if nothing is pending.
+async fn next_result(pending: &mut Pending) -> Option<Input<Asker>> {
+    pending.filter_map(std::future::ready).next().await
 }
 
 async fn write(raft: &RaftNode, change: LogChange) -> Result<Outcome, WriteError> {

@@ -54,9 +54,11 @@ pub(super) async fn ask(keys: NodeKeys, links: Arc<Links>, raft: RaftNode, mut r
 pub(super) async fn answer(
     keys: NodeKeys,
     core: mpsc::UnboundedSender<Input<Asker>>,
+    (raft, reader): (RaftNode, u64),
     mut channel: Channel,
 ) -> Result<(), PeerError> {
     loop {
+        raft.note_reader(reader);
         let kind = if let Some(index) = keys.newest_index(clock::now_ns()) {
             Some(reply::Kind::Keys(KeysReply { index, now_ms: clock::unix_ms(), rest_percent: 0 }))
         } else {

@@ -74,6 +74,10 @@ impl ClusterNode {
             | request::Kind::CompletionFetch(_)
             | request::Kind::History(_)
             | request::Kind::HistoryFetch(_) => self.ask_plane(request).await,
+            request::Kind::Keys(ref keys) if keys.batch.is_empty() => {
+                membership.raft.note_reader(peer.node);
+                self.ask_core(request).await
+            }
             request::Kind::Lease(_)
             | request::Kind::Enter(_)
             | request::Kind::Leave(_)

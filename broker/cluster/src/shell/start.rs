@@ -8,12 +8,12 @@ use std::{
 use bytes::Bytes;
 use carillon_keys::Keyspace;
 use carillon_mesh::{Links, PlaneEvent, Voters};
-use carillon_proto::peer::{RaftRequest, reply, request};
+use carillon_proto::peer::{RaftRequest, VERSION_OLDEST, reply, request};
 use carillon_raft::{
     APPEND_TIME_MAX, Command, Network, Peers, RaftNode, RaftStartError, RaftTimes, Unanswered, WriteError,
     store::{Disk, DiskError, OwnData},
 };
-use carillon_system::lock::lock;
+use carillon_system::{lending::lendable, lock::lock};
 use futures_util::future::BoxFuture;
 use tokio::{sync::mpsc, task::JoinHandle};
 
@@ -80,6 +80,10 @@ impl Peers for RaftOverLinks {
         })
     }
 
+    fn version(&self, node: u64) -> u32 {
+        self.0.get(node).map_or(VERSION_OLDEST, |link| link.peer.version)
+    }
+
     fn is_reachable(&self, node: u64) -> bool {
         self.0.get(node).is_some()
     }
@@ -109,7 +113,7 @@ impl ClusterNode {
         self: &'a Arc<Self>,
         disk: &'a Disk,
         times: RaftTimes,
-        events: &'a mut mpsc::UnboundedReceiver<PlaneEvent>,
+        events: mpsc::UnboundedReceiver<PlaneEvent>,
     ) -> BoxFuture<'a, Result<Ended, StartError>> {
         Box::pin(async move {
             // A node runs once. Requests that wait for the core end with this future.
@@ -165,7 +169,7 @@ impl ClusterNode {
             if is_restart {
                 let _ = tokio::time::timeout(FIRST_LOOK_TIME_MAX, self.look_at_peers()).await;
             }
-            let ended = self.run_core(membership, inbox, events).await;
+            let ended = lendable(Arc::clone(self).run_core(inbox, events)).await;
             if ended == Ended::Removed {
                 self.stand_by(disk).await?;
             }

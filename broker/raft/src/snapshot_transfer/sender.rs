@@ -58,7 +58,7 @@ pub(crate) async fn send_keys(client: &Client, keys: Replica) -> Result<SentKeys
 async fn send_part(client: &Client, part: KeysPart) -> Result<Duration, RPCError<TypeConfig>> {
     let began = Instant::now();
     loop {
-        match client.send("snapshot_keys", part.encode_to_vec(), Vec::new(), PART_TIME_MAX).await {
+        match client.call_encoded("snapshot_keys", part.encode_to_vec(), PART_TIME_MAX).await {
             Ok(Receipt::Taken) => return Ok(began.elapsed()),
             Ok(Receipt::Refused(reason)) => {
                 return Err(Unreachable::new(&io::Error::other(reason)).into());

@@ -34,8 +34,8 @@ use crate::{
     users_after_restore,
 };
 
-/// How long entries are applied before the other tasks of the thread have their turn. They extend leases.
-const TURN_TIME_MAX: Duration = Duration::from_millis(5);
+/// How long entries are applied before the other tasks of the thread have their turn. They extend leases, or deliver messages.
+const TURN_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// How much of a snapshot is written at a time while the node waits for it. With small parts, a slow disk needs a minute for the syncs.
 pub(super) const INSTALLED_BYTES: usize = 4 * 1024 * 1024;

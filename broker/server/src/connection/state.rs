@@ -7,7 +7,7 @@ use std::{
 };
 
 use carillon_acl::User;
-use carillon_keys::{Reading, Watched};
+use carillon_keys::{Reading, Watched, Watcher};
 use carillon_proto::{
     command::{CommandId, CommandSpec},
     position::Publication,
@@ -48,6 +48,8 @@ pub(crate) struct ClientState {
     pub(crate) movable: Option<Box<Movable>>,
     /// The keys of WATCH.
     pub(crate) watched: Vec<Watched>,
+    /// Set together with them.
+    pub(crate) watcher: Option<Watcher>,
     /// The last XREAD, if it has found nothing.
     pub(crate) last_reading: Option<Reading>,
     /// Ends its last XREAD, if that still waits.
@@ -132,6 +134,7 @@ impl ClientState {
             next_publication: None,
             movable: None,
             watched: Vec::new(),
+            watcher: None,
             last_reading: None,
             unblock: None,
         }
@@ -140,6 +143,12 @@ impl ClientState {
     /// Whether the current command gets a reply.
     pub(crate) fn wants_reply(&self) -> bool {
         matches!(self.replies, Replies::On | Replies::SkipNext)
+    }
+
+    /// Returns the watched keys, and forgets them.
+    pub(crate) fn end_watch(&mut self) -> Vec<Watched> {
+        self.watcher = None;
+        std::mem::take(&mut self.watched)
     }
 
     /// The next command of EXEC.

@@ -136,6 +136,7 @@ fn watch_at(shard: &Shard, connection: &Connection, request: Request<'_>, now_ms
             // The reads that follow can get their first replies, which are older than this WATCH.
             state.watched = vec![Watched::changed()];
         }
+        state.watcher = Some(shard.node.keys.watcher());
         let (all, database) = (&mut state.watched, u32::from(state.database));
         let bytes: usize =
             all.iter().map(|watched| watched.key.len()).chain(request.args(1).map(<[u8]>::len)).sum();

@@ -25,7 +25,7 @@ pub(super) fn exec(call: &Call<'_>) -> Flow {
     let Some(transaction) = call.connection.state.borrow_mut().transaction.take() else {
         return call.error("ERR EXEC without MULTI");
     };
-    let watched = std::mem::take(&mut call.connection.state.borrow_mut().watched);
+    let watched = call.connection.state.borrow_mut().end_watch();
     if transaction.has_failed {
         return call.error("EXECABORT Transaction discarded because of previous errors.");
     }
@@ -61,7 +61,7 @@ pub(super) fn discard(call: &Call<'_>) -> Flow {
     if call.connection.state.borrow_mut().transaction.take().is_none() {
         return call.error("ERR DISCARD without MULTI");
     }
-    call.connection.state.borrow_mut().watched.clear();
+    call.connection.state.borrow_mut().end_watch();
     call.ok()
 }
 
@@ -73,6 +73,6 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
 }
 
 pub(super) fn unwatch(call: &Call<'_>) -> Flow {
-    call.connection.state.borrow_mut().watched.clear();
+    call.connection.state.borrow_mut().end_watch();
     call.ok()
 }
