@@ -5,10 +5,10 @@
 //!
 //! - The two threads never run the lender's tasks at the same time, so those can rely on having one thread.
 //! - Timers, new tasks and tasks that are not [`lendable`] stay with the lender. When it wakes up, it takes back what the borrower has not begun.
-//! - If the work is more than a moment's, the borrower returns it, and takes none for a while.
+//! - If the work is more than a moment's, or the borrower [is busy](decline), it returns the work, and takes none for a while.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::VecDeque,
     future::poll_fn,
     io,
@@ -39,6 +39,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 thread_local! {
     /// Set on the lender's thread, where every task begins.
     static LENDER: RefCell<Weak<Lender>> = const { RefCell::new(Weak::new()) };
+    /// Set on the borrower's thread.
+    static DECLINES: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The tasks that one thread lends to another.
@@ -89,7 +91,11 @@ impl Lender {
         lock(&self.offer).wanted_from = Some(Instant::now());
         loop {
             self.offered.notified().await;
-            self.run_ready();
+            if DECLINES.take() {
+                self.pause();
+            } else {
+                self.run_ready();
+            }
         }
     }
 
@@ -103,9 +109,13 @@ impl Lender {
                 task.wake_at_home();
             }
             if began.elapsed() > BORROWED_TIME_MAX {
-                self.take_back(|offer| offer.wanted_from = Some(Instant::now() + PAUSE));
+                self.pause();
             }
         }
+    }
+
+    fn pause(&self) {
+        self.take_back(|offer| offer.wanted_from = Some(Instant::now() + PAUSE));
     }
 
     fn fall_asleep(&self) {
@@ -146,6 +156,11 @@ impl Lender {
         }
         true
     }
+}
+
+/// This thread has enough work of its own. If it is a borrower, it returns the next tasks.
+pub fn decline() {
+    DECLINES.set(true);
 }
 
 /// A future that either thread can poll.
@@ -282,25 +297,43 @@ mod tests {
         }
 
         /// Runs a job that takes this long, and returns its thread.
-        fn run(&self, time: Duration) -> oneshot::Receiver<ThreadId> {
+        async fn run(&self, time: Duration) -> ThreadId {
             let (done, thread) = oneshot::channel();
             let job = move || {
                 thread::sleep(time);
                 done.send(thread::current().id()).unwrap();
             };
             self.jobs.send(Box::new(job)).unwrap();
-            thread
+            thread.await.unwrap()
+        }
+
+        /// The same on this thread. The lender can wake up for no reason, and then runs the job itself.
+        async fn run_borrowed(&self, time: Duration) {
+            for _ in 0..10 {
+                self.sleeps();
+                if self.run(time).await == thread::current().id() {
+                    return;
+                }
+            }
+            panic!("the borrower gets no job");
         }
     }
 
     #[tokio::test]
     async fn the_borrower_runs_a_task_and_pauses_after_a_long_step() {
         let home = Home::start().await;
+        home.run_borrowed(2 * BORROWED_TIME_MAX).await;
+        assert_eq!(home.run(Duration::ZERO).await, home.thread.thread().id());
+        home.run_borrowed(Duration::ZERO).await;
+    }
+
+    /// Beside many changes of keys, messages took twice as long.
+    #[tokio::test]
+    async fn a_busy_borrower_returns_a_task() {
+        let home = Home::start().await;
         home.sleeps();
-        assert_eq!(home.run(2 * BORROWED_TIME_MAX).await, Ok(thread::current().id()));
-        assert_eq!(home.run(Duration::ZERO).await, Ok(home.thread.thread().id()));
-        home.sleeps();
-        assert_eq!(home.run(Duration::ZERO).await, Ok(thread::current().id()));
+        decline();
+        assert_eq!(home.run(Duration::ZERO).await, home.thread.thread().id());
     }
 
     #[tokio::test]

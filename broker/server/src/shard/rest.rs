@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_system::clock;
+use carillon_system::{clock, lending};
 
 use crate::{Shard, ShardStats, shard::turn::Turn};
 
@@ -101,6 +101,10 @@ impl Shard {
                 awaited_turns.load(Ordering::Relaxed),
                 clock::thread_time,
             );
+            if self.pace.borrow().is_busy() {
+                // Work for the control plane would delay messages, and lengthen the rests.
+                lending::decline();
+            }
             // The earliest plan counts: a shard that has had no time to rest is behind.
             REST_UNTIL.set(next.map(|next| REST_UNTIL.get().unwrap_or(next)));
         }
