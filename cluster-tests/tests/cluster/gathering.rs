@@ -109,11 +109,10 @@ fn an_idle_cluster_wakes_up_less_than_280_times_a_second() {
     assert!(is_quiet, "{rates:?}");
 }
 
-/// Once it needed 39 wake-ups and 8 datagrams: each of them woke two threads, and the third node got the entry and its commit at once.
+/// It was 39 and 8 when each datagram woke two threads, and the third node got each entry and commit at once.
 #[test]
 fn a_lone_change_needs_less_than_17_wake_ups_and_5_datagrams() {
     const CHANGES: u64 = 200;
-    // The network of the tests counts datagrams, and its threads are not the nodes'.
     let cluster = Cluster::form(ClusterSettings { shards: 1, ..ClusterSettings::with_default_times(3) });
     let follower = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
     let (mut client, mut costs) = (Wire::connect(cluster.nodes[follower].client), Vec::new());
