@@ -63,6 +63,8 @@ pub(crate) struct Sizes {
     pub(crate) stream_bytes: usize,
     pub(crate) streams: usize,
     entries: usize,
+    /// How often a stream was counted, which happens with each change of it.
+    pub(crate) stream_changes: u64,
     /// The number of keys in each database that has some, and of those with a deadline.
     databases: BTreeMap<u8, (usize, usize)>,
     deadlines: Deadlines,
@@ -74,6 +76,7 @@ impl Sizes {
         change(&mut self.string_bytes, item.string_bytes());
         change(&mut self.stream_bytes, item.stream_bytes());
         if let Value::Stream(stream) = &item.value {
+            self.stream_changes += 1;
             change(&mut self.streams, 1);
             change(&mut self.entries, stream.len() as usize);
         }

@@ -340,9 +340,9 @@ impl NodeKeys {
         self.0.grown.receiver_count()
     }
 
-    /// Changes when a stream gets entries, and with the number of streams.
-    pub fn revision_of_streams(&self) -> (u64, usize) {
-        (*self.0.grown.borrow(), self.read(Keyspace::counts).streams)
+    /// Differs after a change of any stream.
+    pub fn revision_of_streams(&self) -> u64 {
+        self.read(|keys| keys.sizes.stream_changes)
     }
 
     /// Counts a client that watches keys, until the result is dropped.
@@ -464,6 +464,19 @@ mod tests {
         let (keys, (done, result)) = (keys.clone(), mpsc::channel());
         thread::spawn(move || done.send(work(&keys)));
         result.recv_timeout(Duration::from_secs(10)).expect("it waits for no lock")
+    }
+
+    #[test]
+    fn each_change_of_a_stream_is_noticed_and_no_other() {
+        let keys = NodeKeys::default();
+        let of_streams = ["xadd s 1 a b", "xadd s 2 a b", "xdel s 1", "rename s t", "expire t 9", "flushall"];
+        for (number, request) in (1..).zip(of_streams.into_iter().flat_map(|request| [request, "incr n"])) {
+            let before = keys.revision_of_streams();
+            let proposal =
+                Proposal { number, requests: format!("{request}\r\n").into(), ..Proposal::default() };
+            keys.apply(&Batch::new(1, vec![proposal]), |_| true);
+            assert_eq!(keys.revision_of_streams() == before, request == "incr n", "{request}");
+        }
     }
 
     /// A thread that read a key stopped delivering messages until an eviction or a script had ended.
