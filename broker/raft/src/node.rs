@@ -432,37 +432,34 @@ impl RaftNode {
     pub fn watch_role(&self) -> watch::Receiver<Role> {
         let (sender, receiver) = watch::channel(self.role());
         let node = self.clone();
-        let watching = self.tasks.spawn_endless(
-            "Raft",
-            lendable(async move {
-                let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
-                let mut members = Arc::default();
-                loop {
-                    disk_has_failed.borrow_and_update();
-                    sender.send_if_modified(|role| {
-                        let is_change = node.update(role, &mut members, &metrics.borrow_watched());
-                        lock(&node.commit_wait).note(role, Instant::now());
-                        is_change
-                    });
-                    let is_over = tokio::select! {
-                        changed = metrics.changed() => changed.is_err(),
-                        // The writer ends with its last user, after Raft.
-                        Ok(()) = disk_has_failed.changed() => false,
-                    };
-                    if is_over {
-                        if *disk_has_failed.borrow()
-                            || matches!(metrics.borrow_watched().running_state, Err(Fatal::StorageError(_)))
-                        {
-                            // The core ends the node with that cause. The end of this task would count as a bug.
-                            sender.send_modify(|role| role.has_failed = true);
-                            std::future::pending::<()>().await;
-                        }
-                        return;
+        let watch = async move {
+            let (mut metrics, mut disk_has_failed) = (node.raft.metrics(), node.disk_has_failed.clone());
+            let mut members = Arc::default();
+            loop {
+                disk_has_failed.borrow_and_update();
+                sender.send_if_modified(|role| {
+                    let is_change = node.update(role, &mut members, &metrics.borrow_watched());
+                    lock(&node.commit_wait).note(role, Instant::now());
+                    is_change
+                });
+                let is_over = tokio::select! {
+                    changed = metrics.changed() => changed.is_err(),
+                    // The writer ends with its last user, after Raft.
+                    Ok(()) = disk_has_failed.changed() => false,
+                };
+                if is_over {
+                    if *disk_has_failed.borrow()
+                        || matches!(metrics.borrow_watched().running_state, Err(Fatal::StorageError(_)))
+                    {
+                        // The core ends the node with that cause. The end of this task would count as a bug.
+                        sender.send_modify(|role| role.has_failed = true);
+                        std::future::pending::<()>().await;
                     }
+                    return;
                 }
-            }),
-        );
-        lock(&self.running).push(watching.abort_handle());
+            }
+        };
+        lock(&self.running).push(self.tasks.spawn_endless("Raft", lendable(watch)).abort_handle());
         receiver
     }
 

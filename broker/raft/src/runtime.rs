@@ -1,4 +1,4 @@
-//! tokio for openraft, with one difference: its tasks belong to the node, which may run them on its first shard.
+//! tokio for openraft, with two differences: its tasks belong to the node, and the first shard may run them.
 //!
 //! openraft does not watch the tasks that replicate, apply and keep time. After a panic of one, the node would continue without it.
 

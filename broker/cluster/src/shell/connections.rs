@@ -233,14 +233,12 @@ impl ClusterNode {
     async fn serve_streams(self: &Arc<Self>, link: &Link) {
         while let Ok(channel) = link.accept().await {
             let (node, link) = (Arc::clone(self), link.clone());
-            self.tasks().spawn(
-                "stream from a peer",
-                lendable(async move {
-                    if let Err(error) = node.serve_stream(&link, channel).await {
-                        tracing::debug!(peer = link.peer.node, %error, "a stream from a peer failed");
-                    }
-                }),
-            );
+            let serve = async move {
+                if let Err(error) = node.serve_stream(&link, channel).await {
+                    tracing::debug!(peer = link.peer.node, %error, "a stream from a peer failed");
+                }
+            };
+            self.tasks().spawn("stream from a peer", lendable(serve));
         }
     }
 

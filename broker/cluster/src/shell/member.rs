@@ -31,8 +31,8 @@ const LATENESS_TIMERS: u64 = 8;
 /// Waits for the core's reply.
 pub(super) type Asker = oneshot::Sender<reply::Kind>;
 
-/// Questions and writes of the core that have not ended. As tasks, each would wake the thread of the control plane.
-type Pending = FuturesUnordered<BoxFuture<'static, Option<Input<Asker>>>>;
+/// The coming results of the core's questions and writes. As tasks, each would wake the thread of the control plane.
+type Results = FuturesUnordered<BoxFuture<'static, Option<Input<Asker>>>>;
 
 impl ClusterNode {
     /// Keeps this node in the view as far as possible. Returns when it can no longer be a member.
@@ -42,7 +42,7 @@ impl ClusterNode {
         mut events: mpsc::UnboundedReceiver<PlaneEvent>,
     ) -> Ended {
         let Some(membership) = self.membership.get() else { return Ended::Removed };
-        let mut pending = Pending::new();
+        let mut results = Results::new();
         let (mut views, mut role) = (membership.raft.views(), membership.role.clone());
         let (mut progress, mut links) = (self.progress.clone(), self.links.subscribe());
         let (mut input, mut outputs) = (Input::Links, Vec::new());
@@ -55,10 +55,10 @@ impl ClusterNode {
                 facts.keys.set_authority(core.read_authority(facts));
                 (facts.now, core.next_wake(facts), core.wants_keys())
             });
-            let execute = |output| self.execute(&membership.raft, output, &pending);
+            let execute = |output| self.execute(&membership.raft, output, &results);
             if let Some(ended) = outputs.drain(..).find_map(execute) {
                 // The last question may report the end to the leader.
-                self.tasks().spawn("last questions", pending.count());
+                self.tasks().spawn("last questions", results.count());
                 return ended;
             }
             if std::mem::replace(&mut timer_at, wake) != wake || timer.is_elapsed() {
@@ -66,7 +66,7 @@ impl ClusterNode {
                 timer.as_mut().reset(tokio::time::Instant::now() + wait);
             }
             input = tokio::select! {
-                Some(result) = next_result(&mut pending) => result,
+                Some(result) = next_result(&mut results) => result,
                 Some(view) = views.recv() => Input::View(view),
                 Ok(()) = role.changed() => Input::Role,
                 Ok(()) = links.changed() => Input::Links,
@@ -115,7 +115,7 @@ impl ClusterNode {
     }
 
     /// Returns the reason if the member has ended.
-    fn execute(self: &Arc<Self>, raft: &RaftNode, output: Output<Asker>, results: &Pending) -> Option<Ended> {
+    fn execute(self: &Arc<Self>, raft: &RaftNode, output: Output<Asker>, results: &Results) -> Option<Ended> {
         match output {
             Output::Begin(incarnation) => {
                 self.clients.keys().begin(self.node(), incarnation);
@@ -256,8 +256,8 @@ impl ClusterNode {
 }
 
 /// The next result for the core; `None` if nothing is pending.
-async fn next_result(pending: &mut Pending) -> Option<Input<Asker>> {
-    pending.filter_map(std::future::ready).next().await
+async fn next_result(results: &mut Results) -> Option<Input<Asker>> {
+    results.filter_map(std::future::ready).next().await
 }
 
 async fn write(raft: &RaftNode, change: LogChange) -> Result<Outcome, WriteError> {

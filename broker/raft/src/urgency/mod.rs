@@ -191,7 +191,7 @@ mod tests {
         Append { vote: Vote::new_committed(1, 1), prev_log_id: before, entries, leader_commit: before }
     }
 
-    /// These requests to node 3, which has got entry 1 a moment ago. Only a test lets its next ones wait for a minute.
+    /// These requests to node 3, which knows that entry 1 is committed. Its next entries may wait for a minute.
     fn to_node_3(requests: Vec<Append>) -> HeldRequests<impl Stream<Item = Append> + Unpin> {
         let (urgency, folder) = (Urgency::default(), tempfile::tempdir().unwrap());
         urgency.own_disk.get_or_init(|| Disk::open(folder.path()).unwrap().sync_times().clone());
