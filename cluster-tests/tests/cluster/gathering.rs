@@ -154,3 +154,20 @@ fn a_blocking_read_and_a_watch_see_recent_changes_at_the_third_node() {
     let mut has_key = |count: usize| third.say("info keyspace").contains(&format!("keys={},", count + 1));
     assert!(most_arrive("set k# value", &mut has_key));
 }
+
+#[test]
+fn a_blocking_read_gets_no_error_for_a_string_that_is_gone() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let [mut writer, mut third] =
+        [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client));
+    for _ in 0..3 {
+        writer.say("set k value");
+        let is_string = || third.say("xread block 1 streams k 0").contains("WRONGTYPE").then_some(());
+        assert!(eventually(ms(30_000), is_string).is_some());
+        // Until the leader has forgotten the reader.
+        thread::sleep(ms(1200));
+        writer.say("del k");
+        assert_eq!(third.ask(&["xread", "block", "1", "streams", "k", "0"]), Value::Null);
+    }
+}

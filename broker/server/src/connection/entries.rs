@@ -9,6 +9,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
     CloseReason,
+    command::read::catch_up,
     connection::{Connection, reader::Reader},
     resume::relay,
 };
@@ -44,8 +45,17 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     let mut grown = keys.grown();
     let mut reply = Vec::new();
     let has_end = connection.relay.get().is_some() && reading.ids().any(|id| id == "$");
-    if let Err(error) = keys.read(|keys| keys.at(database, unix_ms()).resolve(&mut reading, before.as_ref()))
-    {
+    let mut resolve =
+        || keys.read(|keys| keys.at(database, unix_ms()).resolve(&mut reading, before.as_ref()));
+    let mut resolved = resolve();
+    if resolved.is_err() && shard.node.is_member {
+        // A string in the place of a stream may be gone at the leader.
+        if Box::pin(connection.unless_closing(catch_up(shard, connection))).await.is_none() {
+            return connection.ending.reason().or(Some(CloseReason::Fenced));
+        }
+        resolved = resolve();
+    }
+    if let Err(error) = resolved {
         Encoder::new(&mut reply, protocol).error(error.to_string());
         reader.answer(reply.into());
         return None;
