@@ -129,13 +129,17 @@ fn a_lone_change_needs_less_than_17_wake_ups_and_5_datagrams() {
     assert!(is_cheap.is_some(), "{costs:?}");
 }
 
+/// A client at each follower of three nodes. The changes of one have a majority without the node of the other.
+fn clients_of_followers(cluster: &Cluster) -> [Wire; 2] {
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client))
+}
+
 /// These clients do not ask the leader. The third node must not wait for a heartbeat with the changes that they can notice.
 #[test]
 fn a_blocking_read_and_a_watch_see_recent_changes_at_the_third_node() {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
-    let leader = cluster.wait_for_leader(&[0, 1, 2]);
-    let [mut writer, mut third] =
-        [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client));
+    let [mut writer, mut third] = clients_of_followers(&cluster);
     // A busy machine can delay any change. Heartbeats would bring one in ten in time.
     let mut most_arrive = |change: &str, has_arrived: &mut dyn FnMut(usize) -> bool| {
         let arrived = (1..=30).filter(|number| {
@@ -158,9 +162,7 @@ fn a_blocking_read_and_a_watch_see_recent_changes_at_the_third_node() {
 #[test]
 fn a_blocking_read_gets_no_error_for_a_string_that_is_gone() {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
-    let leader = cluster.wait_for_leader(&[0, 1, 2]);
-    let [mut writer, mut third] =
-        [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client));
+    let [mut writer, mut third] = clients_of_followers(&cluster);
     for _ in 0..3 {
         writer.say("set k value");
         let is_string = || third.say("xread block 1 streams k 0").contains("WRONGTYPE").then_some(());
