@@ -18,7 +18,6 @@ import { type Broadcast, type Content, type Message, type Packet, Type, audience
 import { Peers, VERSION } from './peers.js';
 import { type Answer, LateError, Questions } from './questions.js';
 import type { Budget } from './recovery/budget.js';
-import { fillNumber } from './recovery/old-static.js';
 import { Recovery } from './recovery/recovery.js';
 import { Standbys } from './recovery/standbys.js';
 import type { RedisEmitter } from './redis-emitter.js';
@@ -27,7 +26,7 @@ import { Routes } from './routes.js';
 import { type Namespace, postponeCleanup } from './socket-io.js';
 import { Wire } from './wire.js';
 
-const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck, Type.Restored]);
+const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck]);
 
 /** Socket.IO's default for `maxDisconnectionDuration`. An explicit `undefined` overwrites it there. */
 const KEPT_MS_DEFAULT = 120_000;
@@ -84,7 +83,7 @@ export class CarillonAdapter extends ClusterAdapter {
     this.uid = wire.uid;
     if (isCounted) this.counting = this.#startCounting(isCounted);
     const peers = (this.#peers = new Peers(wire, keptMs));
-    const questions = (this.#questions = new Questions(wire, peers));
+    this.#questions = new Questions(wire, peers);
     const receive = (message: Message, isCopy: boolean) => this.#receive(message, isCopy);
     // The common channel comes last: its subscribers count as servers.
     this.#holds = [...(redisEmitter?.listen(wire, nsp.name, receive) ?? []), wire.listen(wire.uid, receive), wire.listen('', receive)];
@@ -95,7 +94,7 @@ export class CarillonAdapter extends ClusterAdapter {
 
     if (isDynamic) this.#routes = new Routes(this, wire, peers, (message) => message.uid === this.uid || this.#apply(message));
     if (keptMs !== undefined)
-      this.#recovery = new Recovery({ adapter: this, wire, peers, questions, routes: this.#routes, budget, keptMs, isStandby });
+      this.#recovery = new Recovery({ adapter: this, wire, peers, routes: this.#routes, budget, keptMs, isStandby });
     if (this.#recovery && nsp.name === '/')
       this.#standbys = new Standbys(nsp, wire, peers, (other) => new CarillonAdapter(other, settings, true));
     this.#endCleanup = postponeCleanup(
@@ -281,12 +280,8 @@ export class CarillonAdapter extends ClusterAdapter {
 
   #command(type: Type, opts: BroadcastOptions, details: object): void {
     const data = { ...details, opts: audienceOf(opts) };
-    const isLocal = opts.flags?.local;
-    if (isLocal && !this.#recovery) return;
-    const message = isLocal
-      ? this.#send({ type: Type.LocalCommand, data: { ...data, type } }, this.#recovery!.keepersChannel)
-      : this.#send({ type, data });
-    if (message && this.#peers.hasOldStatic) fillNumber(this.#wire);
+    if (!opts.flags?.local) this.#send({ type, data });
+    else if (this.#recovery) this.#send({ type: Type.LocalCommand, data: { ...data, type } }, this.#recovery.keepersChannel);
   }
 
   /** Returns the message if it is recoverable. A server without recovery numbers it too, for the users of the others. */

@@ -19,8 +19,6 @@ export enum Type {
   ClientAck = 12,
   Close = 13,
   Sessions = 101,
-  Restore = 102,
-  Restored = 103,
   Base = 104,
   Call = 105,
   Result = 106,

@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Message, Type } from './messages.js';
 import type { Wire } from './wire.js';
 
-/** The version of the messages between adapters. Release 0.2.0 has version 2, and earlier ones have 1. Those do not state it. */
+/** The version of the messages between adapters, since release 0.3.0. Earlier releases do not state one. */
 export const VERSION = 3;
 /** A live server reconnects to the broker within this time. */
 export const RECONNECT_MS = 1_000;
@@ -30,17 +30,13 @@ export interface Role {
 }
 
 interface Introduction {
-  version?: number;
   /** Null without recovery. */
   keeper?: Role | null;
-  /** Dynamic servers of version 1 choose keepers of their own. */
-  role?: Role;
 }
 
 export interface Peer {
   uid: string;
   isDynamic: boolean;
-  version?: number;
   introduction?: Introduction;
   /** The time at which it was found without a connection to the broker. */
   absentSince?: number;
@@ -59,10 +55,6 @@ export class Peers extends EventEmitter<Events> {
   expected: ReadonlySet<string> = new Set();
   /** A static server needs every event on the common channel. */
   hasStatic = false;
-  /** Whether there is a static server with recovery, of version 1. */
-  hasOldStatic = false;
-  /** Whether all are known to understand `VERSION`. */
-  areCurrent = true;
   readonly #wire: Wire;
   readonly #all = new Map<string, Peer>();
   readonly #cleaning: NodeJS.Timeout;
@@ -93,10 +85,6 @@ export class Peers extends EventEmitter<Events> {
     return this.#all.has(uid);
   }
 
-  isCurrent(uid: string): boolean {
-    return (this.#all.get(uid)?.version ?? 0) >= VERSION;
-  }
-
   /** For how long a server has been without a connection to the broker. */
   absentMs(uid: string): number {
     const since = this.#all.get(uid)?.absentSince;
@@ -115,14 +103,18 @@ export class Peers extends EventEmitter<Events> {
     const peer = known ?? { uid, isDynamic: dynamic === true };
     if (known && known.absentSince === undefined && !isIntroduction(message)) return false;
     peer.absentSince = undefined;
-    if (isIntroduction(message)) {
-      const { version, keeper, role }: Introduction = data ?? {};
-      peer.introduction = { keeper, role };
-      if (data) peer.version = version ?? (keeper === undefined ? 1 : 2);
-    }
+    if (isIntroduction(message)) peer.introduction = this.#introductionIn(data);
     this.#all.set(uid, peer);
     this.#summarize();
     return !known;
+  }
+
+  /** A server of an earlier release counts as one without recovery. */
+  #introductionIn(data: (Introduction & { version?: unknown }) | undefined): Introduction {
+    if (!data || data.version !== undefined) return { keeper: data?.keeper };
+    const problem = 'another server has the adapter of 0.2.0 or older, so users who move between it and this one cannot recover';
+    this.#wire.report('release', `${problem}; update all servers to 0.3.0 first, or replace them all at once`);
+    return { keeper: null };
   }
 
   forget(uid: string): void {
@@ -175,12 +167,9 @@ export class Peers extends EventEmitter<Events> {
     }
   }
 
-  /** Each event needs these, so they are not computed on demand. */
+  /** Each event needs `hasStatic`, so it is not computed on demand. */
   #summarize(): void {
-    const peers = this.all();
-    this.hasStatic = peers.some(({ isDynamic }) => !isDynamic);
-    this.hasOldStatic = peers.some(({ isDynamic, version }) => !isDynamic && version === 1);
-    this.areCurrent = peers.every(({ uid }) => this.isCurrent(uid));
+    this.hasStatic = this.all().some(({ isDynamic }) => !isDynamic);
     this.emit('changed');
   }
 }

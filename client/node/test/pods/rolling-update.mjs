@@ -32,9 +32,8 @@ export async function rollingUpdate({ before, after = before, userCount, rate, c
       await until('the new server is ready', async () => (await next.ask('serverCount')) >= SERVERS + 2);
       serving.push(next);
       const old = serving.shift();
-      // Sessions survive a kill only at another keeper. Servers of version 0.1.0 know only their own.
-      const heirs = index < SERVERS - 1 && before.hasOwnKeepers ? serving.slice(0, SERVERS - 1 - index) : [...serving, emitter];
-      if (await old.ask('isKeeper')) await until('another server is a keeper', async () => (await Promise.all(heirs.map((pod) => pod.ask('isKeeper')))).includes(true));
+      // Sessions survive a kill only at another keeper.
+      if (await old.ask('isKeeper')) await until('another server is a keeper', async () => (await Promise.all([...serving, emitter].map((pod) => pod.ask('isKeeper')))).includes(true));
       await old.stop(signal);
       await awaitAll(({ socket }) => socket.connected && socket.io.uri !== old.url);
     }

@@ -7,7 +7,7 @@ import type { Wire } from '../wire.js';
 import { Gathering, inBatches } from './batches.js';
 import { KeeperRequest } from './keeper-request.js';
 import type { KeeperService, RequestOf, ResultOf, Service } from './protocol.js';
-import { CURRENT, OLD } from './results.js';
+import { decodeResult, encodeResult } from './results.js';
 
 /** Timeout of a request. Repeating it sooner would only add to the load of a slow keeper. Requests to a dead one are abandoned. */
 const CALL_MS_MAX = 8_000;
@@ -38,7 +38,6 @@ interface Result {
 
 export class Calls {
   readonly #wire: Wire;
-  readonly #peers: Peers;
   readonly #services: Services;
   readonly #waiting = new Map<number, { uid: string; name: keyof Service; endMs: number; take: (result: never) => void }>();
   readonly #keeperRequests = new Set<Pick<KeeperRequest<unknown>, 'wait'>>();
@@ -57,7 +56,6 @@ export class Calls {
 
   constructor(wire: Wire, peers: Peers, services: Services) {
     this.#wire = wire;
-    this.#peers = peers;
     this.#services = services;
     peers.on('absent', (uid) => this.#abandon(uid)).on('ended', (uid) => this.#abandon(uid));
   }
@@ -100,17 +98,17 @@ export class Calls {
     for (const [id, { uid }] of this.#waiting) if (uid === (server ?? uid)) queueMicrotask(() => this.#settle(id, 'later'));
   }
 
-  /** Handles requests or results. Up to version 2, a message contains only one. */
+  /** Handles requests or results. */
   take({ uid, type, data = {} }: Message): void {
-    const batch = data['batch'] as unknown[] | undefined;
+    const batch = data['batch'] ?? [];
     if (type === Type.Call) {
-      for (const call of (batch ?? [data]) as Call[]) void this.#answer(uid, call, !batch);
+      for (const call of batch as Call[]) void this.#answer(uid, call);
       return;
     }
     if (this.#timer) this.#heard.add(uid);
-    for (const { id, result } of (batch ?? [data]) as Result[]) {
+    for (const { id, result } of batch as Result[]) {
       const call = this.#waiting.get(id);
-      if (call) this.#settle(id, (batch ? CURRENT : OLD).decode(call.name, result));
+      if (call) this.#settle(id, decodeResult(call.name, result));
     }
   }
 
@@ -142,7 +140,6 @@ export class Calls {
   }
 
   #send(uid: string, call: Call): void {
-    if (!this.#peers.isCurrent(uid)) return void this.#wire.send({ type: Type.Call, data: call }, uid);
     append(this.#unsentCalls, uid, call);
     this.#gatheringCalls.sendWithOthers();
   }
@@ -153,16 +150,15 @@ export class Calls {
     this.#unsentCalls.clear();
   }
 
-  async #answer(uid: string, call: Call, isOld: boolean): Promise<void> {
+  async #answer(uid: string, call: Call): Promise<void> {
     const { id, name } = call;
     const result = await this.#serve(uid, call);
-    if (isOld) return this.#sendInTurn(uid, () => ({ id, result: OLD.encode(name, result) }));
     append(this.#unsentResults, uid, { id, name, result });
     this.#gatheringResults.sendSoon();
   }
 
   #sendResults(): void {
-    const encode = ({ id, name, result }: Result) => ({ id, result: CURRENT.encode(name, result) });
+    const encode = ({ id, name, result }: Result) => ({ id, result: encodeResult(name, result) });
     for (const [uid, results] of this.#unsentResults)
       for (const batch of inBatches(results)) this.#sendInTurn(uid, () => ({ batch: batch.map(encode) }));
     this.#unsentResults.clear();

@@ -1,6 +1,5 @@
 // Takes a session for this server. If another connection still holds it, that one ends first.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from '../../deadline.js';
 import type { Context } from './context.js';
 import type { Keepers } from './keepers.js';
@@ -13,8 +12,6 @@ import { takeTurn } from './turns.js';
 /** A holder counts as silent after this time: without a connection to the broker, and with one. Its host may have died. */
 const ABSENT_MS = 200;
 const SILENT_MS = 2_000;
-/** An old server cannot release a session, but its report of the end may be on its way. */
-const OLD_PAUSE_MS = 50;
 
 type Found = StoredSession | Holder | Refusal;
 
@@ -35,7 +32,7 @@ async function askKeepers({ calls, peers, progress }: Context, keepers: Keepers,
   if (typeof found === 'string' || 'holder' in found) return found;
   const { stay } = found.session;
   // If that server is alive, it gets this when it resumes.
-  if (stay && absent.includes(stay.server)) calls.tell(stay.server, 'release', { pid, turn: stay.turn });
+  if (absent.includes(stay.server)) calls.tell(stay.server, 'release', { pid, turn: stay.turn });
   return (await progress.reach((own) => !isBehindAtBroker(own, found.position))) ? found.session : 'later';
 }
 
@@ -46,17 +43,14 @@ async function takeFromHolders(
   ask: () => Promise<Found> | Found,
   isWanted: () => boolean,
 ): Promise<StoredSession | Refusal> {
-  const end = performance.now() + SILENT_MS;
   for (const asked = new Set<string>(); isHolder(found); found = await ask()) {
     if (asked.has(found.holder) || !isWanted()) return 'later';
-    if (!found.isOld) asked.add(found.holder);
-    const outcome = await askToRelease(context, request.pid, found);
+    asked.add(found.holder);
+    const outcome = await askToRelease(context, request.pid, found.holder);
     await takeTurn();
     // The silence can also be that of this server's own connection.
     if (outcome === 'silent' && !(await hearsBroker(context))) return 'later';
-    if (outcome) request[outcome].push(found.holder);
-    else if (performance.now() > end) return 'timeout';
-    else await pause(OLD_PAUSE_MS);
+    request[outcome].push(found.holder);
   }
   return found;
 }
@@ -70,11 +64,7 @@ function hearsBroker({ progress }: Context): Promise<boolean | undefined> {
   return resultWithin(SILENT_MS, heard);
 }
 
-async function askToRelease(
-  { calls, peers, wire }: Context,
-  pid: string,
-  { holder, isOld }: Holder,
-): Promise<'released' | 'silent' | undefined> {
+async function askToRelease({ calls, peers, wire }: Context, pid: string, holder: string): Promise<'released' | 'silent'> {
   // This server has released the session before the claim.
   if (holder === wire.uid) return 'released';
   const isAbsent = () =>
@@ -82,7 +72,6 @@ async function askToRelease(
       (present) => !present.has(holder),
       () => false,
     );
-  if (isOld) return (await resultWithin(SILENT_MS, isAbsent())) ? 'silent' : undefined;
   const answer = calls.ask(holder, 'release', { pid });
   const late = () => Promise.race([answer, isAbsent().then((absent) => (absent ? undefined : answer))]);
   const result = (await resultWithin(ABSENT_MS, answer)) ?? (await resultWithin(SILENT_MS - ABSENT_MS, late()));

@@ -2,7 +2,6 @@
 
 import type { Adapter } from 'socket.io-adapter';
 import type { Peers } from '../peers.js';
-import type { Questions } from '../questions.js';
 import type { Routes } from '../routes.js';
 import type { Wire } from '../wire.js';
 import type { Budget } from './budget.js';
@@ -13,7 +12,6 @@ export interface Context {
   adapter: Adapter;
   wire: Wire;
   peers: Peers;
-  questions: Questions;
   /** Only in the dynamic mode. */
   routes: Routes | undefined;
   budget: Budget;

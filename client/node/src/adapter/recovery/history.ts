@@ -12,8 +12,7 @@ const KEY_CHARS_MAX = 64;
 /** A time in which the user's server has not changed their rooms. */
 export interface Interval {
   server: string;
-  /** Undefined in the session of an old server. */
-  from?: Position;
+  from: Position;
   /** Rooms whose subscription was not confirmed, and the position at which it was, if that is within the interval. */
   pending?: Room[];
   confirmedAt?: Position;
@@ -59,7 +58,7 @@ export function endOf(
 /** Ends the open interval at the beginning of `next`. `last` is the last offset that was sent in it, if any. */
 export function advance(history: History, next: Interval, last: string | undefined, now: number, keptMs: number): void {
   const { past, open } = history;
-  if (last !== undefined) past.push(endOf(open, next.from!, last, now));
+  if (last !== undefined) past.push(endOf(open, next.from, last, now));
   history.open = next;
   while (past.length > INTERVALS_MAX || now - (past[0]?.at ?? now) > keptMs) {
     const { last: key, until } = past.shift()!;

@@ -11,7 +11,6 @@ import { type Base, positionOf } from './offsets.js';
 import type { Position } from './position.js';
 import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
 import { Replay } from './replay.js';
-import { turnOf } from './session.js';
 import { Sessions } from './sessions.js';
 
 /** A server announces about one base a minute. */
@@ -38,7 +37,7 @@ export class Keeper implements KeeperService {
     this.archive = new Archive(keptMs, budget, new Coverage(keptMs, coverage, now));
     this.sessions = new Sessions(
       keptMs,
-      ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: turnOf(session) }),
+      ({ owner, session }) => calls.tell(owner, 'release', { pid: session.pid, turn: session.stay.turn }),
       (pid, reason) => wire.send({ type: Type.Sessions, data: { gone: [pid], reason } }),
     );
     for (const item of items.map((relative) => shifted(relative, now))) {

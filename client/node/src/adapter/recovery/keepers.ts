@@ -207,10 +207,7 @@ export class Keepers {
 
   #sources(): string[] {
     const ready = this.#present().filter(({ isReady }) => isReady);
-    const old = this.#context.peers
-      .all()
-      .filter(({ introduction, absentSince }) => introduction?.role?.isReady && absentSince === undefined);
-    return [...ready.sort(byRank), ...old].map(({ uid }) => uid);
+    return ready.sort(byRank).map(({ uid }) => uid);
   }
 
   #resign(): void {
@@ -262,7 +259,7 @@ function serverOf(uid: string, { startedAt, rank, isReady, isRetired, isStandby 
 }
 
 function isRanked({ introduction }: Peer): boolean {
-  return (introduction?.keeper ?? introduction?.role)?.rank !== undefined;
+  return introduction?.keeper?.rank !== undefined;
 }
 
 function byRank(a: Server, b: Server): number {

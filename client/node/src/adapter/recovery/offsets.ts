@@ -1,7 +1,7 @@
 // An offset is a position as text. Each event carries one to its users, and a client presents the last one when it returns. Pure.
 //
 // A short offset is the id of a base, which its server has sent to the keepers, and the differences to it. Its length depends on the number
-// of broker nodes. A long offset lists all senders; it serves at Redis, and beside old static servers.
+// of broker nodes. A long offset lists all senders, and serves at Redis.
 
 import { randomBytes } from 'node:crypto';
 import type { Position as BrokerPosition } from '../../position.js';

@@ -67,7 +67,7 @@ export class OwnSession {
     // A client keeps the offset of its previous session until the first event.
     const { offset } = socket.handshake.auth;
     const start = before?.start ?? { key: keyOf(typeof offset === 'string' ? offset : '') };
-    this.#history = { start, past: before?.past ?? [], open: { server: context.progress.name } };
+    this.#history = { start, past: before?.past ?? [], open: { server: context.progress.name, from: context.progress.position } };
     this.advance();
   }
 
@@ -141,7 +141,7 @@ export class OwnSession {
     if (!this.ended) this.#notePending();
     this.#reports += 1;
     const lacksData = data!.includes('{}') && hasCollection(this.ended ? this.ended.original : this.socket.data);
-    if (last && !last.failure && lacksData === this.#lacksData && this.#context.peers.areCurrent) {
+    if (last && !last.failure && lacksData === this.#lacksData) {
       const change = this.#changeSince(last, toggled, data!);
       if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;
     }

@@ -57,7 +57,7 @@ export class OwnSessions {
 
   dataOf({ pid, stay, data }: StoredSession): unknown {
     const absent = this.#absent.get(pid);
-    return stay?.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent.data : data;
+    return stay.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent.data : data;
   }
 
   /** Called when a user connects; for a recovered one, with what came before. */
@@ -233,7 +233,7 @@ export class OwnSessions {
         news.ended.push(siblings.length > 0 ? { ...report, siblings } : report);
       } else {
         news.live.push(report);
-        if (report.stay?.failure === 'unfinished') void this.#awaitHandlers(session);
+        if (report.stay.failure === 'unfinished') void this.#awaitHandlers(session);
       }
     }
     if (this.#gone.length > 0) this.#report({ gone: this.#gone.splice(0) });

@@ -4,7 +4,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { resultWithin } from '../../deadline.js';
 import { replyTo } from '../channels.js';
 import type { Message } from '../messages.js';
-import type { Peers } from '../peers.js';
 import type { Wire } from '../wire.js';
 import { type Base, ShortOffsets, blankOffset } from './offsets.js';
 import { type Position, type Stamp, nameOf } from './position.js';
@@ -22,15 +21,13 @@ export class Progress {
   /** False from the start and from a gap, until this server knows the others and a keeper. Its position means nothing meanwhile. */
   isValid = false;
   readonly #wire: Wire;
-  readonly #peers: Peers;
   /** Users who move together share one object. */
   #lastPosition: Position | undefined;
   #wasNumbered = true;
   #refreshing: Promise<void> | undefined;
 
-  constructor(wire: Wire, peers: Peers, keptMs: number, announce: (id: string, base: Base) => void) {
+  constructor(wire: Wire, keptMs: number, announce: (id: string, base: Base) => void) {
     this.#wire = wire;
-    this.#peers = peers;
     this.name = nameOf(wire.uid);
     this.senders = new Senders(keptMs);
     this.senders.note(this.name, 0);
@@ -46,7 +43,7 @@ export class Progress {
   }
 
   get hasLongOffsets(): boolean {
-    return this.#peers.hasOldStatic || !this.#wire.clients.sub.position.isKnown;
+    return !this.#wire.clients.sub.position.isKnown;
   }
 
   /** That of the message that the client is delivering; none at Redis. */
@@ -61,7 +58,7 @@ export class Progress {
     return this.shortOffsets.at(this.#wire.clients.sub.position, this.#wire.number, performance.now());
   }
 
-  /** Called for each recoverable message, before it is applied. Those of other emitters and of old servers can lack a number. */
+  /** Called for each recoverable message, before it is applied. Those of other emitters can lack a number. */
   note({ uid, number, emitter, data }: Message): void {
     if (number !== undefined) this.senders.note(nameOf(uid), number, emitter && Date.now());
     if (data!['packet']) this.#wasNumbered = number !== undefined;

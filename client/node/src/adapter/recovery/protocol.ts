@@ -24,8 +24,7 @@ export interface Missed {
 export type Item = { event: Entry } | { known: KnownSession } | { id: string; base: Base };
 
 export interface Page {
-  /** Keepers of version 1 know nothing about senders. */
-  coverage: Partial<CoverageData>;
+  coverage: CoverageData;
   items: Item[];
   isLast: boolean;
 }

@@ -10,7 +10,7 @@ import { COPY_MS_MAX, Keeper } from './keeper.js';
 import type { Base } from './offsets.js';
 import { type Position, type Stamp, hasOrigins, nameOf } from './position.js';
 import type { Item, Page } from './protocol.js';
-import type { SessionNews } from './session.js';
+import { type SessionNews, isReadable } from './session.js';
 
 /** If this much arrives during the copy, it replaces the past anyway. */
 const BACKLOG_BYTES_MAX = 64 * 1024 * 1024;
@@ -60,11 +60,11 @@ export class Recorder {
 
     const copy = await this.#copyFromAny(since, sources);
     if (this.#hasEnded) return false;
-    const coverage = { missingOfOrigins: Object.entries(since.last), missingOfSenders: senders, firstEpochs: [], ...copy?.coverage };
+    const coverage = copy?.coverage ?? { missingOfOrigins: Object.entries(since.last), missingOfSenders: senders, firstEpochs: [] };
     const keeper = new Keeper(this.#context, coverage, copy?.items ?? []);
     for (const change of this.#backlog.splice(0)) change(keeper);
     this.keeper = keeper;
-    return copy?.coverage.missingOfSenders !== undefined;
+    return copy !== undefined;
   }
 
   /** Called while the client delivers the message. */
@@ -75,7 +75,7 @@ export class Recorder {
     if (!this.keeper && type !== Type.Result) this.#backlogBytes += frame.length;
     if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted);
     else if (type === Type.Base) this.takeBase(data['id'] as string, data['base'] as Base);
-    else if (type === Type.Sessions && uid !== this.#context.wire.uid) this.takeNews(uid, data);
+    else if (type === Type.Sessions && uid !== this.#context.wire.uid && isReadable(data)) this.takeNews(uid, data);
   }
 
   /** This server's own messages do not wait for the broker, so its users can return to it during an outage. */

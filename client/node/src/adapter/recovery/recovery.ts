@@ -11,7 +11,6 @@ import { Calls } from './calls.js';
 import type { Context } from './context.js';
 import { AbsentUser, entryOf } from './entry.js';
 import { Keepers } from './keepers.js';
-import { announceSessions, declineRestore } from './old-static.js';
 import { OwnSessions } from './own-sessions.js';
 import { nameOf } from './position.js';
 import { Progress } from './progress.js';
@@ -40,11 +39,10 @@ export class Recovery {
   #start = () => {};
   readonly #started = new Promise<void>((resolve) => (this.#start = resolve));
   #restarts = 0;
-  #hadLongOffsets = false;
 
   constructor(parts: Omit<Context, 'progress' | 'calls'>) {
     const { wire, peers, keptMs } = parts;
-    const progress = new Progress(wire, peers, keptMs, (id, base) => {
+    const progress = new Progress(wire, keptMs, (id, base) => {
       wire.send({ type: Type.Base, data: { id, base } }, this.keepersChannel);
       this.keepers.recorder?.takeBase(id, base);
     });
@@ -189,11 +187,9 @@ export class Recovery {
 
   /** Called for each message of another server. */
   observe(message: Message, isFirst: boolean): void {
-    const { wire, calls } = this.#context;
     const { uid, type } = message;
     if (isIntroduction(message)) this.#introduced(message);
-    else if (type === Type.Call || type === Type.Result) calls.take(message);
-    else if (type === Type.Restore) declineRestore(wire, message);
+    else if (type === Type.Call || type === Type.Result) this.#context.calls.take(message);
     // The server may have been considered dead, with all its sessions.
     if (isFirst && this.keepers.recorder) this.#askForSessions(uid);
   }
@@ -204,19 +200,13 @@ export class Recovery {
     this.keepers.review();
   }
 
-  #introduced({ uid, type, dynamic, data }: Message): void {
+  #introduced({ uid, data }: Message): void {
     this.keepers.review();
     if (!data) return;
-    const { progress, peers, wire } = this.#context;
+    const { progress } = this.#context;
     if (typeof data['events'] === 'number') progress.senders.note(nameOf(uid), data['events']);
     progress.senders.adopt(data, Date.now());
-    if (data['isNew'] && !dynamic && !data['keeper']) announceSessions(wire, uid);
     if (data['isNew']) void this.#renewSessions();
-    // An older server has ignored the changes that were sent before it was known.
-    else if (type === Type.Greeting && !peers.isCurrent(uid)) void this.own.renew();
-    // Long offsets need the number of this server's last event, which may have reached only some servers.
-    if (peers.hasOldStatic && !this.#hadLongOffsets) this.#announce(false);
-    this.#hadLongOffsets = peers.hasOldStatic;
   }
 
   #announce(needsSessions: boolean): void {

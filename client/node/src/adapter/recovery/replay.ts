@@ -98,8 +98,7 @@ export class Replay {
     const wasUnheard = this.#unheardIn(interval);
     const lacksEnd = !had || isBehind(had, interval.until);
     for (const entry of entries) {
-      // An old server does not say which commands it has applied, and gives events without a number no offset.
-      if (entry.command ? !interval.wasAway || !interval.from : !interval.from && entry.number === undefined) continue;
+      if (entry.command && !interval.wasAway) continue;
       // A trace also stands for earlier entries, which may be within the interval.
       const within = !entry.body && lacksEnd ? undefined : isWithin(entry);
       const objections = [

@@ -10,17 +10,16 @@ import { type Connection, type Socket, connectEarly, isOpen, pollInParts } from 
 import { argumentsOf } from './body.js';
 import { claim } from './claim.js';
 import type { Context } from './context.js';
-import { type Entry, AbsentUser, bytesOf } from './entry.js';
+import { type Entry, type MissedEvent, AbsentUser, bytesOf } from './entry.js';
 import { type History, difference, endOf, keyOf } from './history.js';
 import type { Keepers } from './keepers.js';
 import { isKnown } from './known-events.js';
 import type { Login } from './login.js';
 import { type LongReplay, Resumption, offsetIn } from './long-replay.js';
-import { restoreFromOld } from './old-static.js';
 import { type OwnSession, roomsOf } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import { type Missed, type Refusal, isOfOneKeeper } from './protocol.js';
-import { type StoredSession, turnOf } from './session.js';
+import type { StoredSession } from './session.js';
 import type { Claim } from './sessions.js';
 import { takeTurn } from './turns.js';
 
@@ -40,8 +39,6 @@ interface Found {
   resumption: Resumption;
   /** Takes what follows the keeper's answer. */
   absent: AbsentUser;
-  /** The events from an old server, which come first. */
-  earlier: unknown[][];
 }
 
 export class Return {
@@ -104,7 +101,7 @@ export class Return {
     const at = Date.now();
     const replay = this.#sendMissed(socket, at);
     for (const interval of past) interval.at = at;
-    const begun = own.begin(socket, login, { turn: turnOf(session) + 1, replay, start, past });
+    const begun = own.begin(socket, login, { turn: session.stay.turn + 1, replay, start, past });
     for (const room of difference(missed.rooms, [...absent.rooms])) {
       if (absent.rooms.has(room)) socket.join([room]);
       else socket.leave(room);
@@ -114,15 +111,15 @@ export class Return {
 
   /** Also notes them in the history, because they may not arrive. */
   #sendMissed(socket: Socket, at: number): LongReplay | undefined {
-    const { session, missed, resumption, absent, earlier } = this.found!;
+    const { session, missed, resumption, absent } = this.found!;
     const { progress } = this.#context;
     const all = missed.events.concat(absent.events);
     for (const { server, number } of all) if (number !== undefined) progress.senders.notePast(server, number, at);
     const lacking = resumption.lacking(all);
-    const replay = earlier.length > 0 ? undefined : resumption.plan(lacking);
-    if (earlier.length + lacking.length === 0) return replay;
+    const replay = resumption.plan(lacking);
+    if (lacking.length === 0) return replay;
     const offset = progress.offset();
-    send(socket, earlier.concat(lacking.map(({ body }) => argumentsOf(body))), offset, replay);
+    send(socket, lacking, offset, replay);
     const interval = endOf(missed.history.open, progress.position, offset, at, true);
     interval.changed = difference(session.rooms, roomsOf(socket));
     missed.history.past.push(interval);
@@ -137,34 +134,23 @@ export class Return {
   }
 
   async #attempt(request: Claim, offset: string): Promise<Refusal | undefined> {
-    const { progress, peers, wire } = this.#context;
+    const { progress, wire } = this.#context;
     await takeTurn();
     if (!progress.isValid) return this.#keepers.role.isRetired ? 'unknown' : 'later';
     const session = await claim(this.#context, this.#keepers, request, () => this.isWanted);
     const refusal = typeof session === 'string' ? session : await this.#replay(session, offset);
     // The keeper that has the session, or its events, may just be reconnecting.
-    if (isOfOneKeeper(refusal) && wire.isInFailover) return 'later';
-    return isOfOneKeeper(refusal) && peers.hasOldStatic && !(session as StoredSession).stay ? this.#restoreFromOld(offset) : refusal;
-  }
-
-  async #restoreFromOld(offset: string): Promise<Refusal | undefined> {
-    const restored = await restoreFromOld(this.#context.questions, this.pid, offset);
-    if (typeof restored === 'string') return restored;
-    const { missedPackets, ...old } = restored.session;
-    if (await this.#replay({ ...old, stay: undefined }, restored.until)) return 'later';
-    this.found!.earlier = missedPackets.map((data) => data.slice(0, -1));
-    if (missedPackets.length === 0) this.found!.missed.history.start.key = keyOf(offset);
-    return undefined;
+    return isOfOneKeeper(refusal) && wire.isInFailover ? 'later' : refusal;
   }
 
   async #replay(session: StoredSession, presented: string): Promise<Refusal | undefined> {
     const { routes, progress, calls, wire } = this.#context;
     const { rooms, stay } = session;
-    if (stay?.history === '') return stay.failure ?? 'gap';
-    const history: History = stay ? JSON.parse(stay.history) : { start: { key: '' }, past: [], open: { server: '' } };
-    const resumption = new Resumption(presented, stay?.replay);
+    if (stay.history === '') return stay.failure ?? 'gap';
+    const history: History = JSON.parse(stay.history);
+    const resumption = new Resumption(presented, stay.replay);
     // The user's server was killed before they had a room or an event. Socket.IO's adapters recover nobody without an event.
-    if (stay?.mayBeUnfinished && isUnused(session, history, presented)) return 'unfinished';
+    if (stay.mayBeUnfinished && isUnused(session, history, presented)) return 'unfinished';
     // Only the previous server has used the channel of the socket's own room. Unless it has reported the end, more may be on its way.
     if (history.open.isAbsence && !wire.isInFailover && isPrivate(session.sid, session.sid)) this.#rooms.add(session.sid);
     this.#subscribe(rooms);
@@ -192,7 +178,7 @@ export class Return {
     if (!missed.rooms.every((room) => heard.has(room))) return 'later';
 
     this.#holding.add(this);
-    this.found = { session, missed, resumption, absent: new AbsentUser(progress.name, missed.rooms), earlier: [] };
+    this.found = { session, missed, resumption, absent: new AbsentUser(progress.name, missed.rooms) };
     this.#heldBytes = 0;
     for (const entry of held) this.hold(entry);
     return undefined;
@@ -208,14 +194,14 @@ export class Return {
   }
 }
 
-function send(socket: Socket, events: unknown[][], offset: string, replay: LongReplay | undefined): void {
+function send(socket: Socket, events: readonly MissedEvent[], offset: string, replay: LongReplay | undefined): void {
   if (replay) {
     connectEarly(socket);
     pollInParts(socket.conn);
   }
-  events.forEach((data, index) => {
+  events.forEach(({ body }, index) => {
     const remaining = events.length - 1 - index;
-    socket.packet({ type: EVENT_PACKET, data: data.concat(replay && remaining > 0 ? offsetIn(replay, remaining) : offset) });
+    socket.packet({ type: EVENT_PACKET, data: argumentsOf(body).concat(replay && remaining > 0 ? offsetIn(replay, remaining) : offset) });
   });
 }
 

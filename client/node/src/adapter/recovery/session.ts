@@ -13,14 +13,14 @@ export interface StoredSession {
   data: unknown;
   /** After the end of the connection: its sessions in other namespaces. */
   siblings?: [namespace: string, pid: string][];
-  /** About the user's last connection. Servers of version 1 do not write this, but can repeat that of the previous server. */
-  stay?: {
+  /** About the user's last connection. */
+  stay: {
     server: string;
     /** Grows with each recovery. Reports of two servers can arrive in either order. */
     turn: number;
     /** A `History` in JSON, which needs less memory. Empty if the user cannot recover. */
     history: string;
-    /** Why the history is empty. Version 2 lacks this field and the next ones. */
+    /** Why the history is empty. The next fields are then absent. */
     failure?: UnrecoveredReason;
     /** The number of this report in its turn. */
     report?: number;
@@ -55,17 +55,16 @@ export interface SessionNews {
   /** Private ids of sessions that have ended for good, and why. By default, they were disconnected on purpose. */
   gone?: string[];
   reason?: UnrecoveredReason;
-  /** From version 2: they are gone only until their next report. */
-  isUnencodable?: boolean;
 }
 
-export function turnOf({ stay }: StoredSession): number {
-  return stay?.turn ?? 0;
+/** False for the sessions of 0.2.0 or older. */
+export function isReadable({ live = [], ended = [] }: SessionNews): boolean {
+  return live.concat(ended).every(({ stay }: Partial<StoredSession>) => stay?.login ?? stay?.failure);
 }
 
 /** If a change is missing, the result cannot be recovered. */
 export function withChanges(session: StoredSession, changes: readonly Change[]): StoredSession {
-  const stay = session.stay!;
+  const { stay } = session;
   if (stay.history === '') return session;
   let history = JSON.parse(stay.history) as History;
   let report = stay.report!;

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import { difference } from './history.js';
-import { type Change, type StoredSession, type SessionNews, turnOf, withChanges } from './session.js';
+import { type Change, type StoredSession, type SessionNews, withChanges } from './session.js';
 
 export interface KnownSession {
   session: StoredSession;
@@ -26,7 +26,6 @@ export interface Claim {
 
 export interface Holder {
   holder: string;
-  isOld: boolean;
 }
 
 export class Sessions {
@@ -74,27 +73,23 @@ export class Sessions {
 
   update(
     owner: string,
-    { isAll, live = [], changes = [], ended = [], gone = [], reason = 'disconnected', isUnencodable }: SessionNews,
+    { isAll, live = [], changes = [], ended = [], gone = [], reason = 'disconnected' }: SessionNews,
     now: number,
   ): void {
     if (isAll) for (const { session } of this.#liveAt(owner)) this.#all.delete(session.pid);
     for (const session of live) this.set({ session, owner, endedAt: undefined }, now);
     for (const change of changes) this.#change(owner, change, now);
     for (const session of ended) this.set({ session, owner, endedAt: now }, now);
-    for (const pid of gone) {
-      if (isUnencodable) this.#all.delete(pid);
-      else this.#end(pid, owner, reason, now);
-    }
+    for (const pid of gone) this.#end(pid, owner, reason, now);
   }
 
   set(next: KnownSession, now: number): void {
     const { session, owner } = next;
-    if (session.stay?.server !== owner) session.stay = undefined;
     const taken = this.#taken.get(session.pid);
     const known = this.#all.get(session.pid);
     if (this.#hasEnded(session.pid) && next.endedAt === undefined) this.#announceEnd(session.pid, this.#gone.get(session.pid)!.reason);
     // A silent server was alive, and knew more than it had reported. Or two servers have continued the session independently.
-    const isFork = known && session.stay && known.owner !== owner && turnOf(known.session) === turnOf(session);
+    const isFork = known && known.owner !== owner && known.session.stay.turn === session.stay.turn;
     const rival = taken && isSameTurn(taken, next) ? taken : isFork && upToDate(known);
     if (rival && !isSameState(rival.session, session)) this.#endInConflict(session.pid, owner, now);
     if (this.#hasEnded(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
@@ -107,10 +102,10 @@ export class Sessions {
   claim({ pid, released, silent }: Claim, by: string, now: number): StoredSession | Holder | UnrecoveredReason {
     const known = this.get(pid, now);
     if (!known) return this.#all.has(pid) ? 'expired' : (this.#gone.get(pid)?.reason ?? 'unknown');
-    const { session, owner, claimer = by } = known;
-    if (![by, ...released, ...silent].includes(claimer)) return { holder: claimer, isOld: false };
+    const { owner, claimer = by } = known;
+    if (![by, ...released, ...silent].includes(claimer)) return { holder: claimer };
     if (known.endedAt === undefined) {
-      if (!silent.includes(owner)) return { holder: owner, isOld: !session.stay };
+      if (!silent.includes(owner)) return { holder: owner };
       known.endedAt = now;
       this.#taken.set(pid, upToDate(known));
     }
@@ -136,7 +131,7 @@ export class Sessions {
   }
 
   #change(owner: string, change: Change, now: number): void {
-    const isFor = (known: KnownSession | undefined) => known?.owner === owner && turnOf(known.session) === change.turn;
+    const isFor = (known: KnownSession | undefined) => known?.owner === owner && known.session.stay.turn === change.turn;
     const known = this.#all.get(change.pid);
     const taken = this.#taken.get(change.pid);
     if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#endInConflict(change.pid, owner, now);
@@ -170,11 +165,11 @@ function isSameState(a: StoredSession, b: StoredSession): boolean {
 }
 
 function isSameTurn(a: KnownSession, b: KnownSession): boolean {
-  return a.owner === b.owner && turnOf(a.session) === turnOf(b.session);
+  return a.owner === b.owner && a.session.stay.turn === b.session.stay.turn;
 }
 
 /** Two servers have the same turn if they have asked different keepers. All keepers then choose the same one. */
 function isOutdated(next: KnownSession, known: KnownSession): boolean {
-  const lead = turnOf(known.session) - turnOf(next.session);
-  return next.session.stay !== undefined && (lead > 0 || (lead === 0 && known.owner < next.owner));
+  const lead = known.session.stay.turn - next.session.stay.turn;
+  return lead > 0 || (lead === 0 && known.owner < next.owner);
 }

@@ -3,7 +3,7 @@
 
 import { Type } from '../messages.js';
 import type { Peer, Peers } from '../peers.js';
-import { type Namespace, emptyNamespace, isOpen } from '../socket-io.js';
+import { type Namespace, emptyNamespace } from '../socket-io.js';
 import type { Wire } from '../wire.js';
 
 /** Interval between checks whether a standby is still needed. */
@@ -48,10 +48,8 @@ export class Standbys {
       await this.#peers.look(this.#peers.all());
       nextMs = performance.now() + INVITE_MS;
       const others = this.#others().filter(({ absentSince }) => absentSince === undefined || this.#wire.isInFailover);
-      const current = others.filter(({ uid }) => this.#peers.isCurrent(uid));
-      // An older server opens the namespace only for a user. After a drain, they are on their way.
-      if (current.length === 0) return others.length > 0 && !Object.values(this.#server.engine?.clients ?? {}).some(isOpen);
-      this.#wire.sendToNamespace('/', { type: Type.Standby, data: { namespace } }, current[invitations++ % current.length]!.uid);
+      if (others.length === 0) return false;
+      this.#wire.sendToNamespace('/', { type: Type.Standby, data: { namespace } }, others[invitations++ % others.length]!.uid);
       return true;
     };
   }
