@@ -111,8 +111,10 @@ export class Broker {
     });
   }
 
+  /** Numbers above 2⁵³, such as `incarnation`, are strings, because JSON cannot express a BigInt. */
   async status(): Promise<BrokerStatus> {
-    return (await this.#node.status()) as BrokerStatus;
+    const text = JSON.stringify(await this.#node.status(), (_name, value: unknown) => (typeof value === 'bigint' ? `${value}` : value));
+    return JSON.parse(text) as BrokerStatus;
   }
 
   /**

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import dgram from 'node:dgram';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -31,6 +32,15 @@ test('clients inside and outside of the process exchange messages', async (t) =>
   const heard = Promise.all([inside, outside].map(({ sub }) => once(sub, 'message')));
   assert.equal(await inside.pub.publish('news', 'hello'), 2);
   assert.deepEqual(await heard, [['news', 'hello'], ['news', 'hello']]);
+});
+
+test('the status of a member can be sent as JSON', async (t) => {
+  const peerAddr = `127.0.0.1:${await freePort()}`;
+  const broker = await Broker.start({ peerAddr, peers: [peerAddr], clusterSecretFile: Buffer.from(randomBytes(32).toString('hex')) });
+  t.after(() => broker.close());
+  await broker.ready();
+  const { incarnation } = JSON.parse(JSON.stringify(await broker.status()));
+  assert.ok((await (await fetch(`http://${broker.adminAddr}/status`)).text()).includes(`"incarnation":${incarnation},`));
 });
 
 test('an emitter reaches the clients of a server in the same process', async (t) => {
