@@ -28,7 +28,7 @@ BEFORE_VERSION = {
 }
 
 # The compiler, and the types that the client's source imports.
-BUILD_DEPENDENCIES = ["@types/node", "ioredis", "socket.io-adapter", "typescript"]
+BUILD_DEPENDENCIES = ["@types/node", "ioredis", "socket.io", "socket.io-adapter", "typescript"]
 
 # For `npx carillon`, which compiles the broker. Cargo reads the manifest and lists the targets of every member of the workspace.
 BROKER_SOURCE = [

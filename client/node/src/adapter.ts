@@ -1,10 +1,12 @@
 // An adapter for Socket.IO. Requests do not wait for dead servers, and a user recovers at any server, even after their own was killed.
 
 import { inspect } from 'node:util';
+import type { Socket } from 'socket.io';
 import type { Adapter } from 'socket.io-adapter';
 import { CarillonAdapter } from './adapter/carillon-adapter.js';
 import { type Clients, checkClients } from './adapter/clients.js';
 import { Budget } from './adapter/recovery/budget.js';
+import type { Identify } from './adapter/recovery/identification.js';
 import { RedisEmitter } from './adapter/redis-emitter.js';
 import { CarillonError } from './error.js';
 
@@ -21,7 +23,16 @@ declare module 'socket.io-adapter' {
   }
 }
 
+/** Undefined or null for a guest. */
+export type UserId = string | number | bigint | undefined | null;
+
 export interface AdapterOptions {
+  /**
+   * Says who the user of a socket is. A session continues only for the same id, whatever has become of the token. It is called after the
+   * middleware and before your handler of `connection`, and `socket.data` then has only what the middleware has just stored.
+   * Default: the fields `user`, `userId` and `username`, in `socket.data` or on the socket.
+   */
+  identify?(socket: Socket): UserId | PromiseLike<UserId>;
   /** Prefix of all channel names. It separates applications that share a broker. Default: `carillon`. */
   prefix?: string;
   /** The rooms for `countUsers` and `watchUsers`: all, or those that a function of the name accepts. Default: none. */
@@ -40,7 +51,9 @@ export interface AdapterOptions {
  */
 export function createAdapter(clients: Clients, options: AdapterOptions = {}): (namespace: Adapter['nsp']) => Adapter {
   checkClients('createAdapter', clients);
-  const { prefix = 'carillon', counts = false, subscriptionMode = 'static', redisEmitter = false } = options;
+  const { prefix = 'carillon', counts = false, subscriptionMode = 'static', redisEmitter = false, identify } = options;
+  if (identify !== undefined && typeof identify !== 'function')
+    throw new CarillonError('INVALID', `identify is ${inspect(identify)}; use a function, such as (socket) => socket.data.user.id`);
   if (!['static', 'dynamic'].includes(subscriptionMode))
     throw new CarillonError('INVALID', `subscriptionMode is ${subscriptionMode}; use "static" or "dynamic"`);
   if (typeof counts !== 'boolean' && typeof counts !== 'function')
@@ -56,6 +69,7 @@ export function createAdapter(clients: Clients, options: AdapterOptions = {}): (
   const settings = {
     clients,
     prefix,
+    identify: identify as Identify | undefined,
     isDynamic: subscriptionMode === 'dynamic',
     isCounted: counts === true ? () => true : counts || undefined,
     redisEmitter: redisEmitter === false ? undefined : new RedisEmitter(redisEmitter === true ? 'socket.io' : redisEmitter),

@@ -39,6 +39,19 @@ beside(LAST_RELEASE, (dist) => {
     assert.ok(await returnTo(next, user));
   });
 
+  test('a refreshed token recovers in both directions, and another person does not', async (t) => {
+    const application = new Application(t, broker.url, { skipMiddlewares: false });
+    const old = await application.add('static', broker.url, { dist: dist() });
+    const next = await application.add('static', broker.url, { adapter: { identify: (socket) => socket.data.user } });
+    for (const { io } of [old, next]) io.use((socket, done) => done(void Object.assign(socket, { role: 'member' }, { data: { ...socket.data, user: socket.handshake.auth.name } })));
+    const user = await old.connectWith({ auth: { name: 'ann', iat: 0 } });
+    for (const [server, name, isRecovered] of [[next, 'ann', true], [old, 'ann', true], [next, 'bob', false], [old, 'eve', false]]) {
+      await leave(user);
+      user.client.auth = { name, iat: user.client.auth.iat + 1 };
+      assert.equal(await returnTo(server, user), isRecovered, name);
+    }
+  });
+
   for (const oldMode of MODES) {
     for (const mode of MODES) {
       test(`a user moves from ${oldMode} to ${mode}, back, and again`, async (t) => {

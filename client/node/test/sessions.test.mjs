@@ -10,28 +10,17 @@ import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { synchronize } from '../dist/adapter.js';
 import { drain } from '../dist/index.js';
 import { REASONS } from '../dist/unrecovered.js';
-import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
+import { hang, leave, returnTo, tell } from './pods/application.mjs';
 import { LocalServer } from './pods/local-server.mjs';
+import { outcomeAt, recordWarnings, socketOf, startPair } from './pods/pair.mjs';
 import { until } from './pods/until.mjs';
 
 let broker;
 before(async () => (broker = await Broker.start()));
 after(() => broker?.stop());
 
-const socketOf = ({ io }, { client }) => io.of(client.nsp).sockets.get(client.id);
-const outcomeAt = async (server, user) => ((await returnTo(server, user)) ? 'recovered' : server.reasons.at(-1));
 const leaveOnBothSides = (user) => Promise.all([once(user.socket, 'disconnect'), leave(user)]);
-
-async function startTwo(t, mode, more, recovery = { skipMiddlewares: false }) {
-  const application = new Application(t, broker.url, recovery);
-  const [first, second] = [await application.add(mode, broker.url, more), await application.add(mode, broker.url, more)];
-  await application.keepers();
-  async function killFirst(user) {
-    await synchronize(first.io);
-    await Promise.all([application.kill(first), leave(user)]);
-  }
-  return { application, first, second, killFirst };
-}
+const startTwo = (t, ...more) => startPair(t, broker.url, ...more);
 
 for (const mode of ['static', 'dynamic']) {
   const start = (t, ...more) => startTwo(t, mode, ...more);
@@ -244,51 +233,53 @@ test('a sign-out beside a second namespace ends the session', async (t) => {
   assert.equal(await outcomeAt(first, user), 'disconnected');
 });
 
-test('another auth recovers only if the middleware finds the same user', async (t) => {
-  const { first } = await startTwo(t, 'static');
-  first.io.use((socket, next) => {
-    socket.data.user ??= socket.handshake.auth.user;
-    next();
-  });
-  const user = await first.connect();
-  const steps = [[{ token: 1 }, 'auth'], [{ user: 'ann' }, 'auth'], [{ user: 'ann', token: 2 }, 'recovered'], [{ user: 'bob' }, 'auth']];
-  for (const [auth, outcome] of steps) {
-    socketOf(first, user).join('private');
-    await leave(user);
-    user.client.auth = auth;
-    assert.equal(await outcomeAt(first, user), outcome);
-    const { data, rooms, handshake } = socketOf(first, user);
-    assert.deepEqual([data.user, rooms.has('private'), handshake.auth], [auth.user, outcome === 'recovered', auth]);
-  }
-});
-
-const DOUBTFUL = {
-  'stores no user': (socket) => (socket.data.language = 'en'),
-  'stores a user that JSON hides': (socket) => (socket.user = new Map([['name', socket.handshake.auth.name]])),
-  'resets data': (socket) => Object.assign(socket.data, { user: 'ann', isMuted: false }),
-  'joins a room again': (socket) => Object.assign(socket, { user: 'ann' }).join('lobby'),
+const TOO_LATE = {
+  'a leave in disconnecting': (socket) => socket.on('disconnecting', function tidyUp() { socket.leave('a'); }),
+  'a late join': (socket) => socket.on('disconnect', () => setImmediate(function tidyUp() { socket.join('b'); })),
+  'a late kick': (socket) => socket.on('disconnect', () => setImmediate(function tidyUp() { socket.disconnect(); })),
+  'a late change of data': (socket) => socket.on('disconnect', () => setImmediate(function tidyUp() { socket.data.isIdle = true; })),
 };
-for (const [what, middleware] of Object.entries(DOUBTFUL)) {
-  test(`another auth ends the session if the middleware ${what}`, async (t) => {
-    const { first } = await startTwo(t, 'static');
-    first.io.use((socket, next) => next(void middleware(socket)));
-    const user = await first.connect();
-    user.socket.data.isMuted = true;
-    user.socket.leave('lobby');
-    await leave(user);
-    user.client.auth = { name: 'bob' };
-    assert.equal(await outcomeAt(first, user), 'auth');
+for (const [what, prepare] of Object.entries(TOO_LATE)) {
+  test(`${what} gets one warning with its stack`, async (t) => {
+    const [warnings, { first }] = [recordWarnings(t), await startTwo(t, 'static')];
+    for (const user of [await first.connect('a'), await first.connect('a')]) {
+      prepare(user.socket);
+      await leaveOnBothSides(user);
+      await synchronize(first.io);
+      assert.equal(await returnTo(first, user), false);
+    }
+    assert.deepEqual(warnings('CARILLON_LATE_CHANGE').map((text) => /at \S*tidyUp .*sessions\.test\.mjs/.test(text)), [true]);
   });
 }
 
-test('middleware that recovered users skip gets one warning', async (t) => {
-  const { mock } = t.mock.method(process, 'emitWarning', () => {});
-  for (const [recovery, warnings] of [[{ skipMiddlewares: false }, 0], [{}, 1]]) {
-    const { first, second } = await startTwo(t, 'static', {}, recovery);
-    first.io.use((_socket, next) => next());
-    for (const server of [first, first, second]) await server.connect();
-    assert.equal(mock.calls.filter((call) => /skipMiddlewares: false/.test(call.arguments[0])).length, warnings);
-  }
+test('a handler that fails ends the session, and its error stays unhandled', async (t) => {
+  const { first, second } = await startTwo(t, 'static');
+  const [error, listeners] = [new Error('no database'), process.listeners('unhandledRejection')];
+  t.after(() => listeners.forEach((listener) => process.on('unhandledRejection', listener)));
+  const unhandled = once(process.removeAllListeners('unhandledRejection'), 'unhandledRejection');
+  first.io.on('connection', () => nextTurn().then(() => Promise.reject(error)));
+  const user = await first.connect('a');
+  assert.equal((await unhandled)[0], error);
+  await leave(user);
+  assert.equal(await outcomeAt(second, user), 'unfinished');
+});
+
+test('a change of data is stored without a look at idle sockets', async (t) => {
+  const { application, first, second } = await startTwo(t, 'static');
+  let looks = 0;
+  first.io.use((socket, next) => next(void (socket.data.probe = { toJSON: () => void (looks += 1) })));
+  const [user] = [await first.connect(), await first.connect()];
+  let isStored = false;
+  second.carillon.sub.on('message', (_channel, text) => (isStored ||= text.includes('"name":"ann"')));
+  await synchronize(first.io);
+  delete user.socket.data.probe;
+  looks = 0;
+  user.socket.data.name = 'ann';
+  await until('the change is stored', () => isStored);
+  assert.equal(looks, 0);
+  await Promise.all([application.kill(first), leave(user)]);
+  assert.ok(await returnTo(second, user));
+  assert.deepEqual(socketOf(second, user).data, { name: 'ann' });
 });
 
 test('the manual has a row for each reason', () => {

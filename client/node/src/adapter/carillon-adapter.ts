@@ -18,12 +18,13 @@ import { type Broadcast, type Content, type Message, type Packet, Type, audience
 import { Peers, VERSION } from './peers.js';
 import { type Answer, LateError, Questions } from './questions.js';
 import type { Budget } from './recovery/budget.js';
+import type { Identify } from './recovery/identification.js';
 import { Recovery } from './recovery/recovery.js';
 import { Standbys } from './recovery/standbys.js';
 import type { RedisEmitter } from './redis-emitter.js';
 import { isPortable } from './room-name.js';
 import { Routes } from './routes.js';
-import { type Namespace, postponeCleanup } from './socket-io.js';
+import { type Namespace, checkNames, closeWithServer, postponeCleanup } from './socket-io.js';
 import { Wire } from './wire.js';
 
 const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck]);
@@ -38,6 +39,7 @@ export interface Settings {
   isCounted: ((room: Room) => boolean) | undefined;
   redisEmitter: RedisEmitter | undefined;
   budget: Budget;
+  identify: Identify | undefined;
 }
 
 export class CarillonAdapter extends ClusterAdapter {
@@ -74,7 +76,11 @@ export class CarillonAdapter extends ClusterAdapter {
 
   constructor(nsp: Namespace, settings: Settings, isStandby = false) {
     super(nsp);
-    const { clients, prefix, isDynamic, isCounted, redisEmitter, budget } = settings;
+    const { clients, prefix, isDynamic, isCounted, redisEmitter, budget, identify } = settings;
+    if (nsp.name === '/') {
+      checkNames(nsp);
+      closeWithServer(this);
+    }
     // Socket.IO does not close an adapter that it replaces, which would still count as a server.
     if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
     const recovery = nsp.server.opts.connectionStateRecovery;
@@ -94,7 +100,7 @@ export class CarillonAdapter extends ClusterAdapter {
 
     if (isDynamic) this.#routes = new Routes(this, wire, peers, (message) => message.uid === this.uid || this.#apply(message));
     if (keptMs !== undefined)
-      this.#recovery = new Recovery({ adapter: this, wire, peers, routes: this.#routes, budget, keptMs, isStandby });
+      this.#recovery = new Recovery({ adapter: this, wire, peers, routes: this.#routes, budget, identify, keptMs, isStandby });
     if (this.#recovery && nsp.name === '/')
       this.#standbys = new Standbys(nsp, wire, peers, (other) => new CarillonAdapter(other, settings, true));
     this.#endCleanup = postponeCleanup(

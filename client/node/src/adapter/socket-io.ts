@@ -1,8 +1,10 @@
-// Where the adapter needs more of Socket.IO than its interface for adapters. No other file uses names that begin with an underscore.
+// Where the adapter needs more of Socket.IO than its interface for adapters. No other file of it uses names that begin with an underscore.
 
 import type { EventEmitter } from 'node:events';
 import type { Writable } from 'node:stream';
-import type { Adapter, Room, SocketId } from 'socket.io-adapter';
+import { types } from 'node:util';
+import { type Adapter, ClusterAdapter, type Room, type SocketId } from 'socket.io-adapter';
+import { CarillonError } from '../error.js';
 
 /** Interval between checks whether an empty child namespace is still needed. */
 const REVIEW_MS = 500;
@@ -10,6 +12,15 @@ const CONNECT_PACKET = 0;
 const FIRST_POLL_BYTES = 8 * 1024;
 /** An application can use the name `pid` for something else, such as the number of a player. */
 const PRIVATE_ID = /^[\w-]{20}$/;
+
+/** As in `peerDependencies`. */
+const SUPPORTED = 'socket.io ^4.6.0 and socket.io-adapter ^2.5.5';
+/** What is no part of Socket.IO's documented interface, so that any release can rename it. */
+const NAMES_OF_NAMESPACE = ['_add', '_createSocket', '_doConnect', '_fns', '_ids', '_onServerSideEmit', '_remove', 'emitReserved'];
+const NAMES_OF_SOCKET = ['_cleanup', '_error', '_onclose', 'leaveAll', 'ondisconnect', 'packet', 'pid'];
+
+// The adapter's class extends it, so this cannot wait for `createAdapter`.
+if (!ClusterAdapter) throw unsupported('ClusterAdapter in socket.io-adapter');
 
 export interface Connection {
   readyState: string;
@@ -22,7 +33,8 @@ export interface Connection {
 
 export type Auth = { pid?: unknown; offset?: unknown };
 
-type Client = { conn: Connection };
+type Client = { conn: Connection; request?: { headers: Headers } };
+type Headers = { cookie?: string };
 
 /** Socket.IO emits its own events, such as `connection`, through `emitReserved`. */
 export interface Emitter extends Pick<EventEmitter, 'rawListeners'> {
@@ -38,7 +50,8 @@ export interface Socket {
   data: unknown;
   client: Client;
   conn: Connection;
-  handshake: { auth: Auth };
+  handshake: { auth: Auth; headers: Headers };
+  use(middleware: (event: unknown, next: () => void) => void): unknown;
   join(rooms: Room | Room[]): unknown;
   leave(room: Room): unknown;
   leaveAll(): void;
@@ -56,11 +69,15 @@ export interface Namespace extends Emitter {
   adapter?: Adapter;
   sockets: Map<SocketId, Socket>;
   server: {
-    opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number; skipMiddlewares?: boolean } };
+    opts: {
+      connectionStateRecovery?: { maxDisconnectionDuration?: number; skipMiddlewares?: boolean };
+      cleanupEmptyChildNamespaces?: boolean;
+    };
     sockets?: { adapter: Adapter };
+    _nsps: Map<string, { adapter: Adapter }>;
+    close(done?: (error?: Error) => void): unknown;
     engine?: { clients: Record<string, Connection> };
   };
-  _preConnectSockets?: Map<SocketId, Socket>;
   _fns: unknown[];
   _add(client: Client, auth: Auth, connected?: (socket: Socket) => void): unknown;
   _createSocket(client: Client, auth: Auth): Promise<Socket>;
@@ -68,21 +85,73 @@ export interface Namespace extends Emitter {
   _remove(socket: { id: SocketId }): void;
 }
 
+/** The socket to connect. After `repeat`, the client arrives again, without its private id. */
+export type Entrance = Socket | 'repeat';
+
 export interface SocketHooks {
-  /** Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. */
-  arrive(connection: Connection, auth: Auth, isRepeated: boolean, create: () => Promise<Socket>): Promise<Socket>;
-  /** Called when the middleware has accepted a socket. After `false`, the client arrives again (`isRepeated`), and gets another socket. */
-  accept(socket: Socket): boolean;
+  /**
+   * Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. `first` is the socket
+   * that has led to a `repeat`.
+   */
+  arrive(
+    connection: Connection,
+    credentials: Socket['handshake'],
+    first: Socket | undefined,
+    create: () => Promise<Socket>,
+  ): Promise<Socket>;
+  /** Called when the middleware has accepted a socket. */
+  accept(socket: Socket): Promise<Entrance>;
   /** Called when a socket has ended or was rejected, before it leaves its rooms. */
   end(socket: Socket): void;
   /** Called for the end of a connected socket. `close` runs the listeners of `disconnecting`, `end`, and those of `disconnect`. */
   disconnect(socket: Socket, close: () => void): void;
 }
 
+/** Throws if this Socket.IO lacks a name. A hook with such a name would silently never run. */
+export function checkNames(nsp: Namespace): void {
+  requireNames('Namespace', nsp, NAMES_OF_NAMESPACE);
+  requireNames('Server', nsp.server, ['_nsps']);
+  if (!nsp.server.opts.connectionStateRecovery) return;
+  // Only a namespace knows the class of its sockets. It creates one a moment later, so this error is an unhandled rejection.
+  const nobody = { conn: {} as Connection, request: { headers: {}, connection: {} } };
+  const created = (Object.getPrototypeOf(nsp) as Namespace)._createSocket.call(nsp, nobody, {});
+  void created.then(
+    (socket) => requireNames('Socket', socket, NAMES_OF_SOCKET),
+    () => {},
+  );
+}
+
+function requireNames(owner: string, object: object, names: string[]): void {
+  const missing = names.filter((name) => !(name in object));
+  if (missing.length > 0) throw unsupported(missing.map((name) => `${owner}.${name}`).join(', '));
+}
+
+function unsupported(missing: string): CarillonError {
+  return new CarillonError(
+    'INVALID',
+    `carillon/adapter cannot use this version of Socket.IO, which lacks ${missing}; install ${SUPPORTED}`,
+  );
+}
+
+/** Before Socket.IO 4.8, `io.close()` does not wait for the adapters, which may have to pass on sessions. In 4.6, it does not even close them. */
+export function closeWithServer(adapter: Adapter): void {
+  const nsp = adapter.nsp as Namespace;
+  const { server } = nsp;
+  const { close } = server;
+  if (types.isAsyncFunction(Object.getPrototypeOf(server).close)) return;
+  server.close = (done) => {
+    if (nsp.adapter !== adapter) return close.call(server, done);
+    const stopped = new Promise<Error | undefined>((resolve) => close.call(server, resolve));
+    const closed = Promise.all(Array.from(server._nsps.values(), (each) => each.adapter.close()));
+    void Promise.all([stopped, closed]).then(([error]) => done?.(error));
+    return closed;
+  };
+}
+
 export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   const nsp = adapter.nsp as Namespace;
   const { _createSocket: create, _doConnect: connect } = nsp;
-  const repeated = new WeakSet<Auth>();
+  const repeated = new WeakMap<Auth, Socket>();
   // `io.adapter(…)` can replace an adapter.
   const isActive = () => nsp.adapter === adapter;
 
@@ -91,8 +160,9 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     // Applications show and log the handshake, and the private id is a credential.
     const { pid, ...rest } = given;
     const auth = typeof pid === 'string' && PRIVATE_ID.test(pid) ? rest : given;
-    const isRepeated = repeated.has(given);
-    return hooks.arrive(client.conn, auth, isRepeated, async () => {
+    const first = repeated.get(given);
+    repeated.delete(given);
+    return hooks.arrive(client.conn, { auth, headers: client.request?.headers ?? {} }, first, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
       const socket = await create.call(nsp, client, { pid, offset: auth.offset ?? '' });
       const { _cleanup: cleanUp, _onclose: close } = socket;
@@ -104,24 +174,29 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
       socket._onclose = (reason, description) =>
         socket.connected && hooks.disconnect(socket, () => close.call(socket, reason, description));
       // The middleware has accepted this `auth` before, so it was good for one use. The client reconnects with a new one.
-      if (isRepeated) socket._error = () => client.conn.close();
+      if (first && middlewareOf(nsp) === 'runs') socket._error = () => client.conn.close();
       return socket;
     });
   };
 
   nsp._doConnect = (socket, connected) => {
-    if (!isActive() || hooks.accept(socket)) {
-      if (!socket.recovered) return connect.call(nsp, socket, connected);
-      const write = holdWrites(socket.conn);
-      return connect.call(nsp, socket, () => {
-        write();
-        connected?.(socket);
-      });
-    }
-    discard(socket);
-    repeated.add(socket.handshake.auth);
-    nsp._add(socket.client, socket.handshake.auth, connected);
+    if (!isActive()) return connect.call(nsp, socket, connected);
+    // Outside of the promise, because an exception in a listener of `connection` must stay an uncaught one.
+    void hooks.accept(socket).then((entrance) => queueMicrotask(() => enter(socket, entrance, connected)));
   };
+
+  function enter(accepted: Socket, entrance: Entrance, connected?: (socket: Socket) => void): void {
+    if (!isOpen(accepted.conn)) return accepted._cleanup();
+    if (entrance === 'repeat') {
+      repeated.set(accepted.handshake.auth, accepted);
+      return void nsp._add(accepted.client, accepted.handshake.auth, connected);
+    }
+    const write = entrance.recovered ? holdWrites(entrance.conn) : undefined;
+    connect.call(nsp, entrance, () => {
+      write?.();
+      connected?.(entrance);
+    });
+  }
 }
 
 /** The result sends what was held in one write. That is cheaper, and a short replay arrives together with its packet CONNECT. */
@@ -181,13 +256,15 @@ export function emptyNamespace(name: string, server: Namespace['server']): Names
  * postpones it while the namespace is needed. `prepare` runs before the decision. Returns the function that prevents the cleanup.
  */
 export function postponeCleanup(nsp: Namespace, isBusy: () => boolean, prepare: () => unknown): () => void {
+  if (!nsp.server.opts.cleanupEmptyChildNamespaces) return () => {};
+  const sockets = trackSockets(nsp);
   let timer: NodeJS.Timeout | undefined;
   let hasEnded = false;
   // Socket.IO installs the cleanup after it has created the adapter.
   queueMicrotask(() => {
     if (!Object.hasOwn(nsp, '_remove')) return;
     const removeAndClean = nsp._remove;
-    const isNeeded = () => isBusy() || [...(nsp._preConnectSockets?.values() ?? [])].some(({ conn }) => isOpen(conn));
+    const isNeeded = () => isBusy() || [...sockets].some(({ conn }) => isOpen(conn));
     const review = async () => {
       if (!hasEnded && !isNeeded()) await prepare();
       clearTimeout(timer);
@@ -202,6 +279,22 @@ export function postponeCleanup(nsp: Namespace, isBusy: () => boolean, prepare: 
     };
   });
   return () => (hasEnded = true);
+}
+
+/** The sockets of a namespace, also those whose middleware is still running. */
+function trackSockets(nsp: Namespace): ReadonlySet<Socket> {
+  const [sockets, create] = [new Set<Socket>(), nsp._createSocket];
+  nsp._createSocket = async (client, auth) => {
+    const socket = await create.call(nsp, client, auth);
+    const cleanUp = socket._cleanup;
+    sockets.add(socket);
+    socket._cleanup = () => {
+      sockets.delete(socket);
+      cleanUp.call(socket);
+    };
+    return socket;
+  };
+  return sockets;
 }
 
 export function isOpen({ readyState }: Connection): boolean {

@@ -4,5 +4,5 @@ import { load } from '../pods/builds.mjs';
 
 export const { connect, countUsers, createAdapter, createEmitter, drain, synchronize } = await load();
 
-// Many programs skip the middleware on purpose.
-process.removeAllListeners('warning').on('warning', (warning) => warning.code === 'CARILLON_SKIPPED_MIDDLEWARE' || console.warn(warning));
+// Programs cause the adapter's warnings on purpose.
+process.removeAllListeners('warning').on('warning', (warning) => warning.code?.startsWith('CARILLON_') || console.warn(warning));

@@ -11,9 +11,7 @@ export async function connect(world, step) {
   if (user.client.connected) user[step.hang ? 'hang' : 'break']();
   world.readInbox(user);
   if (step.lower !== undefined) user.lowerOffset(step.lower);
-  if (step.login) user.auth[step.login] += 1;
-  // Only the middleware can tell that a new token is of the same person.
-  if (user.session && (step.login === 'account' || (step.login && world.program.skipMiddlewares))) user.session.isEnded = true;
+  if (step.login && !user.credentials.change(step.login, world.program) && user.session) user.session.isEnded = true;
   const attempt = prepare(world, user, step);
   if (user.session) user.session.link = 'moving';
   user.socket = undefined;
@@ -97,7 +95,7 @@ function excuseOf({ broker, fleet }, { session, ledger, attempt }, reason) {
   return session.excuse;
 }
 
-/** Each step ends with `synchronize`, so `socket.data` is current even after a kill. */
+/** Each step waits until `socket.data` is stored, so it is current even after a kill. */
 function checkData({ name, session, attempt: { id, socket } }) {
   const { owner, version } = socket.data;
   if (id !== session.id || owner !== id || version !== session.version) throw new Fault('wrong data', `${name} has ${JSON.stringify(socket.data)}, not version ${session.version} of ${session.id}`);

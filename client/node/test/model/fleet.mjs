@@ -4,9 +4,10 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Emitter } from '@socket.io/redis-emitter';
-import { Server } from 'socket.io';
+import { Server } from '../pods/builds.mjs';
 import { connect, createAdapter, createEmitter, drain, synchronize } from './build.mjs';
 import { Fault } from './fault.mjs';
+import { identify } from './login.mjs';
 
 /** Longer than any program: only a step ends a session or a hanging connection. */
 const NEVER_MS = 3_600_000;
@@ -15,6 +16,8 @@ const BARRIER_REPEAT_MS = 250;
 export class Fleet {
   /** Why a socket has not recovered, by its id. */
   reasons = new Map();
+  /** The last `socket.data.version` that a server has sent to the keepers, by the id of the socket. */
+  storedVersions = new Map();
   #prefix = randomUUID();
   #running = new Map();
   #clients = new Set();
@@ -39,8 +42,10 @@ export class Fleet {
     sub.on('pmessage', (_pattern, _channel, text) => {
       const { uid, data } = text.startsWith('{') ? JSON.parse(text) : {};
       if (data?.keeper) this.#keepers.set(uid, data.keeper);
+      const stored = [...(data?.live ?? []).map((session) => session.data), ...(data?.changes ?? []).flatMap((change) => change.data ?? [])];
+      for (const { owner, version } of stored) this.storedVersions.set(owner, version);
     });
-    await sub.psubscribe(`${this.#prefix}#${this.namespace}#`);
+    await sub.psubscribe(`${this.#prefix}#${this.namespace}#`, `${this.#prefix}#${this.namespace}#room[#]`);
   }
 
   /** The servers for users that have the namespace now. */
@@ -163,7 +168,8 @@ export class Fleet {
     const carillon = twin?.carillon ?? this.#connect();
     const subscriptionMode = mode === 'mixed' ? (name % 3 === 1 ? 'static' : 'dynamic') : mode;
     const redisEmitter = this.hasRedisEmitter ? `redis-${this.#prefix}` : undefined;
-    const adapter = twin && name < 2 ? twin.io.adapter() : createAdapter(carillon, { prefix: this.#prefix, subscriptionMode, redisEmitter, counts: true });
+    const options = { prefix: this.#prefix, subscriptionMode, redisEmitter, counts: true, identify: this.#program.identify && identify };
+    const adapter = twin && name < 2 ? twin.io.adapter() : createAdapter(carillon, options);
     const http = createServer();
     const io = new Server(http, {
       adapter,

@@ -7,9 +7,9 @@ const USERS = ['ann', 'bob', 'eve'];
 const WORKERS = ['worker', 'emitter', 'redisEmitter'];
 export const FEATURES = [
   ...WORKERS,
-  ...['child', 'twins', 'skipMiddlewares', 'polling'],
+  ...['child', 'twins', 'skipMiddlewares', 'polling', 'identify', 'lazy'],
   ...['hang', 'quit', 'remount', 'drain', 'close', 'kill', 'killNode', 'gap'],
-  ...['awaits', 'finish', 'leaveAll', 'login'],
+  ...['awaits', 'finish', 'leaveAll', 'login', 'edit'],
   ...['reject', 'slow', 'lower', 'breaks', 'during', 'burst', 'commands', 'kick', 'data'],
   ...['except', 'volatile', 'local', 'ack', 'binary', 'mutate', 'text', 'large'],
 ];
@@ -53,16 +53,17 @@ export function generate(seed, mode, without = []) {
       if (name === 'gap') return { do: name, server, ...burst(5) };
       return ['start', 'killNode'].includes(name) ? { do: name, server } : { do: name, server, ...option('moveTo', 2, () => random(servers)), ...during };
     }
+    if (!absent.has('edit') && random(12) === 0) return { do: 'edit', user, ...flags(3, 'waits') };
     if (random(2)) return { do: choose(['break', 'break', 'hang', 'hang', 'quit', 'remount', 'finish', 'finish']), user };
     const trouble = pick([
       option('reject', 2),
       option('lower', 2, () => random(8)),
       option('breaks', 2, () => pick(['request', 'middleware', 'reply'])),
-      option('login', 2, () => pick(['token', 'account'])),
+      option('login', 2, () => pick(['token', 'token', 'account', 'cookie', 'logout'])),
     ]);
     return { do: 'connect', user, server, ...flags(2, 'hang', 'slow'), ...handler(), ...trouble, ...during };
   }
 
   const arrivals = users.map((user) => ({ do: 'connect', user, server: random(servers), ...handler() }));
-  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares'), ...flags(2, 'polling'), steps: [...arrivals, ...some(50, step)] };
+  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares', 'identify'), ...flags(2, 'polling', 'lazy'), steps: [...arrivals, ...some(50, step)] };
 }

@@ -26,6 +26,9 @@ export const REGRESSIONS = {
   'leaveAll disconnects nobody': { steps: [connect(1), send('ann', { do: 'leaveAll', socket: 'ann', room: 'red' }), connect(0)] },
   'a gap ends the sessions of its server': { steps: [connect(1), send(0, join), { do: 'gap', server: 1, from: 0, actions: [emit, leave] }] },
   'another account gets a new session': { steps: [connect(1), connect(0, { login: 'token' }), connect(1, { login: 'account' })] },
+  'another cookie gets a new session': { steps: [connect(1), connect(0, { login: 'cookie' })] },
+  'a guest does not get the session of a user': { steps: [connect(1), connect(0, { login: 'logout' })] },
+  'data that a handler has changed survives a kill': { steps: [connect(1), { do: 'edit', user: 'ann', waits: true }, { do: 'kill', server: 1, moveTo: 0 }] },
   'a local command applies in a reopened namespace': {
     child: true,
     steps: [connect(0, { user: 'bob' }), connect(2, { user: 'eve' }), connect(1), away, send(1, { ...join, local: true })],

@@ -4,7 +4,7 @@ import { act, flow, send, senderOf, settle } from './actions.mjs';
 import { connect } from './connect.mjs';
 import { LATE_ROOM } from './handler.mjs';
 
-export const STEPS = { connect, send, break: sever, hang, quit, remount, finish, gap, start, drain: stop, close: stop, kill: stop, killNode };
+export const STEPS = { connect, send, break: sever, hang, quit, remount, finish, edit, gap, start, drain: stop, close: stop, kill: stop, killNode };
 
 async function sever(world, step) {
   const user = world.user(step.user);
@@ -53,6 +53,17 @@ async function finish(world, step) {
   else session.isEnded = true;
   await world.patience.within('a late join', handler.finish());
   await world.fleet.barrier(session.firstServer);
+}
+
+/** An event handler changes `socket.data`. Nothing calls `synchronize` before the change is stored. */
+async function edit(world, { user: name, waits = false }) {
+  const { client, session } = world.user(name);
+  // The data of a session that cannot be recovered is not stored.
+  if (!client.connected || session.handler || session.server.hadGap) return;
+  const version = (session.version += 1);
+  await world.patience.within('an edit', client.emitWithAck('edit', version, waits));
+  await world.patience.until('data not stored', name, () => world.fleet.storedVersions.get(session.id) === version);
+  await world.fleet.barrier(session.server);
 }
 
 /** A server misses the actions of another sender. */

@@ -1,6 +1,7 @@
 // A real Socket.IO client with a network that can fail. It records raw packets, so that it sees events to a rejected user, too.
 
 import { Manager } from 'socket.io-client';
+import { Credentials } from './login.mjs';
 
 const EVENT_TYPES = new Set([2, 5]);
 
@@ -17,8 +18,7 @@ export class User {
   offsets = [];
   /** Until the next offset arrives, or a new session begins. */
   isLowered = false;
-  /** A new `token` is the same person, and a new `account` another one. */
-  auth = { account: 0, token: 0 };
+  credentials = new Credentials();
   /** For each connection that hangs, the function that ends it at the server. */
   #hanging = [];
 
@@ -44,7 +44,7 @@ export class User {
     this.attempt = attempt;
     this.client.io.uri = url;
     this.client.io.opts.query = { attempt: attempt.number };
-    this.client.auth = { ...this.auth };
+    ({ auth: this.client.auth, headers: this.client.io.opts.extraHeaders } = this.credentials.handshake);
     this.client.connect();
     if (!attempt.breaks) return;
     // The first packet is the request. The client hears nothing after it.

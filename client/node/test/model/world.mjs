@@ -1,5 +1,6 @@
 // Runs one program against real servers and against the model, and compares them after each step.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { WAIT_MS_MAX } from '../pods/until.mjs';
 import { countUsers } from './build.mjs';
@@ -7,10 +8,14 @@ import { Fault } from './fault.mjs';
 import { Fleet } from './fleet.mjs';
 import { ROOMS } from './generate.mjs';
 import { Handler } from './handler.mjs';
+import { storeUser } from './login.mjs';
 import { Model } from './model.mjs';
 import { Patience } from './patience.mjs';
 import { STEPS } from './steps.mjs';
 import { User } from './user.mjs';
+
+/** For so long, a handler can wait before it changes `socket.data`. */
+const EDIT_MS = 1_000;
 
 export class World {
   model = new Model();
@@ -73,7 +78,7 @@ export class World {
     const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.query.attempt], { socket });
     namespace.use((socket, next) => {
       const { released, reject } = attemptOf(socket);
-      socket.user = socket.handshake.auth.account;
+      storeUser(socket, this.program);
       void released.then(() => next(reject ? new Error('rejected') : undefined));
     });
     namespace.on('connection', (socket) => {
@@ -81,7 +86,12 @@ export class World {
       if ('pid' in socket.handshake.auth) this.patience.fail(new Fault('private id in the handshake', socket.id));
       const holders = this.attempts.filter((other) => other.socket?.connected && other.socket.id === socket.id);
       if (holders.length > 1) this.patience.fail(new Fault('two holders', `session ${socket.id}`));
-      if (!socket.recovered) socket.data = { owner: socket.id, version: 0 };
+      if (!socket.recovered) socket.data = { ...socket.data, owner: socket.id, version: 0 };
+      const { data } = socket;
+      socket.on('edit', async (version, waits, answer) => {
+        if (waits) await pause(EDIT_MS);
+        answer((data.version = version));
+      });
       socket.on('flush', (answer) => answer());
       if (socket.recovered || !attempt.awaits) return undefined;
       attempt.handler = new Handler(socket, attempt.awaits === 'promise');

@@ -7,6 +7,9 @@ import { fileURLToPath } from 'node:url';
 
 const PACKAGE = fileURLToPath(new URL('../..', import.meta.url));
 
+/** SOCKET_IO names another version: `socket.io-oldest`. */
+export const { Server } = await import(process.env.SOCKET_IO ?? 'socket.io');
+
 /** The exports of a build; older ones have fewer. CARILLON_DIST names another build, to compare it. */
 export async function load(dist = process.env.CARILLON_DIST ?? join(PACKAGE, 'dist')) {
   const files = ['index.js', 'adapter.js', 'emitter.js'].map((name) => join(dist, name)).filter(existsSync);

@@ -2,9 +2,8 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { Server } from 'socket.io';
 import { io as connectUser } from 'socket.io-client';
-import { load } from './builds.mjs';
+import { Server, load } from './builds.mjs';
 
 export class LocalServer {
   errors = [];
@@ -31,8 +30,13 @@ export class LocalServer {
     return this.connectTo('/', ...rooms);
   }
 
-  async connectTo(namespace, ...rooms) {
-    const [client, news] = [connectUser(this.url + namespace, { transports: ['websocket'], forceNew: true, reconnection: false }), []];
+  connectTo(namespace, ...rooms) {
+    return this.connectWith({}, namespace, rooms);
+  }
+
+  /** `options` are those of the client. */
+  async connectWith(options, namespace = '/', rooms = []) {
+    const [client, news] = [connectUser(this.url + namespace, { transports: ['websocket'], forceNew: true, reconnection: false, ...options }), []];
     this.#users.push(client.on('news', (value) => news.push(value)));
     await once(client, 'connect');
     const socket = this.io.of(namespace).sockets.get(client.id);

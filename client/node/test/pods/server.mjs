@@ -4,8 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
-import { Server } from 'socket.io';
-import { load } from './builds.mjs';
+import { Server, load } from './builds.mjs';
 import { roleIn } from './role.mjs';
 
 const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining, dist, notesRole } = JSON.parse(process.argv[2]);

@@ -7,7 +7,7 @@ import { countUsers, createAdapter as createOwnAdapter, synchronize, watchUsers 
 import { createEmitter } from 'carillon/emitter';
 import { Connector, connectorTo } from 'carillon/ioredis';
 import { Redis } from 'ioredis';
-import { Server } from 'socket.io';
+import { Server, type Socket } from 'socket.io';
 
 const carillon = connect('localhost:6379');
 new Server({ adapter: createAdapter(carillon.pub, carillon.sub) });
@@ -45,6 +45,8 @@ await broker.client({ api: 'node-redis' }).sub.pSubscribe('a*', (message) => mes
 const reason: string | null = broker.whyNotReady;
 
 const io = new Server({ adapter: createOwnAdapter(carillon, { subscriptionMode: 'dynamic', counts: (room) => room.startsWith('chat:') }) });
+createOwnAdapter(carillon, { identify: async (socket) => socket.handshake.headers.cookie });
+createOwnAdapter(carillon, { identify: (socket: Socket<ToClients, ToClients, ToClients, { id: number }>) => socket.data.id });
 (await countUsers(io, 'chat:1')) satisfies number;
 watchUsers(io.of('/chat'), 'chat:1', (users) => users.toFixed())();
 await synchronize(io);
@@ -60,6 +62,8 @@ const typed = createEmitter<ToClients, { reload: () => void }>(carillon);
 await typed.of('/shop').to('a').emit('price', 1);
 await typed.serverSideEmit('reload');
 
+// @ts-expect-error: an object is no id
+createOwnAdapter(carillon, { identify: (socket) => socket.handshake });
 // @ts-expect-error: a price is a number
 await typed.to('a').emit('price', '1');
 // @ts-expect-error: that event is for servers

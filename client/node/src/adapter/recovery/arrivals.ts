@@ -3,8 +3,8 @@
 import type { Session, SocketId } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import {
-  type Auth,
   type Connection,
+  type Entrance,
   type Namespace,
   type Socket,
   type SocketHooks,
@@ -13,24 +13,26 @@ import {
   isOpen,
   middlewareOf,
 } from '../socket-io.js';
+import { warnOnce } from '../warnings.js';
 import type { Context } from './context.js';
 import { watchListeners } from './handlers.js';
-import { difference } from './history.js';
+import { Identification } from './identification.js';
 import { LateChanges } from './late-changes.js';
-import { type Login, digestOfAuth, watchMiddleware } from './login.js';
-import { type OwnSession, roomsOf } from './own-session.js';
+import { type Login, loginOf } from './login.js';
+import type { OwnSession } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
 import type { Returns } from './returns.js';
-import { textOfData } from './socket-data.js';
 
 interface Arrival {
   connection: Connection;
   login: Login;
   /** Until the middleware has decided, if the client has asked for its session. */
   outcome?: Return | UnrecoveredReason;
-  /** While the middleware has to identify the user. */
-  identify?: () => string | undefined;
+  /** Until the middleware has accepted the socket. */
+  identify?: () => Promise<Login>;
+  /** The client's recovered socket, which waits until the middleware has named the user of this new one. */
+  first?: Arriving;
   /** After the middleware. */
   session?: OwnSession;
 }
@@ -39,14 +41,13 @@ interface Arrival {
 const ARRIVAL = Symbol('arrival');
 type Arriving = Socket & { [ARRIVAL]?: Arrival };
 
-const warnedServers = new WeakSet<object>();
-
 export class Arrivals implements SocketHooks {
   /** The number of clients whose socket is being created. */
   count = 0;
-  readonly lateChanges = new LateChanges((pid, reason) => this.#returns.endSession(pid, reason));
+  readonly lateChanges: LateChanges;
   readonly #context: Context;
   readonly #nsp: Namespace;
+  readonly #identification: Identification;
   readonly #own: OwnSessions;
   readonly #returns: Returns;
   readonly #started: Promise<void>;
@@ -59,6 +60,8 @@ export class Arrivals implements SocketHooks {
   constructor(context: Context, own: OwnSessions, returns: Returns, started: Promise<void>) {
     this.#context = context;
     this.#nsp = context.adapter.nsp;
+    this.#identification = new Identification(this.#nsp, context.identify);
+    this.lateChanges = new LateChanges(this.#nsp, (pid, reason) => returns.endSession(pid, reason));
     this.#own = own;
     this.#returns = returns;
     this.#started = started;
@@ -70,13 +73,18 @@ export class Arrivals implements SocketHooks {
     });
   }
 
-  async arrive(connection: Connection, auth: Auth, isRepeated: boolean, create: () => Promise<Socket>): Promise<Socket> {
+  async arrive(
+    connection: Connection,
+    credentials: Socket['handshake'],
+    first: Socket | undefined,
+    create: () => Promise<Socket>,
+  ): Promise<Socket> {
     this.count += 1;
     try {
       await this.#started;
       // The client keeps its session for another server.
       if (this.#closingEngine && this.#closingEngine === this.#nsp.server.engine) connection.close();
-      const arrival: Arrival = { connection, login: { auth: digestOfAuth(auth) }, outcome: isRepeated ? 'auth' : undefined };
+      const arrival: Arrival = { connection, login: loginOf(credentials), first };
       this.#current = arrival;
       const created = create();
       this.#current = undefined;
@@ -94,11 +102,11 @@ export class Arrivals implements SocketHooks {
     const user = (arrival.outcome = await this.#returns.find(pid, offset, arrival.connection));
     if (typeof user === 'string') return undefined;
     if (!user.isWanted) return void this.#returns.end(user);
-    const canIdentify = middlewareOf(this.#nsp) === 'runs' && loginOf(user)?.identity !== undefined;
-    if (hasOtherAuth(user, arrival.login) && !canIdentify) return void this.#returns.end(user, (arrival.outcome = 'auth'));
+    if (arrival.login && !this.#identification.mayBeSame(loginBefore(user), arrival.login))
+      return void (arrival.outcome = this.#refuse(user));
     const { session, missed } = user.found!;
     const data = this.#own.dataOf(session);
-    if (session.stay?.lacksData && data === session.data) return void this.#returns.end(user, (arrival.outcome = 'data'));
+    if (session.stay.lacksData && data === session.data) return void this.#returns.end(user, (arrival.outcome = 'data'));
     this.lateChanges.releaseData(pid);
     return { sid: session.sid, pid, rooms: missed.rooms, data, missedPackets: [] };
   }
@@ -106,37 +114,42 @@ export class Arrivals implements SocketHooks {
   /** Called just before the middleware. */
   #prepare(socket: Arriving, arrival: Arrival): void {
     const { outcome, login } = arrival;
-    const middleware = middlewareOf(this.#nsp);
     socket[ARRIVAL] = arrival;
-    if (middleware === 'skipped') warnOnce(this.#nsp);
+    if (middlewareOf(this.#nsp) === 'skipped') warnOfSkipping(this.#nsp);
     if (typeof outcome === 'string') this.#reportFailure(socket, outcome);
     if (typeof outcome === 'object') {
       if (!outcome.isWanted) return discard(socket);
       outcome.socket = socket;
-      login.identity = loginOf(outcome)?.identity;
-      // A refreshed token looks like that of another person. The middleware tells them apart if it treats the socket as a new one.
-      if (hasOtherAuth(outcome, login)) Object.assign(socket, { recovered: false, data: {} });
     }
-    if (middleware === 'runs' && !socket.recovered) arrival.identify = watchMiddleware(socket);
+    arrival.identify = this.#identification.watch(socket, login, typeof outcome === 'object' ? loginBefore(outcome) : undefined);
   }
 
-  accept(socket: Arriving): boolean {
+  async accept(socket: Arriving): Promise<Entrance> {
     const arrival = socket[ARRIVAL];
-    if (!arrival?.identify) return true;
-    const { outcome: user, login } = arrival;
-    login.identity = arrival.identify();
-    if (typeof user !== 'object') return true;
-    const { session, missed } = user.found!;
-    const before = this.#own.dataOf(session) as object;
-    const data = { ...before, ...(socket.data as object) };
-    // What the middleware does only for new users must not undo a later change.
-    const isUnchanged = textOfData(data) === textOfData(before) && difference(missed.rooms, roomsOf(socket)).length === 0;
-    if (login.identity !== loginOf(user)!.identity || !isUnchanged) {
-      this.#returns.end(user, 'auth');
-      return false;
+    if (!arrival?.identify) return socket;
+    const login = (arrival.login = await arrival.identify());
+    const recovered = arrival.first ?? socket;
+    const user = recovered[ARRIVAL]?.outcome;
+    if (typeof user !== 'object' || !isOpen(socket.conn)) return socket;
+    arrival.first = undefined;
+    if (user.isWanted && this.#identification.isSame(loginBefore(user), login)) {
+      if (recovered !== socket) discard(socket);
+      recovered[ARRIVAL]!.login = login;
+      return recovered;
     }
-    socket.data = data;
-    return (socket.recovered = true);
+    // A middleware that stores no user may have seen a guest, or may have trusted the restored data. A new socket shows which.
+    if (recovered === socket && login.user === undefined) return 'repeat';
+    if (user.isWanted) this.#refuse(user);
+    discard(recovered);
+    if (recovered === socket) return 'repeat';
+    this.#reportFailure(socket, 'auth');
+    return socket;
+  }
+
+  #refuse(user: Return): 'auth' {
+    this.#identification.explain(loginBefore(user));
+    this.#returns.end(user, 'auth');
+    return 'auth';
   }
 
   /** Called when a socket joins its own room. Socket.IO does that after the middleware, just before the packet CONNECT. */
@@ -153,14 +166,15 @@ export class Arrivals implements SocketHooks {
   }
 
   end(socket: Arriving): void {
-    const { outcome } = socket[ARRIVAL] ?? {};
+    const arrival = socket[ARRIVAL];
+    const outcome = (arrival?.first ?? socket)[ARRIVAL]?.outcome;
     this.#own.remove(socket);
-    if (typeof outcome === 'object') {
-      // If the client is still waiting, the middleware has rejected it.
-      const reason = outcome.isWanted ? 'rejected' : undefined;
-      this.#returns.end(outcome, reason);
-      if (reason) this.#reportFailure(socket, reason);
-    }
+    if (typeof outcome !== 'object') return;
+    // If the client is still waiting, the middleware has rejected it.
+    const reason = outcome.isWanted ? 'rejected' : undefined;
+    this.#returns.end(outcome, reason);
+    if (reason) this.#reportFailure(socket, reason);
+    if (arrival?.first) discard(arrival.first);
   }
 
   disconnect(socket: Arriving, close: () => void): void {
@@ -168,7 +182,7 @@ export class Arrivals implements SocketHooks {
     const { rooms } = socket;
     if (session) session.isDisconnecting = true;
     close();
-    if (session?.ended) this.lateChanges.watch(socket, rooms);
+    if (session?.ended) this.lateChanges.watch(socket, rooms, session.changedWhileDisconnecting);
   }
 
   close(): void {
@@ -182,23 +196,16 @@ export class Arrivals implements SocketHooks {
   }
 }
 
-/** Undefined in the session of an older server. */
-function loginOf({ found }: Return): Login | undefined {
-  return found!.session.stay?.login;
-}
-
-function hasOtherAuth(user: Return, login: Login | undefined): boolean {
-  const before = loginOf(user);
-  return before !== undefined && login !== undefined && before.auth !== login.auth;
+function loginBefore({ found }: Return): Login {
+  return found!.session.stay.login!;
 }
 
 /** Socket.IO fills in its default before an adapter sees the options, so an explicit `true` gets the warning, too. */
-function warnOnce({ name, server }: Namespace): void {
-  if (warnedServers.has(server)) return;
-  warnedServers.add(server);
-  process.emitWarning(
-    `recovered sockets skip the middleware of the namespace ${JSON.stringify(name)}: they lack what it sets, such as socket.user, and ` +
+function warnOfSkipping(nsp: Namespace): void {
+  warnOnce(
+    nsp,
+    'CARILLON_SKIPPED_MIDDLEWARE',
+    `recovered sockets skip the middleware of the namespace ${JSON.stringify(nsp.name)}: they lack what it sets, such as socket.user, and ` +
       'their tokens are not checked. Set connectionStateRecovery: { skipMiddlewares: false }',
-    { code: 'CARILLON_SKIPPED_MIDDLEWARE' },
   );
 }

@@ -3,41 +3,52 @@
 
 import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
-import type { Socket } from '../socket-io.js';
+import type { Namespace, Socket } from '../socket-io.js';
+import { type Caller, callerOf, warnOnce } from '../warnings.js';
 import { RUNNING_MS_MAX } from './handlers.js';
-import { textOfData } from './socket-data.js';
+import { onUseOfData, peekAtData, textOfData } from './socket-data.js';
 
 const CHECK_MS = 500;
 
 export class LateChanges {
+  readonly #nsp: Namespace;
   readonly #endSession: (pid: string, reason: UnrecoveredReason) => void;
   /** `socket.data.role = await load()` takes the object before it waits, so only a comparison of its fields can find the change. */
   readonly #recent = new Map<string, { data: Record<string, unknown>; fields: unknown[]; endMs: number }>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(endSession: (pid: string, reason: UnrecoveredReason) => void) {
+  constructor(nsp: Namespace, endSession: (pid: string, reason: UnrecoveredReason) => void) {
+    this.#nsp = nsp;
     this.#endSession = endSession;
   }
 
-  /** Called after the listeners of `disconnect`, which often leave rooms and clear data. `rooms` are the socket's last ones. */
-  watch(socket: Socket, rooms: ReadonlySet<Room>): void {
+  /**
+   * Called after the listeners of `disconnect`, which often leave rooms and clear data. `rooms` are the socket's last ones. `earlier` is a
+   * call in a listener of `disconnecting` that has already ended the session.
+   */
+  watch(socket: Socket, rooms: ReadonlySet<Room>, earlier: Caller | undefined): void {
+    if (earlier) this.#warn('joined or left a room in a listener of disconnecting', earlier);
     let hasEnded = false;
-    const end = (reason: UnrecoveredReason) => {
-      if (!hasEnded) this.#endSession(socket.pid!, reason);
+    const end = (reason: UnrecoveredReason, what?: string, caller?: Caller) => {
+      if (hasEnded) return;
       hasEnded = true;
+      if (what) this.#warn(what, caller);
+      this.#endSession(socket.pid!, reason);
     };
-    socket.join = (joined) => ([joined].flat().every((room) => rooms.has(room)) ? undefined : end('changed'));
-    socket.leave = (room) => (rooms.has(room) ? end('changed') : undefined);
-    socket.leaveAll = () => end('changed');
-    // At `disconnect().connect()` of a client, Socket.IO closes the connection because of the second packet, and then handles the first.
-    socket.disconnect = socket.ondisconnect = () => {
-      end('disconnected');
+    socket.join = (joined) =>
+      [joined].flat().every((room) => rooms.has(room)) ? undefined : end('changed', 'called socket.join', callerOf(socket.join));
+    socket.leave = (room) => (rooms.has(room) ? end('changed', 'called socket.leave', callerOf(socket.leave)) : undefined);
+    socket.leaveAll = () => end('changed', 'called socket.leaveAll', callerOf(socket.leaveAll));
+    socket.disconnect = () => {
+      end('disconnected', 'called socket.disconnect', callerOf(socket.disconnect));
       return socket;
     };
-    const data = Object(socket.data);
+    // At `disconnect().connect()` of a client, Socket.IO closes the connection because of the second packet, and then handles the first.
+    socket.ondisconnect = () => end('disconnected');
+    const data = Object(peekAtData(socket));
     this.#recent.set(socket.pid!, { data, fields: Object.values(data), endMs: performance.now() + RUNNING_MS_MAX });
     this.#timer ??= setTimeout(() => this.check(), CHECK_MS).unref();
-    watchUses(socket, () => end('changed'));
+    watchUses(socket, (caller) => end('changed', 'changed socket.data', caller));
   }
 
   /** Called when the user's next socket gets the same object. */
@@ -50,9 +61,18 @@ export class LateChanges {
     this.#recent.forEach(({ data, fields, endMs }, pid) => {
       const isSame = hasFields(data, fields);
       if (!isSame || now > endMs) this.#recent.delete(pid);
-      if (!isSame) this.#endSession(pid, 'changed');
+      if (isSame) return;
+      this.#warn('changed socket.data, through an object that it had taken before');
+      this.#endSession(pid, 'changed');
     });
     this.#timer = this.#recent.size > 0 ? this.#timer?.refresh() : undefined;
+  }
+
+  #warn(what: string, caller?: Caller): void {
+    const message =
+      `a user cannot recover, because their connection had broken when the application ${what}. Socket.IO leaves all rooms by itself. ` +
+      'Stop timers at the event disconnect, and check socket.connected after an await';
+    warnOnce(this.#nsp, 'CARILLON_LATE_CHANGE', message, caller);
   }
 }
 
@@ -64,22 +84,15 @@ function hasFields(data: Record<string, unknown>, fields: readonly unknown[]): b
 }
 
 /** Compares `socket.data` before and after each use. */
-function watchUses(socket: Socket, changed: () => void): void {
-  let { data } = socket;
+function watchUses(socket: Socket, changed: (caller: Caller) => void): void {
   let isComparing = false;
-  const get = () => {
-    if (isComparing) return data;
+  onUseOfData(socket, function used(): void {
+    if (isComparing) return;
     isComparing = true;
-    const before = textOfData(data);
+    const [before, caller] = [textOfData(peekAtData(socket)), callerOf(used)];
     queueMicrotask(() => {
-      if (textOfData(data) !== before) changed();
+      if (textOfData(peekAtData(socket)) !== before) changed(caller);
       isComparing = false;
     });
-    return data;
-  };
-  const set = (value: unknown) => {
-    get();
-    data = value;
-  };
-  Object.defineProperty(socket, 'data', { get, set });
+  });
 }

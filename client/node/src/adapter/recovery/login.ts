@@ -1,55 +1,84 @@
-// Whether a returning client is the same person. A client keeps its private id when the page sets another `auth`. Pure.
+// Whether a returning client is the same person. A browser keeps its private id when somebody else logs in. Pure.
 
 import crypto from 'node:crypto';
-import type { Auth, Socket } from '../socket-io.js';
+import type { Socket } from '../socket-io.js';
 
 /** 96 bits. */
 const DIGEST_CHARS = 16;
-/** Without one of these, the middleware may have stored only what many users share, such as their language. */
-const USER_FIELDS = new Set(['user', 'userId', 'username']);
+/** Where the user is without the option `identify`: in `socket.data`, or on the socket. */
+const USER_FIELDS = ['user', 'userId', 'username'];
 
-/** Digests, because both can contain secrets. */
+type Fields = Record<string, unknown>;
+
+/** Digests, because all of this can be secret. */
 export interface Login {
   auth: string;
-  /** What the middleware has stored on the new socket, if that names a user. */
+  /** Absent in a session of 0.3.0. */
+  cookies?: string;
+  /** The user's id. */
+  user?: string;
+  /** In place of `user`, if JSON may hide a part of the id: a Map, or a class with private fields, can look the same for all users. */
+  hint?: string;
+  /** What 0.3.0 compares after a change of `auth`: all that the middleware has stored. */
   identity?: string;
 }
 
-export function digestOfAuth(auth: Auth): string {
-  const fields = Object.entries(auth).filter(([name]) => name !== 'offset');
-  return fields.length === 0 ? '' : digestOfFields(fields);
+/** What is known before the middleware. */
+export function loginOf({ auth, headers }: Socket['handshake']): Login {
+  return {
+    auth: digestOfFields(Object.entries(auth).filter(([name]) => name !== 'offset')),
+    cookies: headers.cookie ? digestOf(headers.cookie) : '',
+  };
 }
 
-/** Called before the middleware. Afterwards, the result returns the identity: `socket.data`, and new properties such as `socket.user`. */
-export function watchMiddleware(socket: Socket): () => string | undefined {
-  const known = Object.keys(socket).length;
-  return () => {
-    const added = Object.entries(socket).filter(
-      ([name, value], index) => index >= known && !name.startsWith('_') && typeof value !== 'function',
-    );
-    const fields = [...Object.entries(socket.data ?? {}), ...added].filter(([, value]) => value !== undefined);
-    return fields.some(([name, value]) => USER_FIELDS.has(name) && value !== null) ? digestOfFields(fields, requirePlain) : undefined;
-  };
+export function withUser({ auth, cookies, identity }: Login, id: unknown): Login {
+  if (id === undefined || id === null) return { auth, cookies, identity };
+  const user = digestOf(id, requirePlain);
+  return { auth, cookies, identity, user, hint: user ? undefined : digestOf(id) };
+}
+
+/** The default of `identify`. */
+export function userInFields(socket: Socket): unknown {
+  const values = [socket.data ?? {}, socket].flatMap((holder) => USER_FIELDS.map((name) => (holder as Fields)[name] ?? undefined));
+  const found = values.filter((value) => value !== undefined);
+  return found.length > 1 ? found : found[0];
+}
+
+/** `usual` are the properties of a new socket. */
+export function identityOf(socket: Socket, usual: ReadonlySet<string>): string | undefined {
+  if (userInFields(socket) === undefined) return undefined;
+  const added = Object.entries(socket).filter(([name, value]) => !usual.has(name) && !name.startsWith('_') && typeof value !== 'function');
+  const fields = [...Object.entries(socket.data ?? {}), ...added].filter(([, value]) => value !== undefined);
+  return digestOfFields(fields, requirePlain);
+}
+
+/** Without an id, only the same credentials continue a session. Many cookies change for other reasons than a login, so they can be left out. */
+export function isSamePerson(before: Login, now: Login, comparesCookies: boolean): boolean {
+  if (before.cookies === undefined) return before.auth === now.auth || (before.identity !== undefined && before.identity === now.identity);
+  if (before.user !== now.user || before.hint !== now.hint) return false;
+  return now.user !== undefined || (before.auth === now.auth && (!comparesCookies || before.cookies === now.cookies));
 }
 
 /** What JSON cannot express is equal to nothing. */
 function digestOfFields(fields: [string, unknown][], replacer?: typeof requirePlain): string {
+  fields.sort(([a], [b]) => (a < b ? -1 : 1));
+  return fields.length === 0 ? '' : (digestOf(fields, replacer) ?? crypto.randomUUID());
+}
+
+function digestOf(value: unknown, replacer?: typeof requirePlain): string | undefined {
   try {
-    return sha256(
-      JSON.stringify(
-        fields.sort(([a], [b]) => (a < b ? -1 : 1)),
-        replacer,
-      ),
-    ).slice(0, DIGEST_CHARS);
+    return sha256(JSON.stringify(typeof value === 'bigint' ? `${value}` : value, replacer)).slice(0, DIGEST_CHARS);
   } catch {
-    return crypto.randomUUID();
+    return undefined;
   }
 }
 
-/** A Map, or an object with private fields, has the same JSON for all users. */
+export function isPlain(value: object): boolean {
+  return [null, Object.prototype, Array.prototype].includes(Object.getPrototypeOf(value));
+}
+
 function requirePlain(_key: string, value: unknown): unknown {
-  const prototype = typeof value === 'object' && value !== null ? Object.getPrototypeOf(value) : null;
-  if (![null, Object.prototype, Array.prototype].includes(prototype)) throw new TypeError('not a plain value');
+  if (typeof value === 'object' && value !== null && !isPlain(value)) throw new TypeError('not a plain value');
   return value;
 }
 

@@ -4,6 +4,7 @@ import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import { isPortable } from '../room-name.js';
 import type { Socket } from '../socket-io.js';
+import { type Caller, callerOf } from '../warnings.js';
 import { sizeOf } from './batches.js';
 import type { Context } from './context.js';
 import { Handlers } from './handlers.js';
@@ -11,7 +12,7 @@ import { type History, type PastInterval, advance, difference, keyOf } from './h
 import type { Login } from './login.js';
 import type { LongReplay } from './long-replay.js';
 import type { Change, StoredSession } from './session.js';
-import { dataIn, hasCollection, textOfData } from './socket-data.js';
+import { dataIn, hasCollection, peekAtData, textOfData } from './socket-data.js';
 
 /** For rooms, data and history together. Each keeper stores them, and they must fit into one message. */
 const SESSION_BYTES_MAX = 1024 * 1024;
@@ -40,6 +41,8 @@ export class OwnSession {
   readonly starting = new Handlers();
   /** From the event `disconnecting` on. */
   isDisconnecting = false;
+  /** The first join or leave after that. */
+  changedWhileDisconnecting: Caller | undefined;
   /** Rooms whose subscription is not confirmed. */
   readonly pending = new Set<Room>();
   /** The last offset that was sent in the open interval. */
@@ -74,7 +77,7 @@ export class OwnSession {
   /** Whether `socket.data` or the failure differs from the last report. No event announces these changes. */
   get isStale(): boolean {
     if (this.#finalFailure) return false;
-    const data = textOfData(this.socket.data);
+    const data = textOfData(peekAtData(this.socket));
     return data !== this.#reported?.data || this.#failure(data) !== this.#reported?.failure;
   }
 
@@ -90,7 +93,10 @@ export class OwnSession {
   /** Called when the user joins or leaves a room. */
   toggle(room: Room): void {
     // The listener may only be tidying up, and the user would recover deaf.
-    if (this.isDisconnecting) this.#finalFailure = 'changed';
+    if (this.isDisconnecting) {
+      this.#finalFailure = 'changed';
+      this.changedWhileDisconnecting ??= callerOf(this.#context.adapter.emit);
+    }
     if (this.#finalFailure) return;
     this.advance();
     this.#history.past.at(-1)?.changed.push(room);
@@ -108,8 +114,8 @@ export class OwnSession {
   end(): void {
     this.ended = {
       rooms: roomsOf(this.socket),
-      data: textOfData(this.socket.data),
-      original: this.socket.data,
+      data: textOfData(peekAtData(this.socket)),
+      original: peekAtData(this.socket),
       hadFinished: this.starting.state === 'finished',
     };
     this.advance();
@@ -132,7 +138,7 @@ export class OwnSession {
 
   /** What the keepers lack, if anything. */
   report(): StoredSession | Change | undefined {
-    const data = this.#finalFailure ? undefined : this.ended ? this.ended.data : textOfData(this.socket.data);
+    const data = this.#finalFailure ? undefined : this.ended ? this.ended.data : textOfData(peekAtData(this.socket));
     const failure = this.#failure(data);
     const toggled = this.#toggled;
     const last = this.ended ? undefined : this.#reported;
@@ -140,7 +146,7 @@ export class OwnSession {
     if (failure) return failure === last?.failure ? undefined : this.#refusal(data, failure);
     if (!this.ended) this.#notePending();
     this.#reports += 1;
-    const lacksData = data!.includes('{}') && hasCollection(this.ended ? this.ended.original : this.socket.data);
+    const lacksData = data!.includes('{}') && hasCollection(this.ended ? this.ended.original : peekAtData(this.socket));
     if (last && !last.failure && lacksData === this.#lacksData) {
       const change = this.#changeSince(last, toggled, data!);
       if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;

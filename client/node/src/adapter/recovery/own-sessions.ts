@@ -5,6 +5,7 @@ import type { BroadcastOptions, Room, SocketId } from 'socket.io-adapter';
 import { mute } from '../../dismiss.js';
 import { isPortable } from '../room-name.js';
 import { type Connection, type Socket, cutOff } from '../socket-io.js';
+import { ActiveSessions } from './active-sessions.js';
 import { BATCH_ITEMS, Gathering, inBatches } from './batches.js';
 import type { Context } from './context.js';
 import type { Login } from './login.js';
@@ -39,6 +40,7 @@ export class OwnSessions {
   /** Those that a full report has not reached yet. */
   readonly #due = new Set<OwnSession>();
   readonly #gathering = new Gathering(() => this.#reportChanges());
+  readonly #active = new ActiveSessions((session) => this.#compare(session), this.#gathering.sendNow);
   #comparing: Promise<void> | undefined;
   #isRenewing = false;
   #lastEndAt = 0;
@@ -65,6 +67,7 @@ export class OwnSessions {
     const session = new OwnSession(this.#context, socket, login, before);
     this.#connected.set(socket.id, session);
     this.#byPid.set(socket.pid!, session);
+    this.#active.watch(session);
     const pids = privateIdsOf(socket.conn);
     if (pids.size < SIBLINGS_MAX) pids.set(this.#context.adapter.nsp.name, socket.pid!);
     if (this.#context.routes) for (const room of roomsOf(socket)) this.#awaitSubscription(session, room);
@@ -171,11 +174,15 @@ export class OwnSessions {
     this.#gathering.sendNow();
   }
 
-  /** Nothing announces a change of `socket.data`. The calls of one turn of the event loop share this search. */
+  /** The calls of one turn of the event loop share this search. */
   async #findStale(): Promise<void> {
     await nextTurn();
     this.#comparing = undefined;
-    for (const session of this.#connected.values()) if (session.isStale) this.#changed.add(session);
+    for (const session of this.#connected.values()) this.#compare(session);
+  }
+
+  #compare(session: OwnSession): void {
+    if (this.#connected.get(session.socket.id) === session && session.isStale) this.#changed.add(session);
   }
 
   #change(id: SocketId, room: Room, isJoin: boolean): void {
@@ -244,6 +251,7 @@ export class OwnSessions {
     this.#changed.delete(session);
     this.#waiting.delete(session);
     this.#due.delete(session);
+    this.#active.delete(session);
     if (this.#byPid.get(session.socket.pid!) === session) this.#byPid.delete(session.socket.pid!);
   }
 }

@@ -1,0 +1,81 @@
+// Asks the application who the user of a socket is.
+
+import { textOf } from '../../error.js';
+import { type Namespace, type Socket, middlewareOf } from '../socket-io.js';
+import { warnOnce } from '../warnings.js';
+import { FreshData } from './fresh-data.js';
+import { type Login, identityOf, isSamePerson, userInFields, withUser } from './login.js';
+
+export type Identify = (socket: Socket) => unknown;
+
+const ADVICE = 'Tell createAdapter who the user is, for example with { identify: (socket) => socket.data.user.id }';
+
+export class Identification {
+  readonly #nsp: Namespace;
+  readonly #identify: Identify | undefined;
+  #usualProperties: Set<string> | undefined;
+  #lastFailure: string | undefined;
+
+  constructor(nsp: Namespace, identify: Identify | undefined) {
+    this.#nsp = nsp;
+    this.#identify = identify;
+  }
+
+  /** The default has only what the middleware stores. */
+  get #canTellAtReturn(): boolean {
+    return this.#identify !== undefined || middlewareOf(this.#nsp) === 'runs';
+  }
+
+  /** Before the middleware: whether there is a chance. A token may be good for only one run of it. */
+  mayBeSame(before: Login, now: Login): boolean {
+    const isNamed = before.cookies === undefined ? before.identity !== undefined : before.user !== undefined;
+    return before.auth === now.auth || (isNamed && this.#canTellAtReturn);
+  }
+
+  /** Called before the middleware. Afterwards, the result completes the login. `before` is that of a recovered socket's session. */
+  watch(socket: Socket, login: Login, before: Login | undefined): () => Promise<Login> {
+    if (before && !this.#canTellAtReturn) return () => Promise.resolve({ ...before, cookies: login.cookies });
+    const usual = (this.#usualProperties ??= new Set(Object.keys(socket)));
+    const fresh = before && new FreshData(socket);
+    return async () => {
+      fresh?.show();
+      const identity = identityOf(socket, usual);
+      const id = this.#identify ? await this.#ask(this.#identify, socket) : userInFields(socket);
+      fresh?.end();
+      return withUser({ ...login, identity }, id);
+    };
+  }
+
+  isSame(before: Login, now: Login): boolean {
+    if (!isSamePerson(before, now, this.#identify !== undefined)) return false;
+    const isUnknown = now.user === undefined || !this.#canTellAtReturn;
+    if (isUnknown && before.cookies !== undefined && before.cookies !== now.cookies)
+      this.#warn(`a user has recovered with other cookies, and may be another person. ${ADVICE}`);
+    return true;
+  }
+
+  /** Called when a client gets a new session because of its login. That is no surprise if `identify` has named another user. */
+  explain(before: Login): void {
+    if (!this.#identify) return this.#warn(`a user has not recovered, because their login looks like that of another person. ${ADVICE}`);
+    if (before.user !== undefined || before.cookies === undefined) return;
+    const cause = this.#lastFailure ? `, and has last failed with "${this.#lastFailure}"` : '';
+    this.#warn(
+      `a user has not recovered, because identify had returned no string or number for them${cause}. It runs after the middleware, ` +
+        'and before your handler of connection. If guests need not be told apart, return a constant for them',
+    );
+  }
+
+  /** Any client can make `identify` fail, with a bad token. Whether to reject it is up to the application. */
+  async #ask(identify: Identify, socket: Socket): Promise<unknown> {
+    try {
+      return await identify(socket);
+    } catch (error) {
+      this.#lastFailure = textOf(error);
+      return undefined;
+    }
+  }
+
+  #warn(message: string): void {
+    warnOnce(this.#nsp, 'CARILLON_UNKNOWN_USER', message);
+  }
+}
