@@ -15,7 +15,8 @@ const ROOMS = ['lobby', 'help', 'games'];
 const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
 const http = createServer();
 const io = new Server(http, {
-  adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true }),
+  // All users are guests here. With a login, return the user's id.
+  adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true, identify: () => 'guest' }),
   connectionStateRecovery: { skipMiddlewares: false }, // or recovered users would skip the login that you add later
 });
 

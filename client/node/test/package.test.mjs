@@ -133,20 +133,31 @@ for (const file of ['chat/server.mjs', 'chat/dist/nestjs.mjs']) {
 
     const [ann, bob] = Object.entries({ ann: old, bob: next }).map(([name, { url }]) => {
       const lines = [];
-      const socket = openChat((_origin, options) => io(url, options), next.url, name, { reset: ({ rooms }) => lines.push(rooms), show: (line) => lines.push(line) });
+      const { socket, say } = openChat((_origin, options) => io(url, options), next.url, name, { reset: ({ rooms }) => lines.push(rooms), show: (line) => lines.push(line) });
       t.after(() => socket.close());
-      return { socket, lines };
+      return { socket, say, lines };
     });
     await until('both have their state', () => ann.lines.length + bob.lines.length === 2);
     ann.socket.io.uri = next.url;
     const exited = once(old.child, 'exit');
     old.child.kill('SIGTERM');
     await once(ann.socket, 'disconnect');
-    bob.socket.emit('say', 'lobby', 'meanwhile');
+    bob.say('lobby', 'meanwhile');
     await until('the missed event arrives', () => ann.lines.length === 2);
-    ann.socket.emit('say', 'lobby', 'back');
-    await until('the answer arrives', () => ann.lines.length === 3);
-    assert.deepEqual(ann.lines, [['lobby', 'user:ann'], 'bob: meanwhile', 'ann: back']);
+
+    // First the request is lost, and then only its answer.
+    for (const [text, direction] of [['lost', 'write'], ['unanswered', 'onData']]) {
+      await until('the user is back', () => ann.socket.connected && ann.socket._queue.length === 0);
+      const { transport } = ann.socket.io.engine;
+      transport[direction] = () => {};
+      ann.say('lobby', text);
+      if (direction === 'onData') await until('the request arrives', () => bob.lines.includes(`ann: ${text}`));
+      await Promise.all([once(ann.socket, 'disconnect'), transport.ws.terminate()]);
+    }
+    ann.say('lobby', 'back');
+    await until('the last event arrives', () => [ann, bob].every(({ lines }) => lines.includes('ann: back')));
+    const said = ['bob: meanwhile', 'ann: lost', 'ann: unanswered', 'ann: back'];
+    assert.deepEqual([ann.lines, bob.lines], [[['lobby', 'user:ann'], ...said], [['lobby', 'user:bob'], ...said]]);
     assert.ok(!(await within('the instance ends', exited, WAIT_MS_MAX))[0]);
   });
 }

@@ -27,7 +27,8 @@ class Login {
 }
 
 @WebSocketGateway({
-  adapter: createAdapter(carillon),
+  // A session continues for the same name, also with a fresh token.
+  adapter: createAdapter(carillon, { identify: (socket) => socket.data.user.name }),
   // By default, a recovered user would skip the middleware, even with an expired token.
   connectionStateRecovery: { skipMiddlewares: false },
 })
@@ -37,7 +38,6 @@ class Chat implements OnGatewayInit, OnModuleDestroy, OnApplicationShutdown {
 
   afterInit(io: Server): void {
     io.use((socket, next) => {
-      // Store who the user is, and nothing that differs between their tokens. Then they also recover with a fresh token.
       socket.data.user = userOf(socket.handshake.auth.token);
       next(socket.data.user ? undefined : new Error('please log in'));
     });
@@ -50,9 +50,13 @@ class Chat implements OnGatewayInit, OnModuleDestroy, OnApplicationShutdown {
     });
   }
 
+  // The browser repeats its request until it gets the result. NestJS sends none for `false` or `undefined`.
   @SubscribeMessage('say')
-  say(socket: Socket, [room, text]: [string, unknown]): void {
-    if (socket.rooms.has(room) && typeof text === 'string') this.io.to(room).emit('said', { room, user: socket.data.user, text });
+  say(socket: Socket, message?: { id: unknown; room: string; text: unknown }): { isValid: boolean } {
+    const { id, room = '', text } = message ?? {};
+    const isValid = socket.rooms.has(room) && typeof id === 'string' && typeof text === 'string';
+    if (isValid) this.io.to(room).emit('said', { id, room, user: socket.data.user.name, text });
+    return { isValid };
   }
 
   // NestJS waits for this hook before it closes the server.

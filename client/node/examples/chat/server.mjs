@@ -21,21 +21,25 @@ app.post('/login/:name', (request, response) => response.json({ token: tokenOf(r
 
 const http = createServer(app);
 const io = new Server(http, {
-  adapter: createAdapter(carillon),
+  // A session continues for the same name, also with a fresh token.
+  adapter: createAdapter(carillon, { identify: (socket) => socket.data.user.name }),
   // By default, a recovered user would skip the middleware, even with an expired token.
   connectionStateRecovery: { skipMiddlewares: false },
 });
 
 io.use((socket, next) => {
-  // Store who the user is, and nothing that differs between their tokens. Then they also recover with a fresh token.
   socket.data.user = userOf(socket.handshake.auth.token);
   next(socket.data.user ? undefined : new Error('please log in'));
 });
 
 io.on('connection', async (socket) => {
   // Listeners belong to a socket, so a recovered user needs them, too.
-  socket.on('say', (room, text) => {
-    if (socket.rooms.has(room) && typeof text === 'string') io.to(room).emit('said', { room, user: socket.data.user, text });
+  socket.on('say', (message, done) => {
+    const { id, room, text } = message ?? {};
+    const isValid = socket.rooms.has(room) && typeof id === 'string' && typeof text === 'string';
+    if (isValid) io.to(room).emit('said', { id, room, user: socket.data.user.name, text });
+    // The browser repeats its request until it gets this answer.
+    if (typeof done === 'function') done({ isValid });
   });
   if (socket.recovered) return;
   const rooms = await roomsOf(socket.data.user);
