@@ -67,7 +67,9 @@ const STYLES = {
   'frozen data': { middleware: (socket) => (socket.data = Object.freeze(verify(socket))), identify: (socket) => socket.data.sub },
   'skipped middleware': { middleware: (socket) => (socket.data.user = verify(socket)), identify: (socket) => socket.data.user.sub, skipMiddlewares: true },
   'a middleware that trusts old data': { middleware: (socket) => (socket.data.user ??= verify(socket).sub) },
-  'a field of the default beside others': { middleware: (socket) => Object.assign(socket.data, { userId: verify(socket).sub, ...verify(socket) }) },
+  'a middleware that writes old data back': { middleware: (socket) => (socket.data.user = socket.data.user ?? verify(socket)), identify: (socket) => socket.data.user.sub },
+  'a copy of the old user': { middleware: (socket) => (socket.user = structuredClone(socket.data).user ?? (socket.data.user = verify(socket).sub)) },
+  'a constant for guests': { middleware: (socket) => (socket.data.user = verify(socket)), identify: (socket) => socket.data.user?.sub ?? 'guest', skipMiddlewares: true },
 };
 
 const FAULTS = {
@@ -119,9 +121,9 @@ for (const [what, middleware] of Object.entries(BY_COOKIE)) {
 test('the middleware runs once, and sees the recovered socket', async (t) => {
   const seen = [];
   function middleware(socket) {
-    seen.push([socket.recovered, socket.data.isMuted]);
+    seen.push(socket.recovered);
     socket.data.user = verify(socket);
-    socket.data.isMuted ??= false;
+    if (!socket.recovered) socket.data.isMuted = false;
   }
   const { first, second } = await start(t, { middleware, identify: (socket) => socket.data.user.sub });
   const user = await first.connectWith({ auth: { name: 'ann', iat: 1 } });
@@ -130,7 +132,35 @@ test('the middleware runs once, and sees the recovered socket', async (t) => {
   user.client.auth.iat = 2;
   assert.equal(await outcomeAt(second, user), 'recovered');
   assert.deepEqual(socketOf(second, user).data, { user: { sub: 'ann', iat: 2 }, isMuted: true, username: 'Annie' });
-  assert.deepEqual(seen, [[false, undefined], [true, true]]);
+  assert.deepEqual(seen, [false, true]);
+});
+
+test('the middleware of the next person leaves the old socket as it is', async (t) => {
+  const { first } = await start(t, STYLES['claims in socket.data']);
+  const user = await first.connectWith({ auth: { name: 'ann' } });
+  const { data } = user.socket;
+  await leave(user);
+  user.client.auth.name = 'bob';
+  assert.equal(await outcomeAt(first, user), 'auth');
+  assert.equal(data.user.sub, 'ann');
+});
+
+test('the default tells the same name at two tenants apart', async (t) => {
+  const { first } = await start(t, { middleware: (socket) => Object.assign(socket.data, { userId: 1, tenant: verify(socket).sub }) });
+  assert.deepEqual(await outcomesOf(first, [{ name: 'a', iat: 1 }, { name: 'a', iat: 2 }, { name: 'b' }]), ['recovered', 'auth']);
+});
+
+test('a middleware can spare a recovered socket the check of its token', async (t) => {
+  const [{ first }, used] = [await start(t, {}), new Set()];
+  first.io.use((socket, next) => {
+    if (socket.recovered) return next();
+    if (used.has(socket.handshake.auth.iat)) return next(new Error('expired'));
+    used.add(socket.handshake.auth.iat);
+    socket.data.user = verify(socket).sub;
+    return next();
+  });
+  const logins = [['ann', 1], ['ann', 1], ['ann', 2], ['ann', 2], ['bob', 3]].map(([name, iat]) => ({ name, iat }));
+  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'recovered', 'recovered', 'auth']);
 });
 
 test('a name that a handler has stored is no login', async (t) => {

@@ -52,6 +52,18 @@ beside(LAST_RELEASE, (dist) => {
     }
   });
 
+  test('the cookie of another person does not get the session of an old server', async (t) => {
+    const application = new Application(t, broker.url, { skipMiddlewares: false });
+    const [old, next] = [await application.add('static', broker.url, { dist: dist() }), await application.add('static')];
+    for (const { io } of [old, next]) io.use((socket, done) => done(void (socket.data.user = socket.handshake.headers.cookie)));
+    for (const cookie of ['ann', 'bob']) {
+      const user = await old.connectWith({ extraHeaders: { cookie: 'ann' } });
+      await leave(user);
+      user.client.io.opts.extraHeaders = { cookie };
+      assert.equal(await returnTo(next, user), cookie === 'ann');
+    }
+  });
+
   for (const oldMode of MODES) {
     for (const mode of MODES) {
       test(`a user moves from ${oldMode} to ${mode}, back, and again`, async (t) => {

@@ -252,16 +252,22 @@ for (const [what, prepare] of Object.entries(TOO_LATE)) {
   });
 }
 
-test('a handler that fails ends the session, and its error stays unhandled', async (t) => {
+test('a handler that fails ends the session, and the application hears of it', async (t) => {
   const { first, second } = await startTwo(t, 'static');
-  const [error, listeners] = [new Error('no database'), process.listeners('unhandledRejection')];
+  const [error, listeners, warnings] = [new Error('no database'), process.listeners('unhandledRejection'), recordWarnings(t)];
   t.after(() => listeners.forEach((listener) => process.on('unhandledRejection', listener)));
   const unhandled = once(process.removeAllListeners('unhandledRejection'), 'unhandledRejection');
-  first.io.on('connection', () => nextTurn().then(() => Promise.reject(error)));
+  first.io.on('connection', async () => Promise.reject(await nextTurn(error)));
   const user = await first.connect('a');
   assert.equal((await unhandled)[0], error);
   await leave(user);
+  second.io.on('connection', () => {
+    const failed = Promise.reject(error);
+    failed.catch(() => {});
+    return failed;
+  });
   assert.equal(await outcomeAt(second, user), 'unfinished');
+  assert.match(warnings(undefined).join(), /handler of connection has failed\nError: no database/, 'one that is caught ends no process');
 });
 
 test('a change of data is stored without a look at idle sockets', async (t) => {

@@ -48,13 +48,10 @@ export class Questions {
     return this.#requests.size > 0 || this.#peers.isChecking;
   }
 
-  /**
-   * Asks all other servers. Resolves when each one has responded or died. With `isEnough`, one response can be sufficient, so it resolves
-   * when that accepts one, and does not wait for servers without a connection to the broker.
-   */
-  async ask(type: Type, question: object, timeoutMs = ANSWER_MS_MAX, isEnough?: (answer: Answer) => boolean): Promise<Answer[]> {
-    const present = await this.#peers.present();
-    const missing = new Map([...(isEnough ? present : this.#peers.expected)].map((uid) => [uid, 0]));
+  /** Asks all other servers. Resolves when each one has responded or died. */
+  async ask(type: Type, question: object, timeoutMs = ANSWER_MS_MAX): Promise<Answer[]> {
+    await this.#peers.present();
+    const missing = new Map([...this.#peers.expected].map((uid) => [uid, 0]));
     const expected = missing.size;
     const answers: Answer[] = [];
     if (expected === 0) return answers;
@@ -64,17 +61,17 @@ export class Questions {
         reject(new LateError(`timeout reached: only ${answers.length} responses received out of ${expected}`, answers));
       };
       const timer = setTimeout(late, timeoutMs);
-      const check = (isDone: boolean) => {
-        if (!isDone && missing.size > 0) return;
+      const check = () => {
+        if (missing.size > 0) return;
         clearTimeout(timer);
         this.#requests.delete(requestId);
         resolve(answers);
       };
       const answered = (answer: Answer) => {
         answers.push(answer);
-        check(isEnough?.(answer) ?? false);
+        check();
       };
-      const requestId = this.#expect({ missing, answered, died: () => check(false) });
+      const requestId = this.#expect({ missing, answered, died: check });
       if (this.#wire.send({ type, data: { ...question, requestId } })) return;
       clearTimeout(timer);
       this.#requests.delete(requestId);

@@ -34,6 +34,7 @@ export interface Connection {
 export type Auth = { pid?: unknown; offset?: unknown };
 
 type Client = { conn: Connection; request?: { headers: Headers } };
+type Connected = ((socket: Socket) => void) | undefined;
 type Headers = { cookie?: string };
 
 /** Socket.IO emits its own events, such as `connection`, through `emitReserved`. */
@@ -101,6 +102,8 @@ export interface SocketHooks {
   ): Promise<Socket>;
   /** Called when the middleware has accepted a socket. */
   accept(socket: Socket): Promise<Entrance>;
+  /** Called when the middleware has rejected the socket of a `repeat`. Whether the first one may connect all the same. */
+  isWaiting(first: Socket): boolean;
   /** Called when a socket has ended or was rejected, before it leaves its rooms. */
   end(socket: Socket): void;
   /** Called for the end of a connected socket. `close` runs the listeners of `disconnecting`, `end`, and those of `disconnect`. */
@@ -151,7 +154,7 @@ export function closeWithServer(adapter: Adapter): void {
 export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   const nsp = adapter.nsp as Namespace;
   const { _createSocket: create, _doConnect: connect } = nsp;
-  const repeated = new WeakMap<Auth, Socket>();
+  const repeated = new WeakMap<Auth, { first: Socket; connected: Connected }>();
   // `io.adapter(…)` can replace an adapter.
   const isActive = () => nsp.adapter === adapter;
 
@@ -160,7 +163,7 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     // Applications show and log the handshake, and the private id is a credential.
     const { pid, ...rest } = given;
     const auth = typeof pid === 'string' && PRIVATE_ID.test(pid) ? rest : given;
-    const first = repeated.get(given);
+    const { first, connected } = repeated.get(given) ?? {};
     repeated.delete(given);
     return hooks.arrive(client.conn, { auth, headers: client.request?.headers ?? {} }, first, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
@@ -173,8 +176,7 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
       };
       socket._onclose = (reason, description) =>
         socket.connected && hooks.disconnect(socket, () => close.call(socket, reason, description));
-      // The middleware has accepted this `auth` before, so it was good for one use. The client reconnects with a new one.
-      if (first && middlewareOf(nsp) === 'runs') socket._error = () => client.conn.close();
+      if (first) overrideRejection(socket, first, connected);
       return socket;
     });
   };
@@ -185,10 +187,20 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     void hooks.accept(socket).then((entrance) => queueMicrotask(() => enter(socket, entrance, connected)));
   };
 
-  function enter(accepted: Socket, entrance: Entrance, connected?: (socket: Socket) => void): void {
+  function overrideRejection(second: Socket, first: Socket, connected: Connected): void {
+    const reject = second._error;
+    second._error = (error) => {
+      if (hooks.isWaiting(first)) enter(first, first, connected);
+      // The middleware has just accepted the same token, which may be valid only once. The client reconnects with a new one.
+      else if (middlewareOf(nsp) === 'runs') second.conn.close();
+      else reject.call(second, error);
+    };
+  }
+
+  function enter(accepted: Socket, entrance: Entrance, connected: Connected): void {
     if (!isOpen(accepted.conn)) return accepted._cleanup();
     if (entrance === 'repeat') {
-      repeated.set(accepted.handshake.auth, accepted);
+      repeated.set(accepted.handshake.auth, { first: accepted, connected });
       return void nsp._add(accepted.client, accepted.handshake.auth, connected);
     }
     const write = entrance.recovered ? holdWrites(entrance.conn) : undefined;

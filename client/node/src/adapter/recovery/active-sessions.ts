@@ -9,9 +9,12 @@ import { onUseOfData } from './socket-data.js';
 const ROUND_MS = 700;
 /** `socket.data.role = await load()` uses the data before it waits, so a socket stays active for as long as a handler can run. */
 const ACTIVE_ROUNDS = Math.ceil(RUNNING_MS_MAX / ROUND_MS);
-/** After this much work, a round rests nine times as long. Many large objects then delay their own storing, and not the server. */
+/** Comparing gets this share of the time, after a first slice. Many large objects then delay their own storing, and not the server. */
+const SHARE = 0.1;
 const SLICE_MS = 10;
-const REST_FACTOR = 9;
+
+/** The time until which the work so far has used up that share. All namespaces of the process have one. */
+let usedUntilMs = 0;
 
 export class ActiveSessions {
   readonly #compare: (session: OwnSession) => void;
@@ -58,15 +61,20 @@ export class ActiveSessions {
   }
 
   async #compareAll(): Promise<void> {
-    let startMs = performance.now();
     for (const [session, lastRound] of this.#active) {
       if (lastRound <= this.#round) this.#active.delete(session);
-      this.#compare(session);
-      if (performance.now() - startMs < SLICE_MS) continue;
-      this.#store();
-      await pause(REST_FACTOR * Math.min(performance.now() - startMs, ROUND_MS), undefined, { ref: false });
-      startMs = performance.now();
+      if (charge(() => this.#compare(session)) < SLICE_MS / SHARE) continue;
+      await pause(charge(this.#store), undefined, { ref: false });
     }
-    this.#store();
+    charge(this.#store);
   }
+}
+
+/** Does some work, and returns for how long the share is used up. One piece costs at most a round, because the whole process may have stalled. */
+function charge(work: () => void): number {
+  const startMs = performance.now();
+  work();
+  const endMs = performance.now();
+  usedUntilMs = Math.max(usedUntilMs, startMs) + Math.min((endMs - startMs) / SHARE, ROUND_MS);
+  return usedUntilMs - endMs;
 }

@@ -18,7 +18,7 @@ import type { Context } from './context.js';
 import { watchListeners } from './handlers.js';
 import { Identification } from './identification.js';
 import { LateChanges } from './late-changes.js';
-import { type Login, loginOf } from './login.js';
+import { type Login, hasSameCredentials, isNamed, loginOf } from './login.js';
 import type { OwnSession } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
@@ -30,7 +30,7 @@ interface Arrival {
   /** Until the middleware has decided, if the client has asked for its session. */
   outcome?: Return | UnrecoveredReason;
   /** Until the middleware has accepted the socket. */
-  identify?: () => Promise<Login>;
+  identify?: () => Promise<Login | undefined>;
   /** The client's recovered socket, which waits until the middleware has named the user of this new one. */
   first?: Arriving;
   /** After the middleware. */
@@ -107,7 +107,6 @@ export class Arrivals implements SocketHooks {
     const { session, missed } = user.found!;
     const data = this.#own.dataOf(session);
     if (session.stay.lacksData && data === session.data) return void this.#returns.end(user, (arrival.outcome = 'data'));
-    this.lateChanges.releaseData(pid);
     return { sid: session.sid, pid, rooms: missed.rooms, data, missedPackets: [] };
   }
 
@@ -117,33 +116,37 @@ export class Arrivals implements SocketHooks {
     socket[ARRIVAL] = arrival;
     if (middlewareOf(this.#nsp) === 'skipped') warnOfSkipping(this.#nsp);
     if (typeof outcome === 'string') this.#reportFailure(socket, outcome);
-    if (typeof outcome === 'object') {
-      if (!outcome.isWanted) return discard(socket);
-      outcome.socket = socket;
-    }
-    arrival.identify = this.#identification.watch(socket, login, typeof outcome === 'object' ? loginBefore(outcome) : undefined);
+    if (typeof outcome !== 'object') return void (arrival.identify = this.#identification.watchNew(socket, login));
+    if (!outcome.isWanted) return discard(socket);
+    const { data } = (outcome.socket = socket);
+    arrival.identify = this.#identification.watchRecovered(socket, login, loginBefore(outcome));
+    if (socket.data === data) this.lateChanges.releaseData(outcome.pid);
   }
 
   async accept(socket: Arriving): Promise<Entrance> {
     const arrival = socket[ARRIVAL];
     if (!arrival?.identify) return socket;
-    const login = (arrival.login = await arrival.identify());
+    const login = await arrival.identify();
     const recovered = arrival.first ?? socket;
     const user = recovered[ARRIVAL]?.outcome;
+    if (login) arrival.login = login;
     if (typeof user !== 'object' || !isOpen(socket.conn)) return socket;
     arrival.first = undefined;
-    if (user.isWanted && this.#identification.isSame(loginBefore(user), login)) {
+    if (login && user.isWanted && this.#identification.isSame(loginBefore(user), login)) {
       if (recovered !== socket) discard(socket);
-      recovered[ARRIVAL]!.login = login;
+      recovered[ARRIVAL]!.login = { ...login, identity: loginBefore(user).identity };
       return recovered;
     }
-    // A middleware that stores no user may have seen a guest, or may have trusted the restored data. A new socket shows which.
-    if (recovered === socket && login.user === undefined) return 'repeat';
+    // The middleware may have trusted the restored data. A new socket shows who the user is, and can begin their new session.
+    if (recovered === socket) return 'repeat';
     if (user.isWanted) this.#refuse(user);
     discard(recovered);
-    if (recovered === socket) return 'repeat';
     this.#reportFailure(socket, 'auth');
     return socket;
+  }
+
+  isWaiting(first: Arriving): boolean {
+    return (first[ARRIVAL]!.outcome as Return).isWanted;
   }
 
   #refuse(user: Return): 'auth' {
@@ -166,15 +169,19 @@ export class Arrivals implements SocketHooks {
   }
 
   end(socket: Arriving): void {
-    const arrival = socket[ARRIVAL];
-    const outcome = (arrival?.first ?? socket)[ARRIVAL]?.outcome;
+    const first = socket[ARRIVAL]?.first;
+    const arrival = (first ?? socket)[ARRIVAL];
+    const outcome = arrival?.outcome;
     this.#own.remove(socket);
-    if (typeof outcome !== 'object') return;
+    if (!arrival || typeof outcome !== 'object') return;
+    // An application can spare recovered sockets the check of their token. Had somebody else logged in, the middleware would accept them.
+    if (first && outcome.isWanted && !isNamed(arrival.login) && hasSameCredentials(loginBefore(outcome), arrival.login))
+      return void (arrival.login = loginBefore(outcome));
     // If the client is still waiting, the middleware has rejected it.
     const reason = outcome.isWanted ? 'rejected' : undefined;
     this.#returns.end(outcome, reason);
     if (reason) this.#reportFailure(socket, reason);
-    if (arrival?.first) discard(arrival.first);
+    if (first) discard(first);
   }
 
   disconnect(socket: Arriving, close: () => void): void {

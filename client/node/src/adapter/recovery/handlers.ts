@@ -1,6 +1,6 @@
 // Whether the application's listeners of an event have finished, including what they await.
 
-import { types } from 'node:util';
+import { inspect, types } from 'node:util';
 import type { Emitter } from '../socket-io.js';
 
 /** A listener that runs for longer is taken for a loop, which lasts as long as its socket. */
@@ -31,22 +31,24 @@ export class Handlers {
     this.#hasFailed = true;
     for (const listener of listeners) {
       const result: unknown = listener.apply(emitter, args);
-      if (types.isPromise(result)) this.#watch(result);
+      if (types.isPromise(result)) this.#watch(result, types.isAsyncFunction(listener));
       else this.areOpaque = true;
     }
     this.#hasFailed = false;
     return listeners.length > 0;
   }
 
-  /** A rejection is thrown again, so that the application still hears of it as an unhandled one. */
-  #watch(promise: Promise<unknown>): void {
+  /** To watch a promise is to handle its rejection, so this passes the error on. `isOwn`: nobody else can have the promise. */
+  #watch(promise: Promise<unknown>, isOwn: boolean): void {
     this.#pending += 1;
     void promise.then(
       () => (this.#pending -= 1),
       (error: unknown) => {
         this.#hasFailed ||= this.#isRunning;
         this.#pending -= 1;
-        throw error;
+        if (isOwn || process.listenerCount('unhandledRejection') > 0) throw error;
+        // The application may have caught it, and its process must not end then.
+        process.emitWarning('a handler of connection has failed', { detail: inspect(error) });
       },
     );
   }

@@ -4,7 +4,7 @@ import { textOf } from '../../error.js';
 import { type Namespace, type Socket, middlewareOf } from '../socket-io.js';
 import { warnOnce } from '../warnings.js';
 import { FreshData } from './fresh-data.js';
-import { type Login, identityOf, isSamePerson, userInFields, withUser } from './login.js';
+import { type Login, identityOf, isNamed, isSamePerson, userInFields, withUser } from './login.js';
 
 export type Identify = (socket: Socket) => unknown;
 
@@ -28,26 +28,31 @@ export class Identification {
 
   /** Before the middleware: whether there is a chance. A token may be good for only one run of it. */
   mayBeSame(before: Login, now: Login): boolean {
-    const isNamed = before.cookies === undefined ? before.identity !== undefined : before.user !== undefined;
-    return before.auth === now.auth || (isNamed && this.#canTellAtReturn);
+    return before.auth === now.auth || (isNamed(before) && this.#canTellAtReturn);
   }
 
-  /** Called before the middleware. Afterwards, the result completes the login. `before` is that of a recovered socket's session. */
-  watch(socket: Socket, login: Login, before: Login | undefined): () => Promise<Login> {
-    if (before && !this.#canTellAtReturn) return () => Promise.resolve({ ...before, cookies: login.cookies });
+  /** Called before the middleware. Afterwards, the result completes the login. */
+  watchNew(socket: Socket, login: Login): () => Promise<Login> {
     const usual = (this.#usualProperties ??= new Set(Object.keys(socket)));
-    const fresh = before && new FreshData(socket);
     return async () => {
-      fresh?.show();
       const identity = identityOf(socket, usual);
-      const id = this.#identify ? await this.#ask(this.#identify, socket) : userInFields(socket);
-      fresh?.end();
-      return withUser({ ...login, identity }, id);
+      return withUser({ ...login, identity }, this.#identify ? await this.#ask(this.#identify, socket) : userInFields(socket));
+    };
+  }
+
+  /** As `watchNew`. There is no login if the middleware has read the restored data, because it may have copied the previous user. */
+  watchRecovered(socket: Socket, login: Login, before: Login): () => Promise<Login | undefined> {
+    if (!this.#canTellAtReturn) return () => Promise.resolve({ ...before, cookies: login.cookies });
+    const complete = this.watchNew(socket, login);
+    const fresh = new FreshData(socket, middlewareOf(this.#nsp) === 'runs');
+    return async () => {
+      const isDoubtful = fresh.wasOldRead && isNamed(before);
+      return fresh.during(async () => (isDoubtful ? undefined : complete()));
     };
   }
 
   isSame(before: Login, now: Login): boolean {
-    if (!isSamePerson(before, now, this.#identify !== undefined)) return false;
+    if (this.#canTellAtReturn && !isSamePerson(before, now, this.#identify !== undefined)) return false;
     const isUnknown = now.user === undefined || !this.#canTellAtReturn;
     if (isUnknown && before.cookies !== undefined && before.cookies !== now.cookies)
       this.#warn(`a user has recovered with other cookies, and may be another person. ${ADVICE}`);

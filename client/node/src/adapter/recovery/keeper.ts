@@ -11,6 +11,7 @@ import { type Base, positionOf } from './offsets.js';
 import type { Position } from './position.js';
 import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
 import { Replay } from './replay.js';
+import { isReadable } from './session.js';
 import { Sessions } from './sessions.js';
 
 /** A server announces about one base a minute. */
@@ -42,8 +43,8 @@ export class Keeper implements KeeperService {
     );
     for (const item of items.map((relative) => shifted(relative, now))) {
       if ('event' in item) this.archive.add(item.event);
-      else if ('known' in item) this.sessions.set(item.known, now);
-      else this.addBase(item.id, item.base);
+      else if ('base' in item) this.addBase(item.id, item.base);
+      else if (isReadable(item.known.session)) this.sessions.set(item.known, now);
     }
   }
 

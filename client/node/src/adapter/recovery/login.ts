@@ -19,7 +19,7 @@ export interface Login {
   user?: string;
   /** In place of `user`, if JSON may hide a part of the id: a Map, or a class with private fields, can look the same for all users. */
   hint?: string;
-  /** What 0.3.0 compares after a change of `auth`: all that the middleware has stored. */
+  /** All that the middleware has stored, if that names a user. Without `identify`, it must be the same after a change of `auth`. */
   identity?: string;
 }
 
@@ -52,11 +52,25 @@ export function identityOf(socket: Socket, usual: ReadonlySet<string>): string |
   return digestOfFields(fields, requirePlain);
 }
 
-/** Without an id, only the same credentials continue a session. Many cookies change for other reasons than a login, so they can be left out. */
-export function isSamePerson(before: Login, now: Login, comparesCookies: boolean): boolean {
-  if (before.cookies === undefined) return before.auth === now.auth || (before.identity !== undefined && before.identity === now.identity);
+/** Whether the middleware or `identify` has said something about the user. */
+export function isNamed({ cookies, user, hint, identity }: Login): boolean {
+  return (cookies === undefined ? identity : (user ?? hint)) !== undefined;
+}
+
+export function hasSameCredentials(before: Login, now: Login): boolean {
+  return before.auth === now.auth && (before.cookies ?? now.cookies) === now.cookies;
+}
+
+/** `isTold`: the ids are from the application's `identify`, and not from the default. */
+export function isSamePerson(before: Login, now: Login, isTold: boolean): boolean {
+  const hasSameAuth = before.auth === now.auth;
+  const hasSameFields = before.identity !== undefined && before.identity === now.identity;
+  // In a session of 0.3.0, the same token counts for more than a field that has changed. A login by cookie has an empty `auth`.
+  if (before.cookies === undefined) return hasSameFields || (hasSameAuth && (!isNamed(before) || (now.auth !== '' && isNamed(now))));
   if (before.user !== now.user || before.hint !== now.hint) return false;
-  return now.user !== undefined || (before.auth === now.auth && (!comparesCookies || before.cookies === now.cookies));
+  if (isTold) return now.user !== undefined || hasSameCredentials(before, now);
+  // The same name can be that of another person at another tenant. Cookies are left out, because many change without a login.
+  return hasSameAuth || hasSameFields;
 }
 
 /** What JSON cannot express is equal to nothing. */

@@ -75,7 +75,7 @@ export class Recorder {
     if (!this.keeper && type !== Type.Result) this.#backlogBytes += frame.length;
     if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted);
     else if (type === Type.Base) this.takeBase(data['id'] as string, data['base'] as Base);
-    else if (type === Type.Sessions && uid !== this.#context.wire.uid && isReadable(data)) this.takeNews(uid, data);
+    else if (type === Type.Sessions && uid !== this.#context.wire.uid && hasOnlyReadable(data)) this.takeNews(uid, data);
   }
 
   /** This server's own messages do not wait for the broker, so its users can return to it during an outage. */
@@ -145,4 +145,8 @@ export class Recorder {
     }
     return undefined;
   }
+}
+
+function hasOnlyReadable({ live = [], ended = [] }: SessionNews): boolean {
+  return live.every(isReadable) && ended.every(isReadable);
 }

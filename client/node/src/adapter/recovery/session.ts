@@ -57,9 +57,9 @@ export interface SessionNews {
   reason?: UnrecoveredReason;
 }
 
-/** False for the sessions of 0.2.0 or older. */
-export function isReadable({ live = [], ended = [] }: SessionNews): boolean {
-  return live.concat(ended).every(({ stay }: Partial<StoredSession>) => stay?.login ?? stay?.failure);
+/** False for a session of 0.2.0 or older. */
+export function isReadable({ stay }: Partial<StoredSession>): boolean {
+  return (stay?.login ?? stay?.failure) !== undefined;
 }
 
 /** If a change is missing, the result cannot be recovered. */
