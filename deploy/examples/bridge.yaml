@@ -35,7 +35,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bridge
-          image: carillon:0.3.0
+          image: carillon:0.4.0
           args:
             - bridge
             - --json

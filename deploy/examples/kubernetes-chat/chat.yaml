@@ -35,7 +35,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: chat
-          image: carillon-chat:0.3.0
+          image: carillon-chat:0.4.0
           imagePullPolicy: IfNotPresent
           env:
             - name: INSTANCE

@@ -2,8 +2,8 @@ apiVersion: v2
 name: carillon
 description: A pub/sub broker that takes the place of Redis behind Socket.IO, as a cluster that forms and heals by itself.
 type: application
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0
 # Needed for preStop with sleep, and for PodDisruptionBudgets with unhealthyPodEvictionPolicy.
 kubeVersion: ">=1.30.0-0"
 keywords:

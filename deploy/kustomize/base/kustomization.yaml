@@ -14,10 +14,10 @@ labels:
   - pairs:
       app.kubernetes.io/name: carillon
       app.kubernetes.io/instance: carillon
-# Set your registry in an overlay: "kustomize edit set image carillon=registry.example/carillon:0.3.0".
+# Set your registry in an overlay: "kustomize edit set image carillon=registry.example/carillon:0.4.0".
 images:
   - name: carillon
-    newTag: 0.3.0
+    newTag: 0.4.0
 # Without a suffix, a changed setting or secret restarts no pods: nodes reload them.
 generatorOptions:
   disableNameSuffixHash: true

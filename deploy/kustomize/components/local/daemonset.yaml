@@ -42,7 +42,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: carillon-sidecar
-          image: carillon:0.3.0
+          image: carillon:0.4.0
           imagePullPolicy: IfNotPresent
           args:
             - sidecar

@@ -8,7 +8,7 @@ spec:
       # Kustomize puts it before the application's own init containers, so they can use it.
       initContainers:
         - name: carillon-sidecar
-          image: carillon:0.3.0
+          image: carillon:0.4.0
           imagePullPolicy: IfNotPresent
           # A native sidecar: it starts before the application, and gets SIGTERM after the application has ended.
           restartPolicy: Always
