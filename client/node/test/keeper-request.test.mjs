@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Calls } from '../dist/adapter/recovery/calls.js';
 import { KeeperRequest } from '../dist/adapter/recovery/keeper-request.js';
 
@@ -45,9 +46,11 @@ test('of several refusals, the one that says most counts', () => {
 
 test('a closed server asks no further keeper, which would keep its process alive', async () => {
   const asked = [];
-  const peers = Object.assign(new EventEmitter(), { isCurrent: () => false });
-  const calls = new Calls({ uid: 'own', send: (_, uid) => asked.push(uid) }, peers, {});
+  const calls = new Calls({ uid: 'own', send: (_, uid) => asked.push(uid) }, new EventEmitter(), {});
   const result = calls.askAny(['a', 'b'], 'claim', {});
+  await nextTurn();
   calls.close();
-  assert.deepEqual([await result, asked], ['later', ['a']]);
+  assert.equal(await result, 'later');
+  await nextTurn();
+  assert.deepEqual(asked, ['a']);
 });

@@ -74,7 +74,7 @@ test('requests wait for a server that is reconnecting to the broker', async (t) 
 
 test('a change applies before the next event of the same server', () => {
   const [sockets, received] = [new Map(), []];
-  const namespace = { name: '/', sockets, server: { opts: { connectionStateRecovery: {} }, encoder: { encode: (packet) => [packet.data[0]] } }, on() {} };
+  const namespace = { name: '/chat', sockets, server: { opts: { connectionStateRecovery: {} }, encoder: { encode: (packet) => [packet.data[0]] } }, on() {} };
   const create = createAdapter(clientsWith());
   const adapter = new create(namespace);
   const opts = (room, flags) => ({ rooms: new Set([room]), except: new Set(), flags });
@@ -94,7 +94,7 @@ test('a second adapter on a client greets when it can hear the answers', async (
   const clients = clientsWith(sent);
   clients.sub.subscribeTo = (_kind, _names, confirm) => confirmations.push(confirm);
   for (const greetings of [0, 1]) {
-    const adapter = createAdapter(clients)({ name: '/', server: { opts: {} } });
+    const adapter = createAdapter(clients)({ name: '/chat', server: { opts: {} } });
     t.after(() => adapter.close());
     await nextTurn();
     assert.equal(sent.length, greetings);
