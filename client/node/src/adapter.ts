@@ -33,7 +33,7 @@ export interface AdapterOptions {
    * Default: the fields `user`, `userId` and `username`, in `socket.data` or on the socket.
    */
   identify?(socket: Socket): UserId | PromiseLike<UserId>;
-  /** Prefix of all channel names. It separates applications that share a broker. Default: `carillon`. */
+  /** Prefix of all channel names. It separates applications that share a broker, and must differ from the `key` of a classic adapter. Default: `carillon`. */
   prefix?: string;
   /** The rooms for `countUsers` and `watchUsers`: all, or those that a function of the name accepts. Default: none. */
   counts?: boolean | ((room: string) => boolean);

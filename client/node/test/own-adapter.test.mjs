@@ -3,13 +3,16 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, before, test } from 'node:test';
+import { createAdapter as createClassic } from '@socket.io/redis-adapter';
 import { Emitter } from '@socket.io/redis-emitter';
+import { Server } from 'socket.io';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
 import { countUsers, createAdapter, synchronize } from '../dist/adapter.js';
 import { createEmitter } from '../dist/emitter.js';
 import { connect } from '../dist/index.js';
 import { Application, leave, returnTo, tell } from './pods/application.mjs';
+import { LocalServer } from './pods/local-server.mjs';
 import { until } from './pods/until.mjs';
 
 let broker;
@@ -134,6 +137,19 @@ test('wrong arguments say what is right', (t) => {
   assert.throws(() => createEmitter(), /use createEmitter\(connect\(address\)\)/);
   assert.throws(() => createEmitter(carillon).emit('news', () => {}), /acknowledgement/);
   assert.throws(() => createEmitter(carillon).emit('disconnect'), /reserves/);
+});
+
+test('a prefix that is the key of a classic adapter is named as the cause', async (t) => {
+  const carillon = connect(broker.url);
+  t.after(() => carillon.close());
+  // Its own parser would end this process.
+  const parser = { decode: () => ['other', { nsp: '/other' }] };
+  new Server().adapter(createClassic(carillon.pub, carillon.sub, { key: 'shop', parser }));
+  await carillon.sub.ping();
+  const servers = [await LocalServer.start(broker.url, { prefix: 'shop' }), await LocalServer.start(broker.url, { prefix: 'shop-2' })];
+  t.after(() => Promise.all(servers.map((server) => server.stop())));
+  for (const { carillon: { sub, pub } } of servers) await sub.ping().then(() => pub.ping());
+  assert.deepEqual(servers.map(({ errors }) => errors.map((error) => /prefix "shop" is the key of .* classic adapter/.test(error))), [[true], []]);
 });
 
 test('users recover if maxDisconnectionDuration is undefined', async (t) => {

@@ -93,6 +93,8 @@ export class CarillonAdapter extends ClusterAdapter {
     const receive = (message: Message, isCopy: boolean) => this.#receive(message, isCopy);
     // The common channel comes last: its subscribers count as servers.
     this.#holds = [...(redisEmitter?.listen(wire, nsp.name, receive) ?? []), wire.listen(wire.uid, receive), wire.listen('', receive)];
+    // Before the greeting, which would end the servers that it looks for.
+    if (nsp.name === '/') this.#holds.at(-1)!.onReply(() => void wire.checkPrefix());
     // Another adapter on this client may have the common channel already, but the answers to a greeting need this server's own.
     this.#greeted = Promise.all(this.#holds.map(replyTo)).then((errors) => errors.at(-1) || this.#afterGap());
     clients.sub.on('resumed', this.#greet).on('gap', this.#afterGap);

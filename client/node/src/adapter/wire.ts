@@ -137,6 +137,17 @@ export class Wire {
     return { present, areAll: areAllHere && new Set(clients).size >= listeners.all };
   }
 
+  /** The classic adapter takes every channel that begins with its key, and throws at a message that it cannot read. */
+  async checkPrefix(): Promise<void> {
+    if (this.#isClosed) return;
+    const channel = `${this.#prefix}-request#${this.#header.nsp}#`;
+    // The client reports errors.
+    const reply = await this.clients.pub.ask(['PUBSUB', 'NUMSUB', channel]).catch(() => []);
+    if (!(Number((reply as unknown[])[1]) > 0)) return;
+    const problem = `the prefix ${JSON.stringify(this.#prefix)} is the key of servers with the classic adapter, which fail at our messages`;
+    this.report('classic', `${problem}; set another prefix in createAdapter, or none`);
+  }
+
   /** Reports a problem, once for each kind. */
   report(kind: string, problem: string): void {
     if (this.#reported.has(kind)) return;
