@@ -189,12 +189,18 @@ test('a rejection of the second socket ends the session', async (t) => {
 
 const TOKENS = [1, 2, 3].map((iat) => ({ name: 'ann', iat }));
 const COOKIES = ['name=ann', 'name=bob', 'name=eve'].map((cookie) => ({ cookie }));
+const SAME_COOKIE = COOKIES.map(() => ({ cookie: 'sid=1' }));
 const DOUBTS = {
   'claims without identify': [{ middleware: STYLES['claims in socket.data'].middleware }, TOKENS, 'auth', /identify: \(socket\)/],
   'an instance without identify': [{ middleware: STYLES['an instance of a class'].middleware }, TOKENS, 'auth', /identify: \(socket\)/],
   'a middleware that stores no user': [{ middleware: (socket) => (socket.data.language = 'en') }, TOKENS, 'auth', /identify: \(socket\)/],
-  'other cookies without any user': [{}, COOKIES, 'recovered', /other cookies.*identify: \(socket\)/],
-  'an identify that needs the handler': [{ identify: (socket) => socket.data.user.id }, COOKIES, 'auth', /failed with "Cannot read.*before your handler/],
+  'other cookies without any user': [{}, COOKIES, 'recovered', /cookies.*another person.*identify: \(socket\)/],
+  'the same cookie without any user': [{}, SAME_COOKIE, 'recovered', /cookies.*another person.*identify: \(socket\)/],
+  'the same cookie of a guest': [{ identify: () => undefined }, SAME_COOKIE, 'recovered', /cookies.*another person.*return a constant/],
+  'other cookies of a guest': [{ identify: () => undefined }, COOKIES, 'auth', /no id for them.*return a constant/],
+  'an identify that needs the handler': [{ identify: (socket) => socket.data.user.id }, SAME_COOKIE, 'auth', /last with "Cannot read.*before your handler/],
+  'an identify that returns NaN': [{ identify: (socket) => Number(cookieOf(socket)) }, COOKIES, 'auth', /is NaN; return a string or a number/],
+  'an identify that returns the claims': [{ identify: verify }, TOKENS, 'auth', /of the type object; return a string or a number/],
 };
 for (const [what, [style, logins, outcome, text]] of Object.entries(DOUBTS)) {
   test(`one warning for ${what}`, async (t) => {
@@ -209,6 +215,12 @@ test('no warning if identify names another user, or refuses a token', async (t) 
   const { first } = await start(t, STYLES['a check in the handler']);
   assert.deepEqual(await outcomesOf(first, [{ name: 'ann' }, { name: 'bob' }, {}]), ['auth', 'auth']);
   assert.deepEqual(warnings('CARILLON_UNKNOWN_USER'), []);
+});
+
+test('an id can be an object whose JSON is a string', async (t) => {
+  const { first } = await start(t, { identify: (socket) => new URL(`user:${cookieOf(socket)}`) });
+  const logins = ['name=ann', 'name=ann; seen=1', 'name=bob'].map((cookie) => ({ cookie }));
+  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'auth']);
 });
 
 test('middleware that recovered users skip gets one warning', async (t) => {

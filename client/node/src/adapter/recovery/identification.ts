@@ -9,6 +9,8 @@ import { type Login, identityOf, isNamed, isSamePerson, userInFields, withUser }
 export type Identify = (socket: Socket) => unknown;
 
 const ADVICE = 'Tell createAdapter who the user is, for example with { identify: (socket) => socket.data.user.id }';
+const GUEST_ADVICE =
+  'The adapter calls identify after the middleware, and before your handler of connection. If guests need not be told apart, return a constant for them';
 
 export class Identification {
   readonly #nsp: Namespace;
@@ -35,8 +37,14 @@ export class Identification {
   watchNew(socket: Socket, login: Login): () => Promise<Login> {
     const usual = (this.#usualProperties ??= new Set(Object.keys(socket)));
     return async () => {
-      const identity = identityOf(socket, usual);
-      return withUser({ ...login, identity }, this.#identify ? await this.#ask(this.#identify, socket) : userInFields(socket));
+      const stored = { ...login, identity: identityOf(socket, usual) };
+      try {
+        return withUser(stored, this.#identify ? checkId(await this.#identify(socket)) : userInFields(socket));
+      } catch (error) {
+        // Any client can cause this, with a bad token. Whether to reject it is up to the application.
+        this.#lastFailure = textOf(error);
+        return { ...withUser(stored, undefined), hasFailed: true };
+      }
     };
   }
 
@@ -54,8 +62,9 @@ export class Identification {
   isSame(before: Login, now: Login): boolean {
     if (this.#canTellAtReturn && !isSamePerson(before, now, this.#identify !== undefined)) return false;
     const isUnknown = now.user === undefined || !this.#canTellAtReturn;
-    if (isUnknown && before.cookies !== undefined && before.cookies !== now.cookies)
-      this.#warn(`a user has recovered with other cookies, and may be another person. ${ADVICE}`);
+    const mayBeByCookie = before.cookies !== undefined && (before.cookies !== now.cookies || (now.auth === '' && now.cookies !== ''));
+    if (isUnknown && mayBeByCookie)
+      this.#warn(`a user has recovered whose cookies may belong to another person by now. ${this.#identify ? GUEST_ADVICE : ADVICE}`);
     return true;
   }
 
@@ -63,24 +72,18 @@ export class Identification {
   explain(before: Login): void {
     if (!this.#identify) return this.#warn(`a user has not recovered, because their login looks like that of another person. ${ADVICE}`);
     if (before.user !== undefined || before.cookies === undefined) return;
-    const cause = this.#lastFailure ? `, and has last failed with "${this.#lastFailure}"` : '';
-    this.#warn(
-      `a user has not recovered, because identify had returned no string or number for them${cause}. It runs after the middleware, ` +
-        'and before your handler of connection. If guests need not be told apart, return a constant for them',
-    );
-  }
-
-  /** Any client can make `identify` fail, with a bad token. Whether to reject it is up to the application. */
-  async #ask(identify: Identify, socket: Socket): Promise<unknown> {
-    try {
-      return await identify(socket);
-    } catch (error) {
-      this.#lastFailure = textOf(error);
-      return undefined;
-    }
+    const cause = before.hasFailed ? `failed for them${this.#lastFailure ? `, last with "${this.#lastFailure}"` : ''}` : 'no id for them';
+    this.#warn(`a user has not recovered, because identify had ${cause}. ${GUEST_ADVICE}`);
   }
 
   #warn(message: string): void {
     warnOnce(this.#nsp, 'CARILLON_UNKNOWN_USER', message);
   }
+}
+
+/** `toJSON` is for ids such as those of MongoDB. The error leaves out the value, which can be secret. */
+function checkId(result: unknown): unknown {
+  const id = (result as { toJSON?(): unknown } | undefined)?.toJSON?.() ?? result;
+  if (id === undefined || id === null || typeof id === 'string' || typeof id === 'bigint' || Number.isFinite(id)) return id;
+  throw new TypeError(`the result is ${typeof id === 'number' ? id : `of the type ${typeof id}`}; return a string or a number`);
 }

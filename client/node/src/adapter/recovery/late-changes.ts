@@ -70,8 +70,8 @@ export class LateChanges {
 
   #warn(what: string, caller?: Caller): void {
     const message =
-      `a user cannot recover, because their connection had broken when the application ${what}. Socket.IO leaves all rooms by itself. ` +
-      'Stop timers at the event disconnect, and check socket.connected after an await';
+      `a user cannot recover, because their connection had broken when the application ${what}. Do not change a socket at or after its ` +
+      'end: let Socket.IO leave the rooms, stop timers at the event disconnect, and check socket.connected after an await';
     warnOnce(this.#nsp, 'CARILLON_LATE_CHANGE', message, caller);
   }
 }

@@ -21,6 +21,8 @@ export interface Login {
   hint?: string;
   /** All that the middleware has stored, if that names a user. Without `identify`, it must be the same after a change of `auth`. */
   identity?: string;
+  /** `identify` has failed, so this can be anybody: a session on the server can change its user and keep its cookie. */
+  hasFailed?: true;
 }
 
 /** What is known before the middleware. */
@@ -67,7 +69,7 @@ export function isSamePerson(before: Login, now: Login, isTold: boolean): boolea
   const hasSameFields = before.identity !== undefined && before.identity === now.identity;
   // In a session of 0.3.0, the same token counts for more than a field that has changed. A login by cookie has an empty `auth`.
   if (before.cookies === undefined) return hasSameFields || (hasSameAuth && (!isNamed(before) || (now.auth !== '' && isNamed(now))));
-  if (before.user !== now.user || before.hint !== now.hint) return false;
+  if (before.hasFailed || now.hasFailed || before.user !== now.user || before.hint !== now.hint) return false;
   if (isTold) return now.user !== undefined || hasSameCredentials(before, now);
   // The same name can be that of another person at another tenant. Cookies are left out, because many change without a login.
   return hasSameAuth || hasSameFields;
