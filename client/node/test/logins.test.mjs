@@ -198,7 +198,7 @@ const DOUBTS = {
   'the same cookie without any user': [{}, SAME_COOKIE, 'recovered', /cookies.*another person.*identify: \(socket\)/],
   'the same cookie of a guest': [{ identify: () => undefined }, SAME_COOKIE, 'recovered', /cookies.*another person.*return a constant/],
   'other cookies of a guest': [{ identify: () => undefined }, COOKIES, 'auth', /no id for them.*return a constant/],
-  'an identify that needs the handler': [{ identify: (socket) => socket.data.user.id }, SAME_COOKIE, 'auth', /last with "Cannot read.*before your handler/],
+  'an identify that needs the handler': [{ identify: (socket) => socket.data.user.id }, SAME_COOKIE, 'auth', /failed with "Cannot read.*before your handler/],
   'an identify that returns NaN': [{ identify: (socket) => Number(cookieOf(socket)) }, COOKIES, 'auth', /is NaN; return a string or a number/],
   'an identify that returns the claims': [{ identify: verify }, TOKENS, 'auth', /of the type object; return a string or a number/],
 };

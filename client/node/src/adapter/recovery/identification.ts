@@ -72,8 +72,9 @@ export class Identification {
   explain(before: Login): void {
     if (!this.#identify) return this.#warn(`a user has not recovered, because their login looks like that of another person. ${ADVICE}`);
     if (before.user !== undefined || before.cookies === undefined) return;
-    const cause = before.hasFailed ? `failed for them${this.#lastFailure ? `, last with "${this.#lastFailure}"` : ''}` : 'no id for them';
-    this.#warn(`a user has not recovered, because identify had ${cause}. ${GUEST_ADVICE}`);
+    const cause = before.hasFailed ? 'had thrown, or returned no string or number' : 'had no id for them';
+    const last = before.hasFailed && this.#lastFailure ? `. It has last failed with "${this.#lastFailure}"` : '';
+    this.#warn(`a user has not recovered, because identify ${cause}${last}. ${GUEST_ADVICE}`);
   }
 
   #warn(message: string): void {
