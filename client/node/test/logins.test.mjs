@@ -113,8 +113,8 @@ const BY_COOKIE = {
 };
 for (const [what, middleware] of Object.entries(BY_COOKIE)) {
   test(`another cookie gets a new session if the middleware ${what}`, async (t) => {
-    const logins = ['name=ann', 'name=ann; seen=1', 'name=bob', 'seen=2'].map((cookie) => ({ cookie }));
-    assert.deepEqual(await outcomesOf((await start(t, { middleware })).first, logins), ['recovered', 'auth', 'auth']);
+    const logins = ['name=ann', 'name=ann; seen=1', 'name=bob', 'seen=2', 'seen=3', 'name=eve'].map((cookie) => ({ cookie }));
+    assert.deepEqual(await outcomesOf((await start(t, { middleware })).first, logins), ['recovered', 'auth', 'auth', 'recovered', 'auth']);
   });
 }
 
@@ -161,6 +161,13 @@ test('a middleware can spare a recovered socket the check of its token', async (
   });
   const logins = [['ann', 1], ['ann', 1], ['ann', 2], ['ann', 2], ['bob', 3]].map(([name, iat]) => ({ name, iat }));
   assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'recovered', 'recovered', 'auth']);
+});
+
+test('a spent token and a new cookie recover if no user is known', async (t) => {
+  const [{ first }, tickets] = [await start(t, {}), new Set([1])];
+  first.io.use((socket, next) => next(socket.recovered || tickets.delete(socket.handshake.auth.ticket) ? undefined : new Error('spent')));
+  const logins = ['seen=1', 'seen=2', 'seen=3'].map((cookie) => ({ ticket: 1, cookie }));
+  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'recovered']);
 });
 
 test('a name that a handler has stored is no login', async (t) => {

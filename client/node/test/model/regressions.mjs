@@ -28,6 +28,7 @@ export const REGRESSIONS = {
   'another account gets a new session': { steps: [connect(1), connect(0, { login: 'token' }), connect(1, { login: 'account' })] },
   'another cookie gets a new session': { steps: [connect(1), connect(0, { login: 'cookie' })] },
   'a guest does not get the session of a user': { steps: [connect(1), connect(0, { login: 'logout' })] },
+  'a user does not get the session of a guest': { lazy: true, steps: [connect(1, { login: 'logout' }), connect(1, { login: 'cookie' })] },
   'data that a handler has changed survives a kill': { steps: [connect(1), { do: 'edit', user: 'ann', waits: true }, { do: 'kill', server: 1, moveTo: 0 }] },
   'a local command applies in a reopened namespace': {
     child: true,

@@ -18,7 +18,7 @@ import type { Context } from './context.js';
 import { watchListeners } from './handlers.js';
 import { Identification } from './identification.js';
 import { LateChanges } from './late-changes.js';
-import { type Login, hasSameCredentials, isNamed, loginOf } from './login.js';
+import { type Login, loginOf } from './login.js';
 import type { OwnSession } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
@@ -174,8 +174,7 @@ export class Arrivals implements SocketHooks {
     const outcome = arrival?.outcome;
     this.#own.remove(socket);
     if (!arrival || typeof outcome !== 'object') return;
-    // An application can spare recovered sockets the check of their token. Had somebody else logged in, the middleware would accept them.
-    if (first && outcome.isWanted && !isNamed(arrival.login) && hasSameCredentials(loginBefore(outcome), arrival.login))
+    if (first && outcome.isWanted && this.#identification.isSpared(loginBefore(outcome), arrival.login))
       return void (arrival.login = loginBefore(outcome));
     // If the client is still waiting, the middleware has rejected it.
     const reason = outcome.isWanted ? 'rejected' : undefined;

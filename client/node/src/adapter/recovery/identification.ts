@@ -4,7 +4,7 @@ import { textOf } from '../../error.js';
 import { type Namespace, type Socket, middlewareOf } from '../socket-io.js';
 import { warnOnce } from '../warnings.js';
 import { FreshData } from './fresh-data.js';
-import { type Login, identityOf, isNamed, isSamePerson, userInFields, withUser } from './login.js';
+import { type Login, hasSameCredentials, identityOf, isNamed, isSamePerson, userInFields, withUser } from './login.js';
 
 export type Identify = (socket: Socket) => unknown;
 
@@ -48,14 +48,18 @@ export class Identification {
     };
   }
 
-  /** As `watchNew`. There is no login if the middleware has read the restored data, because it may have copied the previous user. */
+  /**
+   * As `watchNew`, but there is no login in case of doubt. A middleware that has read the restored data may have copied the previous user.
+   * One that names nobody for new credentials may not have looked at them.
+   */
   watchRecovered(socket: Socket, login: Login, before: Login): () => Promise<Login | undefined> {
     if (!this.#canTellAtReturn) return () => Promise.resolve({ ...before, cookies: login.cookies });
     const complete = this.watchNew(socket, login);
     const fresh = new FreshData(socket, middlewareOf(this.#nsp) === 'runs');
     return async () => {
       const isDoubtful = fresh.wasOldRead && isNamed(before);
-      return fresh.during(async () => (isDoubtful ? undefined : complete()));
+      const now = await fresh.during(async () => (isDoubtful ? undefined : complete()));
+      return now && (isNamed(now) || hasSameCredentials(before, now)) ? now : undefined;
     };
   }
 
@@ -66,6 +70,14 @@ export class Identification {
     if (isUnknown && mayBeByCookie)
       this.#warn(`a user has recovered whose cookies may belong to another person by now. ${this.#identify ? GUEST_ADVICE : ADVICE}`);
     return true;
+  }
+
+  /**
+   * Whether a session continues although the middleware has rejected the second socket. An application can spare recovered sockets the
+   * check of their token. Had somebody else logged in, the middleware would accept them.
+   */
+  isSpared(before: Login, now: Login): boolean {
+    return !isNamed(now) && (hasSameCredentials(before, now) || this.isSame(before, now));
   }
 
   /** Called when a client gets a new session because of its login. That is no surprise if `identify` has named another user. */
