@@ -112,18 +112,21 @@ fn an_idle_cluster_wakes_up_less_than_280_times_a_second() {
 /// It was 39 and 8 when each datagram woke two threads, and the third node got each entry and commit at once.
 #[test]
 fn a_lone_change_needs_less_than_17_wake_ups_and_5_datagrams() {
-    const CHANGES: u64 = 200;
+    const CHANGES: u64 = 30;
     let cluster = Cluster::form(ClusterSettings { shards: 1, ..ClusterSettings::with_default_times(3) });
     let follower = (cluster.wait_for_leader(&[0, 1, 2]) + 1) % 3;
     let (mut client, mut costs) = (Wire::connect(cluster.nodes[follower].client), Vec::new());
     let counts = || [sleeps(&cluster), cluster.network.totals().passed];
-    // For 5 s after a stall, all nodes get each entry at once.
-    let is_cheap = eventually(ms(60_000), || {
+    let is_cheap = eventually(ms(120_000), || {
         let before = counts();
         (0..CHANGES).for_each(|_| drop(client.ask(&["incr", "n"])));
         let after = counts();
         let [wake_ups, datagrams] = [0, 1].map(|at| after[at].saturating_sub(before[at]) / CHANGES);
         costs.push((wake_ups, datagrams));
+        // For 5 s after a stall, all nodes get each entry at once. On a busy machine, further changes would renew that without end.
+        if datagrams >= 5 {
+            thread::sleep(ms(5100));
+        }
         (wake_ups < 17 && datagrams < 5).then_some(())
     });
     assert!(is_cheap.is_some(), "{costs:?}");
