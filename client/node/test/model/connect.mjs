@@ -11,8 +11,8 @@ export async function connect(world, step) {
   if (user.client.connected) user[step.hang ? 'hang' : 'break']();
   world.readInbox(user);
   if (step.lower !== undefined) user.lowerOffset(step.lower);
-  if (step.login && !user.credentials.change(step.login, world.program) && user.session) user.session.isEnded = true;
-  const attempt = prepare(world, user, step);
+  const isSamePerson = !step.login || user.credentials.change(step.login, world.program);
+  const attempt = prepare(world, user, step, isSamePerson);
   if (user.session) user.session.link = 'moving';
   user.socket = undefined;
   user.connect(server.url, attempt);
@@ -37,9 +37,11 @@ export async function connect(world, step) {
   await fleet.barrier(server);
 }
 
-function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks, awaits }) {
-  const isAlive = session && !session.isEnded;
-  const attempt = { number: attempts.length, oldSocket: socket, isAlive, isLowered, reject, awaits, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
+/** The session of another person ends only when the middleware has named them. Until then, a kick of it closes the connection. */
+function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks, awaits }, isSamePerson) {
+  const hasSession = session && !session.isEnded;
+  const isAlive = hasSession && isSamePerson;
+  const attempt = { number: attempts.length, oldSocket: socket, hasSession, isAlive, isLowered, reject, awaits, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
   attempt.released = new Promise((resolve) => (attempt.release = resolve));
   attempts.push(attempt);
   return attempt;
@@ -48,7 +50,7 @@ function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject,
 function judge(world, user, server) {
   const { name, session, attempt } = user;
   const { outcome, socket } = attempt;
-  const isKickedMeanwhile = attempt.isAlive && session.isEnded;
+  const isKickedMeanwhile = attempt.hasSession && session.isEnded;
   if (outcome === 'recovered') {
     if (!attempt.isAlive) throw new Fault('ended session recovered', name);
     if (attempt.reject && !world.program.skipMiddlewares) throw new Fault('middleware skipped', name);

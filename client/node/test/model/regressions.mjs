@@ -29,6 +29,9 @@ export const REGRESSIONS = {
   'another cookie gets a new session': { steps: [connect(1), connect(0, { login: 'cookie' })] },
   'a guest does not get the session of a user': { steps: [connect(1), connect(0, { login: 'logout' })] },
   'a user does not get the session of a guest': { lazy: true, steps: [connect(1, { login: 'logout' }), connect(1, { login: 'cookie' })] },
+  'a guest connects after a kick of the previous user': {
+    steps: [connect(1), send(1, join), connect(0, { login: 'logout', slow: true, during: { from: 1, actions: [{ do: 'kick', to: ['red'] }] } }), connect(0)],
+  },
   'data that a handler has changed survives a kill': { steps: [connect(1), { do: 'edit', user: 'ann', waits: true }, { do: 'kill', server: 1, moveTo: 0 }] },
   'a local command applies in a reopened namespace': {
     child: true,
