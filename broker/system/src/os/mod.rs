@@ -19,7 +19,12 @@ pub use reports::{CpuTime, DatagramError, ProcessUsage, Ready};
 /// The free space on the volume of a file; `None` if the file system does not tell.
 pub fn free_bytes(file: &std::fs::File) -> Option<u64> {
     let volume = rustix::fs::fstatvfs(file).ok().filter(|volume| volume.f_blocks > 0)?;
-    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+    Some(bytes_of_free_blocks(volume.f_bavail, volume.f_frsize))
+}
+
+/// A full XFS can report a negative number of blocks for a moment, in a field without a sign.
+fn bytes_of_free_blocks(blocks: u64, block_bytes: u64) -> u64 {
+    if blocks.cast_signed() < 0 { 0 } else { blocks.saturating_mul(block_bytes) }
 }
 
 /// Whether the blocks of a file are free when it is shortened. btrfs frees only whole extents, which can have hundreds of megabytes.
@@ -161,6 +166,13 @@ mod tests {
                 }
             }
         };
+    }
+
+    /// The node took its volume for unlimited, and accepted changes that did not fit.
+    #[test]
+    fn a_negative_number_of_free_blocks_is_no_space() {
+        let bytes = |blocks: i64| super::bytes_of_free_blocks(blocks.cast_unsigned(), 4096);
+        assert_eq!([-3, 0, 3].map(bytes), [0, 0, 12_288]);
     }
 
     tests_of!(native, crate::os);
