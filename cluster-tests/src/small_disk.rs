@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
 
 /// Bytes of each write while it is filled; at the end single bytes.
@@ -41,8 +41,7 @@ impl SmallDisk {
         assert!(made.as_ref().is_ok_and(|made| made.status.success()), "mkfs.{kind}: {made:?}");
         let disk = Self::mount_with(&["-t", kind, "-o", "loop", path], "file-systems")?;
         let padding = File::create(disk.path().join("padding")).expect("a file on the small disk");
-        let volume = fstatvfs(&padding).expect("a size");
-        let bytes = volume.f_bavail * volume.f_frsize - (u64::from(mib) << 20);
+        let bytes = disk.free_bytes() - (u64::from(mib) << 20);
         fallocate(&padding, FallocateFlags::empty(), 0, bytes).expect("that much is free");
         Some(disk)
     }
@@ -92,6 +91,20 @@ impl SmallDisk {
             // A real file system then releases what it has set aside for these writes.
             let _ = ballast.sync_all();
         }
+    }
+
+    /// Takes what is free at this moment, much faster than [`fill`](Self::fill), but not the last blocks.
+    pub fn take_free_space(&self) {
+        let ballast = File::options().write(true).open(self.ballast()).expect("a file on the small disk");
+        let end = || ballast.metadata().expect("it is open").len();
+        while fallocate(&ballast, FallocateFlags::empty(), end(), CHUNK_BYTES as u64).is_ok() {}
+    }
+
+    /// What another program could take now.
+    pub fn free_bytes(&self) -> u64 {
+        let volume = statvfs(self.path()).expect("it is mounted");
+        // A full XFS can report a negative number.
+        u64::try_from(volume.f_bavail.cast_signed()).unwrap_or(0) * volume.f_frsize
     }
 
     /// Makes it read-only, or writable again. No file on it may be open for writing.

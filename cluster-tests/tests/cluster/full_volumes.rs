@@ -2,10 +2,12 @@
 
 use std::{
     fs,
+    os::unix::fs::MetadataExt as _,
+    thread,
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Server, SmallDisk, Wire, run};
+use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Server, SlowDisk, SmallDisk, Wire, run};
 
 use crate::full_disks::disk_of;
 
@@ -194,6 +196,57 @@ fn survive_kills(disk: Option<SmallDisk>, kills: usize) {
     }
     disk.fill();
     assert_eq!(Wire::connect(server.addr).say("acl setuser ann;acl deluser ann"), "OK;1");
+}
+
+fn single_node_on_xfs() -> Option<Cluster> {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(1));
+    cluster.nodes[0].set_disk(SmallDisk::format("xfs", 64)?);
+    cluster.nodes[0].set_slow_disk(SlowDisk::fast());
+    cluster.start();
+    Some(cluster)
+}
+
+/// The node exited.
+#[test]
+fn a_node_waits_if_another_program_takes_the_space_for_its_next_file() {
+    let Some(cluster) = single_node_on_xfs() else { return };
+    let (node, disk) = (&cluster.nodes[0], disk_of(&cluster, 0));
+    let mut wire = Wire::connect(node.client);
+    // Enough for the first file.
+    write_strings(&mut wire, 42);
+    let first = node.data.join("store/entries/0000000000000000");
+    cluster.wait("it is written", || (fs::metadata(&first).ok()?.len() >= 8 << 20).then_some(()));
+    disk.fill();
+    // The node syncs between the release of space and its use.
+    node.set_sync_delay(Duration::from_millis(50));
+    let writer = thread::spawn(move || write_strings(&mut wire, 10));
+    while !writer.is_finished() && !node.log().contains("the volume is full") {
+        disk.take_free_space();
+    }
+    node.set_sync_delay(Duration::ZERO);
+    disk.free();
+    writer.join().expect("all changes are made");
+    assert_eq!(Wire::connect(node.client).say("set new v;dbsize"), "OK;43");
+}
+
+/// The reserve could not name such a file, because that needed a block. Other programs then got megabytes.
+#[test]
+fn the_reserve_gets_a_deleted_file_even_if_its_folder_must_grow() {
+    let Some(cluster) = single_node_on_xfs() else { return };
+    let (node, disk) = (&cluster.nodes[0], disk_of(&cluster, 0));
+    // XFS keeps the first few names without a block.
+    let grows_folder =
+        |path: &_| fs::write(path, "").and(fs::metadata(&node.data)).expect("a file").blocks() > 0;
+    let last = (0..100).map(|number| node.data.join(format!("{number:024}"))).find(grows_folder);
+    fs::remove_file(last.expect("the folder grows")).expect("it exists");
+    let mut wire = Wire::connect(node.client);
+    write_strings(&mut wire, 10);
+    disk.fill();
+    for _ in 0..200 {
+        write_strings(&mut wire, 1);
+        let free = disk.free_bytes();
+        assert!(free < 2 << 20, "{free} bytes are free");
+    }
 }
 
 /// The node joined, filled its volume, and exited at every start.

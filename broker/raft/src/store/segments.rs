@@ -23,7 +23,7 @@ use super::{
     tree::{Found, keys_with_prefix},
 };
 
-/// The keys of these values start like this. They are removed in about the order in which they were written.
+/// The keys of log entries, then those of snapshots, start like this. They are removed in about the order in which they were written.
 const PREFIXES: [&[u8]; 4] = [b"raft/log/", b"keys/log/", b"raft/snapshot", b"keys/snapshot"];
 
 /// A file gets no more records above this size.
@@ -76,11 +76,6 @@ impl Segment {
     fn new(file: Arc<File>, bytes: u64) -> Self {
         Self { file, live: 0, live_bytes: 0, bytes }
     }
-
-    /// Whether others have kept one of its values. The file would then occupy its space even after it is deleted.
-    fn has_readers(&self) -> bool {
-        Arc::strong_count(&self.file) > self.live + 1
-    }
 }
 
 /// Where each value is. Other threads can read them.
@@ -102,8 +97,8 @@ impl StoredValues {
 #[derive(Clone, Debug)]
 pub(super) struct StoredValue {
     segment: u64,
-    file: Arc<File>,
-    start: u64,
+    /// The file, and the start in it. All clones move when the file is written again, so that none keeps the old one's space.
+    place: Arc<Mutex<(Arc<File>, u64)>>,
     pub(super) digest: ValueDigest,
 }
 
@@ -122,8 +117,9 @@ impl ValueDigest {
 
 impl StoredValue {
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
+        let (file, start) = lock(&self.place).clone();
         let mut value = vec![0; self.digest.len];
-        self.file.read_exact_at(&mut value, self.start)?;
+        file.read_exact_at(&mut value, start)?;
         if ValueDigest::of(&value) != self.digest {
             let what = format!("a log entry in file {:016x} is damaged", self.segment);
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
@@ -146,6 +142,12 @@ impl Segments {
     /// Whether a value belongs here.
     pub(super) fn takes(key: &[u8]) -> bool {
         PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Whether these changes remove a log entry.
+    pub(super) fn shortens_log(changes: &[Change]) -> bool {
+        let is_entry = |key: &[u8]| PREFIXES[..2].iter().any(|prefix| key.starts_with(prefix));
+        changes.iter().any(|(key, value)| value.is_none() && is_entry(key))
     }
 
     /// Checks the values up to `end`. What follows was not acknowledged by the store, and is removed.
@@ -212,8 +214,8 @@ impl Segments {
                     return Err(io::Error::other("the data folder was moved"));
                 }
                 let segment = self.end.segment + u64::from(last.is_some());
-                let file =
-                    Arc::new(self.space.spend(0, || private::create_file(&path_of(&self.folder, segment)))?);
+                let path = path_of(&self.folder, segment);
+                let file = Arc::new(self.space.spend_or_wait(0, || private::create_file(&path))?);
                 File::open(&self.folder)?.sync_all()?;
                 self.end = End { segment, len: 0 };
                 self.files.insert(segment, Segment::new(Arc::clone(&file), 0));
@@ -239,7 +241,7 @@ impl Segments {
             .zip(starts)
             .map(|((_, value), start)| {
                 let digest = ValueDigest::of(value.as_ref()?);
-                Some(StoredValue { segment, file: Arc::clone(&file), start, digest })
+                Some(StoredValue { segment, place: Arc::new(Mutex::new((Arc::clone(&file), start))), digest })
             })
             .collect();
         let mut values = lock(&self.values.0);
@@ -285,9 +287,7 @@ impl Segments {
         let budget = self.space.budget();
         let is_wasteful = |segment: &Segment| {
             let wasted = segment.bytes - segment.live_bytes;
-            !segment.has_readers()
-                && wasted > WASTED_BYTES_MIN
-                && budget.is_worth_copying(segment.bytes, wasted)
+            wasted > WASTED_BYTES_MIN && budget.is_worth_copying(segment.bytes, wasted)
         };
         let earlier = self.files.range(..self.end.segment).filter(|(_, segment)| is_wasteful(segment));
         // The smallest copies first, because a larger one may fit only afterwards.
@@ -330,9 +330,13 @@ impl Segments {
         self.space.retire((&path, Arc::clone(&self.files[&number].file)), || fs::rename(new_path, &path))?;
         // Later files may rely on this content.
         File::open(&self.folder)?.sync_all()?;
+        for ((key, _), start) in kept.iter().zip(value_starts(&kept, HEADER_BYTES as u64)) {
+            if let Some(value) = self.values.get(key) {
+                *lock(&value.place) = (Arc::clone(&file), start);
+            }
+        }
         let new = Segment { file, bytes: record.len() as u64, ..self.files[&number] };
         self.files.insert(number, new);
-        self.note(&kept, number, 0);
         Ok(())
     }
 
@@ -455,6 +459,21 @@ mod tests {
         assert!(matches!(open(end), Err(SegmentError::Damaged(_))));
         fs::remove_file(&path).unwrap();
         assert!(matches!(open(end), Err(SegmentError::Damaged(_))));
+    }
+
+    /// The log has a clone of each entry that has left the memory. Such a file kept its waste, until no snapshot fitted any more.
+    #[test]
+    fn a_file_is_written_again_while_the_log_has_its_entries() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut segments = opened(folder.path(), None).unwrap();
+        segments.append(&[entry(1, 9 << 20), entry(2, 5)]).unwrap();
+        let in_log = segments.values().get(&entry(2, 0).0).unwrap();
+        let old_file = Arc::downgrade(&segments.files[&0].file);
+        segments.append(&[removed(1)]).unwrap();
+        segments.drop_removed_values().unwrap();
+        assert!(segments.bytes() < 1 << 20);
+        assert!(old_file.strong_count() <= 1, "only the reserve may have it");
+        assert_eq!(in_log.read().unwrap(), b"xxxxx");
     }
 
     #[test]

@@ -561,7 +561,7 @@ impl StoreWriter {
         }
         self.mark.sync_stored(last_batch)?;
         self.segments.delete_unused()?;
-        if load.removals > 0 && self.space.budget().is_short() {
+        if load.removals > 0 && self.space.budget().is_time_to_copy(Segments::shortens_log(&entries)) {
             self.segments.drop_removed_values()?;
         }
         self.space.settle(load, self.segments.bytes())

@@ -81,6 +81,11 @@ impl Budget {
         self.removals == 0 && self.used > self.keys + FREED_BYTES_MIN && self.has_for_snapshot(self.keys)
     }
 
+    /// Whether to look for wasted bytes after a removal. Not between a snapshot and the removal of its entries: most files then go whole.
+    pub(crate) fn is_time_to_copy(&self, is_log_shorter: bool) -> bool {
+        self.is_short() && (is_log_shorter || self.promised == 0)
+    }
+
     /// Whether to write a file of this size again, without its wasted bytes. If no snapshot fits, nothing else frees space.
     pub(crate) fn is_worth_copying(&self, bytes: u64, wasted: u64) -> bool {
         wasted > bytes / 4 || self.promised == 0 && !self.has_for_snapshot(self.keys)
@@ -139,6 +144,15 @@ mod tests {
         let budget = Budget { available: 19 * MIB, used: 43 * MIB, keys: 18 * MIB, ..Budget::default() };
         assert!(budget.is_worth_copying(8 * MIB, 2 * MIB));
         assert!(!Budget { available: 21 * MIB, ..budget }.is_worth_copying(8 * MIB, 2 * MIB));
+    }
+
+    /// Nothing else is written meanwhile, and the files of the previous snapshot can have gigabytes.
+    #[test]
+    fn files_that_go_with_the_entries_of_a_snapshot_are_not_copied() {
+        let budget = Budget { available: 6 * MIB, used: 30 * MIB, keys: 7 * MIB, ..Budget::default() };
+        let in_snapshot = Budget { promised: 7 * MIB, written: 7 * MIB, ..budget };
+        assert!(budget.is_time_to_copy(false) && in_snapshot.is_time_to_copy(true));
+        assert!(!in_snapshot.is_time_to_copy(false));
     }
 
     #[test]

@@ -228,19 +228,15 @@ impl Space {
 
     /// Writes about so many bytes, from the reserve if necessary.
     pub(super) fn spend<T>(&self, bytes: u64, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let mut reserve = lock(&self.0.reserve);
-        let released = reserve.make_free(bytes + MARGIN)?;
-        let result = write();
-        reserve.take_back(released)?;
-        result
+        lock(&self.0.reserve).spend(bytes, write)
     }
 
     /// The same for a write that can be repeated. Without space it waits like a slow disk, because pub/sub needs none.
-    pub(super) fn spend_or_wait(
+    pub(super) fn spend_or_wait<T>(
         &self,
         bytes: u64,
-        mut write: impl FnMut() -> io::Result<()>,
-    ) -> io::Result<()> {
+        mut write: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         loop {
             let result = write().or_else(|error| {
                 let may_spend =

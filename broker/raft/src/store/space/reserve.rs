@@ -10,7 +10,7 @@ use std::{
 
 use carillon_system::os;
 
-use super::{budget::MIB, is_lack_of_space};
+use super::{MARGIN, budget::MIB, is_lack_of_space};
 use crate::store::{
     layout::{RESERVE_FILE, SPARE_PREFIX, spare_files},
     private,
@@ -47,7 +47,7 @@ struct Spare {
 
 impl Spare {
     /// What it can release now. Another thread may still read an entry from it.
-    fn available(&self) -> u64 {
+    fn releasable(&self) -> u64 {
         if Arc::strong_count(&self.file) == 1 { self.len } else { 0 }
     }
 }
@@ -77,8 +77,8 @@ impl Reserve {
         remove: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let spare = self.folder.join(format!("{SPARE_PREFIX}{:016x}", rand::random::<u64>()));
-        // Some file systems have no links.
-        let is_kept = fs::hard_link(path, &spare).is_ok();
+        // One more name can need a block for the folder. Some file systems have no links.
+        let is_kept = self.spend(0, || fs::hard_link(path, &spare)).is_ok();
         remove()?;
         // After a power failure, the name must not return with a shortened file.
         File::open(path.parent().unwrap_or(path))?.sync_all()?;
@@ -96,13 +96,13 @@ impl Reserve {
     }
 
     fn bytes(&self) -> u64 {
-        self.len + self.spares.iter().map(Spare::available).sum::<u64>()
+        self.len + self.spares.iter().map(Spare::releasable).sum::<u64>()
     }
 
     /// Shrinks by at most its size, the spare files first.
     fn release(&mut self, mut bytes: u64) -> io::Result<()> {
         for spare in &mut self.spares {
-            let part = bytes.min(spare.available());
+            let part = bytes.min(spare.releasable());
             if part > 0 {
                 (spare.len, bytes) = (spare.len - part, bytes - part);
                 spare.file.set_len(spare.len)?;
@@ -121,13 +121,21 @@ impl Reserve {
         os::free_bytes(&self.file).unwrap_or(UNLIMITED).min(UNLIMITED)
     }
 
-    /// The reserve's own size and the free space.
+    /// The reserve's own size and the free space. A file that is being read counts, because that takes only a moment.
     pub(super) fn available(&self) -> u64 {
-        self.bytes() + self.free()
+        self.len + self.spares.iter().map(|spare| spare.len).sum::<u64>() + self.free()
+    }
+
+    /// Releases what a write of about this size lacks, and takes back what it leaves.
+    pub(super) fn spend<T>(&mut self, bytes: u64, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let released = self.make_free(bytes + MARGIN)?;
+        let result = write();
+        self.take_back(released)?;
+        result
     }
 
     /// Shrinks until the volume has this much free space, as far as possible. Returns by how much.
-    pub(super) fn make_free(&mut self, bytes: u64) -> io::Result<u64> {
+    fn make_free(&mut self, bytes: u64) -> io::Result<u64> {
         let released = bytes.saturating_sub(self.free()).min(self.bytes());
         if released > 0 {
             self.release(released)?;
