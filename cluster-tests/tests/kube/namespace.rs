@@ -6,7 +6,10 @@ use std::{
     net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream},
     path::{Path, PathBuf},
     process::Command,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        mpsc::{self, RecvTimeoutError},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -157,13 +160,25 @@ impl Namespace {
         // The search for a process can be slow, and a deleted pod gets SIGTERM after three seconds.
         let processes: Vec<_> = pods.iter().map(Pod::pid).collect();
         self.kubectl(&format!("delete pod {} --wait=false", names.join(" ")));
+        let (killed, all_killed) = mpsc::channel::<()>();
+        let remaining = processes.clone();
+        // On a busy machine, the kubelet can answer later than that. A frozen process cannot end in order meanwhile.
+        thread::spawn(move || {
+            if all_killed.recv_timeout(Duration::from_secs(2)) == Err(RecvTimeoutError::Timeout) {
+                for process in remaining {
+                    // The first ones may be gone.
+                    let _ = kill_process(process, Signal::STOP);
+                }
+            }
+        });
         for (pod, process) in pods.iter().zip(processes) {
             // Until then, it would restart the container.
             wait_until("the kubelet knows of the deletion", || {
                 pod.at_kubelet().is_some_and(|pod| pod.is_terminating())
             });
-            kill_process(process, Signal::KILL).expect("the pod still waits in preStop");
+            kill_process(process, Signal::KILL).expect("the pod waits in preStop, or is frozen");
         }
+        drop(killed);
         for pod in pods {
             assert_eq!(self.end_of(pod).exit_code(), Some(137), "{} was killed", pod.name());
         }
