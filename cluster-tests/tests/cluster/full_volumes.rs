@@ -206,7 +206,7 @@ fn single_node_on_xfs() -> Option<Cluster> {
     Some(cluster)
 }
 
-/// The node exited.
+/// The node exited when it could not create that file.
 #[test]
 fn a_node_waits_if_another_program_takes_the_space_for_its_next_file() {
     let Some(cluster) = single_node_on_xfs() else { return };

@@ -23,8 +23,9 @@ use super::{
     tree::{Found, keys_with_prefix},
 };
 
-/// The keys of log entries, then those of snapshots, start like this. They are removed in about the order in which they were written.
-const PREFIXES: [&[u8]; 4] = [b"raft/log/", b"keys/log/", b"raft/snapshot", b"keys/snapshot"];
+/// The keys of these values start like this. They are removed in about the order in which they were written.
+const LOG_PREFIXES: [&[u8]; 2] = [b"raft/log/", b"keys/log/"];
+const SNAPSHOT_PREFIXES: [&[u8]; 2] = [b"raft/snapshot", b"keys/snapshot"];
 
 /// A file gets no more records above this size.
 const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
@@ -141,12 +142,12 @@ pub(super) enum SegmentError {
 impl Segments {
     /// Whether a value belongs here.
     pub(super) fn takes(key: &[u8]) -> bool {
-        PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+        LOG_PREFIXES.iter().chain(&SNAPSHOT_PREFIXES).any(|prefix| key.starts_with(prefix))
     }
 
     /// Whether these changes remove a log entry.
     pub(super) fn shortens_log(changes: &[Change]) -> bool {
-        let is_entry = |key: &[u8]| PREFIXES[..2].iter().any(|prefix| key.starts_with(prefix));
+        let is_entry = |key: &[u8]| LOG_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
         changes.iter().any(|(key, value)| value.is_none() && is_entry(key))
     }
 
@@ -405,7 +406,7 @@ mod tests {
     }
 
     fn entry(number: u64, size: usize) -> Change {
-        ([PREFIXES[0], &number.to_be_bytes()].concat(), Some(vec![b'x'; size]))
+        ([LOG_PREFIXES[0], &number.to_be_bytes()].concat(), Some(vec![b'x'; size]))
     }
 
     fn removed(number: u64) -> Change {
@@ -461,7 +462,7 @@ mod tests {
         assert!(matches!(open(end), Err(SegmentError::Damaged(_))));
     }
 
-    /// The log has a clone of each entry that has left the memory. Such a file kept its waste, until no snapshot fitted any more.
+    /// A file was never written again while the log referred to its entries. Its removed values took the space for the next snapshot.
     #[test]
     fn a_file_is_written_again_while_the_log_has_its_entries() {
         let folder = tempfile::tempdir().unwrap();
