@@ -14,6 +14,8 @@ statSync('/run/carillon-kubernetes'); // Outside of the test's cluster, the addr
 const { io } = createRequire(new URL('../../compat/', import.meta.url))('socket.io-client');
 const INTERVAL_MS = Number(process.argv[3]);
 const PATIENCE_MS = 90_000;
+// A server that handles one event at a time falls behind on a busy machine. The speaker's answer to a ping waits behind that backlog.
+const UNANSWERED_MAX = 40;
 
 async function enter(name, address, room) {
   const socket = io(`http://${address}`, { transports: ['websocket'], forceNew: true });
@@ -31,11 +33,16 @@ async function converse([name, addresses], index) {
   const refused = new Set();
   const heard = new Tally();
   const count = { sent: 0, pauseMs: 0 };
+  let answered = 0;
   let heardAt;
 
   setInterval(() => {
+    if (count.sent - answered >= UNANSWERED_MAX) return;
     const number = ++count.sent;
-    speaker.emit('say', { id: randomUUID(), room, text: String(number) }, ({ ok }) => ok || refused.add(number));
+    speaker.emit('say', { id: randomUUID(), room, text: String(number) }, ({ ok }) => {
+      answered++;
+      if (!ok) refused.add(number);
+    });
   }, INTERVAL_MS);
   listener.on('message', ({ text }) => {
     const now = Math.round(performance.now());
