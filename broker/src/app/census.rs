@@ -61,7 +61,7 @@ impl ClusterCensus {
             match cluster {
                 Some(cluster) => cluster.count_everywhere(kind, names).await,
                 // The node is fenced, and no client gets this.
-                None => Counted { counts: vec![0; names.len()], gone: None },
+                None => Counted { counts: vec![0; names.len()], gone: None, is_settled: false },
             }
         })
     }
@@ -145,7 +145,7 @@ impl Census for ClusterCensus {
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>> {
         let (counted, incomplete) = (self.count(kind, names), Arc::clone(&self.incomplete));
         Box::pin(async move {
-            let Counted { counts, gone } = counted.await;
+            let Counted { counts, gone, .. } = counted.await;
             if gone.is_none() {
                 incomplete.fetch_add(1, Relaxed);
                 tracing::warn!(
@@ -166,6 +166,11 @@ impl Census for ClusterCensus {
         let asked: FuturesUnordered<_> =
             links.into_iter().map(|link| ask_for_script(link, digest.clone(), self.grace)).collect();
         Box::pin(async move { asked.filter_map(std::future::ready).next().await })
+    }
+
+    fn is_settled(&self) -> FutureAnswer<bool> {
+        let counted = self.count(SubscriptionKind::Channel, Vec::new());
+        Box::pin(async move { counted.await.is_settled })
     }
 
     fn names(

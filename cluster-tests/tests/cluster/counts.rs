@@ -281,6 +281,27 @@ fn a_count_from_an_outage_waits_for_returning_subscribers() {
     assert_eq!(asker.hear(1), "all 1");
 }
 
+/// It waited for 1.5 s as after an outage. Together with the pause of a cut link, that exceeded the 5 s of `emitWithAck`.
+#[test]
+fn a_count_does_not_wait_at_a_node_that_has_returned_alone() {
+    let mut stage = start();
+    let cable = Cable::to(stage.cluster.nodes[0].client);
+    let other = Server::sidecar(&[cable.addr], &[]);
+    let mut asker = Wire::connect(other.addr);
+    asker.say("ping");
+    wait_for_rosters();
+    // The subscriber of this node stays away, and still has to count.
+    stage.sidecar.signal(Signal::STOP);
+    assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
+    stage.cluster.nodes[1].start();
+    stage.cluster.wait_until_serving(&[0, 1, 2]);
+    let began = Instant::now();
+    cable.lead_to(stage.cluster.nodes[1].client);
+    cable.cut();
+    assert_eq!(asker.say(COUNT), "all 3");
+    assert!(began.elapsed() < ms(1000), "{:?}", began.elapsed());
+}
+
 #[test]
 fn a_subscriber_that_dies_with_its_sidecar_is_not_counted() {
     let mut stage = start();

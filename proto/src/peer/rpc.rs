@@ -535,6 +535,9 @@ pub struct Counts {
     /// The stranded subscribers that the node knows of, if they have any of the names. Their `names` are indexes, and empty for all.
     #[prost(message, repeated, tag = "7")]
     pub stranded: Vec<SubscriberRecord>,
+    /// The node has served for so long that subscribers have had their time to return from an outage.
+    #[prost(bool, tag = "8")]
+    pub is_settled: bool,
 }
 
 /// The subscribers with a session that a node has, or has recently had.

@@ -55,6 +55,8 @@ pub struct Counted {
     pub counts: Vec<u64>,
     /// The members whose process or lease has ended. `None` if the count timed out: its numbers are then estimates.
     pub gone: Option<Vec<u64>>,
+    /// Whether any answer has [`Counts::is_settled`].
+    pub is_settled: bool,
 }
 
 fn gone() -> Counts {
@@ -127,6 +129,7 @@ impl ClusterNode {
                     .into_iter()
                     .filter_map(|(member, answer)| Some((member, answer?)))
                     .partition(|(_, answer)| answer.is_gone);
+                let is_settled = answers.iter().any(|(_, answer)| answer.is_settled);
 
                 // During a long wait for one node, subscribers may have moved to those that had answered.
                 let is_outdated =
@@ -138,12 +141,14 @@ impl ClusterNode {
                     return Counted {
                         counts,
                         gone: Some(gone.into_iter().map(|((node, _), _)| node).collect()),
+                        is_settled,
                     };
                 }
                 if Instant::now() >= until && !is_outdated {
                     return Counted {
                         counts: lock(&self.census).at_most(names.len(), began, &answers),
                         gone: None,
+                        is_settled,
                     };
                 }
                 sleep(PAUSE).await;

@@ -64,6 +64,7 @@ impl Node {
             clients: self.clients() as u64,
             roster: wants_roster.then(Default::default),
             records: wants_roster.then(Default::default),
+            is_settled: self.gate.admits() && self.gate.admitting_time() >= MOVE_TIME_MAX,
             ..Counts::default()
         };
         if !wants_roster && !self.has_resuming_clients() && names.len() <= COUNTED_AT_ONCE {

@@ -1,14 +1,15 @@
 //! [PUBSUB](https://redis.io/docs/latest/commands/pubsub/): the subscriptions of the whole cluster.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ahash::{HashMap, HashMapExt as _};
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
 use carillon_proto::session::MOVE_TIME_MAX;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    CloseReason,
+    CloseReason, Node,
     command::{
         dispatch::{Call, Flow},
         handlers::client::encoded,
@@ -44,7 +45,6 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     if !node.is_member && has_moved.is_some() && is_repeated_after_restart(call) {
         return Flow::Close(CloseReason::Shutdown);
     }
-    // After an outage no node knows the subscribers. They return at about the same time as this client.
     let wait = has_moved
         .filter(|has_moved| *has_moved)
         .and_then(|_| MOVE_TIME_MAX.checked_sub(node.gate.admitting_time()));
@@ -62,7 +62,7 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     let (protocol, node) = (call.connection.state.borrow().protocol, Arc::clone(node));
     call.connection.count(call.shard, bytes, async move {
         if let Some(time) = wait {
-            tokio::time::sleep(time).await;
+            wait_after_outage(&node, time).await;
         }
         // The answer for a name lists its sessions, so each is asked once.
         let mut counts = HashMap::with_capacity(names.len());
@@ -87,6 +87,18 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
         })
     });
     Flow::Continue
+}
+
+/// After an outage no node knows the subscribers. They return at about the same time as the asking client.
+/// If only this node was away, the others know them, and the wait would add to the pause that the client has had already.
+async fn wait_after_outage(node: &Node, time: Duration) {
+    let until = Instant::now() + time;
+    if let Some(census) = node.census.get()
+        && timeout_at(until, census.is_settled()).await == Ok(true)
+    {
+        return;
+    }
+    sleep_until(until).await;
 }
 
 /// A single node that stops has already closed subscribers, and no other node counts them. So a session must ask the next run.
