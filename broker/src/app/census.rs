@@ -170,7 +170,11 @@ impl Census for ClusterCensus {
 
     fn is_settled(&self) -> FutureAnswer<bool> {
         let counted = self.count(SubscriptionKind::Channel, Vec::new());
-        Box::pin(async move { counted.await.is_settled })
+        Box::pin(async move {
+            let Counted { gone, is_settled, .. } = counted.await;
+            // The settled node may not have noticed a death yet, and this one has no roster of the dead.
+            is_settled && gone.is_some_and(|gone| gone.is_empty())
+        })
     }
 
     fn names(

@@ -265,8 +265,8 @@ fn attempts_at_one_address_overlap() {
     assert_eq!(stage.subscribers[1].say("subscribe other"), "subscribe other 2");
 }
 
-#[test]
-fn a_count_from_an_outage_waits_for_returning_subscribers() {
+/// Asks while all nodes are down. The subscriber returns to the third node a little after the asker.
+fn assert_count_waits_after_outage(start_nodes: impl Fn(&mut Cluster)) {
     let mut stage = start();
     let other = Server::sidecar(&[stage.cluster.nodes[2].client], &[]);
     let mut asker = Wire::connect(other.addr);
@@ -274,11 +274,27 @@ fn a_count_from_an_outage_waits_for_returning_subscribers() {
     stage.sidecar.signal(Signal::STOP);
     stage.cluster.nodes.iter_mut().for_each(Node::kill);
     asker.tell(&format!("ping;{COUNT}"));
-    stage.cluster.nodes.iter_mut().for_each(Node::start);
+    start_nodes(&mut stage.cluster);
     assert_eq!(asker.hear(1), "PONG");
     std::thread::sleep(ms(200));
     stage.sidecar.signal(Signal::CONT);
     assert_eq!(asker.hear(1), "all 1");
+}
+
+#[test]
+fn a_count_from_an_outage_waits_for_returning_subscribers() {
+    assert_count_waits_after_outage(|cluster| cluster.nodes.iter_mut().for_each(Node::start));
+}
+
+/// The others have served for long, but have never seen the subscriber.
+#[test]
+fn a_count_from_an_outage_waits_at_a_node_that_starts_late() {
+    assert_count_waits_after_outage(|cluster| {
+        cluster.nodes[..2].iter_mut().for_each(Node::start);
+        cluster.wait_until_serving(&[0, 1]);
+        wait_for_rosters();
+        cluster.nodes[2].start();
+    });
 }
 
 /// It waited for 1.5 s as after an outage. Together with the pause of a cut link, that exceeded the 5 s of `emitWithAck`.
@@ -290,10 +306,9 @@ fn a_count_does_not_wait_at_a_node_that_has_returned_alone() {
     let mut asker = Wire::connect(other.addr);
     asker.say("ping");
     wait_for_rosters();
-    // The subscriber of this node stays away, and still has to count.
-    stage.sidecar.signal(Signal::STOP);
-    assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
-    stage.cluster.nodes[1].start();
+    stage.cluster.nodes[1].stop();
+    stage.cluster.wait_until_serving(&[0, 2]);
+    stage.cluster.nodes[1].go_on();
     stage.cluster.wait_until_serving(&[0, 1, 2]);
     let began = Instant::now();
     cable.lead_to(stage.cluster.nodes[1].client);

@@ -22,6 +22,8 @@ pub struct Gate {
     admits: AtomicBool,
     /// When it last began to do so.
     admits_since_ns: AtomicU64,
+    /// When it was last fenced.
+    fenced_ns: AtomicU64,
 }
 
 impl Gate {
@@ -32,6 +34,7 @@ impl Gate {
             fences: AtomicU64::new(0),
             admits: AtomicBool::new(true),
             admits_since_ns: AtomicU64::new(0),
+            fenced_ns: AtomicU64::new(0),
         }
     }
 
@@ -42,6 +45,7 @@ impl Gate {
             fences: AtomicU64::new(0),
             admits: AtomicBool::new(false),
             admits_since_ns: AtomicU64::new(0),
+            fenced_ns: AtomicU64::new(0),
         }
     }
 
@@ -71,6 +75,12 @@ impl Gate {
         Duration::from_nanos(clock::now_ns().saturating_sub(self.admits_since_ns.load(Ordering::SeqCst)))
     }
 
+    /// Whether the node was fenced less than this time ago.
+    pub(crate) fn was_fenced_within(&self, time: Duration) -> bool {
+        let passed = clock::now_ns().saturating_sub(self.fenced_ns.load(Ordering::SeqCst));
+        self.fences() > 0 && Duration::from_nanos(passed) < time
+    }
+
     /// Extends the lease.
     pub fn prolong(&self, until_ns: u64) {
         self.until_ns.fetch_max(until_ns, Ordering::SeqCst);
@@ -85,6 +95,7 @@ impl Gate {
     /// Ends the lease. All existing connections must close.
     pub fn close(&self) {
         self.admits.store(false, Ordering::SeqCst);
+        self.fenced_ns.store(clock::now_ns(), Ordering::SeqCst);
         // The end comes first: a shard that still sees the old number of fences must find the lease expired.
         self.until_ns.store(0, Ordering::SeqCst);
         self.fences.fetch_add(1, Ordering::SeqCst);

@@ -16,7 +16,7 @@ pub trait Census: std::fmt::Debug + Send + Sync {
     /// The nodes of the view whose process or lease has ended.
     fn gone(&self) -> FutureAnswer<Vec<u64>>;
 
-    /// Whether any node has served for so long that subscribers have had their time to return from an outage.
+    /// Whether all members answer, and one has served for so long that subscribers have had their time to return from an outage.
     fn is_settled(&self) -> FutureAnswer<bool>;
 
     /// Names with subscribers on other nodes that match `pattern`, if it is set. The result may contain

@@ -90,11 +90,14 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
 }
 
 /// After an outage no node knows the subscribers. They return at about the same time as the asking client.
-/// If only this node was away, the others know them, and the wait would add to the pause that the client has had already.
+///
+/// There was no outage if another node has served since before this one's fence. The wait would then add to the pause before the fence.
 async fn wait_after_outage(node: &Node, time: Duration) {
     let until = Instant::now() + time;
-    if let Some(census) = node.census.get()
+    let is_just_back = || node.gate.was_fenced_within(MOVE_TIME_MAX);
+    if let Some(census) = node.census.get().filter(|_| is_just_back())
         && timeout_at(until, census.is_settled()).await == Ok(true)
+        && is_just_back()
     {
         return;
     }
