@@ -7,7 +7,9 @@ use crate::{
     connection::{Connection, reader::Reader},
     observe::{label::describe, monitor},
     resume::relay,
+    shard::turn::READ_BYTES,
     subscriptions::change,
+    transport::Stream,
 };
 
 /// How long a client may take to read its last replies.
@@ -113,24 +115,20 @@ async fn finish(reader: &Reader<'_>, reason: CloseReason) {
     if connection.stream.finish().is_err() {
         return;
     }
-    let closed = async {
-        let mut discarded = Vec::with_capacity(4096);
-        loop {
-            discarded.clear();
-            match connection.stream.try_read(&mut discarded) {
-                Ok(0) => return,
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let ready = std::future::poll_fn(|context| connection.stream.poll_read_ready(context));
-                    if ready.await.is_err() {
-                        return;
-                    }
-                }
-                Err(_) => return,
-            }
+    let _ = tokio::time::timeout(LINGER_TIME_MAX, discard_input(&connection.stream)).await;
+}
+
+/// Reads until the client has closed its side.
+async fn discard_input(stream: &Stream) {
+    while std::future::poll_fn(|context| stream.poll_read_ready(context)).await.is_ok() {
+        let read = stream.try_read(&mut Vec::with_capacity(READ_BYTES));
+        match read {
+            Ok(0) => return,
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => return,
+            // A client can send faster than this reads. Other clients, and the caller's timeout, must still get their turn.
+            _ => tokio::task::yield_now().await,
         }
-    };
-    let _ = tokio::time::timeout(LINGER_TIME_MAX, closed).await;
+    }
 }
 
 #[cfg(test)]
@@ -142,6 +140,7 @@ mod tests {
     };
 
     use ahash::RandomState;
+    use futures_util::FutureExt as _;
 
     use super::*;
     use crate::{
@@ -154,6 +153,24 @@ mod tests {
         let mut received = vec![0; answer.len()];
         client.read_exact(&mut received).unwrap();
         assert_eq!(String::from_utf8_lossy(&received), answer);
+    }
+
+    #[test]
+    fn a_rejected_client_that_keeps_sending_does_not_hold_its_shard() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let (client, server) = tokio::net::UnixStream::pair().unwrap();
+            socket2::SockRef::from(&client).set_send_buffer_size(4 * READ_BYTES).unwrap();
+            client.writable().await.unwrap();
+            assert_eq!(client.try_write(&vec![b'a'; 2 * READ_BYTES]).unwrap(), 2 * READ_BYTES);
+            drop(client);
+            server.readable().await.unwrap();
+
+            let stream = Stream::Unix(server);
+            let mut discarded = std::pin::pin!(discard_input(&stream));
+            assert!((&mut discarded).now_or_never().is_none(), "all was read without a break");
+            discarded.await;
+        });
     }
 
     /// No known command panics. An unknown bug must affect only its own client.
