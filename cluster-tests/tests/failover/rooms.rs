@@ -41,9 +41,10 @@ async fn a_new_room_does_not_wait_for_rooms_that_are_left() {
         let (passing, passes) = watch::channel(true);
         let client = client(&with_held_replies(server.addr, passes).await.to_string(), |_| ());
         // The search for a rejected name must not slow down the connection for good.
-        let (rejected, _staying, old) = tokio::join!(
-            client.subscribe(["other"]),
+        // That name is not the first: the client would close a connection without names, and the proxy accepts only one.
+        let (_staying, rejected, old) = tokio::join!(
             client.subscribe(["room 0"]),
+            client.subscribe(["other"]),
             client.subscribe(["room 1"])
         );
         rejected.expect_err("the user may not");
