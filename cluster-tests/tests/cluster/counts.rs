@@ -297,15 +297,15 @@ fn a_count_from_an_outage_waits_at_a_node_that_starts_late() {
     });
 }
 
-/// It waited for 1.5 s as after an outage. Together with the pause of a cut link, that exceeded the 5 s of `emitWithAck`.
-#[test]
-fn a_count_does_not_wait_at_a_node_that_has_returned_alone() {
+/// Counts at the second node as soon as it is back from a pause. Returns the answer, and the time for it.
+fn count_after_pause(before: impl Fn(&Stage)) -> (String, Duration) {
     let mut stage = start();
     let cable = Cable::to(stage.cluster.nodes[0].client);
     let other = Server::sidecar(&[cable.addr], &[]);
     let mut asker = Wire::connect(other.addr);
     asker.say("ping");
     wait_for_rosters();
+    before(&stage);
     stage.cluster.nodes[1].stop();
     stage.cluster.wait_until_serving(&[0, 2]);
     stage.cluster.nodes[1].go_on();
@@ -313,8 +313,20 @@ fn a_count_does_not_wait_at_a_node_that_has_returned_alone() {
     let began = Instant::now();
     cable.lead_to(stage.cluster.nodes[1].client);
     cable.cut();
-    assert_eq!(asker.say(COUNT), "all 3");
-    assert!(began.elapsed() < ms(1000), "{:?}", began.elapsed());
+    (asker.say(COUNT), began.elapsed())
+}
+
+/// It waited for 1.5 s as after an outage. Together with the pause of a cut link, that exceeded the 5 s of `emitWithAck`.
+#[test]
+fn a_count_does_not_wait_at_a_node_that_has_returned_alone() {
+    let (count, time) = count_after_pause(|_| {});
+    assert_eq!(count, "all 3");
+    assert!(time < ms(1000), "{time:?}");
+}
+
+#[test]
+fn an_absent_subscriber_counts_at_a_node_that_has_returned_alone() {
+    assert_eq!(count_after_pause(|stage| stage.sidecar.signal(Signal::STOP)).0, "all 3");
 }
 
 #[test]
