@@ -61,9 +61,10 @@ impl Budget {
     }
 
     /// Whether the next snapshot still fits after the log has grown by this size. A short request can add much to the keys, so their
-    /// capacity counts.
+    /// capacity counts. A snapshot that has begun still has the keys that were deleted since.
     fn has_for_log(&self, bytes: u64) -> bool {
-        self.has(FLOOR + self.keys.max(self.capacity()).saturating_sub(self.written) + bytes)
+        let snapshot = self.keys.max(self.capacity()).max(self.promised);
+        self.has(FLOOR + snapshot.saturating_sub(self.written) + bytes)
     }
 
     /// Whether the log must become as short as possible.
@@ -136,6 +137,18 @@ mod tests {
         let budget = Budget { available: 6 * MIB, used: 30 * MIB, keys: 7 * MIB, ..Budget::default() };
         assert!(budget.is_short() && budget.admits(200_000));
         assert!(!Budget { has_replaced_entries: true, ..budget }.admits(200_000));
+    }
+
+    /// Other files had lowered the capacity. The log took the space of the snapshot's last parts, and all writes waited behind them.
+    #[test]
+    fn a_deletion_does_not_free_the_space_of_a_snapshot_that_has_begun() {
+        let mut budget = Budget { available: 16 * MIB, used: 12 * MIB, keys: 11 * MIB, ..Budget::default() };
+        assert!(budget.has_for_snapshot(budget.keys));
+        (budget.promised, budget.keys) = (budget.keys, 0);
+        while budget.admits(200_000) {
+            (budget.available, budget.used) = (budget.available - 200_000, budget.used + 200_000);
+        }
+        assert!(budget.has_for_snapshot(0), "{budget:?}");
     }
 
     /// A kill just after the start of a snapshot left parts that were too small to remove, and too large for the next snapshot.
