@@ -1,6 +1,12 @@
 //! The task that takes the steps of [`compaction`](crate::compaction).
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
 
 use carillon_keys::{Keyspace, NodeKeys};
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _};
@@ -22,13 +28,14 @@ fn index(id: Option<&LogId>) -> u64 {
     id.map_or(0, LogId::index)
 }
 
-/// Keeps the log short as long as Raft runs.
+/// Keeps the log short as long as Raft runs. `replaceable` is that of the [`StateMachine`].
 pub(super) async fn run(
     raft: Raft<TypeConfig, StateMachine>,
     log: LogReach,
     network: Network,
     keys: NodeKeys,
     space: Space,
+    replaceable: Arc<AtomicU64>,
 ) {
     // The latest snapshot, since when it exists, and the space for the next one while that is written.
     let (mut latest, mut since, mut claim) = (0, Instant::now(), None);
@@ -65,7 +72,10 @@ pub(super) async fn run(
         }
         let asked = match step {
             // openraft ignores this while it writes one.
-            Compaction::Snapshot if claim.is_some() => raft.trigger().snapshot().await,
+            Compaction::Snapshot if claim.is_some() => {
+                replaceable.store(latest, Ordering::Release);
+                raft.trigger().snapshot().await
+            }
             Compaction::Snapshot | Compaction::Wait => {
                 let is_pressing = budget.is_short() || step == Compaction::Snapshot || claim.is_some();
                 tokio::select! {

@@ -140,6 +140,7 @@ impl RaftNode {
             log.check(machine.applied())?;
             let (has_started, long_entries) = (machine.has_started(), Arc::clone(&machine.long_entries));
             let applied_index = Arc::clone(&machine.applied_index);
+            let replaceable = Arc::clone(&machine.replaceable);
             let views = Arc::new(Mutex::new(Some(views)));
             let logs = network.logs();
             logs.follow(state.clone());
@@ -151,8 +152,14 @@ impl RaftNode {
             has_started.store(true, Ordering::Relaxed);
             let space = disk.space().clone();
             space.follow(keys);
-            let compaction =
-                compactor::run(raft.clone(), reach.clone(), network.clone(), keys.clone(), space.clone());
+            let compaction = compactor::run(
+                raft.clone(),
+                reach.clone(),
+                network.clone(),
+                keys.clone(),
+                space.clone(),
+                replaceable,
+            );
             let compaction = tasks.spawn("Raft's log", compaction).abort_handle();
             let (disk_has_failed, commit_wait) = (disk.has_failed(), Arc::default());
             let sync_times = disk.sync_times().clone();

@@ -111,6 +111,10 @@ pub struct StateMachine {
     applied: Option<LogId>,
     /// The index of `applied`, for other tasks. openraft's metrics change only at the end of a backlog, which can take seconds.
     pub(crate) applied_index: Arc<AtomicU64>,
+    /// The last entry in the latest snapshot that this run has begun or received.
+    in_snapshot: u64,
+    /// The same for the snapshot whose successor has its space on the volume. The compactor sets it.
+    pub(crate) replaceable: Arc<AtomicU64>,
     membership: StoredMembership,
     state: watch::Sender<Arc<ClusterState>>,
     /// All views in order. Readers of the state alone can miss some.
@@ -145,6 +149,8 @@ impl StateMachine {
             snapshots: Arc::new(Mutex::new(snapshots)),
             applied: meta.last_log_id,
             applied_index: Arc::new(meta.last_log_id.map_or(0, |last| last.index()).into()),
+            in_snapshot: 0,
+            replaceable: Arc::default(),
             membership: meta.last_membership,
             state,
             views,
@@ -284,6 +290,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
+    /// A repeated request can arrive just after its snapshot is complete. A second one would have no space, and stop all writes.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<MachineBuilder> {
+        if !force && self.in_snapshot > self.replaceable.load(Ordering::Acquire) {
+            return None;
+        }
+        self.in_snapshot = self.applied_index.load(Ordering::Acquire);
+        Some(self.get_snapshot_builder().await)
+    }
+
     async fn get_snapshot_builder(&mut self) -> MachineBuilder {
         let meta =
             openraft::SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
@@ -309,6 +324,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let before = self.state.send_replace(Arc::new(state)).view.epoch;
         self.tell_view(before);
         self.note_applied(meta.last_log_id);
+        self.in_snapshot = self.applied_index.load(Ordering::Acquire);
         Ok(())
     }
 
@@ -322,5 +338,33 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             (lock(&self.snapshots).on_disk.clone(), StateCopy::default())
         };
         Ok(meta.last_log_id.is_some().then_some(openraft::Snapshot { meta, snapshot }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{type_config::alias::LeaderIdOf, vote::RaftLeaderId as _};
+
+    use super::*;
+
+    /// On a full volume the second one filled the rest. The removal of entries, which would have made room, waited behind it.
+    #[tokio::test]
+    async fn a_repeated_request_starts_no_second_snapshot() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = Disk::open(folder.path()).unwrap();
+        let (mut machine, ..) = StateMachine::open(&disk, &NodeKeys::default()).unwrap();
+        let at = |index| Some(LogId::new(LeaderIdOf::<TypeConfig>::new(1, 1).to_committed(), index));
+        machine.note_applied(at(5));
+        machine.try_create_snapshot_builder(false).await.unwrap().build_snapshot().await.unwrap();
+        machine.note_applied(at(6));
+        assert!(machine.try_create_snapshot_builder(false).await.is_none());
+
+        machine.replaceable.store(5, Ordering::Release);
+        assert_eq!(machine.try_create_snapshot_builder(false).await.unwrap().meta.last_log_id, at(6));
+
+        machine.replaceable.store(6, Ordering::Release);
+        let received = openraft::SnapshotMeta { last_log_id: at(9), ..Default::default() };
+        machine.install_snapshot(&received, StateCopy::default()).await.unwrap();
+        assert!(machine.try_create_snapshot_builder(false).await.is_none(), "that one has taken its place");
     }
 }
