@@ -67,7 +67,8 @@ impl Default for Kustomize {
         }
         // The developer may have created secrets.
         let _ = fs::remove_dir_all(kustomize.folder().join("base/secrets"));
-        output(&mut Command::new(kustomize.folder().join("secrets.sh")));
+        // Not directly: a child of another thread may still have the copy open for writing, and then Linux refuses to run it.
+        output(Command::new("sh").arg(kustomize.folder().join("secrets.sh")));
         kustomize
     }
 }
