@@ -139,7 +139,7 @@ mod tests {
         assert!(!Budget { has_replaced_entries: true, ..budget }.admits(200_000));
     }
 
-    /// Other files had lowered the capacity. The log took the space of the snapshot's last parts, and all writes waited behind them.
+    /// Other files had lowered the capacity below the keys. After a deletion, the log took space that was set aside for the snapshot.
     #[test]
     fn a_deletion_does_not_free_the_space_of_a_snapshot_that_has_begun() {
         let mut budget = Budget { available: 16 * MIB, used: 12 * MIB, keys: 11 * MIB, ..Budget::default() };
