@@ -74,6 +74,11 @@ impl Failed {
         std::iter::once(&self.error).chain(&self.others)
     }
 
+    /// An error of this kind, or else the most informative one.
+    pub fn prefer(self, is_wanted: impl Fn(&ConnectError) -> bool) -> ConnectError {
+        self.others.into_iter().find(is_wanted).unwrap_or(self.error)
+    }
+
     /// Combines this failure with earlier ones.
     fn behind(self, before: Option<Self>) -> Self {
         match before {

@@ -10,13 +10,14 @@ use std::{
     thread,
 };
 
-use crate::{PATIENCE, eventually};
+use crate::{PATIENCE, eventually, wire::set_deaf};
 
 /// Leads connections to a server, as a load balancer does.
 #[derive(Debug)]
 pub struct Cable {
     /// Where it listens.
     pub addr: SocketAddr,
+    listener: TcpListener,
     state: Arc<Mutex<State>>,
 }
 
@@ -32,6 +33,7 @@ struct State {
     cut_after: Option<usize>,
     /// Connections from this address are closed at once.
     refused: Option<IpAddr>,
+    is_unplugged: bool,
 }
 
 #[derive(Debug)]
@@ -56,10 +58,11 @@ impl Cable {
             holding: Vec::new(),
             cut_after: None,
             refused: None,
+            is_unplugged: false,
         }));
-        let shared = Arc::clone(&state);
-        thread::spawn(move || listener.incoming().flatten().for_each(|client| connect(client, &shared)));
-        Self { addr, state }
+        let (shared, accepting) = (Arc::clone(&state), listener.try_clone().expect("a socket"));
+        thread::spawn(move || accepting.incoming().flatten().for_each(|client| connect(client, &shared)));
+        Self { addr, listener, state }
     }
 
     /// New connections go to this server.
@@ -80,6 +83,15 @@ impl Cable {
     /// Closes the open connections.
     pub fn cut(&self) {
         self.each(Ends::cut);
+    }
+
+    /// Drops all packets of both sides, or passes them again. Unlike in the other faults, their kernels get no acknowledgement either.
+    /// False if this kernel does not allow it.
+    #[must_use]
+    pub fn set_unplugged(&self, is_unplugged: bool) -> bool {
+        lock(&self.state).is_unplugged = is_unplugged;
+        self.each(|ends| ends.set_unplugged(is_unplugged));
+        set_deaf(&self.listener, is_unplugged)
     }
 
     /// Closes the connections from an address, and refuses new ones until the next call.
@@ -110,8 +122,8 @@ impl Cable {
         state.holding.iter().for_each(|ends| *lock(&ends.held) = Some(Vec::new()));
     }
 
-    /// Waits until these requests contain each text. Then closes the connections towards their clients only.
-    pub fn cut_clients_after(&self, texts: &[&str]) {
+    /// Waits until these requests contain each text.
+    pub fn wait_for_requests(&self, texts: &[&str]) {
         let holding = lock(&self.state).holding.clone();
         for text in texts {
             let has_text = |ends: &&Arc<Ends>| {
@@ -119,7 +131,12 @@ impl Cable {
             };
             eventually(PATIENCE, || holding.iter().find(has_text)).expect("the request arrives");
         }
-        holding.iter().for_each(|ends| drop(ends.client.shutdown(Shutdown::Both)));
+    }
+
+    /// The same, and then closes the connections towards their clients only.
+    pub fn cut_clients_after(&self, texts: &[&str]) {
+        self.wait_for_requests(texts);
+        lock(&self.state).holding.iter().for_each(|ends| drop(ends.client.shutdown(Shutdown::Both)));
     }
 
     /// The server gets the held requests.
@@ -149,6 +166,10 @@ impl State {
 }
 
 impl Ends {
+    fn set_unplugged(&self, is_unplugged: bool) {
+        let _ = (set_deaf(&self.client, is_unplugged), set_deaf(&self.server, is_unplugged));
+    }
+
     fn cut_if_from(&self, from: Option<IpAddr>) {
         if self.client.peer_addr().is_ok_and(|addr| Some(addr.ip()) == from) {
             self.cut();
@@ -176,6 +197,7 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     });
     lock(state).open.push(Arc::downgrade(&ends));
     ends.cut_if_from(lock(state).refused);
+    ends.set_unplugged(lock(state).is_unplugged);
     let (state, same) = (Arc::clone(state), Arc::clone(&ends));
     thread::spawn(move || {
         read_each(&same.client, |bytes| {

@@ -3,6 +3,7 @@
 use std::{
     io::{self, ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
+    os::fd::AsFd,
     time::Duration,
 };
 
@@ -27,6 +28,26 @@ fn words(value: &Value) -> String {
         Value::Simple(text) | Value::Error(text) => text.clone(),
         Value::Integer(number) => number.to_string(),
         other => format!("{other:?}").to_lowercase(),
+    }
+}
+
+/// Lets a socket drop all incoming packets, or take them again. See [`Wire::die`].
+pub(crate) fn set_deaf(socket: &impl AsFd, is_deaf: bool) -> bool {
+    let socket = socket2::SockRef::from(socket);
+    if !is_deaf {
+        // It may have no filter.
+        let _ = socket.detach_filter();
+        return true;
+    }
+    // "ret #0": accept zero bytes of every packet.
+    let drop_everything = [socket2::SockFilter::new(0x06, 0, 0, 0)];
+    match socket.attach_filter(&drop_everything) {
+        Ok(()) => true,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            crate::not_checked("dead-clients", "this kernel lets only root filter sockets");
+            false
+        }
+        Err(error) => panic!("cannot filter a socket: {error}"),
     }
 }
 
@@ -129,16 +150,12 @@ impl Wire {
     /// filters; most kernels allow it.
     #[must_use]
     pub fn die(&self) -> bool {
-        // "ret #0": accept zero bytes of every packet.
-        let drop_everything = [socket2::SockFilter::new(0x06, 0, 0, 0)];
-        match socket2::SockRef::from(&self.socket).attach_filter(&drop_everything) {
-            Ok(()) => true,
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                crate::not_checked("dead-clients", "this kernel lets only root filter sockets");
-                false
-            }
-            Err(error) => panic!("cannot filter a socket: {error}"),
-        }
+        set_deaf(&self.socket, true)
+    }
+
+    /// The opposite of [`die`](Self::die).
+    pub fn revive(&self) {
+        set_deaf(&self.socket, false);
     }
 
     /// Reads all bytes until the connection ends.

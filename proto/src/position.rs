@@ -141,12 +141,25 @@ pub struct Cursor {
 pub struct Recent {
     /// Missing messages before them.
     pub gaps: Vec<Gap>,
-    /// The messages, as frames between nodes.
-    pub frames: Vec<(Stamp, Bytes)>,
+    /// With gaps: the earliest position after them from which no message is missing.
+    pub after_gaps: Option<Position>,
+    /// The messages.
+    pub frames: Vec<RecentFrame>,
     /// The node's position, if no messages follow.
     pub end: Option<Position>,
     /// The node does not have the cursor's view yet, or asks other nodes for messages that it lacks. All other fields are empty.
     pub is_early: bool,
+}
+
+/// One of these messages.
+#[derive(Clone, Debug)]
+pub struct RecentFrame {
+    /// The message's number.
+    pub stamp: Stamp,
+    /// The message, as a frame between nodes.
+    pub frame: Bytes,
+    /// When it has reached this node, on the node's clock.
+    pub arrived_ns: u64,
 }
 
 impl From<Position> for Cursor {

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-/// How long a count waits for a known subscriber that has lost its connection. Its process may have ended.
-pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
+/// How long a client may be without a network and lose nothing. TCP gives a client of Redis about as long.
+pub const PATIENCE: Duration = Duration::from_secs(900);
 
-/// How long a subscriber still counts if it is *stranded*: its node has failed or stopped. It may have died with the same host, and a node
-/// counts a subscriber on a dead host for about as long.
-pub const STRANDED_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long an absent subscriber counts after its last sign of life. By then Socket.IO has dropped the browsers of its server, and
+/// Kubernetes has given up its host.
+pub const ABSENCE_MAX: Duration = Duration::from_secs(50);
+
+/// How long a count waits to learn whether a subscriber is absent or gone. A proxy that cuts a connection looks like a process that has ended.
+pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// The error for a repeated command whose reply the cluster does not have. A library may send the command again after a disconnect.
 pub const UNKNOWN_OUTCOME: &str =

@@ -6,7 +6,10 @@
 
 use std::{fmt, net::SocketAddr, path::PathBuf};
 
-use carillon_proto::limits::{ARGUMENT_BYTES_MAX_CEILING, ARGUMENT_BYTES_MAX_DEFAULT};
+use carillon_proto::{
+    limits::{ARGUMENT_BYTES_MAX_CEILING, ARGUMENT_BYTES_MAX_DEFAULT},
+    session::PATIENCE,
+};
 use carillon_system::Contents;
 
 use super::{
@@ -187,7 +190,6 @@ settings! {
     /// Seconds for which `--outbox-soft-bytes` may be exceeded.
     outbox_soft_s: u64 = 60, {
         group: Group::Limits,
-        used_by: UsedBy::Both,
         kind: Kind::Number { min: 0, max: S_MAX },
         why: Some("Redis's for subscribers"),
         is_live: true,
@@ -206,18 +208,18 @@ settings! {
     tcp_keepalive_s: u64 = 4, {
         group: Group::Limits,
         kind: Kind::Number { min: 0, max: S_MAX },
-        why: Some("a dead host leaves the subscriber counts within seconds"),
+        why: Some("counts leave out a subscriber 50 s after its last answer"),
         is_live: true,
         redis: Some("tcp-keepalive"),
     }
     /// Milliseconds after which the node disconnects a client whose host acknowledges nothing; 0 uses the kernel's default. A
     /// client that only reads slowly stays connected.
-    tcp_user_timeout_ms: u64 = 6_000, {
+    tcp_user_timeout_ms: u64 = PATIENCE.as_millis() as u64, {
         group: Group::Limits,
         kind: Kind::Number { min: 0, max: MS_MAX },
         // A healthy host can delay an acknowledgement by 200 ms, and TCP needs as long to repeat a packet.
         working_min: 500,
-        why: Some("the kernel's default is about 15 minutes"),
+        why: Some("about what TCP gives a client of Redis; a client that is cut off would never see the close"),
     }
     /// Maximum number of connections from one address; 0 disables the limit.
     clients_per_address_max: u64 = 0, {
@@ -336,12 +338,12 @@ settings! {
         working_min: 4 * KIB,
         why: Some("the same as for a connected client"),
     }
-    /// Milliseconds for which clients can resume from recent messages.
-    recent_ms: u64 = 15_000, {
+    /// Milliseconds for which clients can resume from recent messages, if these fit into `--recent-bytes-max`.
+    recent_ms: u64 = PATIENCE.as_millis() as u64, {
         group: Group::Node,
         // No client notices a failure and reconnects in less time.
         kind: Kind::Number { min: 100, max: MS_MAX },
-        why: Some("most clients reconnect within a few seconds"),
+        why: Some("as long as a sidecar waits for a node"),
     }
     /// UDP address for other nodes. Without it the node runs alone.
     peer_addr: Option<SocketAddr> = None, {
@@ -566,12 +568,12 @@ settings! {
         used_by: UsedBy::Sidecar,
         kind: Kind::Text(NAME),
     }
-    /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave.
-    patience_s: u64 = 30, {
+    /// Seconds without a node after which a sidecar disconnects a client. After SIGTERM it waits as long for its clients to leave, but at most 30 s.
+    patience_s: u64 = PATIENCE.as_secs(), {
         used_by: UsedBy::Sidecar,
-        // Subscribers recognise the copy of a message for a minute.
-        kind: Kind::Number { min: 1, max: 50 },
-        why: Some("longer than the restart of a cluster"),
+        // Subscribers recognise the copy of a message only for that long.
+        kind: Kind::Number { min: 1, max: PATIENCE.as_secs() },
+        why: Some("about what TCP gives a client of Redis, which has no other way either"),
     }
     /// PEM file with the authorities that a sidecar trusts for `rediss://` in `--to`, instead of the system's.
     ca_file: Option<PathBuf> = None, {

@@ -108,6 +108,12 @@ impl Hub {
         (count, numbered.into_iter().flat_map(|seats| seats.iter().map(|seat| seat as Seat)))
     }
 
+    /// Whether `seat` has subscribed to exactly this name.
+    pub fn has_name(&self, seat: Seat, kind: SubscriptionKind, name: &[u8]) -> bool {
+        let tables = if self.is_numbered(seat) { &self.numbered } else { &self.tables };
+        tables.find(kind, name).is_some_and(|id| tables.names(kind).subscribers(id).contains(seat))
+    }
+
     /// Whether new messages for `seat` are held back.
     pub fn is_replaying(&self, seat: Seat) -> bool {
         self.clients[seat].numbered == Numbered::Replaying
@@ -176,14 +182,22 @@ impl Hub {
         }
     }
 
-    /// Delivers a recent message to `seat`, if that has a matching subscription. Returns whether it has.
+    /// Delivers a recent message to `seat`, if that has a matching subscription that `is_due`. Returns whether it has.
     pub fn replay(
         &mut self,
         seat: Seat,
         Message { kind, channel, payload }: Message<'_>,
         label: &Label,
+        is_due: impl Fn(SubscriptionKind, &[u8]) -> bool,
     ) -> bool {
-        let hearing = self.numbered.hearing(kind, channel).filter(|(_, seats)| seats.contains(seat));
+        let hearing = self.numbered.hearing(kind, channel).filter(|(pattern, seats)| {
+            seats.contains(seat)
+                && match (pattern, kind) {
+                    (Some(pattern), _) => is_due(SubscriptionKind::Pattern, pattern),
+                    (None, ChannelKind::Channel) => is_due(SubscriptionKind::Channel, channel),
+                    (None, ChannelKind::Shard) => is_due(SubscriptionKind::ShardChannel, channel),
+                }
+        });
         let mut by: Vec<Option<&[u8]>> = hearing.map(|(by, _)| by).collect();
         if by.is_empty() {
             return false;
@@ -213,10 +227,19 @@ impl Hub {
 
     /// Sends the node's position to `seat`.
     pub fn tell_position(&mut self, seat: Seat, position: &Position) {
+        self.push_position(seat, "carillon-position", position);
+    }
+
+    /// Tells `seat`, which is refused for a gap, from where the node has all messages.
+    pub fn tell_position_after_gap(&mut self, seat: Seat, position: &Position) {
+        self.push_position(seat, "carillon-after-gap", position);
+    }
+
+    fn push_position(&mut self, seat: Seat, name: &str, position: &Position) {
         self.reply(seat, |reply| {
             let mut push = reply.in_resp3();
             push.push(3);
-            push.bulk("carillon-position");
+            push.bulk(name);
             push.integer(position.epoch);
             push.array(2 * position.seen.len());
             for stamp in &position.seen {
@@ -303,8 +326,9 @@ mod tests {
                         *2\r\n_\r\n$2\r\nn*\r\n$4\r\nnews\r\n$1\r\nx\r\n";
         assert_eq!(text(&hub, numbered), expected);
         assert_eq!(text(&hub, held), "", "it is given recent ones first");
-        assert!(hub.replay(held, Message::new(b"news", b"x"), &label));
-        assert!(!hub.replay(held, Message::new(b"other", b"x"), &label), "not subscribed to it");
+        assert!(!hub.replay(held, Message::new(b"news", b"x"), &label, |_, _| false), "it has joined later");
+        assert!(hub.replay(held, Message::new(b"news", b"x"), &label, |_, _| true));
+        assert!(!hub.replay(held, Message::new(b"other", b"x"), &label, |_, _| true), "not subscribed to it");
         assert_eq!(text(&hub, held), expected.replace("*2", "*1").replace("$2\r\nn*\r\n", ""));
 
         let label = Label { publication: Some(Publication { publisher: 5, number: 6 }), ..label };
@@ -334,7 +358,7 @@ mod tests {
         for (number, (channel, publication)) in (1..).zip(messages) {
             hub.publish_numbered(Message::new(channel.as_bytes(), b"x"), &label(number, publication));
         }
-        hub.replay(all, Message::new(b"a", b"x"), &label(1, 1));
+        hub.replay(all, Message::new(b"a", b"x"), &label(1, 1), |_, _| true);
         hub.publish_numbered(Message::new(b"a", b"x"), &label(9, 13));
         // The number of fields of each push.
         let fields = |seat| text(&hub, seat).split('>').filter_map(|push| push.get(..1)).collect::<String>();

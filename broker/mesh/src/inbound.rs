@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Age, Nanos, Ring, ring::fit};
+use super::{Age, Nanos, Place, Ring, ring::fit};
 
 /// What to do with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +63,10 @@ impl Inbound {
     }
 
     /// Stores the next message and returns its number. It had `receivers` subscribers so far, and `shards_left`
-    /// shards have not reported their number. `order` is its place among the messages of all origins.
-    pub fn push(&mut self, frame: Bytes, order: u64, receivers: u64, shards_left: u32) -> u64 {
+    /// shards have not reported their number.
+    pub fn push(&mut self, frame: Bytes, place: Place, receivers: u64, shards_left: u32) -> u64 {
         self.unacked.push_back((receivers, shards_left));
-        let number = self.ring.push(frame, order);
+        let number = self.ring.push(frame, place);
         self.ring.forget_above(self.ring_bytes_max);
         self.forget_counts();
         number
@@ -138,8 +138,8 @@ mod tests {
     fn messages_are_accepted_once_and_acknowledged_in_order() {
         let mut inbound = Inbound::new(7, 1000, 100);
         assert_eq!(inbound.arrival(7), Some(Arrival::Next));
-        assert_eq!(inbound.push("a".into(), 0, 1, 2), 7);
-        assert_eq!(inbound.push("b".into(), 1, 5, 0), 8);
+        assert_eq!(inbound.push("a".into(), Place::default(), 1, 2), 7);
+        assert_eq!(inbound.push("b".into(), Place::default(), 5, 0), 8);
         assert_eq!(inbound.arrival(8), Some(Arrival::Duplicate));
         assert_eq!(inbound.arrival(10), None);
         let mut receivers = Vec::new();
@@ -158,7 +158,7 @@ mod tests {
         let mut inbound = Inbound::new(5, 2 * held_bytes(&FRAME), 100);
         let mut receivers = Vec::new();
         for count in 1..=4 {
-            inbound.push(FRAME, 0, count, 0);
+            inbound.push(FRAME, Place::default(), count, 0);
             inbound.take_ack(&mut receivers);
         }
         assert_eq!(inbound.counts_after(7).collect::<Vec<_>>(), [4]);
@@ -171,7 +171,7 @@ mod tests {
     fn old_messages_are_dropped_by_size_and_age() {
         let mut inbound = Inbound::new(1, 2 * held_bytes(&FRAME), 100);
         for _ in 0..3 {
-            inbound.push(FRAME, 0, 0, 0);
+            inbound.push(FRAME, Place::default(), 0, 0);
         }
         assert!(inbound.ring().get(1).is_none());
         assert_eq!((inbound.ring().first(), inbound.ring().next()), (2, 4));

@@ -22,6 +22,6 @@ pub use inbound::{Arrival, Inbound};
 pub use links::Links;
 pub use outbound::{Answered, Lag, Nanos, Outbound};
 pub use plane::{FirstShard, Plane, PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
-pub use ring::Ring;
+pub use ring::{Place, Ring};
 pub use view::View;
 pub use voters::Voters;

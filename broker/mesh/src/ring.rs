@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use crate::Nanos;
+
 /// Consecutive frames with their sequence numbers. The owner limits their size.
 #[derive(Debug)]
 pub struct Ring {
@@ -23,8 +25,16 @@ pub struct Ring {
 #[derive(Debug)]
 struct Entry {
     frame: Bytes,
-    /// Its place among the messages of all origins.
-    order: u64,
+    place: Place,
+}
+
+/// Where a message stands in the history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    /// Among the messages of all origins. That is the same at every node.
+    pub order: u64,
+    /// When it has reached this node.
+    pub arrived: Nanos,
 }
 
 /// The size of an [`Entry`], with spare capacity. Tiny messages would otherwise use many times the limit.
@@ -39,9 +49,9 @@ pub(crate) fn held_bytes(frame: &Bytes) -> usize {
 pub(crate) fn fit<T>(queue: &mut VecDeque<T>, more: usize) {
     let needed = queue.len() + more;
     if needed > queue.capacity() {
-        queue.reserve_exact(more + needed / 4);
-    } else if queue.capacity() > 1024 + needed * 8 / 5 {
-        queue.shrink_to(needed + needed / 4);
+        queue.reserve_exact(more + needed / 6);
+    } else if queue.capacity() > 1024 + needed * 13 / 10 {
+        queue.shrink_to(needed + needed / 6);
     }
 }
 
@@ -88,7 +98,7 @@ impl Ring {
 
     /// The order of the oldest frame, if it is stored only for resuming clients.
     pub fn oldest_recent(&self) -> Option<u64> {
-        self.frames.front().filter(|_| self.first < self.needed).map(|oldest| oldest.order)
+        self.frames.front().filter(|_| self.first < self.needed).map(|oldest| oldest.place.order)
     }
 
     /// Every node has the frames before number `needed`.
@@ -99,13 +109,12 @@ impl Ring {
         }
     }
 
-    /// Appends a frame and returns its sequence number. `order` is its place among the messages of all
-    /// origins.
-    pub fn push(&mut self, frame: Bytes, order: u64) -> u64 {
+    /// Appends a frame and returns its sequence number.
+    pub fn push(&mut self, frame: Bytes, place: Place) -> u64 {
         self.bytes += held_bytes(&frame);
         self.needed_bytes += held_bytes(&frame);
         fit(&mut self.frames, 1);
-        self.frames.push_back(Entry { frame, order });
+        self.frames.push_back(Entry { frame, place });
         self.next() - 1
     }
 
@@ -114,9 +123,14 @@ impl Ring {
         self.held(number).map(|held| &held.frame)
     }
 
-    /// The order of a frame.
-    pub fn order(&self, number: u64) -> Option<u64> {
-        self.held(number).map(|held| held.order)
+    /// The place of a frame.
+    pub fn place(&self, number: u64) -> Option<Place> {
+        self.held(number).map(|held| held.place)
+    }
+
+    /// The number of the first frame with this order or a later one; that of the next frame if there is none.
+    pub fn first_from(&self, order: u64) -> u64 {
+        self.first + self.frames.partition_point(|held| held.place.order < order) as u64
     }
 
     fn held(&self, number: u64) -> Option<&Entry> {
@@ -142,8 +156,7 @@ impl Ring {
 
     /// Drops the frames that are stored only for resuming clients, and come before this order.
     pub fn forget_recent_before(&mut self, order: u64) {
-        let earlier = self.frames.partition_point(|held| held.order < order) as u64;
-        self.forget_before(self.needed.min(self.first + earlier));
+        self.forget_before(self.needed.min(self.first_from(order)));
     }
 
     /// Drops the oldest frames until at most `bytes_max` remain.
@@ -171,7 +184,7 @@ mod tests {
         let mut ring = Ring::new(1);
         for (count, len) in [(70_000, 1), (3000, 4000)] {
             for _ in 0..count {
-                ring.push(vec![0; len].into(), 0);
+                ring.push(vec![0; len].into(), Place::default());
                 ring.forget_above(70_000 * ENTRY_BYTES);
                 let spent = ring.frames.capacity().saturating_sub(1100) * size_of::<Entry>();
                 assert!(spent <= ring.frames.len() * ENTRY_BYTES, "{spent} bytes for {}", ring.frames.len());
@@ -183,7 +196,13 @@ mod tests {
     fn frames_keep_their_numbers_while_old_ones_are_dropped() {
         let mut ring = Ring::new(5);
         for number in 5..10_u64 {
-            assert_eq!(ring.push(vec![number as u8; 100 - ENTRY_BYTES].into(), 100 + number), number);
+            assert_eq!(
+                ring.push(
+                    vec![number as u8; 100 - ENTRY_BYTES].into(),
+                    Place { order: 100 + number, arrived: 0 }
+                ),
+                number
+            );
         }
         ring.release_before(6);
         assert_eq!((ring.needed_bytes(), ring.recent_bytes(), ring.oldest_recent()), (400, 100, Some(105)));
@@ -194,7 +213,7 @@ mod tests {
         assert_eq!((ring.needed(), ring.needed_bytes()), (7, 300));
         assert_eq!((ring.dropped_before(), Ring::new(5).dropped_before()), (7, 0));
         assert_eq!(ring.get(9).unwrap()[0], 9);
-        assert_eq!(ring.order(9), Some(109));
+        assert_eq!(ring.place(9).map(|place| place.order), Some(109));
         assert!(ring.get(10).is_none() && ring.get(6).is_none());
         ring.release_before(9);
         ring.truncate(8);

@@ -25,7 +25,7 @@ impl AdminApi {
             metrics.extend(of_peer_checks(&cluster.checks));
             metrics.push(Metric::counter(
                 "subscribers_given_up",
-                "Subscribers that lost their node and did not return within 10 s, so that counts leave them out",
+                "Subscribers that lost their node and did not return within 50 s, so that counts leave them out",
                 cluster.subscribers_given_up(),
             ));
         }

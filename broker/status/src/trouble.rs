@@ -239,7 +239,7 @@ impl Trouble {
                     .see("docs/RUNBOOKS.md#raft-cannot-commit").at([node]),
             Self::ShortHistory { nodes, ms, ms_max } =>
                 words("short_history", Warning, format!(
-                    "at this traffic, a client that is away for more than {ms} ms misses events. --recent-ms is {ms_max}"))
+                    "at this traffic, a client that is away for more than {ms} ms misses events. It should have {ms_max} ms"))
                     .advice(format!("multiply --recent-bytes-max by {}, and give the nodes that memory", ms_max.div_ceil(*ms.max(&1))))
                     .see("docs/RUNBOOKS.md#the-history-is-too-short").at(nodes),
             Self::OfClients { incident, details, seconds_ago } => {
@@ -308,7 +308,7 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
         Incident::TooSlow => ("clients were disconnected for their unread data, and have lost events",
             "look for a blocked event loop there. For bursts, raise the limit", Some("docs/RUNBOOKS.md#clients-do-not-keep-up")),
         Incident::Gap => ("clients have missed events while they had no node",
-            "if the nodes ran all the time, raise --recent-bytes-max and --recent-ms", Some("docs/RUNBOOKS.md#events-were-lost")),
+            "if the nodes ran all the time, raise --recent-bytes-max", Some("docs/RUNBOOKS.md#events-were-lost")),
         Incident::Lonely => ("sidecars reach only one address of --to, so their clients cannot move",
             "correct the other addresses; 'carillon status' at the sidecar has their errors", None),
         Incident::WrongTo => ("sidecars have a mistake in --to, such as nodes of two clusters",

@@ -23,7 +23,7 @@ export interface Options {
 
   /** Maximum size of all commands that wait for a server or a reply, in bytes. Above it, commands fail. Default: 64 MiB. */
   queueBytesMax?: number;
-  /** Maximum time for which a command waits for a server, in milliseconds. Default: 30,000, longer than a failover or a restart. */
+  /** Maximum time for which a command waits for a server, in milliseconds. Default: 900,000, about as long as TCP waits for a Redis. */
   queueMsMax?: number;
   /** Maximum number of commands without a reply. Further commands wait in the client, where they are safe. Default: 1,024. */
   inFlightMax?: number;
@@ -58,7 +58,7 @@ const MIB = 1024 * 1024;
 const DEFAULTS = {
   unanswered: 'repeat',
   queueBytesMax: 64 * MIB,
-  queueMsMax: 30_000,
+  queueMsMax: 900_000,
   inFlightMax: 1024,
   connectMsMax: 5_000,
   silenceMsMax: 10_000,

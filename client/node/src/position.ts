@@ -54,6 +54,11 @@ export class Position {
     return isNew || this.#last.size !== before.size || [...this.#last.keys()].some((origin) => !before.has(origin));
   }
 
+  /** A gap that begins before the client's number shows that this number is from another history, as after the restore of a snapshot. */
+  takeGap(origin: string, first: number): void {
+    if (first <= (this.#last.get(origin) ?? -1)) this.#last.set(origin, first - 1);
+  }
+
   /** Whether the client can resume. */
   get isKnown(): boolean {
     return this.#last.size > 0;

@@ -1,7 +1,7 @@
 /** Maximum number of stored ranges for each publisher. A subscriber that gets all messages of a publisher needs one. */
 const RANGES_MAX = 4_096;
-/** A message is remembered for at least this time: twice the 30 seconds for which publishers repeat it by default. */
-const PERIOD_MS = 60_000;
+/** A message is remembered for at least this time: twice the 15 minutes for which publishers repeat it by default. */
+const PERIOD_MS = 1_800_000;
 /** A period ends early at this size. That is enough for 60,000 publishers, or for two million ranges. */
 const PERIOD_BYTES_MAX = 32 * 1024 * 1024;
 /** Estimated memory of a publisher, and of a range. */

@@ -58,7 +58,7 @@ export interface BrokerSettings {
   payloadBytesMax?: number | string;
   /** Seconds of silence before the node probes a client's host; 0 disables it. The node varies the time between half and all of it, so that it does not probe all clients at once. Default: `4`. */
   tcpKeepaliveS?: number | string;
-  /** Milliseconds after which the node disconnects a client whose host acknowledges nothing; 0 uses the kernel's default. A client that only reads slowly stays connected. Default: `6000`. */
+  /** Milliseconds after which the node disconnects a client whose host acknowledges nothing; 0 uses the kernel's default. A client that only reads slowly stays connected. Default: `900000`. */
   tcpUserTimeoutMs?: number | string;
   /** Maximum number of connections from one address; 0 disables the limit. Default: `0`. */
   clientsPerAddressMax?: number;
@@ -92,7 +92,7 @@ export interface BrokerSettings {
   flushIntervalMs?: number | string;
   /** Bytes of recent messages from all nodes that clients can resume from. 0 keeps only what the nodes need themselves. Default: `32MiB`. */
   recentBytesMax?: number | string;
-  /** Milliseconds for which clients can resume from recent messages. Default: `15000`. */
+  /** Milliseconds for which clients can resume from recent messages, if these fit into `recentBytesMax`. Default: `900000`. */
   recentMs?: number | string;
   /** UDP address for other nodes. Without it the node runs alone. */
   peerAddr?: string;

@@ -474,6 +474,7 @@ export class Subscriptions {
         return this.#takeNumbered(this.#last, kind, listOf(items[3]), bytesOf(items.at(-2)), bytesOf(items.at(-1)));
       }
       case 'carillon-gap':
+        this.#position.takeGap(originOf(bytesOf(items[1])), numberOf(items[2]));
         if (!this.#missed || (this.#missed.isReported && !this.#followsMessage)) break;
         this.#followsMessage = false;
         // The server reports one for each origin, and can report more between the stored messages.

@@ -8,10 +8,10 @@ test('copies of thousands of publishers are recognised', () => {
   const publications = new Publications();
   const publishers = Array.from({ length: 50_000 }, (_, index) => index);
   assert.ok(publishers.every((publisher) => publications.note(publisher, 5, 0)));
-  assert.ok(publications.note(0, 4, 60_000), 'a late message is not a copy');
-  assert.ok(publishers.every((publisher) => !publications.note(publisher, 5, 60_000)));
-  assert.ok(publications.note(0, 6, 120_000));
-  assert.ok(publications.note(1, 5, 120_000), 'a silent publisher is forgotten');
+  assert.ok(publications.note(0, 4, 1_800_000), 'a late message is not a copy');
+  assert.ok(publishers.every((publisher) => !publications.note(publisher, 5, 1_800_000)));
+  assert.ok(publications.note(0, 6, 3_600_000));
+  assert.ok(publications.note(1, 5, 3_600_000), 'a silent publisher is forgotten');
 });
 
 test('endless publishers need limited memory', () => {

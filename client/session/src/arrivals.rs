@@ -15,11 +15,13 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     pub(crate) seen: Seen,
+    /// Where the last node that has refused `seen` has all messages again.
+    pub(crate) after_gap: Option<Seen>,
     publications: Publications,
     /// `None` before the first message.
     last: Option<Last>,
-    /// The position is that of an earlier client, and the first subscriptions are yet to begin there.
-    is_inherited: bool,
+    /// The position of an earlier client, at which the first subscriptions are yet to begin.
+    pub(crate) inherited: Option<Seen>,
 }
 
 /// The numbers of the last message, which a batch continues.
@@ -48,16 +50,7 @@ pub(crate) struct ToClient<'a> {
 
 impl Arrivals {
     pub(crate) fn new(publications: Publications) -> Self {
-        Self { seen: Seen::default(), publications, last: None, is_inherited: false }
-    }
-
-    pub(crate) fn inherit(&mut self, position: Seen) {
-        (self.seen, self.is_inherited) = (position, true);
-    }
-
-    /// Returns true once after [`inherit`](Self::inherit).
-    pub(crate) fn take_inheritance(&mut self) -> bool {
-        std::mem::take(&mut self.is_inherited)
+        Self { seen: Seen::default(), after_gap: None, publications, last: None, inherited: None }
     }
 
     pub(crate) fn has_any(&self) -> bool {

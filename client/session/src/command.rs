@@ -4,6 +4,7 @@ use carillon_proto::{
     command::{self, CommandId as Id, CommandSpec},
     resp::{Encoder, Fields, Protocol, Request, RequestDecoder},
 };
+use tokio::time::Instant;
 
 use crate::{Buffer, Identity, SubscriptionKind};
 
@@ -17,6 +18,8 @@ pub struct Command {
     pub request: Vec<u8>,
     /// The command's effect.
     pub kind: Kind,
+    /// When the client has sent it, if it subscribes. Without it, a move can bring earlier messages of its names.
+    pub came: Option<Instant>,
     /// The reply that the client gets, whatever a server says.
     pub(crate) instead: Option<Vec<u8>>,
     /// Set when a node has got it.
@@ -88,7 +91,7 @@ impl Replies {
 impl Command {
     /// An encoded request with a known effect.
     pub fn new(request: Vec<u8>, kind: Kind) -> Self {
-        Self { request, kind, instead: None, sent: None }
+        Self { request, kind, came: None, instead: None, sent: None }
     }
 
     /// A request, and its row in the table of commands.

@@ -98,8 +98,7 @@ impl<L: NodeLink> Failover<L> {
         let session = &*turn.session;
         let has_commands = !session.is_answered();
         if !is_silent && self.state.stay().is_some_and(|stay| stay.has_served(has_commands)) {
-            self.unserved_since = None;
-            if Io::HAS_NOTICES { self.gaps = Gaps::None } else { self.gaps.note_served(turn.now) }
+            (self.unserved_since, self.gaps) = (None, Gaps::None);
         } else if turn.io.is_client_busy_elsewhere() && session.subscriptions.is_empty() && !has_commands {
             self.unserved_since = None;
         } else if is_silent {
@@ -108,9 +107,6 @@ impl<L: NodeLink> Failover<L> {
             if turn.is_due(since + self.patience) {
                 return Err(CloseReason::NoNode);
             }
-        }
-        if matches!(self.gaps, Gaps::Closing(at) if turn.is_due(at)) {
-            return Err(CloseReason::Gap);
         }
         if turn.has_client_left && has_commands && self.is_delayed(turn) {
             // The client may have timed out, and sent newer commands on another connection. These would undo them.
@@ -184,7 +180,7 @@ impl<L: NodeLink> Failover<L> {
             (self.rejections, self.failures) = ((0, 0), 0);
             turn.session.drop_suspect(turn.output, &mut turn.events);
         }
-        if self.gaps.is_accepted() && (cause == MoveCause::Gap || !Io::HAS_NOTICES) {
+        if self.gaps == Gaps::Accepted && cause == MoveCause::Gap {
             return Err(CloseReason::Gap);
         }
         if let Some(next) = next {
@@ -193,9 +189,9 @@ impl<L: NodeLink> Failover<L> {
         Ok(())
     }
 
-    /// Whether the client is closed for a gap, and has got all that a node had after it.
-    pub fn has_passed_gap(&self) -> bool {
-        matches!(self.gaps, Gaps::Closing(_))
+    /// Since when the client has looked for a node, if it has none.
+    pub fn searching_since(&self) -> Option<Instant> {
+        self.unserved_since.filter(|_| matches!(self.state, State::Searching))
     }
 
     /// The memory of its buffers.
@@ -209,11 +205,11 @@ impl<L: NodeLink> Failover<L> {
         self.state.stay().map(|stay| &mut stay.link)
     }
 
-    /// The same, when the client has ended.
+    /// The same when the client has ended, if that node has its session.
     pub fn take_link(&mut self) -> Option<L> {
         match std::mem::replace(&mut self.state, State::Searching) {
             State::Searching => None,
-            State::At(stay) | State::HandingOver(stay, _) => Some(stay.link),
+            State::At(stay) | State::HandingOver(stay, _) => stay.is_restored().then_some(stay.link),
         }
     }
 }

@@ -1,8 +1,10 @@
-//! The search for a node that has all messages that a client has missed.
+//! The search for a node that has all messages that a client has missed, and what the client gets if there is none.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use crate::{MoveCause, NodeNetwork, stay::End};
 
 /// How often a client asks for its missed messages. A node that has just entered lacks them, and a load balancer may lead to it several times.
 const REFUSALS_MAX: u32 = 20;
@@ -14,10 +16,6 @@ const REFUSALS_MIN: u32 = 3;
 /// Further attempts, to find the node again that has lacked the least.
 const RETURNS_MAX: u32 = 10;
 
-/// How long a client stays after a gap. Other clients find a node within this time and send the messages that they have held, which
-/// the client would miss while it reconnects.
-const LAST_MESSAGES_TIME: Duration = Duration::from_secs(2);
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gaps {
     None,
@@ -28,15 +26,20 @@ pub(crate) enum Gaps {
         returns: u32,
         fewest: u64,
     },
-    /// No node has all messages. The client gets those of the present one.
+    /// No node has all messages.
     Accepted,
-    /// The client has got them, and is disconnected at this time: nothing else tells a Redis client of a loss.
-    Closing(Instant),
 }
 
 impl Gaps {
-    /// A node lacks messages of this many origins. Returns whether the client stays there anyway.
-    pub(crate) fn accepts(&mut self, origins: u64, now: Instant) -> bool {
+    /// A node lacks messages of this many origins. Fails unless the client may get the messages that follow the hole.
+    ///
+    /// Only a client with notices may. Any other one leaves the node before its next byte, and is closed when the search is over.
+    pub(crate) fn pass<Io: NodeNetwork>(&mut self, origins: u64, now: Instant) -> Result<(), End> {
+        if self.accepts(origins, now) && Io::HAS_NOTICES { Ok(()) } else { Err(End::Move(MoveCause::Gap)) }
+    }
+
+    /// Returns whether the search is over.
+    fn accepts(&mut self, origins: u64, now: Instant) -> bool {
         if *self == Self::None {
             *self = Self::Searching { since: now, refusals: 0, returns: 0, fewest: origins };
         }
@@ -49,20 +52,7 @@ impl Gaps {
                 *self = Self::Accepted;
             }
         }
-        self.is_accepted()
-    }
-
-    pub(crate) fn is_accepted(self) -> bool {
-        matches!(self, Self::Accepted | Self::Closing(_))
-    }
-
-    /// A node has restored the client.
-    pub(crate) fn note_served(&mut self, now: Instant) {
-        match self {
-            Self::Searching { .. } => *self = Self::None,
-            Self::Accepted => *self = Self::Closing(now + LAST_MESSAGES_TIME),
-            Self::None | Self::Closing(_) => {}
-        }
+        *self == Self::Accepted
     }
 }
 
@@ -77,7 +67,5 @@ mod tests {
         let mut without_it = gaps;
         assert!(gaps.accepts(3, now));
         assert!((0..RETURNS_MAX).any(|_| without_it.accepts(4, now)));
-        gaps.note_served(now);
-        assert_eq!(gaps, Gaps::Closing(now + LAST_MESSAGES_TIME));
     }
 }

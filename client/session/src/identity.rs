@@ -89,10 +89,14 @@ impl Identity {
         texts.chain(self.login.iter().map(|(_, password)| password)).map(Vec::len).sum()
     }
 
+    /// The command that logs in at a node.
+    pub(crate) fn login(&self) -> Option<Setup> {
+        self.login.as_ref().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true))
+    }
+
     /// The commands that give it to a node.
     pub(crate) fn at_node(&self) -> Vec<Setup> {
-        let login = self.login.iter().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true));
-        login.chain(self.after_login(self.database.as_deref(), true)).collect()
+        self.login().into_iter().chain(self.after_login(self.database.as_deref(), true)).collect()
     }
 
     /// The commands that follow the login, with this database, for a server with or without HELLO.

@@ -7,7 +7,7 @@ use carillon_proto::resp::Fields;
 /// A node accepts no position with more origins.
 const ORIGINS_MAX: usize = 1024;
 
-/// Ended origins to remember. One ends at each restart of a node, and the copies of its messages come within two minutes.
+/// Ended origins to remember. One ends at each restart of a node, and the copies of its messages follow at once, or after the outage of a publisher.
 const ENDED_MAX: usize = 32;
 
 /// The last seen message of each origin.
@@ -39,13 +39,33 @@ impl Seen {
     }
 
     /// Applies the fields of a `carillon-position`. Origins that it does not list have ended. `None` if they are invalid.
-    pub(crate) fn take(&mut self, mut fields: Fields<'_>) -> Option<()> {
+    pub(crate) fn take(&mut self, fields: Fields<'_>) -> Option<()> {
+        self.merge(fields, i64::max)
+    }
+
+    /// The position of these fields, whatever this one has passed.
+    pub(crate) fn replaced_by(&self, fields: Fields<'_>) -> Option<Self> {
+        let mut replaced = self.clone();
+        replaced.merge(fields, |_, of_node| of_node).map(|()| replaced)
+    }
+
+    /// Applies the fields of a `carillon-gap`. If it begins before the client's number, that number is from another history.
+    pub(crate) fn take_gap(&mut self, mut fields: Fields<'_>) -> Option<()> {
+        let (origin, first) = (fields.bulk()?, fields.integer()?);
+        if let Some(last) = self.last.get_mut(origin) {
+            *last = first.saturating_sub(1).min(*last);
+        }
+        Some(())
+    }
+
+    /// `choose` gets the client's number of an origin, and that of the node.
+    fn merge(&mut self, mut fields: Fields<'_>, choose: fn(i64, i64) -> i64) -> Option<()> {
         let (epoch, len) = (fields.integer()?, fields.aggregate().filter(|len| *len <= 2 * ORIGINS_MAX)?);
         let next = |_| {
             let (origin, number) = (fields.bulk()?, fields.integer()?);
             Some((
                 Bytes::copy_from_slice(origin),
-                self.last.get(origin).map_or(number, |last| number.max(*last)),
+                self.last.get(origin).map_or(number, |last| choose(*last, number)),
             ))
         };
         let last = (0..len.div_ceil(2)).map(next).collect::<Option<_>>()?;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use ahash::HashMap;
-use carillon_proto::position::Publication;
+use carillon_proto::{position::Publication, session::PATIENCE};
 use tokio::time::Instant;
 
 use crate::Seen;
@@ -18,9 +18,9 @@ use crate::Seen;
 /// Limit for the runs of one publisher at one origin. The newer half is exact.
 const RUNS_MAX: usize = 8_192;
 
-/// A message is remembered for at least this time. Its publisher can wait up to 50 seconds for a node before it repeats the message. A
-/// subscriber can then wait as long, while the messages of its neighbours end the periods.
-const PERIOD: Duration = Duration::from_secs(120);
+/// A message is remembered for at least this time. Its publisher can wait for a node before it repeats the message. A subscriber can
+/// then wait as long, while the messages of its neighbours end the periods.
+const PERIOD: Duration = PATIENCE.saturating_mul(2);
 
 /// A period ends early at this size. That is enough for 100,000 publishers.
 const PERIOD_BYTES_MAX: usize = 32 * 1024 * 1024;

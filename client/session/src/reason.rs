@@ -8,14 +8,15 @@ labelled! {
         ClientClosed "client_closed" "the client closed the connection, or sent QUIT"
         Abandoned "abandoned" "the client left while its commands waited for a node or the Redis; they are not sent again"
         Gap "gap" "the client has missed messages that no node can send again"
-        NoNode "no_node" "no node has served the client for `--patience-s`"
+        NoNode "no_node" "no node has served the client for `--patience-s`, or for 30 s while `--to` has a mistake"
         ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"
         NotRestored "not_restored" "a node or the Redis rejected the client's login, database or subscriptions"
         RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection; or the subscriber may have missed messages of that Redis"
         ProtocolError "protocol_error" "the client sent data that is not RESP"
-        SlowClient "slow_client" "the client's buffer was full, and it read nothing for `--outbox-soft-s`"
+        SlowClient "slow_client" "the client has read so slowly that it exceeded the node's limit for one client, and then the history"
+        ClientSilent "client_silent" "the client's pod has acknowledged nothing for 5 s: its network is gone"
         MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most in the pod that needed the most"
-        TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached; with `--for-host`, the pod has as many clients as places are left"
+        TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached, at the sidecar or at the nodes; with `--for-host`, the pod has as many clients as places are left"
     }
 }
 

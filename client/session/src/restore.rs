@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use carillon_proto::{gap::GapError, position::Publication, session::SessionStart};
+use carillon_proto::gap::GapError;
+use tokio::time::Instant;
 
 use crate::{
-    Buffer, CloseReason, Kind, MoveCause, NodeNetwork, Notice, Session, Turn, encode, gaps::Gaps,
-    session::Journey, stay::End, transaction::Transaction,
+    Buffer, CloseReason, Kind, MoveCause, NAMES_MAX, NodeNetwork, Notice, Seen, Session, Turn, encode,
+    gaps::Gaps, stay::End,
 };
 
 /// What the node gets next, when it has answered everything before. A client without subscriptions needs one round trip.
@@ -18,13 +19,15 @@ enum Step {
     Introduce,
     /// The client's own commands up to its last SUBSCRIBE, so that the replay includes those names.
     Join,
-    /// The request for all missed messages.
+    /// The times at which the client has sent these commands, and the request for all missed messages.
     Replay,
-    /// After an accepted gap: the subscriptions again, with the messages that the node has.
+    /// After a gap that the client may pass: the subscriptions again, with the messages that the node has.
     ReplayRest,
+    /// If the node lacks messages after an inherited position: the subscriptions again, from the client's own position.
+    ReplayOwn,
     /// The wait for the client's last message, and its open transaction.
     Complete,
-    /// For an inherited position: the request to hold messages back until `Replay`.
+    /// For an inherited position: the requests for a position of its own, and to hold messages back until `Replay`.
     Hold,
     Done,
 }
@@ -34,18 +37,22 @@ pub(crate) struct Restore {
     next: Step,
     /// For each command of its own without a reply, whether it must succeed.
     awaited: VecDeque<bool>,
-    /// The position is that of a client which was closed at a gap. Another gap would tell its application nothing new.
-    is_inherited: bool,
+    /// Until `Replay`, the position of a client that was closed.
+    inherited: Option<Seen>,
+    /// From then on, the heir's own position, from before its confirmations. It need not be told of a gap before that.
+    own: Option<Seen>,
+    /// The time of `Join`. The node has begun the session just before.
+    joined: Option<Instant>,
 }
 
 impl Restore {
     /// For a node that has the session already, before the first subscriptions of one that has [inherited](Session::inherit) a position.
-    pub(crate) fn of_heir() -> Self {
-        Self { next: Step::Hold, is_inherited: true, ..Self::default() }
+    pub(crate) fn of_heir(position: Seen) -> Self {
+        Self { next: Step::Hold, inherited: Some(position), ..Self::default() }
     }
 
     /// Sends what is due. Returns whether the node is ready for the client's commands.
-    pub(crate) fn proceed(&mut self, session: &mut Session, to_node: &mut Buffer) -> bool {
+    pub(crate) fn proceed(&mut self, session: &mut Session, now: Instant, to_node: &mut Buffer) -> bool {
         while !self.awaits_reply() && !session.has_commands_at_node() {
             self.next = match self.next {
                 Step::Introduce if session.subscriptions.is_empty() => {
@@ -64,26 +71,33 @@ impl Restore {
                     Step::Join
                 }
                 Step::Hold => {
-                    self.extension("SUBSCRIBE", &["MORE", "CHANNELS", "0"], false, to_node);
+                    // The second request ends the first one, and gets a position. Each needs three arguments.
+                    let (hold, end) = (["MORE", "CHANNELS", "0"], ["CHANNELS", "0", "PATTERNS", "0"]);
+                    for words in [&hold[..], &end, &hold] {
+                        self.extension("SUBSCRIBE", words, true, to_node);
+                    }
                     Step::Join
                 }
                 Step::Join => {
+                    (self.joined, session.joins) = (Some(now), self.inherited.is_none().then(Vec::new));
                     session.send_to_node(joining_commands(session), to_node);
                     Step::Replay
                 }
                 Step::Replay => {
-                    self.extension(
-                        "SUBSCRIBE",
-                        &session.arrivals.position(true),
-                        !self.is_inherited,
-                        to_node,
-                    );
+                    self.tell_joins(session, to_node);
+                    self.own = self
+                        .inherited
+                        .take()
+                        .map(|position| std::mem::replace(&mut session.arrivals.seen, position));
+                    self.extension("SUBSCRIBE", &session.arrivals.position(true), true, to_node);
                     Step::Complete
                 }
                 Step::ReplayRest => {
-                    let position =
-                        if self.is_inherited { Vec::new() } else { session.arrivals.position(false) };
-                    self.subscribe(session, &position, to_node);
+                    self.subscribe(session, &session.arrivals.position(false), to_node);
+                    Step::Complete
+                }
+                Step::ReplayOwn => {
+                    self.subscribe(session, &session.arrivals.position(true), to_node);
                     Step::Complete
                 }
                 Step::Complete => {
@@ -102,20 +116,22 @@ impl Restore {
     }
 
     /// Processes that reply.
-    pub(crate) fn take(
+    pub(crate) fn take<Io: NodeNetwork>(
         &mut self,
         reply: &[u8],
         gaps: &mut Gaps,
-        turn: &mut Turn<'_, impl NodeNetwork>,
+        turn: &mut Turn<'_, Io>,
     ) -> Result<(), End> {
         let is_required = self.awaited.pop_front() == Some(true);
         if let Some(GapError { origins }) = GapError::of_reply(reply) {
-            if !self.is_inherited
-                && (!gaps.accepts(origins.unwrap_or(u64::MAX), turn.now) || origins.is_none())
-            {
-                return Err(End::Move(MoveCause::Gap));
-            }
-            self.next = Step::ReplayRest;
+            self.next = if let Some(own) = self.own.take() {
+                turn.session.arrivals.seen = own;
+                Step::ReplayOwn
+            } else {
+                gaps.pass::<Io>(origins.unwrap_or(u64::MAX), turn.now)?;
+                // Without a number, the node cannot send the rest either.
+                origins.map(|_| Step::ReplayRest).ok_or(End::Move(MoveCause::Gap))?
+            };
         } else if is_required && reply.starts_with(b"-") {
             // All nodes have the same users.
             return Err(End::Close(CloseReason::NotRestored));
@@ -126,17 +142,7 @@ impl Restore {
     }
 
     fn introduce(&mut self, session: &mut Session, to_node: &mut Buffer) {
-        let again = session
-            .dialogue
-            .transaction()
-            .into_iter()
-            .flat_map(Transaction::commands)
-            .chain(session.dialogue.commands());
-        let Publication { publisher, number } = session.next_publication;
-        let first = number - again.filter(|command| matches!(command.kind, Kind::Publish)).count() as u64;
-        let mut relay = vec![publisher.to_string(), first.to_string()];
-        relay.extend(session.dialogue.is_watching().then(|| "WATCHED".to_owned()));
-        self.extension("RELAY", &relay, true, to_node);
+        self.send(&session.relay_request(), true, to_node);
         for setup in session.identity.at_node() {
             self.send(&setup.request, setup.is_required, to_node);
         }
@@ -144,16 +150,25 @@ impl Restore {
             return;
         }
         // The node counts the commands from here on, except those of the extension.
-        let SessionStart { secret, generation, first, first_new } = session.begin_generation();
-        let mut words = [secret, generation, first, first_new].map(|number| number.to_string()).to_vec();
-        words.extend((session.journey == Journey::Moved).then(|| "MOVED".to_owned()));
-        self.extension("SESSION", &words, true, to_node);
+        self.send(&session.begin_generation(), true, to_node);
         session.extensions.iter().for_each(|request| self.send(request, false, to_node));
         session.scripts.texts().for_each(|text| self.extension("SCRIPT", &[text], false, to_node));
     }
 
     fn subscribe(&mut self, session: &Session, last: &[Bytes], to_node: &mut Buffer) {
         session.subscriptions.commands(last).iter().for_each(|command| self.send(command, true, to_node));
+    }
+
+    /// The replay begins before the names of `Join` were asked for. A node of 0.4.0 rejects this, and sends the earlier messages, too.
+    fn tell_joins(&mut self, session: &mut Session, to_node: &mut Buffer) {
+        let Some((joins, joined)) = session.joins.take().zip(self.joined) else { return };
+        for some in joins.chunks(NAMES_MAX) {
+            let words = some.iter().flat_map(|((kind, name), came)| {
+                let micros = joined.saturating_duration_since(*came).as_micros();
+                [kind.word().into(), name.clone(), micros.to_string().into()]
+            });
+            self.extension("JOINED", &words.collect::<Vec<Bytes>>(), false, to_node);
+        }
     }
 
     fn complete(&mut self, session: &Session, to_node: &mut Buffer) {

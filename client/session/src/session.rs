@@ -11,13 +11,14 @@ use carillon_proto::{
 use tokio::time::Instant;
 
 use crate::{
-    Buffer, CloseReason, Command, Dialogue, Event, Identity, Kind, Publications, Replies, Seen,
+    Buffer, CloseReason, Command, Dialogue, Event, Identity, Kind, Name, Publications, Replies, Seen,
     Subscriptions,
     arrivals::{Arrivals, ToClient},
     encode,
     generation::Generation,
     reading::Reading,
     scripts::Scripts,
+    transaction::Transaction,
 };
 
 /// How the cluster knows a client. At a sidecar, the next client of a pod continues with the numbers of one that has left.
@@ -70,6 +71,8 @@ pub struct Session {
     /// The origin and the number of its last message, if that has its reply although a node lacks it.
     pub(crate) lacked: Option<(Vec<u8>, i64)>,
     pub(crate) arrivals: Arrivals,
+    /// While a node holds the messages back for a replay: the names that it has confirmed, and when the client has asked for them.
+    pub(crate) joins: Option<Vec<(Name, Instant)>>,
     reading: Reading,
     pub(crate) scripts: Scripts,
     /// The requests of [`tell_each_node`](Self::tell_each_node).
@@ -96,6 +99,7 @@ impl Session {
             next_publication,
             lacked: None,
             arrivals: Arrivals::new(publications),
+            joins: None,
             reading: Reading::default(),
             scripts: Scripts::default(),
             extensions: Vec::new(),
@@ -121,6 +125,16 @@ impl Session {
         &self.arrivals.seen
     }
 
+    /// After a close for a gap: the position from which a node has all later messages.
+    pub fn position_after_gap(&self) -> Option<&Seen> {
+        self.arrivals.after_gap.as_ref()
+    }
+
+    /// Whether the client has had a node, and has lost it.
+    pub fn has_moved(&self) -> bool {
+        self.journey == Journey::Moved
+    }
+
     /// Whether the client has got a message from a node.
     pub fn has_heard_nodes(&self) -> bool {
         self.arrivals.has_any()
@@ -129,13 +143,33 @@ impl Session {
     /// The subscriptions of the next commands begin at this position, if the node still has all later messages. It must have no others.
     pub fn inherit(&mut self, position: Seen) {
         debug_assert!(self.subscriptions.is_empty() && self.is_answered());
-        self.arrivals.inherit(position);
+        self.arrivals.inherited = Some(position);
     }
 
-    /// The arguments of CARILLON SESSION for a new node.
-    pub(crate) fn begin_generation(&mut self) -> SessionStart {
-        debug_assert!(!self.has_commands_at_node(), "it has left the previous node");
-        self.generation.begin(self.first_unconfirmed(), self.dialogue.queue.first_new())
+    /// CARILLON RELAY for a new node, with the number of the first message that it gets.
+    pub(crate) fn relay_request(&self) -> Vec<u8> {
+        let open = self.dialogue.transaction().into_iter().flat_map(Transaction::commands);
+        let again =
+            open.chain(self.dialogue.commands()).filter(|command| matches!(command.kind, Kind::Publish));
+        let Publication { publisher, number } = self.next_publication;
+        let numbers = [publisher, number - again.count() as u64];
+        extension("RELAY", &numbers, self.dialogue.is_watching().then_some("WATCHED"))
+    }
+
+    /// CARILLON SESSION for a new node.
+    pub(crate) fn begin_generation(&mut self) -> Vec<u8> {
+        let SessionStart { secret, generation, first, first_new } =
+            self.generation.begin(self.first_unconfirmed(), self.dialogue.queue.first_new());
+        extension("SESSION", &[secret, generation, first, first_new], self.has_moved().then_some("MOVED"))
+    }
+
+    /// The requests that tell any node that this subscriber has ended. It would otherwise count as absent. QUIT is the last one.
+    pub fn farewell(&mut self) -> Vec<Vec<u8>> {
+        self.generation.arrive(true);
+        self.journey = Journey::Moved;
+        let login = self.identity.login().map(|login| login.request);
+        let rest = [self.relay_request(), self.begin_generation(), encode(&["QUIT"])];
+        login.into_iter().chain(rest).collect()
     }
 
     /// The first command that another node would get.
@@ -237,6 +271,10 @@ impl Session {
         let mut fields = Fields(push);
         match fields.aggregate().and(fields.bulk())? {
             b"carillon-position" => self.arrivals.seen.take(fields),
+            b"carillon-after-gap" => {
+                self.arrivals.after_gap = Some(self.arrivals.seen.replaced_by(fields)?);
+                Some(())
+            }
             b"carillon-reading" => {
                 let ids: Vec<_> = std::iter::from_fn(|| fields.bulk()).collect();
                 self.reading.note_waiting(self.dialogue.queue.awaited()?, &ids)
@@ -263,8 +301,13 @@ impl Session {
         output: &mut Buffer,
         events: &mut Vec<Event>,
     ) -> Option<()> {
-        let Kind::Subscriptions(kind, names) = self.dialogue.awaited()?.kind else { return None };
+        let Command { kind: Kind::Subscriptions(kind, names), came, .. } = *self.dialogue.awaited()? else {
+            return None;
+        };
         let changed = name.and_then(|name| self.subscriptions.set(kind, name, is_subscribed));
+        if let Some(joins) = self.joins.as_mut().filter(|_| is_subscribed) {
+            joins.extend(changed.clone().zip(came));
+        }
         events.extend(changed.map(if is_subscribed { Event::Subscribed } else { Event::Unsubscribed }));
         let (by_node, to_client) = (self.confirmed.0 + 1, self.confirmed.1);
         // After a move, the node confirms all names of the command again.
@@ -376,6 +419,11 @@ impl Session {
             return Err(CloseReason::Gap);
         }
         self.reading.note_moved();
+        self.joins = None;
+        if self.subscriptions.is_empty() {
+            // The next node does not check the position then, and may have another history.
+            self.arrivals.seen = Seen::default();
+        }
         (self.confirmed.0, self.journey) = (0, Journey::Moved);
         if self.dialogue.queue.sent().any(|command| matches!(command.kind, Kind::Shutdown)) {
             // A repeated SHUTDOWN would stop one node after the other.
@@ -412,6 +460,11 @@ impl Session {
             self.answer(command, &unknown_outcome(), output, &mut events);
         }
     }
+}
+
+fn extension(name: &str, numbers: &[u64], flag: Option<&str>) -> Vec<u8> {
+    let words = ["CARILLON", name].map(str::to_owned).into_iter().chain(numbers.iter().map(u64::to_string));
+    encode(&words.chain(flag.map(str::to_owned)).collect::<Vec<_>>())
 }
 
 fn unknown_outcome() -> Vec<u8> {

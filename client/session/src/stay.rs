@@ -33,7 +33,7 @@ impl From<io::Error> for End {
 #[derive(Debug)]
 enum Stage {
     /// The node gets the state of the session.
-    Restoring(Restore),
+    Restoring(Box<Restore>),
     /// The node gets the client's commands, and has answered none.
     Restored,
     Replying,
@@ -63,7 +63,7 @@ impl<L: NodeLink> Stay<L> {
         Self {
             link,
             is_leaving: false,
-            stage: Stage::Restoring(Restore::default()),
+            stage: Stage::Restoring(Box::default()),
             scanner: FrameScanner::default(),
             opened: turn.now,
             heard: turn.now,
@@ -102,13 +102,16 @@ impl<L: NodeLink> Stay<L> {
             let (_, to_node) = self.link.buffers();
             let before = to_node.len();
             if let Stage::Restoring(restore) = &mut self.stage
-                && restore.proceed(turn.session, to_node)
+                && restore.proceed(turn.session, turn.now, to_node)
             {
                 (self.stage, turn.has_progress) = (Stage::Restored, true);
+                turn.session.arrivals.after_gap = None;
                 turn.events.push(Event::Restored);
             }
-            if !matches!(self.stage, Stage::Restoring(_)) && turn.session.arrivals.take_inheritance() {
-                (self.stage, turn.has_progress) = (Stage::Restoring(Restore::of_heir()), true);
+            if !matches!(self.stage, Stage::Restoring(_))
+                && let Some(position) = turn.session.arrivals.inherited.take()
+            {
+                (self.stage, turn.has_progress) = (Stage::Restoring(Restore::of_heir(position).into()), true);
             }
             let has_commands = !matches!(self.stage, Stage::Restoring(_)) && !turn.session.is_answered();
             if has_commands {
@@ -210,8 +213,11 @@ impl<L: NodeLink> Stay<L> {
                     self.intake.after(fields.integer().map(|bytes| bytes as u64), self.sent_bytes, turn.now);
             }
             b"carillon-leaving" => self.is_leaving = true,
-            b"carillon-gap" if gaps.accepts(1, turn.now) => turn.io.notify(Notice::Gap, turn.output),
-            b"carillon-gap" => return Err(End::Move(MoveCause::Gap)),
+            b"carillon-gap" => {
+                gaps.pass::<Io>(1, turn.now)?;
+                turn.io.notify(Notice::Gap, turn.output);
+                return Ok(turn.session.arrivals.seen.take_gap(fields));
+            }
             b"carillon-closed" => {
                 let reason = fields.bulk().unwrap_or_default();
                 note_lacked(fields);

@@ -26,6 +26,11 @@ impl SubscriptionKind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 
+    /// The word for it in the commands of the resume protocol.
+    pub(crate) fn word(self) -> &'static str {
+        ["CHANNELS", "PATTERNS", "SHARDCHANNELS"][self as usize]
+    }
+
     /// The command that subscribes.
     pub fn subscribe(self) -> &'static str {
         match self {
@@ -108,8 +113,7 @@ impl Subscriptions {
                 words.extend_from_slice(last);
             }
             for of_kind in part.chunk_by(|one, next| one.0 == next.0) {
-                let kind = ["CHANNELS", "PATTERNS", "SHARDCHANNELS"][of_kind[0].0 as usize];
-                words.extend([kind.into(), of_kind.len().to_string().into()]);
+                words.extend([of_kind[0].0.word().into(), of_kind.len().to_string().into()]);
                 words.extend(of_kind.iter().map(|(_, name)| name.clone()));
             }
             encode(&words)

@@ -19,6 +19,9 @@ pub(crate) const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long the sidecar tries whether a silent port answers with or without TLS.
 const OTHER_PROTOCOL_TIME: Duration = Duration::from_secs(1);
 
+/// How the error of a server without room for another client begins.
+const FULL: &str = "-ERR max number";
+
 /// An attempt to connect.
 pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> + Send>>;
 
@@ -79,7 +82,12 @@ impl Failure {
 
 /// Whether this is the error of a server that accepts connections, but cannot serve a new one at present.
 fn is_not_ready(reply: &[u8]) -> bool {
-    reply.starts_with(b"-LOADING") || reply.starts_with(b"-ERR max number")
+    reply.starts_with(b"-LOADING") || reply.starts_with(FULL.as_bytes())
+}
+
+/// Whether a server has refused a connection because it has as many clients as it takes.
+pub(crate) fn is_full(error: &ConnectError) -> bool {
+    matches!(error, ConnectError::Refused { reply, .. } if reply.starts_with(FULL))
 }
 
 /// The same, or that of Redis's protected mode.

@@ -1,7 +1,7 @@
 //! Where subscribers were closed because of a gap, or of the Redis. Their libraries reconnect, and must not also miss the messages until then.
 //!
-//! Nothing identifies a client across connections, except that it comes from the same pod and subscribes to all its names again. Each
-//! Socket.IO server has a name of its own among them.
+//! Nothing identifies a client across connections, except that it comes from the same pod, has the same login, and subscribes to all its
+//! names again. Each Socket.IO server has a name of its own among them.
 
 use std::{
     cell::LazyCell,
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use carillon_session::{Seen, Subscriptions};
+use carillon_session::{Identity, Seen, Subscriptions};
 use carillon_system::lock::lock;
 use tokio::time::Instant;
 
@@ -19,6 +19,8 @@ const KEPT_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Bookmark {
+    /// Another user may not have had the right to the messages since then.
+    identity: Identity,
     names: Subscriptions,
     position: Seen,
     until: Instant,
@@ -29,12 +31,12 @@ struct Bookmark {
 pub(crate) struct Bookmarks(Mutex<VecDeque<Bookmark>>);
 
 impl Bookmarks {
-    pub(crate) fn keep(self: &Arc<Self>, names: Subscriptions, position: Seen) {
+    pub(crate) fn keep(self: &Arc<Self>, identity: &Identity, names: Subscriptions, position: Seen) {
         if names.is_empty() {
             return;
         }
         let (bookmarks, until) = (Arc::clone(self), Instant::now() + KEPT_TIME);
-        lock(&self.0).push_back(Bookmark { names, position, until });
+        lock(&self.0).push_back(Bookmark { identity: identity.clone(), names, position, until });
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
             let mut bookmarks = lock(&bookmarks.0);
@@ -54,17 +56,17 @@ impl Bookmarks {
         bookmarks.iter().any(|bookmark| bookmark.names.includes(&first))
     }
 
-    /// The position for a client with these names: that of the closed one which had most of them, and no others.
+    /// The position for a client with this login and these names: that of the closed one which had most of them, and no others.
     ///
     /// Of several alike, it gets the newest position and uses up the oldest bookmark. Whichever client it was, it gets no message twice.
-    pub(crate) fn take(&self, names: &Subscriptions) -> Option<Seen> {
+    pub(crate) fn take(&self, identity: &Identity, names: &Subscriptions) -> Option<Seen> {
         let mut bookmarks = lock(&self.0);
-        let fitting = bookmarks.iter().filter(|bookmark| names.includes(&bookmark.names));
-        let newest = fitting.max_by_key(|bookmark| bookmark.names.bytes())?;
+        let fits = |bookmark: &Bookmark| {
+            bookmark.identity.login == identity.login && names.includes(&bookmark.names)
+        };
+        let newest = bookmarks.iter().filter(|one| fits(one)).max_by_key(|one| one.names.bytes())?;
         let position = newest.position.clone();
-        let is_alike =
-            |other: &Bookmark| other.names.includes(&newest.names) && newest.names.includes(&other.names);
-        let oldest = bookmarks.iter().position(is_alike)?;
+        let oldest = bookmarks.iter().position(|other| fits(other) && other.names.includes(&newest.names))?;
         bookmarks.remove(oldest);
         Some(position)
     }
@@ -87,7 +89,8 @@ mod tests {
 
     fn of_clients(all: &[&str]) -> Arc<Bookmarks> {
         let bookmarks = Arc::<Bookmarks>::default();
-        all.iter().for_each(|channels| bookmarks.keep(names(channels), Seen::default()));
+        all.iter()
+            .for_each(|channels| bookmarks.keep(&Identity::default(), names(channels), Seen::default()));
         bookmarks
     }
 
@@ -95,7 +98,7 @@ mod tests {
     #[tokio::test]
     async fn each_client_finds_its_own_bookmark() {
         let bookmarks = of_clients(&["all", "all one", "all two"]);
-        let has_one = |channels| bookmarks.take(&names(channels)).is_some();
+        let has_one = |channels| bookmarks.take(&Identity::default(), &names(channels)).is_some();
         assert!(!has_one("one"));
         assert!(has_one("all two new") && has_one("all"));
         assert!(!has_one("all two") && has_one("all one"));
@@ -105,6 +108,6 @@ mod tests {
     async fn a_client_that_was_closed_later_gets_no_earlier_position() {
         let bookmarks = of_clients(&["all"]);
         bookmarks.forget(&names("all"));
-        assert!(bookmarks.take(&names("all")).is_none());
+        assert!(bookmarks.take(&Identity::default(), &names("all")).is_none());
     }
 }

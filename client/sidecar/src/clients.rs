@@ -13,9 +13,12 @@ use std::{
 use ahash::HashMap;
 use carillon_session::Numbers;
 use carillon_system::lock::lock;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::{Notify, SetOnce},
+    time::timeout,
+};
 
-use crate::pod::Pod;
+use crate::{CloseReason, pod::Pod, silent_pods::Acknowledgements};
 
 /// Memory is counted in these steps, so that small messages need no accounting.
 const STEP_BYTES: usize = 4 * 1024;
@@ -57,11 +60,23 @@ pub(crate) struct Seat {
     pub(crate) pod: Arc<Pod>,
     /// The numbers with which it begins.
     pub(crate) first: Numbers,
-    /// The client must go, because the others need its memory.
-    pub(crate) evicted: Notify,
+    /// Why the client must go, if another task has decided that.
+    end: SetOnce<CloseReason>,
     /// Of its task.
     pub(crate) waker: OnceLock<Waker>,
+    pub(crate) acknowledgements: Acknowledgements,
     bytes: AtomicUsize,
+}
+
+impl Seat {
+    /// Makes the client's task close it. The first reason stays.
+    pub(crate) fn end(&self, reason: CloseReason) {
+        let _ = self.end.set(reason);
+    }
+
+    pub(crate) async fn ended(&self) -> CloseReason {
+        *self.end.wait().await
+    }
 }
 
 impl Clients {
@@ -88,7 +103,8 @@ impl Clients {
         let seat = Arc::new(Seat {
             pod: Arc::clone(&share.pod),
             first: share.free.pop().unwrap_or_else(new),
-            evicted: Notify::new(),
+            end: SetOnce::new(),
+            acknowledgements: Acknowledgements::default(),
             waker: OnceLock::new(),
             bytes: AtomicUsize::new(0),
         });
@@ -120,7 +136,7 @@ impl Clients {
         while seats.bytes > self.bytes_max
             && let Some(victim) = seats.victim()
         {
-            victim.evicted.notify_one();
+            victim.end(CloseReason::MemoryBudget);
             seats.remove(&victim);
         }
         seats.share_of(seat).is_some()
@@ -128,9 +144,11 @@ impl Clients {
 
     /// Gives each client a turn, because something that they share has changed.
     pub(crate) fn wake(&self) {
-        let seats = lock(&self.seats);
-        let all = seats.by_pod.values().flat_map(|share| share.taken.values());
-        all.filter_map(|seat| seat.waker.get()).for_each(Waker::wake_by_ref);
+        self.seats().iter().filter_map(|seat| seat.waker.get()).for_each(Waker::wake_by_ref);
+    }
+
+    pub(crate) fn seats(&self) -> Vec<Arc<Seat>> {
+        lock(&self.seats).by_pod.values().flat_map(|share| share.taken.values()).cloned().collect()
     }
 
     pub(crate) fn len(&self) -> usize {

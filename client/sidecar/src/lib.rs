@@ -7,6 +7,7 @@ mod attempt;
 mod bookmarks;
 mod clients;
 mod connection;
+mod farewell;
 mod health;
 mod hints;
 mod node_keys;
@@ -14,11 +15,12 @@ mod nodes;
 mod pod;
 mod redis;
 mod reports;
+mod silent_pods;
 mod stats;
 mod tcp;
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -53,6 +55,10 @@ const PUBLICATIONS_SHARE: usize = 8;
 /// After SIGTERM, the sidecar ends when it has had no client for this long. PHP connects anew for each request.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 
+/// Limit for the waits that no outage of the network explains: for clients after SIGTERM, for the last commands of a client that has
+/// left, and for nodes that refuse the sidecar.
+const LEAVING_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// The settings of a sidecar. The table of settings describes them, and has their defaults.
 #[derive(Clone, Debug)]
 pub struct SidecarSettings {
@@ -74,8 +80,6 @@ pub struct SidecarSettings {
     pub keys_network: Network,
     /// How long a client waits for a node.
     pub patience: Duration,
-    /// How long a client with a full buffer may read nothing; `None` for ever.
-    pub unread_time_max: Option<Duration>,
     /// Limit for an argument of a request, in bytes.
     pub argument_bytes_max: usize,
     /// Limit for the memory of all clients together, in bytes.
@@ -83,6 +87,10 @@ pub struct SidecarSettings {
 }
 
 impl SidecarSettings {
+    fn leaving_time(&self) -> Duration {
+        self.patience.min(LEAVING_TIME_MAX)
+    }
+
     /// How traces show the place of a client at this address.
     fn place_of(&self, ip: Option<IpAddr>) -> Option<String> {
         ip.filter(|_| self.for_host.is_some()).map(|ip| ip.to_string()).or_else(|| self.host.clone())
@@ -148,9 +156,15 @@ impl Sidecar {
         has_room
     }
 
-    /// Serves a client in a task of its own. `addr` names it in the log, and `ip` is that of its pod.
-    pub fn adopt(self: &Arc<Self>, socket: Socket, addr: String, ip: Option<IpAddr>) {
-        connection::start(self, socket, addr, ip);
+    /// Serves a client in a task of its own. `addr` names it in the log, and `ip` is that of its pod. With TCP, `ends` are the sidecar's and the client's address.
+    pub fn adopt(
+        self: &Arc<Self>,
+        socket: Socket,
+        addr: String,
+        ip: Option<IpAddr>,
+        ends: Option<(SocketAddr, SocketAddr)>,
+    ) {
+        connection::start(self, socket, addr, ip, ends);
     }
 
     /// Notes the trouble of a client with this name for the doctor.
@@ -170,6 +184,7 @@ impl Sidecar {
             Some(error) = of_redis => error,
             never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => match never {},
             never = self.reports.repeat(self) => match never {},
+            never = silent_pods::watch(&self.clients) => match never {},
             never = self.nodes.watch() => match never {},
         }
     }
@@ -201,15 +216,16 @@ impl Sidecar {
         self.clients.bytes() + self.publications.bytes()
     }
 
-    /// Waits until it can end without harm, or has lost its patience.
+    /// Waits until it can end without harm, or for a limited time.
     ///
     /// The sidecar of a host has no such limit, because its clients stay through an upgrade. Without clients it waits for its successor.
     pub async fn outlast_clients(&self) {
         self.is_stopping.store(true, Relaxed);
         if self.settings.for_host.is_some() {
-            self.clients.quiet_for(self.settings.patience).await;
+            self.clients.quiet_for(self.settings.leaving_time()).await;
         } else {
-            let _ = tokio::time::timeout(self.settings.patience, self.clients.quiet_for(QUIET_TIME)).await;
+            let _ =
+                tokio::time::timeout(self.settings.leaving_time(), self.clients.quiet_for(QUIET_TIME)).await;
         }
     }
 

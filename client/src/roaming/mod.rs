@@ -75,7 +75,9 @@ impl Roaming {
     }
 
     pub(crate) fn put(&mut self, command: Vec<u8>) {
-        self.session.push(Command::encoded(command, &mut self.decoder));
+        let mut command = Command::encoded(command, &mut self.decoder);
+        command.came = command.subscribes().then(Instant::now);
+        self.session.push(command);
     }
 
     /// Closes the connection to the present node, even if no other one answers.

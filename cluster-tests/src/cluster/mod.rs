@@ -107,6 +107,7 @@ impl ClusterSettings {
             lease: Duration::from_millis(2500),
             eviction: Duration::from_millis(3500),
             link_idle: Duration::from_millis(600),
+            recent: carillon_proto::session::PATIENCE,
             ..Self::of(size)
         }
     }

@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire};
-use carillon_proto::resp::Value;
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire, eventually};
+use carillon_proto::{resp::Value, session::ABSENCE_MAX};
 
 use crate::ms;
 
@@ -221,18 +221,60 @@ fn a_subscriber_that_does_not_read_during_a_restart_counts_at_every_node() {
     assert_counted_meanwhile(&stage.cluster.nodes[1]);
 }
 
+/// Waits until a count leaves out a subscriber that has given no sign of life since this time.
+fn assert_given_up_after_50_s(asker: &mut Wire, since: Instant, [before, after]: [&str; 2]) {
+    let changed = eventually(2 * ABSENCE_MAX, || Some(asker.say(COUNT)).filter(|count| count != before));
+    assert_eq!(changed.as_deref(), Some(after));
+    assert!((ABSENCE_MAX..ABSENCE_MAX + ms(15_000)).contains(&since.elapsed()), "{:?}", since.elapsed());
+}
+
 #[test]
 fn a_subscriber_that_dies_with_its_node_is_given_up() {
     let mut stage = start();
     wait_for_rosters();
     // Otherwise it could reach another node between the two kills.
     stage.sidecar.signal(Signal::STOP);
+    let since = Instant::now();
     stage.cluster.nodes[1].kill();
     stage.sidecar.kill();
+    assert_given_up_after_50_s(&mut stage.asker, since, ["all 3", "all 2"]);
+    assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(1.0));
+}
+
+#[test]
+fn a_silent_subscriber_is_given_up_and_keeps_its_messages() {
+    let (mut stage, single) = (start(), Server::carillon(&[]));
+    let [mut alone, mut its_asker] = [(); 2].map(|()| Wire::connect(single.addr));
+    alone.say("subscribe all");
+    let since = Instant::now();
+    if !stage.subscribers[2].die() || !alone.die() {
+        return;
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_given_up_after_50_s(&mut its_asker, since, ["all 1", "all 0"]));
+        assert_given_up_after_50_s(&mut stage.asker, since, ["all 3", "all 2"]);
+    });
+    stage.asker.say("publish all meanwhile");
+    stage.subscribers[2].revive();
+    assert_eq!(stage.subscribers[2].hear(1), "message all meanwhile");
+    stage.cluster.wait("it counts again", || (stage.asker.say(COUNT) == "all 3").then_some(()));
+}
+
+/// As when a host is drained, and its node and an application stop together.
+#[test]
+fn a_subscriber_that_ends_without_a_node_is_not_counted() {
+    let mut stage = start();
+    wait_for_rosters();
+    stage.cable.lead_to(stage.cluster.nodes[1].client);
+    stage.cluster.nodes[1].kill();
+    stage.subscribers[1].socket.shutdown(std::net::Shutdown::Both).expect("a socket");
     stage
         .cluster
-        .wait("it is given up", || stage.cluster.nodes[0].metric(GIVEN_UP).filter(|count| *count > 0.0));
-    stage.cluster.wait("no node counts it", || (stage.asker.say(COUNT) == "all 2").then_some(()));
+        .wait("it has left", || (stage.sidecar.metric("carillon_sidecar_clients") < 1.0).then_some(()));
+    assert_eq!(stage.asker.say(COUNT), "all 3", "no node knows that yet");
+    stage.cable.lead_to(stage.cluster.nodes[2].client);
+    stage.cluster.wait("its sidecar says so", || (stage.asker.say(COUNT) == "all 2").then_some(()));
+    assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
 }
 
 /// As when a host is drained: the last regular roster of the node still has the subscriber.
@@ -278,6 +320,9 @@ fn assert_count_waits_after_outage(start_nodes: impl Fn(&mut Cluster)) {
     assert_eq!(asker.hear(1), "PONG");
     std::thread::sleep(ms(200));
     stage.sidecar.signal(Signal::CONT);
+    assert_eq!(stage.subscribers[1].bytes_until_end(), b"", "all nodes have crashed");
+    let mut again = Wire::connect(stage.sidecar.addr);
+    again.say("subscribe all");
     assert_eq!(asker.hear(1), "all 1");
 }
 

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use carillon_client::{Client, Event};
 use carillon_cluster_tests::{
     Cable, Cluster, ClusterSettings, Node, PATIENCE, Path, Server, Signal, SmallDisk, Wire, eventually,
 };
@@ -277,19 +278,22 @@ fn after_a_gap_a_subscriber_continues_where_it_was_closed() {
     single.subscriber.say("psubscribe b*");
     single.restart(|file| fs::remove_file(file).expect("the node has left its history"));
     let mut publisher = Wire::connect(single.node.addr);
-    eventually(PATIENCE, || (publisher.say("pubsub numsub a") == "a 1").then_some(())).expect("it is back");
-    publisher.say("publish a 1");
-    assert_eq!(single.subscriber.hear(1), "message a 1");
     assert_eq!(single.subscriber.bytes_until_end(), b"");
     publisher.say("publish a 2;publish b 3;publish a 4;publish c 5");
 
-    let [mut stranger, mut again, mut later] = [(); 3].map(|()| Wire::connect(single.sidecar.addr));
+    let [mut stranger, mut other_user, mut again, mut later] =
+        [(); 4].map(|()| Wire::connect(single.sidecar.addr));
+    publisher.say("acl setuser new on >pw &* +@all");
+    assert_eq!(
+        other_user.say("auth new pw;subscribe a;psubscribe b*;ping"),
+        "OK;subscribe a 1;psubscribe b* 2;pong "
+    );
     assert_eq!(stranger.say("subscribe a;subscribe c;ping"), "subscribe a 1;subscribe c 2;pong ");
     again.tell("client setname again;subscribe a;psubscribe b*");
     assert_eq!(again.hear(6), "OK;subscribe a 1;psubscribe b* 2;message a 2;pmessage b* b 3;message a 4");
     later.say("subscribe a;psubscribe b*");
     publisher.say("publish a 6");
-    assert_eq!([again.hear(1), later.hear(1)], ["message a 6"; 2]);
+    assert_eq!([again.hear(1), later.hear(1), other_user.hear(1)], ["message a 6"; 3]);
 }
 
 /// It has been told of a loss already. Another close would be followed by yet another.
@@ -311,6 +315,52 @@ fn a_subscriber_that_returns_too_late_after_a_gap_stays() {
     assert_eq!(again.hear(1), "message a 1");
     thread::sleep(ms(2500));
     assert_eq!(again.say("ping"), "pong ");
+}
+
+/// The positions were ahead of the restored log, so the messages of scripts looked like copies.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_volumes_go_back_messages_of_scripts_arrive() {
+    let script = |text: &str| format!("eval redis.call('incr','n')redis.call('publish','a','{text}') 0");
+    let mut cluster = Cluster::form(default_times());
+    let (nodes, sidecar) = (cluster.client_addrs(), Server::sidecar(&cluster.client_addrs(), &[]));
+    Wire::connect(nodes[0]).say(&script("first"));
+    let copy = |from: &std::path::Path, to: &std::path::Path| {
+        let _ = fs::remove_dir_all(to);
+        assert!(
+            std::process::Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success()
+        );
+    };
+    cluster.nodes.iter_mut().for_each(Node::stop);
+    cluster.nodes.iter().for_each(|node| copy(&node.data, &node.data.with_extension("snapshot")));
+    ALL.into_iter().for_each(|node| cluster.go_on(node));
+    cluster.wait_until_serving(&ALL);
+
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe a");
+    let client = Client::new(&nodes[0].to_string()).expect("an address");
+    let mut events = client.subscribe(["a"]).await.expect("a node answers");
+    let mut wait_for = async |text: &str| loop {
+        let event = tokio::time::timeout(PATIENCE, events.next()).await.expect(text).expect("it goes on");
+        if matches!(event, Ok(Event::Message(message)) if message.payload == text) {
+            break;
+        }
+    };
+    Wire::connect(nodes[0]).say(&[&*script("undone"); 100].join(";"));
+    Wire::connect(nodes[0]).say(&script("last"));
+    subscriber.hear(101);
+    wait_for("last").await;
+
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.nodes.iter().for_each(|node| copy(&node.data.with_extension("snapshot"), &node.data));
+    cluster.start();
+    subscriber.socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    assert_eq!(subscriber.bytes_until_end(), b"");
+    let (mut again, mut publisher) = (Wire::connect(sidecar.addr), Wire::connect(nodes[0]));
+    again.say("subscribe a");
+    cluster.wait("both are back", || (publisher.say("pubsub numsub a") == "a 2").then_some(()));
+    publisher.say(&script("new"));
+    assert_eq!(again.hear(1), "message a new");
+    wait_for("new").await;
 }
 
 #[test]

@@ -81,6 +81,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Names the pod or the machine of this connection, and reports the troubles of its sidecar.",
     ),
+    row(CommandId::CarillonJoined, "carillon|joined", -5, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Says when a moving client has asked for its new subscriptions, so that it gets no earlier messages.",
+    ),
     row(CommandId::CarillonPublisher, "carillon|publisher", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",

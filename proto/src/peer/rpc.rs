@@ -560,9 +560,12 @@ pub struct SubscriberRecord {
     /// Digests of its channels and shard channels. Empty if it has left by itself.
     #[prost(fixed64, repeated, tag = "3")]
     pub names: Vec<u64>,
-    /// The node has ended the connection, because it stops or is fenced.
+    /// Its node has ended the connection, or has failed.
     #[prost(bool, tag = "4")]
     pub is_stranded: bool,
+    /// The time since its last sign of life.
+    #[prost(uint64, tag = "5")]
+    pub absent_ms: u64,
 }
 
 /// Subscribers that can move between nodes, by their numbers as publishers.

@@ -84,9 +84,12 @@ impl Census {
         }
     }
 
-    /// [`Counts::stranded`] for a question.
-    pub fn stranded(&mut self, kind: SubscriptionKind, names: &[Bytes], now: Nanos) -> Vec<SubscriberRecord> {
-        self.stranded.with_any(kind, names, now)
+    /// Adds the stranded subscribers to this node's answer: those with any of the names, or all to a question without names.
+    pub fn add_stranded(&mut self, answer: &mut Counts, kind: SubscriptionKind, names: &[Bytes], now: Nanos) {
+        answer.stranded = self.stranded.with_any(kind, names, now);
+        if let Some(records) = answer.records.as_mut().filter(|_| names.is_empty()) {
+            records.all.extend(self.stranded.all(now));
+        }
     }
 
     /// How many stranded subscribers have not returned in time.
@@ -210,7 +213,7 @@ fn of_name(index: usize, answers: &Answers, stranded: &[&SubscriberRecord]) -> (
 #[cfg(test)]
 mod tests {
     use carillon_hub::subscription_digest;
-    use carillon_proto::{peer::SubscriberRecords, session::STRANDED_TIME_MAX};
+    use carillon_proto::{peer::SubscriberRecords, session::ABSENCE_MAX};
 
     use super::*;
 
@@ -268,23 +271,60 @@ mod tests {
     }
 
     const LATE: Nanos = 2 * ROSTER_TIME;
+    const ABSENCE: Nanos = ABSENCE_MAX.as_nanos() as Nanos;
 
     /// An answer whose only record is of session 7.
     fn with_record(generation: u64, names: &[Option<&str>]) -> Counts {
         let digest =
             |name: Option<&str>| subscription_digest(SubscriptionKind::Channel, name.map(str::as_bytes));
         let names = names.iter().copied().map(digest).collect();
-        let all = vec![SubscriberRecord { session: 7, generation, names, is_stranded: false }];
+        let all = vec![SubscriberRecord { session: 7, generation, names, ..SubscriberRecord::default() }];
         Counts { records: Some(SubscriberRecords { all }), ..answer(0, &[], &[]) }
     }
 
     /// The counts of two names at this time, after the node of a subscriber with `names` has left.
-    fn sum_without_its_node(names: &[Option<&str>], now: Nanos, at_a: Counts) -> (Option<Vec<u64>>, u64) {
+    fn sum_without_its_node(names: &[Option<&str>], now: Nanos, mut at_a: Counts) -> (Option<Vec<u64>>, u64) {
         let mut census = of_two();
         census.note_records(B, &with_record(2, names), 0);
         census.follow_view(&view(&[A]), 0);
-        let stranded = census.stranded(SubscriptionKind::Channel, &["a".into(), "b".into()], now);
-        (census.sum(2, now, &[(A, Counts { stranded, ..at_a })]), census.given_up(now))
+        census.add_stranded(&mut at_a, SubscriptionKind::Channel, &["a".into(), "b".into()], now);
+        (census.sum(2, now, &[(A, at_a)]), census.given_up(now))
+    }
+
+    fn counts_it(census: &mut Census, now: Nanos) -> bool {
+        let mut answer = Counts::default();
+        census.add_stranded(&mut answer, SubscriptionKind::Channel, &["a".into()], now);
+        !answer.stranded.is_empty()
+    }
+
+    /// The roster of a node that has known the stranded session 7 since the time 0.
+    fn roster_at(now: Nanos) -> Counts {
+        let (mut census, mut roster) =
+            (of_two(), Counts { records: Some(SubscriberRecords::default()), ..Counts::default() });
+        census.note_records(B, &with_record(2, &[Some("a")]), 0);
+        census.note_gone(B, 0);
+        census.add_stranded(&mut roster, SubscriptionKind::Channel, &[], now);
+        roster
+    }
+
+    #[test]
+    fn a_restarted_node_counts_a_stranded_subscriber_for_the_time_left() {
+        let mut census = of_two();
+        census.note_records(A, &roster_at(ABSENCE / 5), 0);
+        assert_eq!([1, 0].map(|early| counts_it(&mut census, ABSENCE / 5 * 4 - early)), [true, false]);
+        census.note_records(A, &roster_at(ABSENCE - 1), ABSENCE);
+        assert_eq!((counts_it(&mut census, ABSENCE), census.given_up(ABSENCE)), (false, 1));
+    }
+
+    /// The node at which it has arrived and left has restarted since.
+    #[test]
+    fn an_old_record_does_not_bring_back_a_subscriber_that_has_left() {
+        let mut census = of_two();
+        census.note_records(A, &roster_at(0), 0);
+        census.note_records(B, &with_record(3, &[]), 0);
+        census.note_records(B, &answer(0, &[], &[]), LATE);
+        census.note_records(A, &roster_at(LATE), LATE);
+        assert_eq!((counts_it(&mut census, LATE), census.given_up(ABSENCE)), (false, 0));
     }
 
     #[test]
@@ -292,7 +332,7 @@ mod tests {
         let sum = |names, now| sum_without_its_node(names, now, answer(0, &[], &[]));
         assert_eq!(sum(&[Some("b")], LATE), (Some(vec![0, 1]), 0));
         assert_eq!(sum(&[None], LATE), (Some(vec![1, 1]), 0), "it has too many names for a record");
-        assert_eq!(sum(&[Some("b")], STRANDED_TIME_MAX.as_nanos() as Nanos), (Some(vec![0, 0]), 1));
+        assert_eq!(sum(&[Some("b")], ABSENCE), (Some(vec![0, 0]), 1));
     }
 
     #[test]

@@ -1,17 +1,25 @@
-//! The subscribers whose node has failed or stopped, and that have arrived at no other. They get a question when they resume, so they count.
+//! The subscribers whose node has failed or stopped, and that have arrived at no other. They get a question when they resume, so they count,
+//! until [`ABSENCE_MAX`] after their last sign of life. The nodes tell each other of them, so that a restart forgets none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use carillon_hub::{SubscriptionKind, subscription_digest};
 use carillon_mesh::{Nanos, NodeIncarnation};
-use carillon_proto::{peer::SubscriberRecord, session::STRANDED_TIME_MAX};
+use carillon_proto::{peer::SubscriberRecord, session::ABSENCE_MAX};
+
+const ABSENCE: Nanos = ABSENCE_MAX.as_nanos() as Nanos;
+const MILLISECOND: Nanos = 1_000_000;
+
+/// A node takes no subscriber with less time left. Otherwise two nodes would hand one back and forth, a little later each time.
+const LEFT_MIN: Nanos = super::ROSTER_TIME;
 
 #[derive(Debug, Default)]
 pub(super) struct Stranded {
     /// The last records of each member that is not gone, except those of stranded subscribers.
     records: BTreeMap<NodeIncarnation, Vec<SubscriberRecord>>,
-    /// By their sessions, each with the time at which it is given up.
+    /// By their sessions, each with the time at which it is given up. One without names has left or moved on: its entry only keeps older
+    /// records out.
     awaited: BTreeMap<u64, (SubscriberRecord, Nanos)>,
     given_up: u64,
 }
@@ -41,15 +49,21 @@ impl Stranded {
 
     fn add(&mut self, records: Vec<SubscriberRecord>, now: Nanos) {
         for record in records {
-            if self.awaited.get(&record.session).is_none_or(|(known, _)| known.generation < record.generation)
-            {
-                self.awaited.insert(record.session, (record, now + STRANDED_TIME_MAX.as_nanos() as Nanos));
+            let left = ABSENCE.saturating_sub(record.absent_ms.saturating_mul(MILLISECOND));
+            let is_new = self
+                .awaited
+                .get(&record.session)
+                .is_none_or(|(known, _)| known.generation < record.generation);
+            if is_new && (left >= LEFT_MIN || record.names.is_empty()) {
+                self.awaited.insert(record.session, (record, now + left));
             }
         }
-        self.awaited.retain(|_, (record, _)| !record.names.is_empty());
         for record in self.records.values().flatten() {
-            if self.awaited.get(&record.session).is_some_and(|(stranded, _)| settles(record, stranded)) {
-                self.awaited.remove(&record.session);
+            match self.awaited.get_mut(&record.session).filter(|(stranded, _)| settles(record, stranded)) {
+                Some((stranded, _)) if stranded.generation < record.generation => stranded.names.clear(),
+                // Its node was not gone after all.
+                Some(_) => drop(self.awaited.remove(&record.session)),
+                None => {}
             }
         }
         self.give_up(now);
@@ -57,9 +71,11 @@ impl Stranded {
 
     /// Drops those that are overdue. Returns the number of all such subscribers so far.
     pub(super) fn give_up(&mut self, now: Nanos) -> u64 {
-        let before = self.awaited.len();
-        self.awaited.retain(|_, (_, until)| now < *until);
-        let subscribers = (before - self.awaited.len()) as u64;
+        let mut subscribers = 0;
+        self.awaited.retain(|_, (record, until)| {
+            subscribers += u64::from(now >= *until && !record.names.is_empty());
+            now < *until
+        });
         if subscribers > 0 {
             tracing::warn!(
                 subscribers,
@@ -68,6 +84,17 @@ impl Stranded {
         }
         self.given_up += subscribers;
         self.given_up
+    }
+
+    /// All of them, for another node.
+    pub(super) fn all(&self, now: Nanos) -> impl Iterator<Item = SubscriberRecord> {
+        self.awaited.values().filter(|(record, _)| !record.names.is_empty()).map(move |(record, until)| {
+            SubscriberRecord {
+                is_stranded: true,
+                absent_ms: (now + ABSENCE).saturating_sub(*until) / MILLISECOND,
+                ..record.clone()
+            }
+        })
     }
 
     /// Those with any of these names, in the form of an answer.

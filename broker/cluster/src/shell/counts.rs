@@ -231,8 +231,9 @@ impl ClusterNode {
 
     async fn own_counts(&self, question: CountQuestion<'_>) -> Option<Counts> {
         let CountQuestion { kind, names, wants_roster } = question;
-        let counts = self.clients.subscribers(kind, names.to_vec(), wants_roster).await?;
-        Some(Counts { stranded: lock(&self.census).stranded(kind, names, clock::now_ns()), ..counts })
+        let mut counts = self.clients.subscribers(kind, names.to_vec(), wants_roster).await?;
+        lock(&self.census).add_stranded(&mut counts, kind, names, clock::now_ns());
+        Some(counts)
     }
 
     /// Nobody extends the lease of a member without any link.

@@ -343,7 +343,7 @@ mod tests {
                     let frames = recent
                         .frames
                         .iter()
-                        .map(|(_, frame)| PublishRef::of_frame(frame).expect("it was sent"));
+                        .map(|recent| PublishRef::of_frame(&recent.frame).expect("it was sent"));
                     let payloads = frames.map(|publish| String::from_utf8_lossy(publish.message.payload));
                     return (now - start, (payloads.collect(), recent.gaps.len()));
                 }

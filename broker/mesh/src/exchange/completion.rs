@@ -377,11 +377,11 @@ impl<T> Exchange<T> {
 
     /// Stores a message of a departed incarnation that came from another node and has been delivered.
     pub(super) fn keep_missing(&mut self, key: NodeIncarnation, frame: Bytes, order: u64) {
-        let order = self.make_room(&frame, order);
+        let place = self.make_room(&frame, order);
         let Some(Departed { inbound, questions: Some(questions), .. }) = self.departed.get_mut(&key) else {
             return;
         };
-        inbound.push(frame, order, 0, 0);
+        inbound.push(frame, place, 0, 0);
         questions.taken += 1;
         // A node that entered late lacks the first missing message, but may be the only one with the following ones.
         for witness in questions.asked.values_mut() {

@@ -45,6 +45,7 @@ impl<T> Exchange<T> {
         ticket: T,
         now: Nanos,
     ) -> Option<bool> {
+        self.now = now;
         if !self.is_in() {
             self.keep_from_log(message, stamp);
             return None;
@@ -135,9 +136,9 @@ impl<T> Exchange<T> {
         if self.from_log.as_ref().is_none_or(|log| log.origin != stamp.origin) || stamp.number > next {
             self.skip_to(stamp);
         }
-        let order = self.make_room(&frame, 0);
+        let place = self.make_room(&frame, 0);
         let Some(log) = &mut self.from_log else { return false };
-        log.ring.push(log.frames.compact(frame), order);
+        log.ring.push(log.frames.compact(frame), place);
         log.ring.release_before(stamp.number + 1);
         true
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use carillon_proto::position::Origin;
 
 use super::origin;
-use crate::{Age, Nanos, Ring, View, Voters};
+use crate::{Age, Nanos, Place, Ring, View, Voters};
 
 /// Limit for the records. A node that starts can replay thousands of old views from its log.
 const RECORDS_MAX: usize = 1024;
@@ -42,6 +42,8 @@ pub(super) struct Record {
 pub(super) struct History {
     /// Messages stay for two to three times as long, and records for twice as long.
     time: Nanos,
+    /// How long a completion can need the messages of a ring. They are outside of the limit for bytes meanwhile.
+    needed_time: Nanos,
     pub(super) records: BTreeMap<Origin, Record>,
     /// The newest view.
     pub(super) epoch: u64,
@@ -59,9 +61,10 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(time: Nanos) -> Self {
+    pub(super) fn new(time: Nanos, needed_time: Nanos) -> Self {
         Self {
             time,
+            needed_time,
             records: BTreeMap::new(),
             epoch: 0,
             complete_after: 0,
@@ -172,7 +175,8 @@ impl History {
         let record = self.records.get_mut(&origin)?;
         record.release();
         record.voters = voters;
-        (record.acked, record.needed_until) = (record.acked.max(Some(ring.next() - 1)), now + 2 * self.time);
+        (record.acked, record.needed_until) =
+            (record.acked.max(Some(ring.next() - 1)), now + self.needed_time);
         record.rings.push(ring);
         Some(record)
     }
@@ -206,14 +210,14 @@ impl History {
 }
 
 impl Record {
-    /// Adds messages of another node or of a file, with their orders.
-    pub(super) fn add(&mut self, first: u64, messages: impl Iterator<Item = (Bytes, u64)>) {
+    /// Adds messages of another node or of a file, with their places.
+    pub(super) fn add(&mut self, first: u64, messages: impl Iterator<Item = (Bytes, Place)>) {
         let index = self.rings.iter().position(|ring| ring.next() == first).unwrap_or_else(|| {
             self.rings.push(Ring::new(first));
             self.rings.len() - 1
         });
         let ring = &mut self.rings[index];
-        messages.for_each(|(frame, order)| _ = ring.push(frame, order));
+        messages.for_each(|(frame, place)| _ = ring.push(frame, place));
         ring.release_before(u64::MAX);
     }
 

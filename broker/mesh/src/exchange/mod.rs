@@ -21,7 +21,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use carillon_proto::position::Position;
 
-use super::{Age, Answered, Inbound, Lag, Nanos, Outbound, RecentBounds, View, Voters, ring::held_bytes};
+use super::{
+    Age, Answered, Inbound, Lag, Nanos, Outbound, Place, RecentBounds, View, Voters, ring::held_bytes,
+};
 use catch_up::CatchUp;
 use completion::Departed;
 pub use completion::{Ask, AskFor, CompletionStep, Held, LossReason};
@@ -177,6 +179,8 @@ pub struct Exchange<T> {
     in_since: u64,
     /// The highest [order](carillon_proto::peer::Publish::order) that this node knows.
     clock: u64,
+    /// The time at which the latest messages have arrived.
+    now: Nanos,
     /// Until when a client is expected to resume.
     clients_until: Nanos,
     /// The same, or a departed node may have had such a client.
@@ -220,13 +224,14 @@ impl<T> Exchange<T> {
             outbound: Outbound::new(0, settings),
             in_since: 0,
             clock: 0,
+            now: 0,
             clients_until: 0,
             recent_until: 0,
             unwanted: Age::new(1, settings.lease),
             held_before: VecDeque::new(),
             origins: BTreeMap::new(),
             departed: BTreeMap::new(),
-            history: History::new(settings.stored_time()),
+            history: History::new(settings.stored_time(), 3 * settings.ring_time),
             catch_up: None,
             from_log: None,
             follows_log: false,
@@ -387,7 +392,8 @@ impl<T> Exchange<T> {
             self.unreported_bytes = 0;
         }
         self.unreported_bytes += held_bytes(&frame);
-        let order = self.make_room(&frame, 0);
+        self.now = now;
+        let Place { order, .. } = self.make_room(&frame, 0);
         Some(self.outbound.publish(frame, order, ticket, now))
     }
 
@@ -480,9 +486,9 @@ impl<T> Exchange<T> {
     /// Stores the next message of an origin. It had `receivers` subscribers so far, and `shards_left` shards have
     /// not reported their number.
     fn keep(&mut self, key: NodeIncarnation, frame: Bytes, order: u64, (receivers, shards_left): (u64, u32)) {
-        let order = self.make_room(&frame, order);
+        let place = self.make_room(&frame, order);
         if let Some(inbound) = self.inbound_mut(key) {
-            inbound.push(frame, order, receivers, shards_left);
+            inbound.push(frame, place, receivers, shards_left);
         }
     }
 
@@ -495,6 +501,7 @@ impl<T> Exchange<T> {
 
     /// Drops old messages. Call it regularly.
     pub fn tick(&mut self, now: Nanos) {
+        self.now = now;
         self.origins.values_mut().for_each(|origin| origin.tick(now));
         self.outbound.tick(now);
         self.repeats.tick(now);

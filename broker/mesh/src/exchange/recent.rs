@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use carillon_proto::{
     peer::PublishRef,
-    position::{Cursor, Gap, Origin, Position, Publication, Recent, Stamp},
+    position::{Cursor, Gap, Origin, Position, Publication, Recent, RecentFrame, Stamp},
 };
 
-use super::{Exchange, FromLog, NodeIncarnation, stored::Stored};
-use crate::{Inbound, Nanos, Ring, ring::held_bytes};
+use super::{Exchange, FromLog, NodeIncarnation, ORDERS_OF_AN_EPOCH, stored::Stored};
+use crate::{Inbound, Nanos, Place, Ring, ring::held_bytes};
 
 /// Messages in one step, so that a client that was away for long does not delay others.
 const FRAMES_MAX: usize = 1024;
@@ -53,7 +53,10 @@ impl<T> Exchange<T> {
     /// The next recent messages after `cursor`, which is advanced. Repeat the call until the result has an
     /// end. After an early result, [`advance`](Self::advance) may have questions for other nodes.
     pub fn recent(&mut self, cursor: &mut Cursor, now: Nanos) -> Recent {
-        let has_any = cursor.next.keys().any(|origin| self.history.records.contains_key(origin));
+        // The log keeps its name when the volumes go back to a snapshot, so it proves nothing.
+        let mut of_nodes = cursor.next.keys().filter(|origin| !origin.is_log());
+        let shares_view = of_nodes.clone().any(|origin| self.view.has(origin.node, origin.incarnation));
+        let has_any = of_nodes.any(|origin| self.history.records.contains_key(origin));
         if self.node == NO_NODE && !has_any {
             // The position comes from an earlier run of this single node, or from a cluster with its own
             // epochs. In a cluster, this case would look like a client whose origins have all left, which has
@@ -64,7 +67,7 @@ impl<T> Exchange<T> {
         for (origin, _) in self.history.records.iter().filter(|(_, record)| cursor.epoch < record.since) {
             wanted.next.entry(*origin).or_insert(1);
         }
-        if self.is_behind(cursor, has_any) || !cursor.has_begun && self.waits_for_catch_up(&wanted, now) {
+        if self.is_behind(cursor, shares_view) || !cursor.has_begun && self.waits_for_catch_up(&wanted, now) {
             return Recent { is_early: true, ..Recent::default() };
         }
         let stored: Origins<'_> =
@@ -73,20 +76,56 @@ impl<T> Exchange<T> {
         if recent.gaps.is_empty() && cursor.epoch < self.history.complete_after() {
             recent.gaps.push(Gap { origin: Origin::UNKNOWN, first: 1, last: None });
         }
+        if !recent.gaps.is_empty() {
+            if !shares_view {
+                recent.gaps.extend(rewind_log(&stored, &mut wanted));
+            }
+            recent.after_gaps =
+                self.after_crash(&recent.gaps, &wanted, now).or_else(|| Some(self.position()));
+        }
         *cursor = Cursor { epoch: self.view.epoch, next: wanted.next, has_begun: true };
         let mut bytes = 0;
         while recent.frames.len() < FRAMES_MAX && bytes < BYTES_MAX {
-            let Some((stamp, frame)) = next_to_come(&stored, cursor) else {
+            let Some((stamp, frame, place)) = next_to_come(&stored, cursor) else {
                 recent.end = Some(self.position());
                 break;
             };
             bytes += frame.len();
             if self.repeats.is_empty() || !self.is_late(frame, cursor) {
-                recent.frames.push((stamp, frame.clone()));
+                recent.frames.push(RecentFrame { stamp, frame: frame.clone(), arrived_ns: place.arrived });
             }
             cursor.next.insert(stamp.origin, stamp.number + 1);
         }
         recent
+    }
+
+    /// The position before the first view without the origins of these gaps, if they have just left. Publishers have held messages
+    /// during the outage, and have sent them before the subscribers know of the gap.
+    ///
+    /// All origins continue at the same order, so no publisher's messages have a hole from there on.
+    fn after_crash(&self, gaps: &[Gap], cursor: &Cursor, now: Nanos) -> Option<Position> {
+        let records = &self.history.records;
+        let last_view = |gap: &Gap| {
+            records.get(&gap.origin).map_or(Some(self.history.complete_after()), |record| record.until)
+        };
+        let last_view = gaps.iter().try_fold(0, |last, gap| Some(last_view(gap)?.max(last)))?;
+        let order = (last_view + 1).saturating_mul(ORDERS_OF_AN_EPOCH);
+        let Position { epoch, seen } = self.position();
+        let mut last: BTreeMap<Origin, u64> =
+            seen.into_iter().map(|stamp| (stamp.origin, stamp.number)).collect();
+        for (origin, _) in
+            records.iter().filter(|(_, record)| record.until.is_none_or(|until| until > last_view))
+        {
+            let Some((first, place)) = self.stored(*origin)?.first_from(order) else { continue };
+            if now.saturating_sub(place.arrived) > 2 * self.settings.ring_time {
+                return None;
+            }
+            last.insert(*origin, first.max(cursor.next.get(origin).copied().unwrap_or(1)) - 1);
+        }
+        Some(Position {
+            epoch,
+            seen: last.into_iter().map(|(origin, number)| Stamp { origin, number }).collect(),
+        })
     }
 
     /// Whether a message is the [late copy](super::repeats) of one that its publisher has repeated before the cursor.
@@ -100,15 +139,15 @@ impl<T> Exchange<T> {
         })
     }
 
-    /// Makes room for a message that is about to be stored, and returns its order. With an `order` of 0, it follows all known messages.
-    pub(super) fn make_room(&mut self, frame: &Bytes, order: u64) -> u64 {
+    /// Makes room for a message that is about to be stored, and returns its place. With an `order` of 0, it follows all known messages.
+    pub(super) fn make_room(&mut self, frame: &Bytes, order: u64) -> Place {
         self.untrimmed_bytes += held_bytes(frame);
         if self.untrimmed_bytes >= self.settings.step_bytes() {
             self.trim();
         }
         let order = if order == 0 { self.clock + 1 } else { order };
         self.clock = self.clock.max(order);
-        order
+        Place { order, arrived: self.now }
     }
 
     /// Drops the oldest messages that are stored only for resuming clients, until those of all origins together are within their
@@ -163,11 +202,10 @@ impl<T> Exchange<T> {
 
     /// Whether the client must wait until this node has the client's view: messages that arrive here
     /// meanwhile would look new, but the client already has them.
-    fn is_behind(&self, cursor: &Cursor, has_any: bool) -> bool {
-        // If the client's view is on its way, this node is a member of it. If the client's epoch is newer,
-        // but all its origins are unknown, it comes from another cluster with its own epochs, and waiting is
-        // useless.
-        if self.view.epoch < cursor.epoch && (has_any || cursor.next.is_empty()) {
+    fn is_behind(&self, cursor: &Cursor, shares_view: bool) -> bool {
+        // If the client's view is on its way, this node is a member of it. Otherwise a newer epoch is one of another cluster, or of a
+        // history that a snapshot has undone, and waiting is useless.
+        if self.view.epoch < cursor.epoch && (shares_view || cursor.next.is_empty()) {
             return true;
         }
         // An origin of the client's view that the client does not list had ended there.
@@ -207,20 +245,32 @@ fn skip_gaps(origins: &Origins<'_>, cursor: &mut Cursor, has_any: bool) -> Vec<G
     gaps
 }
 
+/// Moves a cursor back that is ahead of the log, and returns a gap from there. The volumes have gone back to a snapshot, and the log
+/// uses these numbers again.
+fn rewind_log(origins: &Origins<'_>, cursor: &mut Cursor) -> Option<Gap> {
+    let (&origin, next) = cursor.next.iter_mut().next_back().filter(|(origin, _)| origin.is_log())?;
+    let first = origins.get(&origin).map_or(0, Stored::last) + 1;
+    (*next > first).then(|| {
+        *next = first;
+        Gap { origin, first, last: None }
+    })
+}
+
 /// Of the next messages of all origins, the one with the lowest order. A message therefore follows the earlier ones of its publisher, and the one that
 /// it answers.
-fn next_to_come<'a>(origins: &Origins<'a>, cursor: &Cursor) -> Option<(Stamp, &'a Bytes)> {
+fn next_to_come<'a>(origins: &Origins<'a>, cursor: &Cursor) -> Option<(Stamp, &'a Bytes, Place)> {
     let next_of = |origin: Origin| {
         let (stored, number) = (origins.get(&origin)?, *cursor.next.get(&origin)?);
-        let (frame, order) = stored.get(number).filter(|_| stored.end.is_none_or(|end| number <= end))?;
-        Some((order, Stamp { origin, number }, frame))
+        let (frame, place) = stored.get(number).filter(|_| stored.end.is_none_or(|end| number <= end))?;
+        Some((Stamp { origin, number }, frame, place))
     };
-    let (_, stamp, frame) = origins.keys().copied().filter_map(next_of).min_by_key(|(order, ..)| *order)?;
+    let first @ (_, frame, _) =
+        origins.keys().copied().filter_map(next_of).min_by_key(|(.., place)| place.order)?;
     // Messages of the log have no common order. The copy from a script's own node comes before the client's next PUBLISH.
     let has_log = origins.last_key_value().is_some_and(|(origin, _)| origin.is_log());
     let copy = has_log
         .then(|| PublishRef::of_frame(frame).ok()?.publication.and_then(Publication::in_log))
         .flatten();
-    let due = copy.and_then(|copy| next_of(copy.origin).filter(|(_, next, _)| next.number <= copy.number));
-    Some(due.map_or((stamp, frame), |(_, stamp, frame)| (stamp, frame)))
+    let due = copy.and_then(|copy| next_of(copy.origin).filter(|(next, ..)| next.number <= copy.number));
+    due.or(Some(first))
 }

@@ -87,7 +87,7 @@ impl<T> Exchange<T> {
             return;
         }
         let SavedHistory { epoch, forgotten, clock, records, messages, .. } = saved;
-        (self.node, self.clock) = (node, clock);
+        (self.node, self.clock, self.now) = (node, clock, now);
         self.history.continue_at(epoch, forgotten, records.complete_after.unwrap_or(epoch));
         records.remembers_after.into_iter().for_each(|epoch| self.history.remember_after(epoch));
         self.history.doubt(&voters_from_wire(&records.voters));

@@ -9,7 +9,7 @@ use carillon_proto::{
 };
 
 use super::{Exchange, origin};
-use crate::{Inbound, Ring, Voters};
+use crate::{Inbound, Place, Ring, Voters};
 
 /// Size of the messages in one answer. A thin link must carry it before the question's timeout.
 const FETCH_BYTES: usize = 256 * 1024;
@@ -25,13 +25,19 @@ pub(super) struct Stored<'a> {
 }
 
 impl<'a> Stored<'a> {
-    /// The frame and the order of a message.
-    pub(super) fn get(&self, number: u64) -> Option<(&'a Bytes, u64)> {
-        self.rings.iter().find_map(|ring| ring.get(number).zip(ring.order(number)))
+    /// The frame and the place of a message.
+    pub(super) fn get(&self, number: u64) -> Option<(&'a Bytes, Place)> {
+        self.rings.iter().find_map(|ring| ring.get(number).zip(ring.place(number)))
+    }
+
+    /// The number and the place of the first message with this order or a later one.
+    pub(super) fn first_from(&self, order: u64) -> Option<(u64, Place)> {
+        let firsts = self.rings.iter().map(|ring| (ring, ring.first_from(order)));
+        firsts.filter_map(|(ring, number)| Some((number, ring.place(number)?))).min_by_key(|first| first.0)
     }
 
     /// The messages from `first` on, as long as none is missing. Ends after the one that exceeds a size.
-    pub(super) fn from(&self, first: u64, bytes_max: usize) -> impl Iterator<Item = (&'a Bytes, u64)> {
+    pub(super) fn from(&self, first: u64, bytes_max: usize) -> impl Iterator<Item = (&'a Bytes, Place)> {
         let mut bytes = 0;
         (first..u64::MAX).map_while(|number| self.get(number)).take_while(move |(frame, _)| {
             let fits = bytes == 0 || bytes + frame.len() <= bytes_max;
@@ -152,8 +158,10 @@ impl<T> Exchange<T> {
     pub(super) fn messages(&self, origin: Origin, range: MessageRange, bytes_max: usize) -> StoredMessages {
         let stored = self.stored(origin);
         let messages = stored.iter().flat_map(|stored| stored.from(range.first, bytes_max));
-        let (frames, orders) =
-            messages.zip(range.first..=range.last).map(|((frame, order), _)| (frame.clone(), order)).unzip();
+        let (frames, orders) = messages
+            .zip(range.first..=range.last)
+            .map(|((frame, place), _)| (frame.clone(), place.order))
+            .unzip();
         StoredMessages { origin: to_wire(origin), first: range.first, frames, orders }
     }
 
@@ -161,7 +169,8 @@ impl<T> Exchange<T> {
     pub(super) fn add_messages(&mut self, StoredMessages { origin, first, frames, orders }: StoredMessages) {
         let Some(record) = self.history.records.get_mut(&from_wire(origin)) else { return };
         self.clock = orders.iter().copied().fold(self.clock, u64::max);
-        record.add(first, frames.into_iter().zip(orders));
+        let places = orders.into_iter().map(|order| Place { order, arrived: self.now });
+        record.add(first, frames.into_iter().zip(places));
         self.trim();
     }
 }

@@ -133,6 +133,11 @@ impl<T> Exchange<T> {
         self.publish(frame, ticket, now)
     }
 
+    /// The next messages have arrived at this time. One look at the clock serves all that were read together.
+    pub fn note_arrival(&mut self, now: Nanos) {
+        self.now = now;
+    }
+
     /// Delivers and stores message `number` of an origin, unless it is a duplicate. `deliver` returns the number of subscribers so far, and
     /// the number of shards that will [`count`](Self::count) theirs. Without a label, the message is [a copy](super::from_log) that nobody gets.
     pub fn receive(
@@ -252,6 +257,7 @@ impl<T> Exchange<T> {
         now: Nanos,
         mut deliver: impl FnMut(u64, Message<'_>, Option<Label>),
     ) {
+        self.now = now;
         match reply {
             reply if matches!(ask.what, AskFor::History | AskFor::Stored(_)) => {
                 self.take_catch_up_reply(ask, reply, now);

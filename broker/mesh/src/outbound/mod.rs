@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Age, ExchangeSettings, NodeIncarnation, Ring, View, Voters};
+use super::{Age, ExchangeSettings, NodeIncarnation, Place, Ring, View, Voters};
 
 /// Nanoseconds on a monotonic clock of the caller.
 pub type Nanos = u64;
@@ -158,7 +158,7 @@ impl<T> Outbound<T> {
     /// origins.
     pub fn publish(&mut self, frame: Bytes, order: u64, ticket: T, now: Nanos) -> u64 {
         self.pending.push_back(Pending { ticket, receivers: 0, published: now });
-        self.ring.push(frame, order)
+        self.ring.push(frame, Place { order, arrived: now })
     }
 
     /// The stored messages. Those without a reply, and those that a peer lacks, are needed.

@@ -3,6 +3,7 @@
 use std::{rc::Rc, time::Duration};
 
 use carillon_proto::peer::{Ack, DataOpen, DataPosition, DataStart, encode_frame};
+use carillon_system::clock;
 use tokio::sync::Notify;
 
 use super::{FirstShard, NodeIncarnation, Plane};
@@ -65,6 +66,7 @@ impl<S: FirstShard> Plane<S> {
             self.shard.take_subscriptions().await;
             // Before the first read, too: frames can arrive together with `DataStart`.
             let has_lease = self.shard.has_lease();
+            self.state.borrow_mut().exchange.note_arrival(clock::now_ns());
             while let Some((frame, _)) = receiver.next_raw()? {
                 let exchange = &mut self.state.borrow_mut().exchange;
                 exchange.receive(key, number, frame, has_lease, |publish, label| {

@@ -199,7 +199,7 @@ fn a_single_node_replays_recent_messages() {
         assert_eq!(numbered.borrow()[2], (3, b"c".to_vec()));
         let mut cursor = Cursor::from(position.clone());
         let recent = plane.recent(&mut cursor);
-        let numbers: Vec<u64> = recent.frames.iter().map(|(stamp, _)| stamp.number).collect();
+        let numbers: Vec<u64> = recent.frames.iter().map(|recent| recent.stamp.number).collect();
         assert_eq!((numbers, recent.gaps.len()), (vec![1, 2, 3], 0));
         assert_eq!(recent.end, Some(plane.position()));
         // The next message drops what is above the limit.

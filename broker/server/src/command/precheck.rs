@@ -50,8 +50,13 @@ pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
     if spec.flags.contains(Flags::NO_MULTI) && state.transaction.is_some() {
         return Some(Objection::InTransaction);
     }
-    if matches!(spec.id, CommandId::CarillonSubscribe | CommandId::CarillonAfter | CommandId::CarillonScript)
-        && call.connection.relay.get().is_some()
+    if matches!(
+        spec.id,
+        CommandId::CarillonSubscribe
+            | CommandId::CarillonAfter
+            | CommandId::CarillonJoined
+            | CommandId::CarillonScript
+    ) && call.connection.relay.get().is_some()
     {
         // The relay restores the connection of its client. The handler checks the rights to subscriptions and scripts.
         return None;

@@ -1,6 +1,11 @@
 //! Whether a client takes its output: from the outbox, from the socket, and at its host.
 
-use std::{cell::Cell, time::Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
+
+use carillon_proto::session::ABSENCE_MAX;
 
 #[derive(Debug, Default)]
 pub(crate) struct Outflow {
@@ -40,9 +45,9 @@ impl Outflow {
         self.may_be_unacknowledged.set(true);
     }
 
-    /// Records what the kernel says: whether it still has data for the host, and since when the host owes an acknowledgement.
-    pub(crate) fn note_host(&self, has_queued: bool, silent_since: Option<Instant>) {
-        self.may_be_unacknowledged.set(has_queued);
+    /// Records what the kernel says: whether it still has data or a probe for the host, and since when the host owes an acknowledgement.
+    pub(crate) fn note_host(&self, is_waiting: bool, silent_since: Option<Instant>) {
+        self.may_be_unacknowledged.set(is_waiting);
         self.host_silent_since.set(silent_since);
     }
 
@@ -53,5 +58,14 @@ impl Outflow {
 
     pub(crate) fn host_silent_since(&self) -> Option<Instant> {
         self.host_silent_since.get()
+    }
+
+    pub(crate) fn host_silence(&self, now: Instant) -> Duration {
+        self.host_silent_since().map_or(Duration::ZERO, |since| now.duration_since(since))
+    }
+
+    /// Whether counts leave the client out. It keeps its connection and its messages.
+    pub(crate) fn is_given_up(&self, now: Instant) -> bool {
+        self.host_silence(now) >= ABSENCE_MAX
     }
 }

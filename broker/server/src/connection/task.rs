@@ -29,7 +29,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     if !reason.answers_first() {
         relay::tell_refused(&shard, &connection, reason);
     }
-    // Otherwise the kernel would keep unread data for minutes after the end of the connection.
+    // The kernel repeats the last data and the close for as long as the node would have waited.
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
     shard.record_end(&connection, reason);
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.

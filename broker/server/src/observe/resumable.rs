@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn traffic_shortens_the_time_and_silence_restores_it() {
-        let mut resumable = Resumable { bytes_max: 26, ..Resumable::new(&Settings::default()) };
+        let mut resumable =
+            Resumable { bytes_max: 26, time_max: Duration::from_secs(15), samples: VecDeque::new() };
         let (mut now, mut total) = (Instant::now(), 0);
         let times = [(20, 1), (20, 4), (3, 0), (20, 0), (1, 104)].map(|(seconds, rate)| {
             for _ in 0..seconds {

@@ -104,6 +104,8 @@ pub struct ShardStats {
     pub rests: Counter,
     /// Clients whose sockets accepted no more data at the last check, once a second.
     pub blocked: AtomicU64,
+    /// Clients that counts leave out at that time, because their hosts are silent.
+    pub given_up: AtomicU64,
     /// The most unread data that waits for one client at that time.
     pub largest_outbox: AtomicU64,
     /// Subscriptions of the shard's clients at that time.
@@ -169,6 +171,7 @@ impl ShardStats {
             blocked: _,
             largest_outbox: _,
             subscriptions: _,
+            given_up: _,
             held_bytes: _,
         } = self;
         let counters = [

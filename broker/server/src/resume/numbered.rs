@@ -14,7 +14,7 @@ use carillon_hub::{Message, Seat};
 use carillon_proto::{
     incident::Incident,
     peer::PublishRef,
-    position::{Cursor, Gap, Label, Recent},
+    position::{Cursor, Gap, Label, Recent, RecentFrame},
 };
 use tokio::sync::oneshot;
 
@@ -144,6 +144,9 @@ impl Shard {
         if is_strict && !recent.gaps.is_empty() {
             let (client, gaps) = (connection.id, &recent.gaps);
             tracing::debug!(client, ?gaps, "a resuming client does not accept a gap");
+            if let Some(position) = recent.after_gaps.filter(|_| connection.publisher.get().is_some()) {
+                self.hub.borrow_mut().tell_position_after_gap(place.seat, &position);
+            }
             return Some(ReplayProgress::Missing(recent.gaps.len()));
         }
         if let Some(gap) = recent.gaps.first() {
@@ -153,15 +156,18 @@ impl Shard {
         let mut hub = self.hub.borrow_mut();
         recent.gaps.iter().for_each(|gap| hub.tell_gap(place.seat, gap));
         let (start, mut frames) = (Instant::now(), recent.frames.into_iter());
-        while let Some((stamp, frame)) = frames.next() {
+        let mut state = connection.state.borrow_mut();
+        let joins = state.movable.as_ref().and_then(|movable| movable.joins.as_deref());
+        while let Some(next) = frames.next() {
             if frames.len().is_multiple_of(MESSAGES_BETWEEN_LOOKS) && start.elapsed() >= STEP_TIME_MAX {
                 // Each message is compared with all patterns of the client, and it may have thousands.
-                let left = [(stamp, frame)].into_iter().chain(frames).rev();
-                cursor.next.extend(left.map(|(stamp, _)| (stamp.origin, stamp.number)));
+                let left = [next].into_iter().chain(frames).rev();
+                cursor.next.extend(left.map(|RecentFrame { stamp, .. }| (stamp.origin, stamp.number)));
                 drop(hub);
                 self.schedule_flush();
                 return Some(ReplayProgress::More(cursor));
             }
+            let RecentFrame { stamp, frame, arrived_ns } = next;
             let Ok(PublishRef { message, publication, .. }) = PublishRef::of_frame(&frame) else {
                 // The frame was decoded on arrival, so the ring is corrupt, and this message is lost.
                 let gap = Gap { origin: stamp.origin, first: stamp.number, last: Some(stamp.number) };
@@ -169,7 +175,9 @@ impl Shard {
                 continue;
             };
             if let Some(label) = Label::of_recent(stamp, publication) {
-                hub.replay(place.seat, message, &label);
+                hub.replay(place.seat, message, &label, |kind, name| {
+                    joins.is_none_or(|joins| joins.is_due(kind, name, arrived_ns))
+                });
             }
         }
         let step = match recent.end {
@@ -177,6 +185,7 @@ impl Shard {
             Some(position) => {
                 hub.tell_position(place.seat, &position);
                 hub.set_replaying(place.seat, false);
+                state.movable.iter_mut().for_each(|movable| movable.joins = None);
                 ReplayProgress::Done
             }
         };

@@ -13,8 +13,9 @@ use carillon_proto::{
     session::SessionStart,
 };
 use carillon_script::Script;
+use carillon_system::clock;
 
-use super::relay;
+use super::{joins::Joins, relay};
 use crate::{
     CloseReason, Shard, command::dispatch::Call, connection::Connection,
     shard::memory_account::AccountedBytes,
@@ -41,6 +42,10 @@ pub(crate) struct Movable {
     pub(crate) has_moved: bool,
     /// The client, as subscribers know it.
     pub(crate) publisher: u64,
+    /// When the node has got CARILLON SESSION. The times of CARILLON JOINED count back from it.
+    pub(crate) began_ns: u64,
+    /// For the next replay.
+    pub(crate) joins: Option<Box<Joins>>,
     told_scripts: HashSet<String>,
     kept: AccountedBytes,
 }
@@ -61,6 +66,8 @@ impl Movable {
             numbering: Numbering::new(start),
             has_moved,
             publisher,
+            began_ns: clock::now_ns(),
+            joins: None,
             told_scripts: HashSet::new(),
             kept: shard.memory_account.part(),
         }));

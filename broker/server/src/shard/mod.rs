@@ -77,6 +77,8 @@ pub struct Shard {
     pub(crate) connections: Connections,
     pub(crate) moving: RefCell<Moving>,
     pub(crate) ended_records: RefCell<EndedRecords>,
+    /// The seats and ids of the clients that counts leave out, because their hosts are silent.
+    pub(crate) given_up: RefCell<Vec<(Seat, u64)>>,
     pub(crate) monitors: Monitors,
     pub(crate) trails: RefCell<Trails>,
     /// Memory of connections outside of the hub.
@@ -142,6 +144,7 @@ impl Shard {
             connections: Connections::default(),
             moving: RefCell::default(),
             ended_records: RefCell::default(),
+            given_up: RefCell::default(),
             monitors: Monitors::default(),
             trails: RefCell::new(Trails::new(&node.settings)),
             memory_account: MemoryAccount::default(),

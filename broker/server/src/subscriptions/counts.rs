@@ -1,6 +1,10 @@
 //! This node's part of a count of subscribers. It names those with a session, because they can be at two nodes, or between two.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Instant,
+};
 
 use ahash::RandomState;
 use bytes::Bytes;
@@ -53,6 +57,11 @@ impl Moving {
 }
 
 impl Node {
+    /// Whether counts leave out a subscriber of the directory, because its host is silent.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.total(|shard| shard.given_up.load(Relaxed)) > 0
+    }
+
     /// The subscribers of each name on this node; `None` if it stops.
     pub async fn count_subscribers(
         &self,
@@ -67,7 +76,11 @@ impl Node {
             is_settled: self.gate.admits() && self.gate.admitting_time() >= MOVE_TIME_MAX,
             ..Counts::default()
         };
-        if !wants_roster && !self.has_resuming_clients() && names.len() <= COUNTED_AT_ONCE {
+        if !wants_roster
+            && !self.has_resuming_clients()
+            && !self.has_given_up()
+            && names.len() <= COUNTED_AT_ONCE
+        {
             all.counts = names.iter().map(|name| self.directory.subscribers(kind, name)).collect();
             return Some(all);
         }
@@ -102,10 +115,15 @@ fn roster(shard: &Shard) -> SubscribedSessions {
 
 fn of_shard(shard: &Shard, kind: SubscriptionKind, names: &[Bytes]) -> Vec<(u64, SubscribedSessions)> {
     let (hub, moving, now) = (shard.hub.borrow(), shard.moving.borrow(), Instant::now());
+    let mut given_up = shard.given_up.borrow().clone();
+    given_up.retain(|(seat, client)| shard.connections.of_client(*seat, *client).is_some());
     let of_name = |name: &Bytes| {
         let (count, numbered) = hub.subscribers_of_name(kind, name);
+        let count =
+            count - given_up.iter().filter(|(seat, _)| hub.has_name(*seat, kind, name)).count() as u64;
+        let counted = numbered.filter(|seat| given_up.binary_search_by_key(seat, |(seat, _)| *seat).is_err());
         let present =
-            numbered.filter_map(|seat| Some(shard.connections.get(seat)?.publisher.get()?.0)).collect();
+            counted.filter_map(|seat| Some(shard.connections.get(seat)?.publisher.get()?.0)).collect();
         (count, SubscribedSessions { present, moving: moving.sessions(kind, name, now) })
     };
     names.iter().map(of_name).collect()

@@ -3,9 +3,9 @@
 use std::{collections::VecDeque, time::Instant};
 
 use carillon_hub::{SubscriptionKind, subscription_digest};
-use carillon_proto::{peer::SubscriberRecord, session::STRANDED_TIME_MAX};
+use carillon_proto::{peer::SubscriberRecord, session::ABSENCE_MAX};
 
-use crate::{CloseReason, Shard, connection::Connection, resume::relay};
+use crate::{CloseReason, Shard, access, connection::Connection, resume::relay};
 
 /// Limits for the names of one kind in a record, and for those in all records of a shard. A subscriber beyond them counts for every name of the kind.
 const NAMES_MAX: usize = 256;
@@ -14,7 +14,7 @@ const ALL_NAMES_MAX: usize = 16 * 1024;
 /// Limit for the records of ended connections.
 const ENDED_MAX: usize = 16 * 1024;
 
-/// The records of a shard's connections that have recently ended, each with the time of its expiry.
+/// The records of a shard's connections that have recently ended, each with the time of its end.
 #[derive(Debug, Default)]
 pub(crate) struct EndedRecords {
     records: VecDeque<(SubscriberRecord, Instant)>,
@@ -23,7 +23,7 @@ pub(crate) struct EndedRecords {
 
 impl EndedRecords {
     pub(crate) fn expire(&mut self, now: Instant) {
-        let expired = self.records.partition_point(|(_, until)| now >= *until);
+        let expired = self.records.partition_point(|(_, ended)| now >= *ended + ABSENCE_MAX);
         self.names -= self.records.drain(..expired).map(|(record, _)| record.names.len()).sum::<usize>();
     }
 }
@@ -40,13 +40,20 @@ impl Shard {
             Some(SubscriberRecord { names, ..record })
         });
         let ended = ended.records.iter().filter(|(record, _)| wants_names || !record.is_stranded);
-        present.chain(ended.map(|(record, _)| record.clone())).collect()
+        let aged = |(record, ended): &(SubscriberRecord, Instant)| SubscriberRecord {
+            absent_ms: record.absent_ms + ended.elapsed().as_millis() as u64,
+            ..record.clone()
+        };
+        present.chain(ended.map(aged)).collect()
     }
 
     /// A connection ends, and still has its subscriptions. If this node is the cause, the subscriber must go on counting. Otherwise it must not,
     /// although it may be in the last records of its previous node.
     pub(crate) fn record_end(&self, connection: &Connection, reason: CloseReason) {
-        let Some(record) = self.record_of(connection).filter(|_| self.node.is_member) else { return };
+        // A sidecar that has had no node for its client's QUIT sends it on a connection without subscriptions.
+        let is_farewell = reason == CloseReason::Quit && !access::needs_auth(self, connection);
+        let record = if is_farewell { record_without_names(connection) } else { self.record_of(connection) };
+        let Some(record) = record.filter(|_| self.node.is_member) else { return };
         // A relay leaves a draining node by closing its side.
         let is_stranded = matches!(reason, CloseReason::Shutdown | CloseReason::Fenced)
             || reason == CloseReason::ClientClosed && self.is_draining.get();
@@ -56,18 +63,15 @@ impl Shard {
             let room = ALL_NAMES_MAX.saturating_sub(ended.names);
             let names = if is_stranded { self.digests_of(connection, room) } else { Vec::new() };
             ended.names += names.len();
-            let until = Instant::now() + STRANDED_TIME_MAX;
-            ended.records.push_back((SubscriberRecord { names, is_stranded, ..record }, until));
+            ended.records.push_back((SubscriberRecord { names, is_stranded, ..record }, Instant::now()));
         }
     }
 
     /// `None` until the connection has all the subscriptions of its session, and for a client that ends with this process.
     fn record_of(&self, connection: &Connection) -> Option<SubscriberRecord> {
-        let ((session, generation), hub) = (connection.publisher.get()?, self.hub.borrow());
-        (hub.is_numbered(connection.seat)
-            && !hub.is_replaying(connection.seat)
-            && relay::is_on_socket(connection))
-        .then(|| SubscriberRecord { session, generation, ..SubscriberRecord::default() })
+        let (hub, seat) = (self.hub.borrow(), connection.seat);
+        record_without_names(connection)
+            .filter(|_| hub.is_numbered(seat) && !hub.is_replaying(seat) && relay::is_on_socket(connection))
     }
 
     fn digests_of(&self, connection: &Connection, room: usize) -> Vec<u64> {
@@ -88,4 +92,10 @@ impl Shard {
         }
         digests
     }
+}
+
+fn record_without_names(connection: &Connection) -> Option<SubscriberRecord> {
+    let (session, generation) = connection.publisher.get()?;
+    let absent_ms = connection.outflow.host_silence(Instant::now()).as_millis() as u64;
+    Some(SubscriberRecord { session, generation, absent_ms, ..SubscriberRecord::default() })
 }

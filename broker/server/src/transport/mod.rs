@@ -5,6 +5,7 @@ pub(crate) mod tls;
 use std::{
     io::{self, IoSlice},
     net::SocketAddr,
+    ops::RangeInclusive,
     os::fd::{AsFd, AsRawFd},
     sync::Arc,
     task::{Context, Poll},
@@ -12,6 +13,7 @@ use std::{
 };
 
 use carillon_proto::pipe::NodeEnd;
+use carillon_proto::session::PATIENCE;
 use carillon_system::os;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -48,11 +50,8 @@ impl Liveness {
 /// A small receive buffer. Linux doubles it, which is its initial size.
 const RECEIVED_BYTES_MAX: usize = 64 * 1024;
 
-/// Interval of keep-alive probes.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Consecutive probes that can be lost without consequences.
-const PROBES_MIN: u64 = 2;
+/// The number of keep-alive probes without an answer that end a connection. One must be able to get lost, and Linux accepts up to 127.
+const PROBES: RangeInclusive<u64> = 2..=127;
 
 /// An accepted connection, before it reaches its shard.
 #[derive(Debug)]
@@ -291,14 +290,15 @@ fn new_tcp(socket: std::net::TcpStream, liveness: Liveness) -> io::Result<TcpStr
     TcpStream::from_std(socket)
 }
 
-/// Lets the kernel detect a dead peer of an idle connection within seconds, instead of its default of two
+/// Lets the kernel detect a dead peer of an idle connection within the timeout, instead of its default of two
 /// hours. `hosts` handles the other cases.
 fn set_liveness(socket: &SockRef<'_>, liveness: Liveness) -> io::Result<()> {
     if liveness.keepalive_s > 0 {
+        let (count, interval_s) = probes(liveness);
         let keepalive = TcpKeepalive::new()
             .with_time(Duration::from_secs(liveness.keepalive_s))
-            .with_interval(PROBE_INTERVAL)
-            .with_retries(probes(liveness) as u32);
+            .with_interval(Duration::from_secs(interval_s))
+            .with_retries(count as u32);
         socket.set_tcp_keepalive(&keepalive)?;
     }
     if liveness.is_left_to_kernel && liveness.user_timeout_ms > 0 {
@@ -307,11 +307,16 @@ fn set_liveness(socket: &SockRef<'_>, liveness: Liveness) -> io::Result<()> {
     Ok(())
 }
 
-/// Number of unanswered probes after which a silent host is dead: as many as fit into the timeout.
-fn probes(liveness: Liveness) -> u64 {
-    let time_s = liveness.user_timeout_ms.div_ceil(1000).saturating_sub(liveness.keepalive_s);
-    // The kernel accepts up to 127.
-    time_s.clamp(PROBES_MIN, 127)
+/// The number of unanswered probes after which a silent host is dead, and the seconds between them. Together they fill the timeout.
+fn probes(liveness: Liveness) -> (u64, u64) {
+    let timeout_s = if liveness.user_timeout_ms == 0 {
+        PATIENCE.as_secs()
+    } else {
+        liveness.user_timeout_ms.div_ceil(1000)
+    };
+    let time_s = timeout_s.saturating_sub(liveness.keepalive_s).max(*PROBES.start());
+    let interval_s = time_s.div_ceil(*PROBES.end());
+    (time_s.div_ceil(interval_s), interval_s)
 }
 
 #[cfg(test)]
@@ -325,9 +330,12 @@ mod tests {
         for client in 1..=9_000 {
             let own = liveness.spread(client);
             probed_at[own.keepalive_s as usize] += 1;
-            assert_eq!(own.keepalive_s + probes(own), 6);
+            assert_eq!(probes(own), (6 - own.keepalive_s, 1));
         }
         assert_eq!(probed_at, [0, 0, 3_000, 3_000, 3_000]);
+        for user_timeout_ms in [0, 900_000] {
+            assert_eq!(probes(Liveness { user_timeout_ms, ..liveness }), (112, 8));
+        }
         for keepalive_s in [0, 1] {
             assert_eq!(Liveness { keepalive_s, ..liveness }.spread(7).keepalive_s, keepalive_s);
         }

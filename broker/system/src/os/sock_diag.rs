@@ -5,6 +5,7 @@
 use std::{
     io::{self, Read as _},
     net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
 };
 
 use socket2::{Domain, Protocol, Socket, Type};
@@ -45,6 +46,18 @@ pub struct TcpState {
     pub sent_ms: u32,
     /// Milliseconds since the last acknowledgement.
     pub acked_ms: u32,
+}
+
+impl TcpState {
+    /// Since when the other host has owed an acknowledgement without interruption, as far as is known. `before` is the previous result.
+    ///
+    /// `TCP_USER_TIMEOUT` cannot tell that: it also ends the connection of a client that only pauses, whose host answers every probe.
+    pub fn silent_since(&self, before: Option<Instant>, now: Instant) -> Option<Instant> {
+        let is_waiting = self.probes > 0 || self.unacked > 0 && self.sent_ms <= self.acked_ms;
+        let has_answered =
+            |since: &Instant| now.duration_since(*since) > Duration::from_millis(self.acked_ms.into());
+        is_waiting.then(|| before.filter(|since| !has_answered(since)).unwrap_or(now))
+    }
 }
 
 /// A socket to the kernel.
@@ -205,5 +218,27 @@ mod tests {
             assert!(state.queued > 65536, "{state:?}");
             drop(client);
         }
+    }
+
+    #[test]
+    fn only_a_host_with_an_outstanding_answer_is_silent() {
+        let start = Instant::now();
+        let at = |ms: u64| start + Duration::from_millis(ms);
+        let dead = |ms| TcpState { queued: 9, unacked: 1, sent_ms: 100, acked_ms: ms, probes: 0 };
+        assert_eq!(
+            dead(900).silent_since(None, at(1000)),
+            Some(at(1000)),
+            "it may only just have been asked"
+        );
+        assert_eq!(dead(5900).silent_since(Some(at(1000)), at(6000)), Some(at(1000)));
+        assert_eq!(dead(400).silent_since(Some(at(1000)), at(6000)), Some(at(6000)), "it has answered since");
+        // A closed window: the last probe was answered, and the next is not due.
+        let standing = TcpState { queued: 9, unacked: 0, probes: 0, sent_ms: 60_000, acked_ms: 20_000 };
+        assert_eq!(standing.silent_since(None, at(60_000)), None);
+        // Data that did not fit was sent again and rejected again.
+        let refusing = TcpState { unacked: 3, sent_ms: 20_001, ..standing };
+        assert_eq!(refusing.silent_since(None, at(60_000)), None);
+        let unanswered = TcpState { probes: 1, ..standing };
+        assert_eq!(unanswered.silent_since(Some(at(50_000)), at(60_000)), Some(at(50_000)));
     }
 }

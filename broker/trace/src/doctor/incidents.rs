@@ -69,12 +69,14 @@ fn describe(kind: Incident, records: &[(&str, &IncidentRecord)]) -> Finding {
     Finding::from(&Trouble::OfClients { incident: kind, details, seconds_ago }.diagnosis()).at_names(clients)
 }
 
+/// A history of this length covers the failure of a node with room to spare, also together with a second fault.
+const FAILOVER_MS: u64 = 15_000;
+
 /// All nodes keep all messages, so one finding is enough. The alert has the same threshold.
 fn short_history<'a>(checkups: impl Iterator<Item = (&'a str, &'a Checkup)>) -> Option<Finding> {
-    let short: Vec<_> =
-        checkups.filter(|(_, checkup)| checkup.resumable_ms < checkup.resumable_ms_max / 2).collect();
-    let (ms, ms_max) =
-        short.iter().map(|(_, checkup)| (checkup.resumable_ms, checkup.resumable_ms_max)).min()?;
+    let wanted = |checkup: &Checkup| checkup.resumable_ms_max.min(FAILOVER_MS);
+    let short: Vec<_> = checkups.filter(|(_, checkup)| checkup.resumable_ms < wanted(checkup) / 2).collect();
+    let (ms, ms_max) = short.iter().map(|(_, checkup)| (checkup.resumable_ms, wanted(checkup))).min()?;
     let nodes = short.iter().map(|(node, _)| (*node).to_owned()).collect();
     Some(Finding::from(&Trouble::ShortHistory { nodes, ms, ms_max }.diagnosis()))
 }

@@ -15,9 +15,9 @@ mod tap;
 
 use std::{
     future::poll_fn,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
     time::Duration,
 };
@@ -35,14 +35,14 @@ use self::{
     keys::Keys,
     requests::Requests,
     router::{Place, Router},
-    sockets::{Search, Sockets, Turn},
+    sockets::{Search, Sockets, Turn, check_search},
     tap::Tap,
 };
-use crate::{CloseReason, Sidecar, clients::Seat};
+use crate::{CloseReason, Sidecar, clients::Seat, farewell};
 
 pub(crate) use self::requests::UNKNOWN_CARILLON;
 
-/// From this much unread output on, the sidecar reads no more messages. They wait at the server, whose limits apply.
+/// From this much unread output on, the sidecar reads no more messages. They wait at the server, and only its limits apply.
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
 /// The same for the replies of a client that uses the Redis. Some write a whole pipeline before they read.
@@ -74,6 +74,8 @@ struct Connection {
     closed: Option<Instant>,
     /// Since when the client has much output, and reads none.
     stalled_since: Option<Instant>,
+    /// When it last had that much output.
+    was_full: Option<Instant>,
 }
 
 /// The side of a client that faces the Redis of `--keys-at`.
@@ -99,8 +101,15 @@ impl AtRedis {
     }
 }
 
-pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String, ip: Option<IpAddr>) {
+pub(crate) fn start(
+    sidecar: &Arc<Sidecar>,
+    socket: Socket,
+    addr: String,
+    ip: Option<IpAddr>,
+    ends: Option<(SocketAddr, SocketAddr)>,
+) {
     let (seat, settings) = (sidecar.clients.enter(ip), &sidecar.settings);
+    ends.into_iter().for_each(|ends| _ = seat.acknowledgements.ends.set(ends));
     let publications = sidecar.publications.clone();
     let mut connection = Connection {
         client: Link::new(socket),
@@ -112,6 +121,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String, ip: Op
         redis: sidecar.redis.as_ref().map(|_| Box::default()),
         closed: None,
         stalled_since: None,
+        was_full: None,
         sidecar: Arc::clone(sidecar),
         seat: Arc::clone(&seat),
     };
@@ -125,7 +135,7 @@ pub(crate) fn start(sidecar: &Arc<Sidecar>, socket: Socket, addr: String, ip: Op
         let _ = seat.waker.set(poll_fn(|context| Poll::Ready(context.waker().clone())).await);
         let reason = tokio::select! {
             biased;
-            () = seat.evicted.notified() => CloseReason::MemoryBudget,
+            reason = seat.ended() => reason,
             reason = connection.serve() => reason,
         };
         Box::pin(connection.close(reason, &addr)).await;
@@ -218,22 +228,23 @@ impl Connection {
             turn.has_progress |= std::mem::replace(&mut self.requests.is_paused, is_paused) && !is_paused;
         }
         at_nodes?;
+        if let Some(since) = self.failover.searching_since() {
+            check_search(since, &mut turn)?;
+        }
         if let Some(time) = self.requests.held_until {
             turn.is_due(time);
         }
         let settings = &self.sidecar.settings;
         if let Some(closed) = self.closed {
             let is_blocked = !has_all && turn.io.router.waits_for(Place::Redis) && turn.io.router.may_block();
-            if turn.is_due(closed + if is_blocked { BLOCKED_TIME_MAX } else { settings.patience }) {
+            if turn.is_due(closed + if is_blocked { BLOCKED_TIME_MAX } else { settings.leaving_time() }) {
                 return Err(CloseReason::Abandoned);
             }
         }
         let stalled_since =
             (turn.output.len() >= OUTPUT_BYTES_MAX).then(|| self.stalled_since.unwrap_or(now));
-        let is_too_slow = stalled_since
-            .zip(settings.unread_time_max)
-            .is_some_and(|(since, time)| turn.is_due(since + time));
         if let Some(since) = stalled_since {
+            self.was_full = Some(now);
             // The pass at that time begins to read ahead.
             turn.is_due(since + UNREAD_TIME);
             if !turn.session.subscriptions.is_empty() && turn.is_due(since + STALLED_TIME) {
@@ -244,6 +255,9 @@ impl Connection {
         let Turn { wake_at, has_progress, .. } = turn;
 
         let has_written = self.client.write(context);
+        if has_written {
+            self.seat.acknowledgements.are_due.store(true, Relaxed);
+        }
         self.stalled_since = stalled_since.filter(|_| !has_written);
         let end = self.requests.end.or(self.closed.map(|_| CloseReason::ClientClosed));
         match end {
@@ -255,7 +269,6 @@ impl Connection {
             {
                 Err(reason)
             }
-            _ if is_too_slow && !has_written => Err(CloseReason::SlowClient),
             _ if !self.hold_memory() => Err(CloseReason::MemoryBudget),
             _ => Ok(if has_progress || has_written { Some(now) } else { wake_at }),
         }
@@ -303,47 +316,65 @@ impl Connection {
     }
 
     async fn close(&mut self, reason: CloseReason, addr: &str) {
-        self.sidecar.stats.closed[reason as usize].add(1);
-        if reason != CloseReason::ClientClosed {
-            let name = shown(self.session.identity.name());
-            tracing::warn!(addr, name, reason = reason.label(), "connection closed: {}", reason.meaning());
-        }
-        let (pod, name) = (Arc::clone(&self.seat.pod), self.session.identity.name());
-        if matches!(reason, CloseReason::MemoryBudget | CloseReason::SlowClient) {
-            pod.bookmarks.forget(&self.session.subscriptions);
-            return self.sidecar.note(Incident::TooSlow, pod.ip, name);
-        }
-        if reason == CloseReason::Gap {
-            self.sidecar.note(Incident::Gap, pod.ip, name);
-        }
-        if matches!(reason, CloseReason::NoNode | CloseReason::Gap | CloseReason::NotRestored) {
+        // A node ends the connection of a slow client without a word. The client resumes until it has also fallen out of the history.
+        let is_slow = self.was_full.is_some_and(|at| at.elapsed() < STALLED_TIME);
+        let reason = if reason == CloseReason::Gap && is_slow { CloseReason::SlowClient } else { reason };
+        self.report(reason, addr);
+        if matches!(
+            reason,
+            CloseReason::NoNode | CloseReason::Gap | CloseReason::SlowClient | CloseReason::NotRestored
+        ) {
             report_unknown_outcomes(&self.sidecar, &self.session.give_up(&mut self.client.output));
         }
         (self.redis, self.search) = (None, Search::default());
         // A bookmark delays the next SUBSCRIBE. A subscriber that has only messages of the Redis would miss more for it.
-        let has_bookmark = match reason {
-            CloseReason::Gap => self.failover.has_passed_gap(),
-            CloseReason::RedisLost => self.session.has_heard_nodes(),
-            _ => false,
+        let bookmark = match reason {
+            CloseReason::Gap => self.session.position_after_gap().cloned(),
+            CloseReason::RedisLost => self.session.has_heard_nodes().then(|| self.session.position().clone()),
+            _ => None,
         };
-        if let Some(NodeSocket { mut link, .. }) = self.failover.take_link() {
-            // Without QUIT, counts wait for a subscriber to arrive again. After a loss it does: its library reconnects.
-            let is_final =
-                reason != CloseReason::Gap && !has_bookmark && !self.session.subscriptions.is_empty();
-            if is_final && link.output.is_empty() && link.is_open() {
-                link.output.push(b"QUIT\r\n");
-            } else {
-                link.output.clear();
-            }
-            tokio::spawn(async move { link.close().await });
-        }
+        // The buffers of an evicted client must be free at once.
+        let is_evicted = reason == CloseReason::MemoryBudget;
+        let link = self.failover.take_link().filter(|_| !is_evicted).map(|node| node.link);
         let names = std::mem::take(&mut self.session.subscriptions);
-        if has_bookmark {
-            pod.bookmarks.keep(names, self.session.position().clone());
-        } else {
-            pod.bookmarks.forget(&names);
+        match link {
+            // Without QUIT, counts wait for a subscriber to arrive again. With a bookmark it does: its library reconnects.
+            Some(mut link) if names.is_empty() || bookmark.is_some() => {
+                link.output.clear();
+                tokio::spawn(async move { link.close().await });
+            }
+            None if names.is_empty() => {}
+            link => farewell::send(&mut self.session, link, &self.sidecar.nodes, &self.seat.pod),
         }
-        self.client.close().await;
+        let bookmarks = &self.seat.pod.bookmarks;
+        match bookmark {
+            Some(position) => bookmarks.keep(&self.session.identity, names, position),
+            None => bookmarks.forget(&names),
+        }
+        if !is_evicted {
+            self.client.close().await;
+        }
+    }
+
+    fn report(&self, reason: CloseReason, addr: &str) {
+        self.sidecar.stats.closed[reason as usize].add(1);
+        let name = self.session.identity.name();
+        if reason != CloseReason::ClientClosed {
+            tracing::warn!(
+                addr,
+                name = shown(name),
+                reason = reason.label(),
+                "connection closed: {}",
+                reason.meaning()
+            );
+        }
+        let incident = match reason {
+            CloseReason::MemoryBudget | CloseReason::SlowClient => Incident::TooSlow,
+            CloseReason::Gap => Incident::Gap,
+            CloseReason::TooManyClients => Incident::Refused,
+            _ => return,
+        };
+        self.sidecar.note(incident, self.seat.pod.ip, name);
     }
 }
 

@@ -96,7 +96,7 @@ impl Requests {
             if self.end.is_some() {
                 return input.len();
             }
-            match self.decode(&input[used..], sidecar, router, session) {
+            match self.decode(&input[used..], sidecar, router, session, now) {
                 Ok(0) if self.next.is_none() => break,
                 Ok(len) => used += len,
                 Err(error) => {
@@ -114,6 +114,7 @@ impl Requests {
         sidecar: &Sidecar,
         router: &Router,
         session: &Session,
+        now: Instant,
     ) -> Result<usize, ProtocolError> {
         let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, sidecar) };
         if request.is_empty() {
@@ -125,6 +126,7 @@ impl Requests {
             return Ok(len);
         }
         let (mut command, spec) = Command::of(request);
+        command.came = Some(now);
         let (has_redis, is_in_transaction) = (sidecar.redis.is_some(), self.transaction.is_some());
         let claim = match &sidecar.node_keys {
             Some(keys) if has_redis && matches!(command.kind, Kind::Multi) && !self.is_watching => {
@@ -225,7 +227,7 @@ impl Requests {
             self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
         }
         if self.held_until.take_if(|until| now >= *until && router.is_answered(session)).is_some()
-            && let Some(position) = self.pod.bookmarks.take(&names_of(command, rest))
+            && let Some(position) = self.pod.bookmarks.take(&session.identity, &names_of(command, rest))
         {
             session.inherit(position);
         }

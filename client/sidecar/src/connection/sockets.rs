@@ -4,6 +4,7 @@ use std::{
     io,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use carillon_client::{
@@ -11,9 +12,19 @@ use carillon_client::{
     relay::{Link, NodeSocket},
 };
 use carillon_session::{Greeted, NodeNetwork};
+use tokio::time::Instant;
 
 use super::router::Router;
-use crate::{MoveCause, Sidecar, attempt::Dial, pod::Pod};
+use crate::{
+    CloseReason, MoveCause, Sidecar,
+    attempt::{Dial, is_full},
+    nodes::Finding,
+    pod::Pod,
+};
+
+/// The nodes count as full after this many refusals in a row, or this time. A load balancer may lead the next attempt to one with room.
+const REFUSALS_MAX: u32 = 6;
+const REFUSED_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type Turn<'a, 'b> = carillon_session::Turn<'a, Sockets<'a, 'b>>;
 
@@ -33,6 +44,26 @@ pub(super) struct Search {
     rescues: u64,
     /// The last node has refused the client for a gap, and no message has arrived since.
     is_refused: bool,
+    /// Since when the attempts have found only full nodes, and how many have.
+    found_full: Option<(Instant, u32)>,
+}
+
+/// Fails if a client that has had no node since this time would wait in vain: patience is for outages, not for refusals.
+pub(super) fn check_search(since: Instant, turn: &mut Turn<'_, '_>) -> Result<(), CloseReason> {
+    let (sidecar, now) = (turn.io.sidecar, turn.now);
+    let is_full = |(since, count)| count >= REFUSALS_MAX || now >= since + REFUSED_TIME_MAX;
+    // A client that has had a node keeps waiting: the place of its old connection becomes free.
+    if turn.io.search.found_full.is_some_and(is_full) && !turn.session.has_moved() {
+        turn.output.push(b"-ERR max number of clients reached\r\n");
+        return Err(CloseReason::TooManyClients);
+    }
+    // When the nodes turn TLS on, the successor of this sidecar can serve the client.
+    if turn.is_due(since + sidecar.settings.leaving_time())
+        && matches!(sidecar.survey.finding(&sidecar.nodes), Finding::Refusal(_))
+    {
+        return Err(CloseReason::NoNode);
+    }
+    Ok(())
 }
 
 impl NodeNetwork for Sockets<'_, '_> {
@@ -50,6 +81,11 @@ impl NodeNetwork for Sockets<'_, '_> {
         if found.is_ok() {
             self.search.rescues = rescues;
         }
+        self.search.found_full = found.as_ref().is_err_and(is_full).then(|| {
+            self.search
+                .found_full
+                .map_or_else(|| (Instant::now(), 1), |(since, count)| (since, count.saturating_add(1)))
+        });
         Poll::Ready(found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())
     }
 

@@ -26,7 +26,7 @@ use tokio::{sync::Semaphore, time::sleep};
 
 use self::{rescues::Rescues, resolver::Resolver};
 use crate::{
-    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, open, within},
+    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, is_full, open, within},
     tcp,
 };
 
@@ -77,7 +77,7 @@ impl Nodes {
         }
     }
 
-    /// Tries each node once, after the backoff for this many failures, and with a permit of `dials`.
+    /// Tries each node once, after the backoff for this many failures, and with a permit of `dials`. A full node names the error.
     pub(crate) fn dial(
         self: &Arc<Self>,
         failures: u32,
@@ -87,7 +87,7 @@ impl Nodes {
         Box::pin(async move {
             back_off(failures).await;
             let _permit = if let Some(dials) = &dials { dials.acquire().await.ok() } else { None };
-            nodes.connect().await.map_err(|failed| failed.error)
+            nodes.connect().await.map_err(|failed| failed.prefer(is_full))
         })
     }
 

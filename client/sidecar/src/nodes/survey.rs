@@ -73,8 +73,9 @@ impl Survey {
         loop {
             let (addresses, unresolved) = nodes.dialer.candidates().await;
             let is_new = !matches!(known, Finding::Cluster(_));
+            let doubts_protocol = is_new || nodes.silence().is_some();
             let (living, mut failures) =
-                visit(nodes, addresses.into_iter().map(|one| one.endpoint), is_new).await;
+                visit(nodes, addresses.into_iter().map(|one| one.endpoint), doubts_protocol).await;
             failures.extend(unresolved.map(Failure::from));
             unreachable.set(if living.len() + failures.len() > 1 { failures.len() as u64 } else { 0 });
             let lone_node = match &living[..] {

@@ -109,7 +109,7 @@ impl World {
         let Some(host) = self.clients[index].host else { return };
         let Some(mut cursor) = self.clients[index].replays.take() else { return };
         loop {
-            let Recent { gaps, frames, end, is_early } = self.recent(host, &mut cursor);
+            let Recent { gaps, frames, end, is_early, .. } = self.recent(host, &mut cursor);
             if is_early {
                 self.clients[index].replays = Some(cursor);
                 return;
@@ -117,8 +117,8 @@ impl World {
             for gap in gaps {
                 self.gap(index, &gap);
             }
-            for (stamp, _) in frames {
-                self.give(index, stamp);
+            for recent in frames {
+                self.give(index, recent.stamp);
             }
             if let Some(position) = end {
                 return self.take_position(index, &position);

@@ -71,6 +71,8 @@ pub struct WorldSettings {
     pub has_counter: bool,
     /// Whether the clients that move are applications behind a sidecar.
     pub has_sessions: bool,
+    /// Whether the subscriber among them reads slowly, stalls, and reads in bursts.
+    pub has_slow_reader: bool,
     /// One bit for each host that must serve all the time.
     pub spared: u64,
     /// No fault takes all copies of a message, so nothing excuses a gap.
@@ -146,6 +148,7 @@ impl WorldSettings {
             has_streams: true,
             has_counter: false,
             has_sessions: false,
+            has_slow_reader: false,
             spared: 0,
             loses_nothing: false,
         }

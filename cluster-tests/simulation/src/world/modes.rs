@@ -22,7 +22,8 @@ pub enum Mode {
     NoCulprit,
     /// The cluster shrinks to three hosts, and one of those fails at about that time. The other two must serve all the time.
     Shrinking,
-    /// As `mixed`, with applications behind a sidecar, whose connections fail, too. Each command must run once.
+    /// As `mixed`, with applications behind a sidecar, whose connections fail, too. In half of the seeds, the subscriber reads slowly.
+    /// Each command must run once, and no message may follow a hole.
     Sessions,
     /// The majority is cut off, paused or stopped for up to 20 s, and at most one node crashes. No client may get a gap.
     Outages,
@@ -38,6 +39,7 @@ impl Mode {
         let hosts = hosts.or((self == Self::Shrinking).then_some([4, 5, 5, 5, 7][seed as usize % 5]));
         let mut settings = WorldSettings::of_seed(seed, hosts);
         settings.has_sessions = self == Self::Sessions;
+        settings.has_slow_reader = settings.has_sessions && matches!(seed % 4, 1 | 2);
         if matches!(self, Self::Mixed | Self::Sessions) {
             return (settings, script::script(&settings, seed));
         }

@@ -131,6 +131,7 @@ impl World {
             (Frame::Publish(frame), Some(side)) => {
                 let (number, mut new) = (side.next.expect("the handshake comes first"), None);
                 side.next = Some(number + 1);
+                process.exchange.note_arrival(local);
                 process.exchange.receive(
                     id.origin,
                     number,

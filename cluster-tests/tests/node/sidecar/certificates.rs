@@ -2,9 +2,9 @@
 
 use std::{fs, process::Command};
 
-use carillon_cluster_tests::{Authority, Running, Server, Wire, run};
+use carillon_cluster_tests::{Authority, Cable, Running, Server, Wire, run};
 
-use super::{beside, logging, mistakes::expect_refusal, wait_for, wait_for_page};
+use super::{beside, expect_close, logging, mistakes::expect_refusal, wait_for, wait_for_page};
 
 /// An authority with the certificate `own` for localhost.
 fn authority() -> Authority {
@@ -44,6 +44,21 @@ fn node_of(authority: &Authority) -> Server {
 
 fn url(server: &Server) -> String {
     format!("rediss://localhost:{}", server.addr.port())
+}
+
+/// Its patience is for outages. The client reconnects to a new sidecar, which has TLS.
+#[test]
+fn clients_do_not_wait_for_nodes_that_have_turned_tls_on() {
+    let (mut plain, with_tls) = (Server::carillon(&[]), node_of(&authority()));
+    let cable = Cable::to(plain.addr);
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    let mut client = Wire::connect(sidecar.addr);
+    client.say("subscribe a");
+    wait_for_page(sidecar.admin, "/readyz", 200, "ready");
+    cable.lead_to(with_tls.addr);
+    plain.kill();
+    expect_close(&sidecar, &mut client, "no_node");
+    wait_for_page(sidecar.admin, "/readyz", 503, "needs TLS");
 }
 
 #[test]

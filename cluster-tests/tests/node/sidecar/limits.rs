@@ -1,6 +1,11 @@
 //! Bad input from either side, slow clients, and many clients.
 
-use std::{io::Write as _, net::TcpListener, thread};
+use std::{
+    io::Write as _,
+    net::TcpListener,
+    thread,
+    time::{Duration, Instant},
+};
 
 use carillon_cluster_tests::{PATIENCE, Server, Signal, Wire, command, eventually, raise_open_files_limit};
 
@@ -16,13 +21,54 @@ fn start(flags: &[&str]) -> (Server, Server) {
 
 #[test]
 fn a_subscriber_that_never_reads_is_closed_in_bounded_memory() {
-    let (_node, sidecar) = start(&["--outbox-soft-s", "1"]);
+    let (node, sidecar) = start(&[]);
     let (mut subscriber, mut publisher) = (Wire::connect(sidecar.addr), Wire::connect(sidecar.addr));
     subscriber.say("subscribe a");
     let payload = "x".repeat(100_000);
     (0..1000).for_each(|_| drop(publisher.ask(&["publish", "a", &payload])));
+    assert!(node.closed("outbox_hard_limit") > 0.0);
+    wait_for(&mut publisher, "pubsub numsub a", "a 0");
+    assert!(subscriber.bytes_until_end().len() < 32 * MIB as usize);
     wait_for_close(&sidecar, "slow_client");
     assert!(sidecar.resident_bytes_peak() < 32 * MIB, "{}", sidecar.resident_bytes_peak());
+}
+
+/// It counted for as long as TCP repeated the events.
+#[test]
+fn a_pod_that_loses_its_network_ends_within_seconds() {
+    let (_node, sidecar) = start(&[]);
+    let [mut vanished, mut paused, mut publisher] = [(); 3].map(|()| Wire::connect(sidecar.addr));
+    vanished.say("subscribe a");
+    paused.say("subscribe b");
+    let payload = "x".repeat(100_000);
+    (0..100).for_each(|_| drop(publisher.ask(&["publish", "b", &payload])));
+    if !vanished.die() {
+        return;
+    }
+    let began = Instant::now();
+    publisher.say("publish a 1");
+    wait_for(&mut publisher, "pubsub numsub a b", "a 0 b 1");
+    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+    wait_for_close(&sidecar, "client_silent");
+    (0..100).for_each(|_| assert!(paused.hear(1).starts_with("message b x"), "its kernel has answered"));
+}
+
+/// The client waited for the sidecar's whole patience.
+#[test]
+fn a_client_gets_the_error_of_full_nodes_at_once() {
+    let (node, redis) =
+        (Server::carillon(&["--clients-max", "4"]), Server::redis_with(&["--maxclients", "4"]));
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    for server in [&redis, &sidecar] {
+        let mut clients = Vec::new();
+        let refusal = (0..10).find_map(|_| {
+            clients.push(Wire::connect(server.addr));
+            Some(clients.last_mut()?.say("ping")).filter(|reply| reply != "PONG")
+        });
+        assert_eq!(refusal.as_deref(), Some("ERR max number of clients reached"));
+        assert_eq!(clients.pop().expect("the refused one").bytes_until_end(), b"");
+    }
+    wait_for_close(&sidecar, "too_many_clients");
 }
 
 #[test]

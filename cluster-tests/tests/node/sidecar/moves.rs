@@ -201,17 +201,21 @@ fn messages_of_a_repeated_script_arrive_once() {
 }
 
 #[test]
-fn a_room_that_is_joined_during_a_hang_misses_nothing() {
+fn a_room_that_is_joined_during_a_hang_begins_at_the_join() {
     let (stage, mut client, mut direct) = start();
     client.say("ssubscribe old;ssubscribe left");
     stage.cable.hold_requests();
     stage.cable.drop_replies();
-    client.tell("sunsubscribe left;ssubscribe new;ping last");
+    direct.say("spublish new before;spublish old 0");
+    // A node knows the time of the join only to a round trip.
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    client.tell("sunsubscribe left;ssubscribe new;ssubscribe old;ping last");
+    stage.cable.wait_for_requests(&["last"]);
     direct.say("spublish new 1;spublish old 2;spublish new 3");
     stage.cable.cut_clients_after(&["last"]);
     assert_eq!(
-        client.hear(6),
-        "sunsubscribe left 1;ssubscribe new 2;smessage new 1;smessage old 2;smessage new 3;pong last"
+        client.hear(8),
+        "sunsubscribe left 1;ssubscribe new 2;ssubscribe old 2;smessage old 0;smessage new 1;smessage old 2;smessage new 3;pong last"
     );
 }
 
@@ -331,15 +335,18 @@ fn a_blocking_command_is_no_silence() {
 }
 
 #[test]
-fn at_a_gap_a_subscriber_gets_the_rest_and_is_closed() {
+fn at_a_gap_a_subscriber_is_closed_and_then_gets_the_rest() {
     let (mut stage, mut publisher, _) = start();
     let mut subscriber = Wire::connect(stage.sidecar.addr);
     subscriber.say("subscribe a");
     stage.node.kill();
     publisher.tell("publish a held");
     stage.node.start_again();
-    assert_eq!(subscriber.hear(1), "message a held");
     expect_close(&stage.sidecar, &mut subscriber, "gap");
+    let mut again = Wire::connect(stage.sidecar.addr);
+    again.tell("subscribe a");
+    assert_eq!(again.hear(2), "subscribe a 1;message a held");
+    drop(again);
     let moves = stage.sidecar.metric("carillon_sidecar_moves_total{cause=\"gap\"}");
     assert!((0.5..1.5).contains(&moves), "the search is one move, however often it has asked: {moves}");
     wait_for_page(stage.sidecar.admin, "/status", 200, r#""kind":"gap""#);

@@ -260,12 +260,12 @@ spec:
             runbook: docs/RUNBOOKS.md#events-were-lost
         - alert: CarillonShortHistory
           expr: >-
-            carillon_resumable_seconds < carillon_resumable_seconds_max / 2
+            carillon_resumable_seconds < clamp_max(carillon_resumable_seconds_max / 2, 7.5)
           for: 5m
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.pod }} keeps recent messages for less than half of recent-ms"
+            summary: "{{ $labels.pod }} keeps too few recent messages for a failover"
             runbook: docs/RUNBOOKS.md#the-history-is-too-short
         - alert: CarillonSidecarNotReady
           expr: >-

@@ -557,9 +557,9 @@ tests:
       - series: 'carillon_resumable_seconds{namespace="app",pod="well"}'
         values: '15x7 2 15x12'
       - series: 'carillon_resumable_seconds_max{namespace="app",pod="sick"}'
-        values: '15x21'
+        values: '900x21'
       - series: 'carillon_resumable_seconds_max{namespace="app",pod="well"}'
-        values: '15x21'
+        values: '900x21'
       - series: 'carillon_sidecar_ready{namespace="app",pod="sick"}'
         values: '1 0x20'
       - series: 'carillon_sidecar_ready{namespace="app",pod="well"}'
@@ -602,7 +602,7 @@ tests:
               namespace: app
               pod: sick
             exp_annotations:
-              summary: "sick keeps recent messages for less than half of recent-ms"
+              summary: "sick keeps too few recent messages for a failover"
               runbook: docs/RUNBOOKS.md#the-history-is-too-short
       - eval_time: 8m
         alertname: CarillonSidecarNotReady

@@ -207,6 +207,26 @@ pub(super) fn after(call: &Call<'_>) -> Flow {
     }
 }
 
+/// Notes how long before its session the client has asked for some of the names that wait for a replay.
+pub(super) fn joined(call: &Call<'_>) -> Flow {
+    let noted = (2..call.len()).step_by(3).try_for_each(|at| {
+        let (micros, kind) = (number(call, at + 2)?, kind_of_names(call, at)?);
+        let (hub, seat, name) = (call.shard.hub.borrow(), call.connection.seat, call.arg(at + 1));
+        let state = &mut *call.connection.state.borrow_mut();
+        let movable = state.movable.as_mut().filter(|_| hub.is_replaying(seat))?;
+        // Only its subscriptions count for its memory.
+        if hub.has_name(seat, kind, name) {
+            let time_ns = movable.began_ns.saturating_sub(micros.saturating_mul(1000));
+            movable.joins.get_or_insert_default().add(kind, name, time_ns);
+        }
+        Some(())
+    });
+    match noted {
+        Some(()) => call.ok(),
+        None => call.error("ERR CARILLON JOINED needs a session after SUBSCRIBE MORE, and a kind, a name and microseconds for each name"),
+    }
+}
+
 /// Subscribes to all names, sends the missed messages, and then replies.
 pub(super) fn subscribe(call: &Call<'_>) -> Flow {
     try_subscribe(call).unwrap_or_else(|error| {
@@ -282,41 +302,40 @@ fn parse(call: &Call<'_>) -> Result<ResumeRequest, &'static str> {
     let mut wanted = ResumeRequest { is_strict: false, has_more: false, position: None, names: Vec::new() };
     let mut at = 2;
     while at < call.len() {
-        let kind = if call.is(at, "CHANNELS") {
-            SubscriptionKind::Channel
-        } else if call.is(at, "PATTERNS") {
-            SubscriptionKind::Pattern
-        } else if call.is(at, "SHARDCHANNELS") {
-            SubscriptionKind::ShardChannel
+        if let Some(kind) = kind_of_names(call, at) {
+            let count = number(call, at + 1).ok_or("the number of names is missing")?;
+            let first = at + 2;
+            at = usize::try_from(count).ok().and_then(|count| first.checked_add(count)).unwrap_or(usize::MAX);
+            if at > call.len() {
+                return Err("there are fewer names than announced");
+            }
+            wanted.names.push((kind, first..at));
         } else if call.is(at, "COMPLETE") {
-            wanted.is_strict = true;
-            at += 1;
-            continue;
+            (wanted.is_strict, at) = (true, at + 1);
         } else if call.is(at, "MORE") {
-            wanted.has_more = true;
-            at += 1;
-            continue;
+            (wanted.has_more, at) = (true, at + 1);
         } else if call.is(at, "POSITION") {
             at = parse_position(call, at + 1, &mut wanted)?;
-            continue;
         } else {
             return Err(
                 "syntax error; CARILLON SUBSCRIBE takes MORE, COMPLETE, POSITION, CHANNELS, PATTERNS, SHARDCHANNELS",
             );
-        };
-        let count = number(call, at + 1).ok_or("the number of names is missing")?;
-        let first = at + 2;
-        at = usize::try_from(count).ok().and_then(|count| first.checked_add(count)).unwrap_or(usize::MAX);
-        if at > call.len() {
-            return Err("there are fewer names than announced");
         }
-        wanted.names.push((kind, first..at));
     }
     let follows_more = call.shard.hub.borrow().is_replaying(call.connection.seat);
     if !follows_more && !wanted.has_more && wanted.names.iter().all(|(_, range)| range.is_empty()) {
         return Err("there are no names to subscribe to");
     }
     Ok(wanted)
+}
+
+fn kind_of_names(call: &Call<'_>, at: usize) -> Option<SubscriptionKind> {
+    let kinds = [
+        ("CHANNELS", SubscriptionKind::Channel),
+        ("PATTERNS", SubscriptionKind::Pattern),
+        ("SHARDCHANNELS", SubscriptionKind::ShardChannel),
+    ];
+    kinds.into_iter().find_map(|(word, kind)| call.is(at, word).then_some(kind))
 }
 
 /// Returns the index after the position.

@@ -62,6 +62,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::CarillonPublisher => carillon::publisher(call),
         Id::CarillonCluster => carillon::cluster(call),
         Id::CarillonHost => carillon::host(call),
+        Id::CarillonJoined => carillon::joined(call),
         Id::CarillonRelay => carillon::relay(call),
         Id::CarillonScript => carillon::script(call),
         Id::CarillonSession => carillon::session(call),

@@ -48,7 +48,11 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
     let wait = has_moved
         .filter(|has_moved| *has_moved)
         .and_then(|_| MOVE_TIME_MAX.checked_sub(node.gate.admitting_time()));
-    if node.census.get().is_none() && wait.is_none() && !call.connection.in_flight().has_count() {
+    if node.census.get().is_none()
+        && wait.is_none()
+        && !node.has_given_up()
+        && !call.connection.in_flight().has_count()
+    {
         return call.reply(|reply| {
             reply.array((call.len() - 2) * 2);
             for name in call.request.args(2) {
@@ -74,7 +78,8 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
             (asked, rest) = rest.split_at(question_len(rest));
             let answers = match node.census.get() {
                 Some(census) => census.counts(kind, asked.to_vec()).await,
-                None => asked.iter().map(|name| node.directory.subscribers(kind, name)).collect(),
+                // Without an answer the node stops, and no client gets this.
+                None => node.count_subscribers(kind, asked.to_vec(), false).await.unwrap_or_default().counts,
             };
             counts.extend(asked.iter().cloned().zip(answers));
         }

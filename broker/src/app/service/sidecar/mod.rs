@@ -128,8 +128,12 @@ impl Host for Door {
         if !self.sidecar.admits(&ends.peer, ip, self.clients_max) {
             return Err((kind, carillon_server::CloseReason::TooManyClients));
         }
+        let tcp_ends = match &kind {
+            SocketKind::Tcp(stream) => stream.local_addr().ok().zip(stream.peer_addr().ok()),
+            _ => None,
+        };
         match socket(kind, self.sidecar.settings().for_host.is_some()) {
-            Ok(socket) => self.sidecar.adopt(socket, ends.peer, ip),
+            Ok(socket) => self.sidecar.adopt(socket, ends.peer, ip, tcp_ends),
             Err(error) => tracing::warn!(addr = ends.peer, %error, "cannot set up a connection"),
         }
         Ok(())

@@ -75,8 +75,6 @@ impl Servers {
             network: network(&self.tls),
             keys_network: network(&self.keys_tls),
             patience: Duration::from_secs(settings.patience_s),
-            unread_time_max: (settings.outbox_soft_s > 0)
-                .then(|| Duration::from_secs(settings.outbox_soft_s)),
             argument_bytes_max: settings.payload_bytes_max as usize,
             clients_bytes_max: clients_bytes_max(settings) as usize,
         }

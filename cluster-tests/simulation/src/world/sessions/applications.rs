@@ -46,11 +46,10 @@ pub(super) struct Subscriber {
     /// For each room that it has joined, the message after which it must get all.
     after: [Option<u64>; 2],
     is_waiting: bool,
-    /// The last of these messages, and the highest number of any.
+    /// The last of these messages.
     last: u64,
-    highest: u64,
-    /// The first message that it has missed. Only the end of its connection excuses that.
-    missed: Option<u64>,
+    /// It continues after the gap of another subscriber, and has got no message yet.
+    is_heir: bool,
 }
 
 impl Application {
@@ -101,7 +100,7 @@ impl Application {
         let is_content = match self {
             Self::Limiter { unanswered, .. } => unanswered.is_empty(),
             Self::Publisher { unanswered } => *unanswered == 0,
-            Self::Subscriber(own) => !own.is_waiting && own.missed.or(own.first_due(published + 1)).is_none(),
+            Self::Subscriber(own) => !own.is_waiting && own.first_due(published + 1).is_none(),
         };
         if is_content {
             Ok(())
@@ -112,6 +111,11 @@ impl Application {
 }
 
 impl Subscriber {
+    /// The one that a library connects after a gap.
+    pub(super) fn after_gap(is_heir: bool) -> Self {
+        Self { is_heir, ..Self::default() }
+    }
+
     fn speak(&mut self, facts: &Facts) -> String {
         self.is_waiting = true;
         let (verb, room, after) = match self.after {
@@ -131,14 +135,17 @@ impl Subscriber {
         }
         self.is_waiting &= is(0, "message");
         let Some(number) = number(&fields[2]).filter(|_| is(0, "message")) else { return Ok(()) };
-        self.highest = self.highest.max(number);
+        if is(1, ROOMS[0]) && std::mem::take(&mut self.is_heir) {
+            // It may begin with messages from before its subscription. No hole may follow those either.
+            self.after[0] = self.after[0].min(Some(number - 1));
+        }
         if !self.is_due(number) {
             return Ok(());
         }
-        if number <= self.last && self.missed.is_none() {
+        if number <= self.last || self.first_due(number).is_some() {
             return Err(format!("a subscriber gets message {number} after {}", self.last));
         }
-        (self.missed, self.last) = (self.missed.or(self.first_due(number)), number);
+        self.last = number;
         Ok(())
     }
 
@@ -148,17 +155,6 @@ impl Subscriber {
 
     fn first_due(&self, before: u64) -> Option<u64> {
         (self.last + 1..before).find(|number| self.is_due(*number))
-    }
-
-    /// Fails if it is disconnected at a gap, without the messages up to this one that its node has.
-    pub(super) fn check_gap(&self, offered: u64) -> Result<(), String> {
-        if offered > self.highest + 1 && self.is_due(offered) && room_of(offered) == ROOMS[0] {
-            return Err(format!(
-                "a subscriber is closed after message {}, and its node has {offered}",
-                self.highest
-            ));
-        }
-        Ok(())
     }
 }
 

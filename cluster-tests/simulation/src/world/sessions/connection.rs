@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
 };
 
@@ -10,9 +10,10 @@ use carillon_cluster::Input;
 use carillon_keys::{Applied, Numbering, Proposal};
 use carillon_mesh::{PublishOptions, origin};
 use carillon_proto::{
+    gap::GapError,
     message::Message,
     peer::PublishRef,
-    position::{Cursor, Label, Position, Publication, Stamp},
+    position::{Cursor, Label, Position, Publication, RecentFrame, Stamp},
     resp::{Encoder, Protocol, Request, RequestDecoder},
     session::SessionStart,
 };
@@ -21,6 +22,10 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::{World, applications::room_of, wire::Wire};
 use crate::{Nanos, SECOND};
+
+/// With more unread output than this, a connection ends, and a replay waits. Both are as small as the history.
+const OUTBOX_BYTES_MAX: usize = 8 * 1024;
+const REPLAY_BYTES_MAX: usize = 512;
 
 /// A command without a reply.
 #[derive(Debug)]
@@ -45,7 +50,12 @@ pub(super) struct Connection {
     /// The question to the leader, before a read.
     newest: Option<oneshot::Receiver<u64>>,
     rooms: BTreeSet<String>,
+    /// When the session began, and when the client has asked for its new rooms.
+    began: Nanos,
+    joins: BTreeMap<String, Nanos>,
     is_replaying: bool,
+    /// Where the present replay continues.
+    cursor: Option<Cursor>,
     last_message: Cell<Option<Label>>,
 }
 
@@ -83,7 +93,10 @@ impl Connection {
             pending: VecDeque::new(),
             newest: None,
             rooms: BTreeSet::new(),
+            began: 0,
+            joins: BTreeMap::new(),
             is_replaying: false,
+            cursor: None,
             last_message: Cell::default(),
         }
     }
@@ -112,9 +125,14 @@ impl Connection {
         if !self.is_served(world) || !self.reply(world) {
             return false;
         }
+        if world.settings.has_slow_reader && self.unread_bytes() > OUTBOX_BYTES_MAX {
+            self.wire.borrow_mut().to_client.bytes.truncate(REPLAY_BYTES_MAX);
+            return false;
+        }
         let mut input = std::mem::take(&mut self.input);
         let before = input.len();
-        let has_more = self.wire.borrow_mut().to_node.deliver(&mut input, world.now, &mut world.rng);
+        let has_more =
+            self.wire.borrow_mut().to_node.deliver(&mut input, usize::MAX, world.now, &mut world.rng);
         self.input_bytes += input.len() - before;
         let (mut decoder, mut is_listening) = (RequestDecoder::new(1024), true);
         while is_listening && let Some((request, len)) = decoder.decode(&input).expect("it is RESP") {
@@ -199,6 +217,15 @@ impl Connection {
             ["SESSION", ..] => {
                 let [secret, generation, first, first_new] = [1, 2, 3, 4].map(|at| number(words[at]));
                 self.numbering = Some(Numbering::new(SessionStart { secret, generation, first, first_new }));
+                self.began = world.local(self.host);
+            }
+            ["JOINED", ref joins @ ..] => {
+                let time = |micros| self.began.saturating_sub(1000 * number(micros));
+                self.joins = joins.chunks(3).map(|join| (join[1].to_owned(), time(join[2]))).collect();
+            }
+            ["SUBSCRIBE", "CHANNELS", "0", ..] => {
+                self.is_replaying = false;
+                self.tell_position(&world.hosts[self.host].running().exchange.position());
             }
             ["SUBSCRIBE", "MORE", ref names @ ..] => self.restore(names),
             ["SUBSCRIBE", "COMPLETE", "POSITION", ref position @ ..] => {
@@ -282,46 +309,65 @@ impl Connection {
         self.is_replaying = true;
     }
 
+    /// Returns false while the replay is not over.
     fn replay(&mut self, position: &[&str], is_strict: bool, world: &mut World) -> bool {
         let (stamps, names) = position[2..].split_at(2 * number(position[1]) as usize);
         self.restore(names);
         let seen = stamps.chunks(2).map(stamp).collect();
-        let mut cursor = Cursor::from(Position { epoch: number(position[0]), seen });
-        let (mut gaps, mut labels) = (0, Vec::new());
-        let end = loop {
+        let first = Cursor::from(Position { epoch: number(position[0]), seen });
+        let mut cursor = self.cursor.take().unwrap_or(first);
+        while self.unread_bytes() <= REPLAY_BYTES_MAX {
+            let is_first = !cursor.has_begun;
             let recent = world.recent(self.host, &mut cursor);
             if recent.is_early {
-                return false;
+                break;
             }
-            gaps += recent.gaps.len();
-            for (stamp, frame) in recent.frames {
-                labels.push(Label {
-                    stamp,
-                    publication: PublishRef::of_frame(&frame).expect("it was sent").publication,
+            if is_strict && is_first && !recent.gaps.is_empty() {
+                self.push_position("carillon-after-gap", &recent.after_gaps.expect("there are gaps"));
+                self.write(|reply| reply.error(GapError { origins: Some(recent.gaps.len() as u64) }.text()));
+                return true;
+            }
+            for gap in &recent.gaps {
+                self.push("carillon-gap", 3, |push| {
+                    write_stamp(push, &Stamp { origin: gap.origin, number: gap.first });
+                    push.null();
                 });
             }
-            if let Some(end) = recent.end {
-                break end;
+            let mut frames = recent.frames.into_iter();
+            while self.unread_bytes() <= REPLAY_BYTES_MAX
+                && let Some(RecentFrame { stamp, frame, arrived_ns }) = frames.next()
+            {
+                let publication = PublishRef::of_frame(&frame).expect("it was sent").publication;
+                let joined = publication.and_then(|publication| self.joins.get(room_of(publication.number)));
+                if joined.is_none_or(|joined| *joined <= arrived_ns) {
+                    self.send(&Label { stamp, publication });
+                }
             }
-        };
-        let numbers = labels.iter().filter_map(|label| Some(label.publication?.number));
-        self.wire.borrow_mut().offered = numbers.max().unwrap_or(0);
-        if gaps > 0 && is_strict {
-            self.write(|reply| {
-                reply.error(carillon_proto::gap::GapError { origins: Some(gaps as u64) }.text());
-            });
-            return true;
+            if let Some(end) = recent.end.filter(|_| frames.len() == 0) {
+                self.is_replaying = false;
+                self.tell_position(&end);
+                self.write(|reply| reply.simple("OK"));
+                return true;
+            }
+            cursor.next.extend(frames.rev().map(|RecentFrame { stamp, .. }| (stamp.origin, stamp.number)));
         }
-        self.is_replaying = false;
-        labels.iter().for_each(|label| self.deliver(label));
-        self.tell_position(&end);
-        self.write(|reply| reply.simple("OK"));
-        true
+        self.cursor = Some(cursor);
+        false
+    }
+
+    fn unread_bytes(&self) -> usize {
+        self.wire.borrow().to_client.bytes.len()
     }
 
     pub(super) fn deliver(&self, label: &Label) {
+        if !self.is_replaying {
+            self.send(label);
+        }
+    }
+
+    fn send(&self, label: &Label) {
         let Some(Publication { publisher, number }) = label.publication else { return };
-        if self.is_replaying || !self.rooms.contains(room_of(number)) {
+        if !self.rooms.contains(room_of(number)) {
             return;
         }
         let is_next = self.last_message.replace(Some(*label)).is_some_and(|last| last.next() == *label);
@@ -354,7 +400,11 @@ impl Connection {
     }
 
     fn tell_position(&self, position: &Position) {
-        self.push("carillon-position", 2, |push| {
+        self.push_position("carillon-position", position);
+    }
+
+    fn push_position(&self, name: &str, position: &Position) {
+        self.push(name, 2, |push| {
             push.integer(position.epoch);
             push.array(2 * position.seen.len());
             position.seen.iter().for_each(|stamp| write_stamp(push, stamp));

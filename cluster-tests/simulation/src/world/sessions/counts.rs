@@ -5,7 +5,7 @@ use carillon_hub::{SubscriptionKind::Channel, subscription_digest};
 use carillon_mesh::{NodeIncarnation, View};
 use carillon_proto::{
     peer::{Counts, SubscribedSessions, SubscriberRecord, SubscriberRecords},
-    session::{MOVE_TIME_MAX, STRANDED_TIME_MAX},
+    session::{ABSENCE_MAX, MOVE_TIME_MAX},
 };
 use fastrand::Rng;
 
@@ -65,9 +65,9 @@ impl Counter {
             match self.answer(member, round.wants_roster, world).filter(|_| rng.u32(..4) == 0) {
                 None => round.unanswered.push(member),
                 Some(answer) if answer.is_gone => self.census.note_gone(member, now),
-                Some(answer) => {
-                    let stranded = self.census.stranded(Channel, &[room_of(0).into()], now);
-                    round.answers.push((member, Counts { stranded, ..answer }));
+                Some(mut answer) => {
+                    self.census.add_stranded(&mut answer, Channel, &[room_of(0).into()], now);
+                    round.answers.push((member, answer));
                 }
             }
         }
@@ -76,7 +76,7 @@ impl Counter {
             return Ok(());
         }
         let is_stranded = self.recorded.is_some_and(|(member, _, at)| {
-            world.serving_host(member).is_none() && now < at + STRANDED_TIME_MAX.as_nanos() as Nanos
+            world.serving_host(member).is_none() && now < at + ABSENCE_MAX.as_nanos() as Nanos
         });
         match self.census.sum(1, round.began, &round.answers).as_deref() {
             Some([1]) => world.judge.tally.counts += 1,
@@ -132,7 +132,7 @@ impl Counter {
             session: SESSION,
             generation,
             names: vec![subscription_digest(Channel, Some(room_of(0).as_bytes()))],
-            is_stranded: false,
+            ..SubscriberRecord::default()
         };
         let all = world.connections_at(host).filter_map(Connection::generation_of_subscriber).map(record);
         world.hosts[host].pause.since().is_none().then(|| Counts {

@@ -3,6 +3,7 @@
 mod applications;
 mod connection;
 mod counts;
+mod pace;
 mod wire;
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, rc::Rc, time::Duration};
@@ -20,6 +21,7 @@ use self::{
     applications::{Application, Facts, Subscriber},
     connection::Connection,
     counts::Counter,
+    pace::Pace,
     wire::{Link, Wire, Wires},
 };
 use super::{Happening, SETTLING, World};
@@ -68,6 +70,8 @@ pub(super) struct Sessions {
     connections: Vec<Connection>,
     counter: Counter,
     facts: Facts,
+    /// That of the subscriber. It outlasts its connections.
+    pace: Pace,
     /// The generation of the connection on which each message was published.
     generations: BTreeMap<(Origin, u64), u64>,
     /// The newest generation from which a host has delivered a publication, since it began to serve at that time.
@@ -85,7 +89,7 @@ impl Sessions {
         let publications = Publications::shared(usize::MAX);
         let client = |(id, application)| Client::new(application, Numbers::new(id, id), publications.clone());
         let clients = (1..).zip(all).map(client).collect();
-        let (connections, counter, facts, generations, delivered) = Default::default();
+        let (connections, counter, facts, pace, generations, delivered) = Default::default();
         Self {
             start: Instant::now(),
             clients,
@@ -93,6 +97,7 @@ impl Sessions {
             connections,
             counter,
             facts,
+            pace,
             generations,
             delivered,
         }
@@ -134,11 +139,17 @@ impl World {
             let commands = client.application.speak(facts, &mut self.rng);
             for line in commands.lines() {
                 let request = encode(&line.split(' ').collect::<Vec<_>>());
-                client.session.push(Command::encoded(request, &mut RequestDecoder::new(1024)));
+                let mut command = Command::encoded(request, &mut RequestDecoder::new(1024));
+                command.came = Some(self.sessions.start + Duration::from_nanos(now));
+                client.session.push(command);
             }
         }
         let (mut output, mut decoder) = (Buffer::default(), ValueDecoder::new(usize::MAX));
-        let result = self.poll_sidecar(client, &mut output);
+        let is_slow = self.settings.has_slow_reader
+            && now < faults_end
+            && matches!(client.application, Application::Subscriber(_));
+        let read_bytes = if is_slow { self.sessions.pace.bytes(now, &mut self.rng) } else { usize::MAX };
+        let result = self.poll_sidecar(client, &mut output, read_bytes);
         while let Some((value, len)) = decoder.decode(&output).map_err(|error| error.to_string())? {
             self.judge.tally.through_sidecar += 1;
             self.trace.mix(len as u64);
@@ -149,19 +160,23 @@ impl World {
             (Ok(()), _) => {}
             (Err(CloseReason::Gap), Application::Subscriber(subscriber)) => {
                 trace_line!(self.trace, now, 0, "a gap closes {subscriber:?}");
-                if client.wire.borrow().is_intact() {
-                    subscriber.check_gap(client.wire.borrow().offered)?;
-                }
-                let application = Application::Subscriber(Subscriber::default());
+                let position = client.session.position_after_gap().cloned();
+                let application = Application::Subscriber(Subscriber::after_gap(position.is_some()));
                 *client =
                     Client::new(application, client.session.numbers(), self.sessions.publications.clone());
+                position.into_iter().for_each(|position| client.session.inherit(position));
             }
             (Err(reason), _) => return Err(format!("the sidecar closes {client:?}: {}", reason.meaning())),
         }
         Ok(())
     }
 
-    fn poll_sidecar(&mut self, client: &mut Client, output: &mut Buffer) -> Result<(), CloseReason> {
+    fn poll_sidecar(
+        &mut self,
+        client: &mut Client,
+        output: &mut Buffer,
+        read_bytes: usize,
+    ) -> Result<(), CloseReason> {
         let (now, start, rng) = (self.now, self.sessions.start, self.rng.fork());
         let connect = &mut || {
             let host = self.rng.usize(..self.hosts.len());
@@ -174,10 +189,10 @@ impl World {
             Some(Greeted { link, needs_login: false, period: Some(period), sent_bytes: 0 })
         };
         client.failover.poll(&mut Turn {
-            io: Wires { now, rng, connect },
+            io: Wires { now, rng, read_bytes, connect },
             session: &mut client.session,
             output,
-            output_bytes_max: usize::MAX,
+            output_bytes_max: if read_bytes == 0 { 0 } else { usize::MAX },
             has_client_left: false,
             is_last: false,
             now: start + Duration::from_nanos(now),

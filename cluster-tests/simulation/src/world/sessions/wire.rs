@@ -18,7 +18,7 @@ pub(super) struct Direction {
 
 impl Direction {
     /// Moves what arrives now, which can end within a value. Returns false at the end of the stream.
-    pub(super) fn deliver(&mut self, to: &mut Buffer, now: Nanos, rng: &mut Rng) -> bool {
+    pub(super) fn deliver(&mut self, to: &mut Buffer, bytes_max: usize, now: Nanos, rng: &mut Rng) -> bool {
         if now < self.stalled_until {
             return true;
         }
@@ -26,7 +26,7 @@ impl Direction {
             return !self.is_closed;
         }
         let len = if rng.u32(..4) == 0 { rng.usize(..self.bytes.len()) } else { self.bytes.len() };
-        to.push(self.bytes.drain(..len).as_slice());
+        to.push(self.bytes.drain(..len.min(bytes_max)).as_slice());
         true
     }
 }
@@ -37,17 +37,9 @@ pub(super) struct Wire {
     pub(super) to_client: Direction,
     /// The client's end is gone. The node still gets what was on its way.
     pub(super) is_reset: bool,
-    /// The last message that the node had at the latest request for a replay.
-    pub(super) offered: u64,
 }
 
 impl Wire {
-    pub(super) fn is_intact(&self) -> bool {
-        !self.is_reset
-            && !self.to_client.is_closed
-            && self.to_client.stalled_until.max(self.to_node.stalled_until) == 0
-    }
-
     pub(super) fn strike(&mut self, now: Nanos, rng: &mut Rng) {
         let until = if rng.bool() { Nanos::MAX } else { now + rng.u64(..4 * SECOND) };
         let ways = rng.u32(..4);
@@ -103,6 +95,8 @@ impl NodeLink for Link {
 pub(super) struct Wires<'a> {
     pub(super) now: Nanos,
     pub(super) rng: Rng,
+    /// How much the application takes in this turn.
+    pub(super) read_bytes: usize,
     pub(super) connect: &'a mut dyn FnMut() -> Option<Greeted<Link>>,
 }
 
@@ -117,7 +111,8 @@ impl NodeNetwork for Wires<'_> {
 
     fn read(&mut self, link: &mut Link) -> Poll<io::Result<()>> {
         let (mut wire, before) = (link.wire.borrow_mut(), link.input.len());
-        if wire.is_reset || !wire.to_client.deliver(&mut link.input, self.now, &mut self.rng) {
+        if wire.is_reset || !wire.to_client.deliver(&mut link.input, self.read_bytes, self.now, &mut self.rng)
+        {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         if link.input.len() > before { Poll::Ready(Ok(())) } else { Poll::Pending }
