@@ -3,6 +3,7 @@
 
 #![allow(clippy::missing_panics_doc, reason = "a failed expectation is a failed test")]
 
+pub mod applications;
 mod authority;
 mod burst;
 mod cable;

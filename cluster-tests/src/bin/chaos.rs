@@ -10,6 +10,7 @@ use std::{
 
 use carillon_cluster_tests::{
     ClusterSettings,
+    applications::{Plan, Trial},
     chaos::{Chaos, ChaosSettings},
     seed,
 };
@@ -33,6 +34,9 @@ struct Options {
     /// Include partitions of 45 to 75 seconds; a run of ten minutes or more always does.
     #[arg(long)]
     long_cuts: bool,
+    /// Let the applications fail instead, for 1 to 120 seconds each, beside one Redis. Each trial takes the next seed.
+    #[arg(long)]
+    applications: bool,
     /// Continue after a violation.
     #[arg(long)]
     keep_going: bool,
@@ -48,11 +52,33 @@ impl Options {
     }
 }
 
+/// The longest fault of an application.
+const TRIAL_TIME: Duration = Duration::from_secs(120);
+
+fn try_applications(first_seed: u64, time: Duration, keeps_going: bool) -> ExitCode {
+    let (start, time_of_one, mut violations) = (Instant::now(), time.min(TRIAL_TIME), 0);
+    for seed in (first_seed..u64::MAX).take_while(|_| start.elapsed() < time) {
+        println!("chaos --applications --seconds {} --seed {seed}", time_of_one.as_secs());
+        let Some(trial) = Trial::run(Plan::random(seed, time_of_one)) else { return ExitCode::FAILURE };
+        let found = trial.violations();
+        println!("{trial}{}", found.join("\n"));
+        violations += found.len();
+        if violations > 0 && !keeps_going {
+            break;
+        }
+    }
+    println!("{violations} violations");
+    if violations == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn main() -> ExitCode {
     carillon_not_checked::allow_skips_without_list();
     let options = Options::parse();
     let seed = options.seed.unwrap_or_else(seed);
     let time = Duration::from_secs(options.seconds);
+    if options.applications {
+        return try_applications(seed, time, options.keep_going);
+    }
     let mut settings = ChaosSettings::of(options.nodes, seed, time);
     settings.shards = options.shards;
     settings.has_long_cuts |= options.long_cuts;
