@@ -107,6 +107,8 @@ interface Name {
   rejections: number;
   /** The name has been added to a replay. If the node refuses it, the next replay is without it. */
   hasJoined: boolean;
+  /** When the application has first asked for it, by `performance.now()`. */
+  readonly addedAt: number;
   /** The callers whose change is not sent yet. */
   waiting: Settled[];
 }
@@ -306,7 +308,7 @@ export class Subscriptions {
     return batch;
   }
 
-  /** Subscribes to the names that were added during the failure, and then resumes. The replay thus includes their messages. */
+  /** Subscribes to the names that were added during the failure, and then resumes. The replay thus includes their messages since then. */
   #join(interrupted: Name[], connection: Connection): void {
     const added = [...this.#due].filter((name) => !name.isInterrupted && !name.hasJoined);
     if (added.length === 0 || !connection.hasSession) return this.#resume(interrupted);
@@ -319,6 +321,8 @@ export class Subscriptions {
       const joined = added.map((name) => this.#names.get(name.key) ?? name);
       const callers = joined.flatMap((name) => name.waiting.splice(0));
       for (const name of joined) this.#names.set(name.key, Object.assign(name, { isInterrupted: true }));
+      // A node of 0.4.0 rejects this, and sends the earlier messages, too.
+      for (const words of joinTimes(added)) connection.send(words, () => {});
       this.#resume([...interrupted.filter((name) => name.isWanted), ...joined]);
       // ioredis must have the confirmations before the messages.
       for (const done of callers) done();
@@ -570,6 +574,7 @@ function newName(kind: Kind, name: Word, key: string): Name {
     isSuspect: false,
     rejections: 0,
     hasJoined: false,
+    addedAt: performance.now(),
     waiting: [],
   };
 }
@@ -602,6 +607,15 @@ function inBatches(names: Name[], last: Word[]): Word[][] {
     const isLast = index + BATCH_MAX >= names.length;
     commands.push(['CARILLON', 'SUBSCRIBE', ...(isLast ? last : ['MORE']), ...numbered(names.slice(index, index + BATCH_MAX))]);
   }
+  return commands;
+}
+
+/** The commands that tell a node how long ago these names were added. It has just begun the session. */
+function joinTimes(names: Name[]): Word[][] {
+  const now = performance.now();
+  const times = names.map(({ kind, name, addedAt }) => [WORDS[kind].numbered, name, String(Math.ceil(1000 * (now - addedAt)))]);
+  const commands: Word[][] = [];
+  for (let at = 0; at < times.length; at += BATCH_MAX) commands.push(['CARILLON', 'JOINED', ...times.slice(at, at + BATCH_MAX).flat()]);
   return commands;
 }
 

@@ -101,13 +101,16 @@ describe('moves', { concurrency: true }, () => {
     }
   });
 
-  test('a room that is joined during a hang misses nothing', async (t) => {
+  test('a room that is joined during a hang begins at the join', async (t) => {
     const proxy = await Proxy.start(t, broker.port);
     const client = new Redis({ Connector: connectorTo(proxy.address, OPTIONS) });
     t.after(() => client.disconnect());
     await client.subscribe('lobby');
     proxy.loseCommands();
     proxy.holdReplies();
+    await broker.command('PUBLISH', 'room', 'before');
+    // A node knows the time of the join only to a round trip.
+    await pause(500);
     const heard = Promise.all([once(client, 'message'), client.subscribe('room')]);
     await broker.command('PUBLISH', 'room', 'early');
     assert.deepEqual(await within('the message', heard, WAIT_MS_MAX), [['room', 'early'], 2]);

@@ -41,13 +41,17 @@ async fn a_request_says_whether_it_was_sent_before_an_outage() {
     assert!(client.request(["incr", "k"]).await.expect_err("no node").is_unsent());
 }
 
-#[tokio::test]
-async fn a_room_that_is_joined_during_a_hang_misses_nothing() {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_room_that_is_joined_during_a_hang_begins_at_the_join() {
     let (node, cable, client) = start(PATIENCE).await;
     let mut lobby = client.subscribe(["lobby"]).await.expect("may");
-    cable.drop_requests();
+    cable.hold_requests();
     cable.drop_replies();
-    let (room, _) = tokio::join!(client.subscribe(["room"]), async {
+    Wire::connect(node.addr).say("publish room before");
+    // A node knows the time of the join only to a round trip.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    let (room, _) = tokio::join!(biased; client.subscribe(["room"]), async {
+        cable.wait_for_requests(&["room"]);
         Wire::connect(node.addr).say("publish room early")
     });
     assert_eq!(message(&mut room.expect("it moves")).await, "early");
