@@ -105,6 +105,10 @@ impl World {
         let is_final = self.hosts[host].running().leaves_for_good == Some(true);
         let local = self.local(host);
         self.hosts[host].saved = self.hosts[host].running().exchange.save(local);
+        if self.settings.exchange.recent.bytes_max == 0 {
+            // The operator has turned the history off, so a stop loses as much as a crash.
+            self.judge.crashed(self.hosts[host].id);
+        }
         self.end_process(host);
         if is_final && is_confirmed {
             self.forget_disk(host);

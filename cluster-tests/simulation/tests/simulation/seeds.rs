@@ -245,6 +245,12 @@ fn a_copy_is_recognised_after_a_long_absence() {
     assert_kept(Mode::Sessions, 1163);
 }
 
+/// Most nodes stopped in order, and saved nothing because the history was off.
+#[test]
+fn stops_without_a_history_excuse_a_gap() {
+    assert_kept(Mode::Sessions, 282);
+}
+
 /// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
 /// three voters while the origin was still in the view.
 #[test]
