@@ -99,8 +99,8 @@ impl<T> Exchange<T> {
         recent
     }
 
-    /// The position before the first view without the origins of these gaps, if they have just left. Publishers have held messages
-    /// during the outage, and have sent them before the subscribers know of the gap.
+    /// If the origins of these gaps have just left: the position at which the first view without them began. Publishers have held messages
+    /// during the outage, and have sent them before the subscribers learn of the gap.
     ///
     /// All origins continue at the same order, so no publisher's messages have a hole from there on.
     fn after_crash(&self, gaps: &[Gap], cursor: &Cursor, now: Nanos) -> Option<Position> {

@@ -207,7 +207,7 @@ fn wrong_settings_are_explained_without_their_passwords() {
             ],
             "--ca-file is missing",
         ),
-        (&[("CARILLON_TO", &to), ("CARILLON_PATIENCE_S", "0")], "from 1 to 50"),
+        (&[("CARILLON_TO", &to), ("CARILLON_PATIENCE_S", "0")], "from 1 to 900"),
     ] {
         let ended = run(&["sidecar", "--client-addr", "127.0.0.1:0"], variables, b"");
         assert!(
