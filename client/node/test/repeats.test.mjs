@@ -100,6 +100,7 @@ for (const [server, name, create] of ['carillon', 'redis'].flatMap((server) => O
 
     test('events of the Streams adapter are stored once', async (t) => {
       const { proxy, client } = await open(t);
+      const copies = t.mock.method(client, 'duplicate').mock;
       const { adapter } = new Server({ adapter: createAdapter(client, { blockTimeInMs: 50 }) }).of('/');
       // All are equal, and they need several pages of the search.
       const emit = (count) => Array.from({ length: count }, () => adapter.publishAndReturnOffset({ type: 3, data: { packet: {}, opts: {} } }));
@@ -117,7 +118,8 @@ for (const [server, name, create] of ['carillon', 'redis'].flatMap((server) => O
         assert.deepEqual(ids, (await client.xrange('socket.io', '-', '+')).map(([id]) => id));
       } finally {
         adapter.close();
-        await eventually('the reader has ended', async () => !/cmd=xread/.test(await broker.command('CLIENT', 'LIST')));
+        // Its reader ends after the next reply, and would wait for that if the proxy were gone.
+        await eventually('its connections have ended', () => copies.calls.every(({ result }) => result.status === 'end'));
       }
     });
 
