@@ -6,15 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from '@hocuspocus/extension-redis';
 import { HocuspocusProvider } from '@hocuspocus/provider';
 import { Server } from '@hocuspocus/server';
-import WebSocket from 'ws';
 import { Broker } from './lib/broker.mjs';
 import { installedVersion } from './lib/clients.mjs';
 import { Row } from './lib/results.mjs';
 import { eventually } from './lib/wait.mjs';
 
 const STORING_MS = 300;
-
-globalThis.WebSocket ??= WebSocket; // Node.js 20 has none
 
 const row = new Row({ package: '@hocuspocus/extension-redis', version: installedVersion('@hocuspocus/extension-redis') });
 const counted = (title, body) => test(title, row.counts(title, body));

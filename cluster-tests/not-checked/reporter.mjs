@@ -7,13 +7,10 @@ import { fileURLToPath } from 'node:url';
 
 const RECORDER = fileURLToPath(new URL('../not-checked.sh', import.meta.url));
 
-/** Node 20 reports the tests that --test-name-pattern leaves out as skipped. */
-const NOT_SELECTED = 'test name does not match pattern';
-
 async function* recordSkips(events) {
   for await (const event of events) {
     const reason = ['test:pass', 'test:fail'].includes(event.type) && (event.data.skip || event.data.todo);
-    if (reason && reason !== NOT_SELECTED) {
+    if (reason) {
       const skip = /^([a-z-]+): (.*)/.exec(reason)?.slice(1) ?? [event.data.name, reason === true ? 'no reason given' : reason];
       const { status } = spawnSync(RECORDER, skip, { stdio: 'inherit' });
       if (status !== 0) process.exitCode = 1;

@@ -89,7 +89,7 @@ export class Proxy {
   }
 }
 
-/** Data that was sent before the end arrives before the end. A reset is forwarded as an end: Node.js 20 may hang at exit after `resetAndDestroy`. */
+/** Data that was sent before the end arrives before the end. A reset is forwarded as an end. */
 class Direction {
   isLossy = false;
   /** The writes and closes that wait for `release`. */

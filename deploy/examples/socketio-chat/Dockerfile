@@ -1,5 +1,5 @@
 # The chat demo, for deploy/compose.yaml and deploy/examples/kubernetes-chat.
-FROM docker.io/library/node:24-bookworm-slim
+FROM docker.io/library/node:26-bookworm-slim
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN npm ci --omit=dev && npm cache clean --force

@@ -14,7 +14,7 @@ spec:
     app.kubernetes.io/instance: carillon
 ---
 # The same nodes as one DNS name with the addresses of all ready pods. After a host has died, its pod stays behind the address of
-# the Service above for up to a minute; clients that try several addresses, such as Node.js 20 and newer, go on here at once.
+# the Service above for up to a minute; clients that try several addresses, such as Node.js, go on here at once.
 apiVersion: v1
 kind: Service
 metadata:

@@ -82,7 +82,7 @@ carillon.sub.pSubscribe('a*', () => {});
 modern.sub.psubscribe('a*');
 // @ts-expect-error: without `true` messages are strings
 await modern.sub.subscribe('news', (message) => message.readUInt8(0));
-// @ts-expect-error: there is no such event
-carillon.on('gone', () => {});
+// @ts-expect-error: this event has no argument
+carillon.on('resumed', (gap: Gap) => gap);
 
 export { error, ready, reason, value };

@@ -1,6 +1,6 @@
 // Whether a returning client is the same person. A browser keeps its private id when somebody else logs in. Pure.
 
-import crypto from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Socket } from '../socket-io.js';
 
 /** 96 bits. */
@@ -83,7 +83,8 @@ function digestOfFields(fields: [string, unknown][], replacer?: typeof requirePl
 
 function digestOf(value: unknown, replacer?: typeof requirePlain): string | undefined {
   try {
-    return sha256(JSON.stringify(typeof value === 'bigint' ? `${value}` : value, replacer)).slice(0, DIGEST_CHARS);
+    const text = JSON.stringify(typeof value === 'bigint' ? `${value}` : value, replacer);
+    return hash('sha256', text, 'base64url').slice(0, DIGEST_CHARS);
   } catch {
     return undefined;
   }
@@ -96,9 +97,4 @@ export function isPlain(value: object): boolean {
 function requirePlain(_key: string, value: unknown): unknown {
   if (typeof value === 'object' && value !== null && !isPlain(value)) throw new TypeError('not a plain value');
   return value;
-}
-
-/** `hash` is several times as fast, but needs Node.js 20.12. */
-function sha256(text: string): string {
-  return crypto.hash?.('sha256', text, 'base64url') ?? crypto.createHash('sha256').update(text).digest('base64url');
 }

@@ -36,8 +36,7 @@ export class Recovery {
   /** The client drops copies only while the broker numbers its messages. */
   readonly #passed = new Publications();
   readonly #cleaning = setInterval(() => this.#forgetOld(), COPY_MS).unref();
-  #start = () => {};
-  readonly #started = new Promise<void>((resolve) => (this.#start = resolve));
+  readonly #started = Promise.withResolvers<void>();
   #restarts = 0;
 
   constructor(parts: Omit<Context, 'progress' | 'calls'>) {
@@ -56,7 +55,7 @@ export class Recovery {
     this.keepers = new Keepers(context, { announce: (needs) => this.#announce(needs), found: () => void this.#validate() });
     this.own = new OwnSessions(context, report);
     this.#returns = new Returns(context, this.keepers, this.own, report);
-    this.arrivals = new Arrivals(context, this.own, this.#returns, this.#started);
+    this.arrivals = new Arrivals(context, this.own, this.#returns, this.#started.promise);
     peers.on('ended', (uid, at) => this.#serverEnded(uid, at));
     void this.#limitStart();
   }
@@ -68,7 +67,7 @@ export class Recovery {
       await pause(START_CHECK_MS, undefined, { ref: false });
       offline = wire.isConnected ? 0 : offline + 1;
     }
-    this.#start();
+    this.#started.resolve();
   }
 
   /** The suffix of the channel that reaches all keepers. Their pattern matches `ROOMS`, and no room has an empty name there. */
@@ -100,7 +99,7 @@ export class Recovery {
     // The report that a session has ended may be lost.
     if (restarts > 1) this.#report({ isAll: true });
     this.own.restart();
-    this.#start();
+    this.#started.resolve();
   }
 
   /** Returns a promise if this server must first pass on its state as a keeper. */
