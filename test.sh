@@ -14,7 +14,7 @@ usage='./test.sh           the part usual
 ./test.sh PART...   only these:
 
   quick       format, linters, type checks, clippy, unit tests, doctests, 20 seeds; needs no root and no apt
-  lint        the static checks of quick, documentation, cargo-deny, the workflow, the oldest Rust, fuzz targets, macOS
+  lint        the static checks of quick, documentation, cargo-deny, the workflow, fuzz targets, macOS
   unit        the tests of all libraries, the simulation, and the instructions of the hot path
   cluster     the release binary as one node and as a cluster, beside Redis and Valkey; chaos; a rolling upgrade
   clients     the Node client, and real client packages from npm, PyPI, crates.io and Debian
@@ -171,14 +171,6 @@ fuzz_targets() {
   cargo clippy --locked --package carillon-fuzz --no-deps --target-dir target/fuzz-lint -- -D warnings
 }
 
-oldest_rust() {
-  step 'the oldest supported Rust'
-  has_tool oldest-rust || return 0
-  # The binary depends on every library but the driver for socketioxide, which declares a newer Rust.
-  PATH=$PWD/target/tools/oldest-rust/bin:$PATH cargo check --locked --no-default-features --target-dir target/oldest-rust \
-    --package carillon --package carillon-node
-}
-
 # The build of the tests cannot show this, because cargo gives a crate all features that any other one wants.
 without_admin() {
   step 'the library without its feature admin'
@@ -286,7 +278,6 @@ lint() {
   dependencies
   workflow
   documentation
-  oldest_rust
   other_builds
 }
 
@@ -385,7 +376,7 @@ usual() {
   wait_for_background
 
   left_to_release long-tests 'those of cluster-tests/long-tests.txt'
-  left_to_release other-parts 'the parts browser and packages, cargo doc, the oldest Rust, the unit under systemd, compose.yaml'
+  left_to_release other-parts 'the parts browser and packages, cargo doc, the unit under systemd, compose.yaml'
 }
 
 release() {
@@ -394,7 +385,6 @@ release() {
   release_build
   test_build
   documentation
-  oldest_rust
   other_builds
   static_binary
   without_kubernetes

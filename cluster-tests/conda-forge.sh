@@ -14,8 +14,7 @@ case ${1:-} in
   etcd) packages=(etcd) ;;
   actionlint) packages=(actionlint=1.7) ;;
   cargo-deny) packages=(cargo-deny) ;;
-  oldest-rust) packages=("rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)") ;;
-  macos-rust) packages=(rust=1.94 rust-std-aarch64-apple-darwin=1.94 zig) ;;
+  macos-rust) packages=(rust=1.96 rust-std-aarch64-apple-darwin=1.96 zig) ;;
   *)
     echo "unknown name '${1:-}': see the list in $0" >&2
     exit 64

@@ -17,4 +17,7 @@ chmod +x "$folder/cc"
 
 export PATH=$PWD/target/tools/macos-rust/bin:$PATH ZIG_GLOBAL_CACHE_DIR=$folder/zig ZIG_LOCAL_CACHE_DIR=$folder/zig
 export CC_aarch64_apple_darwin=$folder/cc AR_aarch64_apple_darwin='zig ar' RUSTFLAGS='-D warnings'
-cargo check --locked --target aarch64-apple-darwin --target-dir "$folder" --package carillon --package carillon-node "$@"
+# conda-forge's Rust for macOS is older than the one that Cargo.toml requires, so it must unlock what has become stable since.
+export RUSTC_BOOTSTRAP=1
+RUSTFLAGS+=' -A unused-features -Z crate-attr=feature(never_type,result_option_map_or_default,uint_bit_width)'
+cargo check --locked --ignore-rust-version --target aarch64-apple-darwin --target-dir "$folder" --package carillon --package carillon-node "$@"

@@ -6,7 +6,7 @@
 # It contains the binary, public authorities, and sh, cat, grep and stat with their libraries. It has no package manager.
 # The binary is the dynamic one, because these programs need glibc anyway.
 
-FROM docker.io/library/rust:1.90-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /build
 COPY . .
 RUN cargo build --profile dist --locked --package carillon --bin carillon \

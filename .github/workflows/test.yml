@@ -44,7 +44,7 @@ jobs:
           echo "RUSTUP_TOOLCHAIN=$version" >> "$GITHUB_ENV"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
       - uses: actions/setup-python@v6
         with:

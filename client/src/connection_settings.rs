@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Stands for "never". Later deadlines would overflow the clock.
-pub(crate) const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(crate) const NEVER: Duration = Duration::from_hours(8760);
 
 /// Lower limit for the silence timeout: with less, connections to other machines would be lost repeatedly.
 const SILENCE_TIME_MIN: Duration = Duration::from_millis(100);

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Longest silence that can be set: an infinite duration would overflow the clock.
-const SILENCE_CEILING: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const SILENCE_CEILING: Duration = Duration::from_hours(8760);
 
 /// Drives a connection. Nothing happens on it unless [`run`](Self::run) is polled.
 pub(crate) struct Driver {

@@ -142,5 +142,5 @@ impl ClientError {
 }
 
 fn told(last: Option<&Arc<ConnectError>>) -> String {
-    last.map(|last| format!("; last: {last}")).unwrap_or_default()
+    last.map_or_default(|last| format!("; last: {last}"))
 }

@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use tempfile::TempDir;
 
 /// Far longer than any test takes.
-const VALID_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+const VALID_FOR: Duration = Duration::from_hours(24);
 
 /// A certificate authority, and a folder for the certificates that it signs.
 #[derive(Debug)]

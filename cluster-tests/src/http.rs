@@ -23,7 +23,7 @@ pub fn get_with(
 ) -> Option<(u16, String)> {
     let mut socket = TcpStream::connect_timeout(&addr, within).ok()?;
     socket.set_read_timeout(Some(within)).ok()?;
-    let token = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let token = token.map_or_default(|token| format!("Authorization: Bearer {token}\r\n"));
     let request = format!("GET {path} HTTP/1.0\r\nHost: {addr}\r\n{token}Connection: close\r\n\r\n");
     socket.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();

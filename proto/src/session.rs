@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a client may be without a network and lose nothing. TCP gives a client of Redis about as long.
-pub const PATIENCE: Duration = Duration::from_secs(900);
+pub const PATIENCE: Duration = Duration::from_mins(15);
 
 /// How long an absent subscriber counts after its last sign of life. By then Socket.IO has dropped the browsers of its server, and
 /// Kubernetes has given up its host.

@@ -21,8 +21,8 @@ impl PasswordHash {
         if hex.len() != 2 * hash.len() {
             return None;
         }
-        for (byte, digits) in hash.iter_mut().zip(hex.chunks_exact(2)) {
-            *byte = digit(digits[0])? << 4 | digit(digits[1])?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(hex.as_chunks().0) {
+            *byte = digit(high)? << 4 | digit(low)?;
         }
         Some(Self(hash))
     }

@@ -56,7 +56,7 @@ async fn resolve_hosts(hosts: Vec<String>, found: &mut Found) {
 pub(super) async fn resolve_one(name: &str) -> Result<SocketAddr, PeerError> {
     let mut found = resolve(&[name.to_owned()]).await;
     found.addrs.pop_first().ok_or_else(|| {
-        let reason = found.unresolved.pop().map(|(_, reason)| reason).unwrap_or_default();
+        let reason = found.unresolved.pop().map_or_default(|(_, reason)| reason);
         PeerError::NoAddress { name: name.to_owned(), reason }
     })
 }

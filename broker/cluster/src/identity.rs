@@ -55,7 +55,7 @@ impl Identity {
     /// Makes the data folder of a member that of a new cluster with the same keys and users. That cluster replaces the member's,
     /// and any successor of which the member knows.
     pub async fn rescue(disk: &Disk, member: Member) -> Result<Self, DiskError> {
-        let own = Self::load(disk)?.map(|own| own.cluster_id).unwrap_or_default();
+        let own = Self::load(disk)?.map_or_default(|own| own.cluster_id);
         let latest = stored_successor(disk)?.filter(|other| cluster_id::replaces(other, &own)).unwrap_or(own);
         let cluster_id = cluster_id::after_rescue(&latest, unix_ms(), rand::random());
         let identity = Self { cluster_id, node: 1, own_data: None };

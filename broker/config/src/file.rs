@@ -131,7 +131,7 @@ fn advice(key: &str, value: &DeValue<'_>) -> String {
     if key == CONFIG {
         return ": a file cannot name another".to_owned();
     }
-    nearest(key).map(|row| format!("; did you mean '{}'?", row.name)).unwrap_or_default()
+    nearest(key).map_or_default(|row| format!("; did you mean '{}'?", row.name))
 }
 
 /// The setting that a misspelled key or variable probably means.

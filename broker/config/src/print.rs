@@ -155,8 +155,8 @@ pub fn reference() -> String {
         for row in rows {
             let default = row.show(&defaults);
             let default = if default.is_empty() { default } else { format!("`{default}`") };
-            let contents = row.contents_variable().map(|name| format!(", `{name}`")).unwrap_or_default();
-            let allowed = row.narrowed.map(|values| format!(" Allowed: {values}.")).unwrap_or_default();
+            let contents = row.contents_variable().map_or_default(|name| format!(", `{name}`"));
+            let allowed = row.narrowed.map_or_default(|values| format!(" Allowed: {values}."));
             let live = if row.is_live { " **Live.**" } else { "" };
             let cells =
                 [format!("`--{}`{contents}", row.name), default, format!("{}{allowed}{live}", row.help())];

@@ -89,7 +89,7 @@ impl Table {
         let positions = self.entries_from(0).map(|(_, key, _)| position(&key)).chain([position(new)]);
         let (mut by_bits, mut keys) = ([0_usize; u32::BITS as usize + 1], 0);
         for at in positions.inspect(|_| keys += 1).flatten() {
-            by_bits[(usize::BITS - at.leading_zeros()) as usize] += 1;
+            by_bits[at.bit_width() as usize] += 1;
         }
         let (mut len, mut in_array, mut below) = (0, 0, 0);
         for (bits, count) in by_bits.into_iter().enumerate() {

@@ -3,7 +3,6 @@
 
 use std::{
     collections::VecDeque,
-    convert::Infallible,
     fmt,
     future::Future as _,
     io,
@@ -84,7 +83,7 @@ pub(super) struct Connections {
     listener: TcpListener,
     most: usize,
     /// The oldest first, each with whether it is a transfer. Dropping a sender ends its connection.
-    open: VecDeque<(oneshot::Sender<Infallible>, Arc<AtomicBool>)>,
+    open: VecDeque<(oneshot::Sender<!>, Arc<AtomicBool>)>,
 }
 
 impl Connections {
@@ -120,7 +119,7 @@ impl Listener for Connections {
 pub(super) struct Connection {
     stream: TcpStream,
     time: Pin<Box<Sleep>>,
-    taken: oneshot::Receiver<Infallible>,
+    taken: oneshot::Receiver<!>,
     is_transfer: Arc<AtomicBool>,
     last_progress: Instant,
     is_over: bool,

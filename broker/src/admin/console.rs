@@ -3,7 +3,7 @@
 //! The page is part of the binary and loads nothing from other sites. It needs no token, because it contains
 //! no data. The stream needs the token.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -78,5 +78,5 @@ fn events<S: Source>(source: Arc<S>, place: OwnedSemaphorePermit) -> Response {
         let event = Event::default().data(source.console().await.to_string());
         Some((event, (source, place, ticks)))
     });
-    Sse::new(events.take(EVENTS_MAX).map(Ok::<_, Infallible>)).into_response()
+    Sse::new(events.take(EVENTS_MAX).map(Ok::<_, !>)).into_response()
 }

@@ -1,6 +1,6 @@
 //! The routes that read all messages, or read or replace all keys and users.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Json, Router,
@@ -161,7 +161,6 @@ async fn trace<S: Data>(
 }
 
 fn streamed(content_type: &'static str, mut parts: mpsc::Receiver<Vec<u8>>) -> Response {
-    let body =
-        stream::poll_fn(move |context| parts.poll_recv(context).map(|next| next.map(Ok::<_, Infallible>)));
+    let body = stream::poll_fn(move |context| parts.poll_recv(context).map(|next| next.map(Ok::<_, !>)));
     ([(CONTENT_TYPE, content_type)], Body::from_stream(body)).into_response()
 }

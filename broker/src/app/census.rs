@@ -162,7 +162,7 @@ impl Census for ClusterCensus {
     }
 
     fn script(&self, digest: String) -> FutureAnswer<Option<Bytes>> {
-        let links = lock(&self.cluster).as_deref().map(ClusterNode::peers_in_view).unwrap_or_default();
+        let links = lock(&self.cluster).as_deref().map_or_default(ClusterNode::peers_in_view);
         let asked: FuturesUnordered<_> =
             links.into_iter().map(|link| ask_for_script(link, digest.clone(), self.grace)).collect();
         Box::pin(async move { asked.filter_map(std::future::ready).next().await })

@@ -137,7 +137,7 @@ impl Recorder {
             let mut recent = lock(&self.recent);
             recent.names = names;
             recent.add(totals, seen, unix_ms());
-            recent.links = cluster.as_deref().map(links).unwrap_or_default();
+            recent.links = cluster.as_deref().map_or_default(links);
             let state = cluster.and_then(|cluster| cluster.state()).unwrap_or_default();
             recent.absent = state
                 .absent()
@@ -148,7 +148,7 @@ impl Recorder {
 
     /// For how long a member has been outside of the view, at least.
     pub(super) fn absence(&self, node: u64) -> Duration {
-        lock(&self.recent).absent.get(&node).map(Instant::elapsed).unwrap_or_default()
+        lock(&self.recent).absent.get(&node).map_or_default(Instant::elapsed)
     }
 
     fn totals(&self) -> Totals {
@@ -165,8 +165,7 @@ impl Recorder {
     /// All data, as JSON.
     pub(super) async fn overview(&self) -> Value {
         let clients = self.node.largest_clients(CLIENTS_MAX).await;
-        let streams =
-            self.node.keys.read_at_length(streams).await.map(|(streams, _)| streams).unwrap_or_default();
+        let streams = self.node.keys.read_at_length(streams).await.map_or_default(|(streams, _)| streams);
         let mut recent = lock(&self.recent);
         recent.requested = Some(Instant::now());
         json!({

@@ -111,7 +111,7 @@ impl Courier {
         work: fn(&mut O, Duration) -> T,
     ) -> Option<(O, T)> {
         let (api, start, mut arrived) = (&self.api, self.start, Vec::new());
-        let mut nodes = api.cluster().map(|cluster| cluster.other_members()).unwrap_or_default();
+        let mut nodes = api.cluster().map_or_default(|cluster| cluster.other_members());
         nodes.push((api.name.clone(), true));
         let wait = if observer.has_work() { Duration::ZERO } else { TICK };
         let _ = tokio::time::timeout(wait, self.answers.1.recv_many(&mut arrived, usize::MAX)).await;

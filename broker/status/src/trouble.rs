@@ -244,7 +244,7 @@ impl Trouble {
                     .see("docs/RUNBOOKS.md#the-history-is-too-short").at(nodes),
             Self::OfClients { incident, details, seconds_ago } => {
                 let (what, advice, runbook) = of_incident(*incident);
-                let details = details.as_ref().map(|details| format!(": {details}")).unwrap_or_default();
+                let details = details.as_ref().map_or_default(|details| format!(": {details}"));
                 let severity = if *incident == Incident::Replaced { Note } else { Warning };
                 let seen = format!("{what}{details}. Last seen {seconds_ago} s ago");
                 Words { runbook, ..words(incident.label(), severity, seen).advice(advice) }
@@ -329,7 +329,7 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
 impl Display for Trouble {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         let Words { seen, advice, runbook, .. } = self.words();
-        let see = runbook.map(|runbook| format!("see {runbook}")).unwrap_or_default();
+        let see = runbook.map_or_default(|runbook| format!("see {runbook}"));
         let clauses: Vec<_> = [seen, advice, see].into_iter().filter(|clause| !clause.is_empty()).collect();
         formatter.write_str(&clauses.join("; "))
     }

@@ -2,7 +2,6 @@
 
 use std::{
     io::{BufRead as _, BufReader},
-    path::PathBuf,
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -12,11 +11,12 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, tungstenite::Message};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Next to this test's own folder.
+/// From the folder of this test's profile. How deep a test lies in it is up to cargo.
 fn example(name: &str) -> Command {
     let own = std::env::current_exe().expect("a test has a path");
-    let path: PathBuf = own.ancestors().nth(2).expect("in target/<profile>/deps").join("examples").join(name);
-    assert!(path.exists(), "{} is not built; run the tests of the whole package", path.display());
+    let path = own.ancestors().map(|folder| folder.join("examples").join(name)).find(|path| path.exists());
+    let path =
+        path.unwrap_or_else(|| panic!("the example {name} is not built; run the tests of the whole package"));
     Command::new(path)
 }
 

@@ -7,6 +7,7 @@ use std::{
 
 use serde::{Serialize, Serializer};
 use serde_json::Value;
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
 use crate::{
     HISTORY, Micros,
@@ -51,9 +52,10 @@ fn is_hidden(symbol: char) -> bool {
         // U+FE0F is part of common emoji. The other variation selectors can carry text that nobody sees.
         ' '..='~' | '\u{fe0f}' => false,
         '\u{34f}' | '\u{200c}' | '\u{fe00}'..='\u{fe0e}' | '\u{e0000}'..='\u{e01ef}' => true,
-        _ if symbol.is_alphanumeric() => false,
-        // Behind a letter, Rust does not escape combining marks, which Thai or Hindi need.
-        _ => String::from_iter(['a', symbol]).escape_debug().count() > 2,
+        _ => matches!(
+            symbol.general_category_group(),
+            GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator
+        ),
     }
 }
 
@@ -168,8 +170,7 @@ impl Call {
     pub(crate) fn text(&self, arguments: Vec<String>) -> String {
         let namespace =
             self.namespace.as_deref().map_or_else(|| "?".to_owned(), |name| Value::from(name).to_string());
-        let step =
-            |method, rooms| listed(rooms).map(|rooms| format!(".{method}({rooms})")).unwrap_or_default();
+        let step = |method, rooms| listed(rooms).map_or_default(|rooms| format!(".{method}({rooms})"));
         let to = self.rooms.as_deref().map_or_else(|| ".to(?)".to_owned(), |rooms| step("to", rooms));
         let target = format!("of({namespace}){to}{}", step("except", &self.except));
         if self.is_between_servers() {

@@ -61,7 +61,7 @@ fn run(trace: &mut Trace, shards: &[Shard], second: u64) -> Vec<String> {
                 clients: ('a'..='d').map(client).collect(),
                 messages: request.messages_from.map(|from| rest(&shard.messages, from)),
                 changes: rest(&shard.changes, request.changes_from),
-                listed: request.list_from.map(|_| shard.listed.clone()).unwrap_or_default(),
+                listed: request.list_from.map_or_default(|_| shard.listed.clone()),
                 ..TracePage::default()
             };
             let page = if shard.is_silent { Err("does not answer") } else { Ok(page) };

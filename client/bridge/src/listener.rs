@@ -21,7 +21,7 @@ pub(crate) async fn listen(shared: &Shared, side: Side) -> BridgeError {
     }
 }
 
-async fn listen_once(shared: &Shared, side: Side) -> Result<std::convert::Infallible, ClientError> {
+async fn listen_once(shared: &Shared, side: Side) -> Result<!, ClientError> {
     let names = shared.clients[side].subscription().patterns([&shared.settings.pattern]).channels([BEATS]);
     let mut subscription = names.open().await?;
     shared.state().presence.set_connected(side, true, Instant::now());

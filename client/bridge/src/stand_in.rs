@@ -90,7 +90,7 @@ async fn serve(
     mut subscriber: Subscriber,
     mut orders: watch::Receiver<HashSet<Name>>,
     confirming: &watch::Sender<HashSet<Name>>,
-) -> Result<std::convert::Infallible, RequestError> {
+) -> Result<!, RequestError> {
     loop {
         tokio::select! {
                     message = subscriber.next() => {

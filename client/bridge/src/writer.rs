@@ -67,7 +67,7 @@ async fn write_on(
     side: Side,
     connection: &Connection,
     sent: &mpsc::Sender<Reply>,
-) -> Result<std::convert::Infallible, RequestError> {
+) -> Result<!, RequestError> {
     let number = {
         let link = &mut shared.state().links[side];
         link.connection += 1;

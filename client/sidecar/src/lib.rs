@@ -182,10 +182,10 @@ impl Sidecar {
         let of_redis = async { Some(redis::watch(self.redis.as_ref()?, &self.clients).await) };
         tokio::select! {
             Some(error) = of_redis => error,
-            never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => match never {},
-            never = self.reports.repeat(self) => match never {},
-            never = silent_pods::watch(&self.clients) => match never {},
-            never = self.nodes.watch() => match never {},
+            never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => never,
+            never = self.reports.repeat(self) => never,
+            never = silent_pods::watch(&self.clients) => never,
+            never = self.nodes.watch() => never,
         }
     }
 

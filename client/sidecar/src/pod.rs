@@ -56,7 +56,7 @@ impl Pod {
     }
 
     fn take_turn(&self) -> bool {
-        self.turns_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.turns_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     iter::once,
     net::IpAddr,
     sync::{Mutex, atomic::Ordering::Relaxed},
@@ -57,7 +56,7 @@ impl Reports {
     }
 
     /// The sidecar of a host reports each time, because a node that stops forgets it. That of a pod is silent while it has nothing to say.
-    pub(crate) async fn repeat(&self, sidecar: &Sidecar) -> Infallible {
+    pub(crate) async fn repeat(&self, sidecar: &Sidecar) -> ! {
         let (mut reported, mut due) = (BTreeSet::new(), Instant::now());
         let settings = &sidecar.settings;
         let own_name = settings.host.as_deref().unwrap_or_default();

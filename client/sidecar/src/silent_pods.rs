@@ -3,7 +3,6 @@
 //! A node waits for a silent client, because the network between them may return. None lies between a pod and its sidecar.
 
 use std::{
-    convert::Infallible,
     future::pending,
     net::SocketAddr,
     sync::{
@@ -39,14 +38,14 @@ pub(crate) struct Acknowledgements {
 }
 
 /// Asks the kernel about each client with such output. Keep-alive probes find the others.
-pub(crate) async fn watch(clients: &Clients) -> Infallible {
+pub(crate) async fn watch(clients: &Clients) -> ! {
     let diag = match REPORTS_SILENT_HOSTS.then(SockDiag::open) {
         Some(Ok(diag)) => diag,
         Some(Err(error)) => {
             tracing::warn!(%error, "cannot query the kernel about connections (AF_NETLINK); a pod without a network counts for 15 minutes");
-            return pending().await;
+            pending::<!>().await
         }
-        None => return pending().await,
+        None => pending::<!>().await,
     };
     loop {
         tokio::time::sleep(INTERVAL).await;

@@ -28,7 +28,7 @@ use tokio::net::TcpListener;
 async fn main() -> Result<(), Box<dyn Error>> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let flags: HashMap<&str, &str> =
-        words.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
+        words.as_chunks().0.iter().map(|[flag, value]| (flag.as_str(), value.as_str())).collect();
     // Must live as long as the server.
     let broker = match flags.get("--node") {
         None => None,

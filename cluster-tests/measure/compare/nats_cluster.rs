@@ -35,7 +35,7 @@ impl NatsCluster {
         };
         let nodes: Vec<ServerProcess> = (0..NODES).map(node).collect();
         let has_routes = |monitor: &SocketAddr| {
-            let answer = http::get(*monitor, "/routez").map(|(_, text)| text).unwrap_or_default();
+            let answer = http::get(*monitor, "/routez").map_or_default(|(_, text)| text);
             answer.contains(&format!("\"num_routes\": {}", NODES - 1))
         };
         let formed = eventually(START_TIME_MAX, || monitors.iter().all(has_routes).then_some(()));

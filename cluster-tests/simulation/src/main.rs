@@ -79,7 +79,7 @@ fn main() -> ExitCode {
             failed.push(seed);
             if !cli.keep_going {
                 explain(&settings, seed, &faults, violation);
-                let nodes = cli.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+                let nodes = cli.nodes.map_or_default(|nodes| format!(" --nodes {nodes}"));
                 eprintln!("repeat with: simulate --seeds {seed} --mode {}{nodes}", mode.get_name());
                 break;
             }

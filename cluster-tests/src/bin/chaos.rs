@@ -45,7 +45,7 @@ struct Options {
 impl Options {
     /// The command that repeats this run.
     fn repeated(&self, settings: &ChaosSettings) -> String {
-        let shards = self.shards.map(|shards| format!(" --shards {shards}")).unwrap_or_default();
+        let shards = self.shards.map_or_default(|shards| format!(" --shards {shards}"));
         let long_cuts = if self.long_cuts { " --long-cuts" } else { "" };
         let (seconds, nodes, seed) = (self.seconds, self.nodes, settings.seed);
         format!("chaos --seconds {seconds} --nodes {nodes} --seed {seed}{shards}{long_cuts}")

@@ -261,7 +261,7 @@ impl Chaos {
     fn end_faults(&mut self, have_stopped: &[usize]) {
         self.flood = None;
         let (mut faults, to) = (std::mem::take(&mut self.faults), Instant::now());
-        let lasted = faults.first().map(|(_, from)| to - *from).unwrap_or_default();
+        let lasted = faults.first().map_or_default(|(_, from)| to - *from);
         let kinds: Vec<&Fault> = faults.iter().map(|(fault, _)| fault).collect();
         self.gaps.note(&kinds, lasted, have_stopped.len(), self.settings.nodes);
         self.random.shuffle(&mut faults);

@@ -85,8 +85,8 @@ fn nodes_that_start_at_different_times_form_one_cluster() {
 fn a_node_finds_the_cluster_to_which_it_has_agreed() {
     let mut cluster = Cluster::prepare(ClusterSettings { spare: 2, ..ClusterSettings::of(3) });
     let others: Vec<String> = (1..4).map(|node| cluster.network.gate(node).to_string()).collect();
-    for node in 1..5 {
-        cluster.nodes[node].set_flag("--peers", &others.join(","));
+    for node in &mut cluster.nodes[1..5] {
+        node.set_flag("--peers", &others.join(","));
     }
     for first in [0, 2, 4] {
         cluster.nodes[first].start();

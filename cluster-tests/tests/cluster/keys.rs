@@ -301,8 +301,8 @@ fn a_node_that_was_away_gets_long_streams() {
     let Value::Array(entries) = entry else { panic!("{entry:?} are not entries") };
     let Value::Array(parts) = &entries[0] else { panic!("{entries:?} have no id") };
     assert_eq!(parts[0], last);
-    for index in 0..3 {
-        assert_eq!(cluster.nodes[index].metric("carillon_fences_total"), Some(0.0), "no node was too busy");
+    for node in &cluster.nodes {
+        assert_eq!(node.metric("carillon_fences_total"), Some(0.0), "no node was too busy");
     }
 }
 

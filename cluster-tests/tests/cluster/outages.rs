@@ -200,7 +200,7 @@ fn a_restarted_node_fetches_what_a_subscriber_has_missed() {
     let payloads: Vec<String> = (0..20).map(|number| format!("{number}{}", "x".repeat(50_000))).collect();
     payloads.iter().for_each(|payload| drop(publisher.say(&format!("publish a {payload}"))));
     cluster.nodes[0].start();
-    payloads.iter().for_each(|payload| assert!(subscriber.hear(1) == format!("message a {payload}")));
+    payloads.iter().for_each(|payload| assert_eq!(subscriber.hear(1), format!("message a {payload}")));
     assert!(sidecar.metric("carillon_sidecar_moves_total{cause=\"gap\"}") < 1.0, "no node has refused");
 }
 

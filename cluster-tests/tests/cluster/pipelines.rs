@@ -66,7 +66,7 @@ fn long_replies_after_a_change_wait_for_their_client() {
     wire.say("set long short");
     wire.tell(&format!("set long {value}{}", ";get long".repeat(200)));
     assert_eq!(wire.hear(1), "OK");
-    (0..200).for_each(|_| assert!(wire.receive() == Value::Bulk(value.clone().into())));
+    (0..200).for_each(|_| assert_eq!(wire.receive(), Value::Bulk(value.clone().into())));
     wire.say(&format!("xadd s * f {value}"));
     wire.tell(&["eval return(redis.call('xrange',KEYS[1],'-','+')) 1 s"; 200].join(";"));
     (0..200).for_each(|_| assert!(matches!(wire.receive(), Value::Array(_))));

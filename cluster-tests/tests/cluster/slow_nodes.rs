@@ -85,7 +85,7 @@ fn overload(bits_per_s: u64, bytes_per_s: u64) {
 /// The lag of the slow node according to a healthy one; 0 without such a metric.
 fn lag(scenario: &Scenario, node: usize, peer: usize) -> f64 {
     let start = format!("{LAG_METRIC}{{peer=\"{}\"}} ", scenario.cluster.nodes[peer].name);
-    let told = scenario.cluster.nodes[node].get("/metrics").map(|(_, text)| text).unwrap_or_default();
+    let told = scenario.cluster.nodes[node].get("/metrics").map_or_default(|(_, text)| text);
     told.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or_default()
 }
 

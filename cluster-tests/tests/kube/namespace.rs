@@ -121,7 +121,7 @@ impl Namespace {
         let is_workload = what.starts_with("statefulsets") || what.starts_with("deployments");
         let group = if is_workload { "apis/apps" } else { "api" };
         let body = api(&format!("/{group}/v1/namespaces/{}/{what}", self.name));
-        body.map(|body| serde_json::from_str(&body).expect("JSON")).unwrap_or_default()
+        body.map_or_default(|body| serde_json::from_str(&body).expect("JSON"))
     }
 
     /// The pods of a `StatefulSet` or a Deployment, sorted by name.

@@ -81,7 +81,7 @@ impl Secrets {
         let ended = command.output().expect("it runs");
         let printed = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
         for secret in [self.key_without_frame(), STANDARD.encode(&self.key), self.password.clone()] {
-            for piece in secret.as_bytes().chunks_exact(PIECE_CHARS) {
+            for piece in secret.as_bytes().as_chunks::<PIECE_CHARS>().0 {
                 let (text, numbers) = (String::from_utf8_lossy(piece), format!("{piece:?}"));
                 let has_piece =
                     printed.contains(&*text) || printed.contains(numbers.trim_matches(['[', ']']));

@@ -1,5 +1,5 @@
 //! The licences, sources and versions of all dependencies, and the Rust that they need. These tests need only cargo.
-//! With micromamba, `./test.sh lint` also runs cargo-deny and the oldest Rust.
+//! With micromamba, `./test.sh lint` also runs cargo-deny.
 
 use std::{
     collections::{HashMap, HashSet},

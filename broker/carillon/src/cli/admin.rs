@@ -150,6 +150,5 @@ fn bearer(settings: &AdminSettings) -> Result<String, String> {
     Ok(token
         .transpose()?
         .or_else(|| Some(std::env::var("CARILLON_ADMIN_TOKEN").ok()?.trim_ascii().into()))
-        .map(|token| format!("Bearer {}", String::from_utf8_lossy(&token)))
-        .unwrap_or_default())
+        .map_or_default(|token| format!("Bearer {}", String::from_utf8_lossy(&token))))
 }

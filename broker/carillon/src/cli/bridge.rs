@@ -1,6 +1,6 @@
 //! `carillon bridge`.
 
-use std::{convert::Infallible, fmt, io, net::SocketAddr, path::Path};
+use std::{fmt, io, net::SocketAddr, path::Path};
 
 use axum::{Router, routing::get};
 use carillon_bridge::{Bridge, BridgeSettings, Metrics};
@@ -78,7 +78,7 @@ pub async fn bridge(args: BridgeArgs, stop: oneshot::Receiver<()>) -> Result<(),
     };
     tokio::select! {
         Some(()) = stopping => Ok(()),
-        Some(never) = async { Some(reloading?.await) } => match never {},
+        Some::<!>(never) = async { reloading?.await } => never,
         error = bridge.run() => Err(CliError::Bridge(error.into())),
         ended = serving => Err(CliError::Output(ended.err().unwrap_or_else(|| io::ErrorKind::Other.into()))),
     }
@@ -88,7 +88,7 @@ pub async fn bridge(args: BridgeArgs, stop: oneshot::Receiver<()>) -> Result<(),
 fn trust<'a>(
     ca_file: &'a Path,
     settings: &mut BridgeSettings,
-) -> Result<impl Future<Output = Infallible> + use<'a>, CliError> {
+) -> Result<impl Future<Output = !> + use<'a>, CliError> {
     // As at a sidecar: the file is usually meant for the nodes, and a provider has signed the certificate of the Redis.
     let read = || {
         Ok::<_, ClientOptionsError>((

@@ -66,9 +66,8 @@ pub fn trace(settings: TraceSettings) -> ExitCode {
 /// Forwards the node's lines, and skips empty ones. Returns the reason for the end of the trace.
 fn receive(settings: &TraceSettings, next: &mpsc::SyncSender<Result<Vec<u8>, String>>) -> String {
     let TraceSettings { name, event, sender, payloads, admin } = settings;
-    let filters = [("name", name), ("event", event), ("sender", sender)].map(|(key, value)| {
-        value.as_ref().map(|value| format!("&{key}={}", in_query(value))).unwrap_or_default()
-    });
+    let filters = [("name", name), ("event", event), ("sender", sender)]
+        .map(|(key, value)| value.as_ref().map_or_default(|value| format!("&{key}={}", in_query(value))));
     let path = format!("/trace?payloads={payloads}&json={}{}", admin.json, filters.concat());
     let mut lines = match send(admin, &path, Some(""), None) {
         Ok(answer) => BufReader::with_capacity(BATCH_BYTES, answer.into_reader()),

@@ -4,7 +4,6 @@
 //! takes the same way back.
 
 use std::{
-    convert::Infallible,
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex},
@@ -48,7 +47,7 @@ impl Links {
         *lock(&self.cut) = pair;
     }
 
-    async fn relay(self: Arc<Self>, to: usize) -> Result<Infallible, DemoError> {
+    async fn relay(self: Arc<Self>, to: usize) -> Result<!, DemoError> {
         let mut datagram = vec![0; usize::from(u16::MAX)];
         loop {
             let (length, sender) = self.gates[to].recv_from(&mut datagram).await?;

@@ -1,7 +1,6 @@
 //! The demo's clients. Each publishes numbered events and receives those of all, like a Socket.IO server.
 
 use std::{
-    convert::Infallible,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -40,7 +39,7 @@ pub(super) async fn start(
     Ok(())
 }
 
-async fn publish(index: usize, client: Client, ledger: Arc<Mutex<Ledger>>) -> Result<Infallible, DemoError> {
+async fn publish(index: usize, client: Client, ledger: Arc<Mutex<Ledger>>) -> Result<!, DemoError> {
     let mut ticks = tokio::time::interval(INTERVAL);
     let mut number = 0;
     loop {
@@ -52,11 +51,7 @@ async fn publish(index: usize, client: Client, ledger: Arc<Mutex<Ledger>>) -> Re
     }
 }
 
-async fn receive(
-    index: usize,
-    mut events: Subscription,
-    ledger: Arc<Mutex<Ledger>>,
-) -> Result<Infallible, DemoError> {
+async fn receive(index: usize, mut events: Subscription, ledger: Arc<Mutex<Ledger>>) -> Result<!, DemoError> {
     loop {
         let event = events.next().await.expect("a subscription returns an error before it ends");
         if let Event::Message(message) = event.map_err(Box::new)?

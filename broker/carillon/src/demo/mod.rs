@@ -10,7 +10,7 @@ mod node;
 mod page;
 mod stage;
 
-use std::{convert::Infallible, io, net::Ipv4Addr, process::ExitStatus, sync::Arc, time::Duration};
+use std::{io, net::Ipv4Addr, process::ExitStatus, sync::Arc, time::Duration};
 
 use carillon_client::{AddressError, ClientError};
 use clap::Args;
@@ -29,7 +29,7 @@ pub use node::end_with_demo;
 const NODES: usize = 3;
 
 /// The demo ends when one of these tasks fails.
-type DemoTasks = JoinSet<Result<Infallible, DemoError>>;
+type DemoTasks = JoinSet<Result<!, DemoError>>;
 
 /// Settings of `carillon demo`.
 #[derive(Args, Clone, Copy, Debug)]

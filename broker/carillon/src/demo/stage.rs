@@ -3,7 +3,6 @@
 use std::{
     cmp::Reverse,
     collections::VecDeque,
-    convert::Infallible,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -119,7 +118,7 @@ impl Stage {
         &mut self,
         mut faults: mpsc::Receiver<FaultRequest>,
         scenes: watch::Sender<Scene>,
-    ) -> Result<Infallible, DemoError> {
+    ) -> Result<!, DemoError> {
         let mut ticks = tokio::time::interval(REFRESH_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {

@@ -397,7 +397,7 @@ impl Leader {
             epoch: state.view.epoch,
             is_in_view,
             is_member: !is_removed(node, state, role.last_applied),
-            refusal: grant.as_ref().err().map(Denial::to_string).unwrap_or_default(),
+            refusal: grant.as_ref().err().map_or_default(Denial::to_string),
             is_condemned: matches!(grant, Err(Denial::Condemned(_))),
             lease_ns: grant.unwrap_or_default(),
             leader: cx.settings.node,

@@ -218,7 +218,7 @@ impl ClusterNode {
         let raft = self.raft.get().filter(|_| matches!(request, request::Kind::Lease(_)));
         let mut answer = pin!(self.call(to, request, time_max));
         let Some(raft) = raft else { return answer.await };
-        let round_trip = self.links.get(to).map(|link| link.round_trip()).unwrap_or_default();
+        let round_trip = self.links.get(to).map_or_default(|link| link.round_trip());
         match tokio::time::timeout((self.settings.renewal / 2).max(2 * round_trip), &mut answer).await {
             Ok(answer) => answer,
             Err(_) => tokio::join!(answer, raft.replace_ended_leader()).0,

@@ -243,7 +243,7 @@ impl ClusterNode {
 
     /// The node's role in Raft.
     pub fn role(&self) -> Role {
-        self.membership.get().map(|membership| membership.role.borrow().clone()).unwrap_or_default()
+        self.membership.get().map_or_default(|membership| membership.role.borrow().clone())
     }
 
     /// The node's identity, if it has one.
@@ -306,7 +306,7 @@ impl ClusterNode {
         Hello {
             version: VERSION,
             version_oldest: VERSION_OLDEST,
-            cluster_id: identity.map(|identity| identity.cluster_id.clone()).unwrap_or_default(),
+            cluster_id: identity.map_or_default(|identity| identity.cluster_id.clone()),
             node: identity.map_or(0, |identity| identity.node),
             run: self.run,
             name: self.settings.name.clone(),

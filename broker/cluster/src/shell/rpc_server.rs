@@ -104,7 +104,7 @@ impl ClusterNode {
     fn who_reply(&self) -> WhoReply {
         WhoReply {
             name: self.settings.name.clone(),
-            cluster_id: self.identity().map(|identity| identity.cluster_id.clone()).unwrap_or_default(),
+            cluster_id: self.identity().map_or_default(|identity| identity.cluster_id.clone()),
             expect: self.settings.expect,
             run: self.run,
             now_ms: unix_ms(),

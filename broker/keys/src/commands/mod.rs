@@ -215,7 +215,8 @@ impl<'a> View<'a> {
     fn within<T>(&self, bytes: usize, read: impl FnOnce() -> T) -> Option<T> {
         let outer = self.read_bytes_max.get();
         self.read_bytes_max.set(outer.min(self.read_bytes.get().saturating_add(bytes)));
-        let result = Some(read()).filter(|_| self.may_go_on());
+        let value = read();
+        let result = self.may_go_on().then_some(value);
         self.read_bytes_max.set(outer);
         result
     }

@@ -164,7 +164,10 @@ fn idle_sessions_give_up_their_long_replies_when_room_is_short() {
         log.pass(SWEEP_MS);
         log.restart();
     }
-    assert!([1, 2].map(|generation| log.propose(&mut connection(20, generation), "getdel k")) == [&*long; 2]);
+    assert_eq!(
+        [1, 2].map(|generation| log.propose(&mut connection(20, generation), "getdel k")),
+        [&*long; 2]
+    );
     assert_eq!(
         [1, 2].map(|secret| log.propose(&mut connection(secret, 2), "del k")),
         ["OK", UNKNOWN_OUTCOME]

@@ -106,7 +106,7 @@ impl History {
     }
 
     pub(super) fn doubted_voters(&self) -> Voters {
-        self.doubt.as_ref().map(|(voters, _)| voters.clone()).unwrap_or_default()
+        self.doubt.as_ref().map_or_default(|(voters, _)| voters.clone())
     }
 
     /// Follows a view and its voters. Views can be missing before it. The nodes that enter with it know the voters with the log index `at_entry`.
@@ -153,7 +153,7 @@ impl History {
     pub(super) fn learn(&mut self, origin: Origin, since: u64, until: Option<u64>) -> &mut Record {
         // Otherwise an earlier process of this node may have acknowledged its messages.
         let acked = self.remembers_after().filter(|epoch| *epoch < since).map(|_| 0);
-        let (left, voters) = (self.in_service, acked.map(|_| self.doubted_voters()).unwrap_or_default());
+        let (left, voters) = (self.in_service, acked.map_or_default(|_| self.doubted_voters()));
         self.records.entry(origin).or_insert_with(|| Record {
             since,
             until,

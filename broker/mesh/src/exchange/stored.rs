@@ -132,7 +132,7 @@ impl<T> Exchange<T> {
             companions: record.companions.iter().copied().collect(),
             acked_by_others: record.acked_by_others,
             end: record.end,
-            stored: self.stored(*origin).map(|stored| stored.ranges()).unwrap_or_default(),
+            stored: self.stored(*origin).map_or_default(|stored| stored.ranges()),
             voters: voters_to_wire(&self.voters_of(*origin).unwrap_or_else(|| record.voters.clone())),
         });
         HistoryReply {

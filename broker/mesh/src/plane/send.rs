@@ -24,21 +24,13 @@ impl<S: FirstShard> Plane<S> {
         // A peer that is given up gets nothing more.
         while !self.state.borrow().exchange.given_up().any(|peer| peer == key) {
             let link = self.links.wait_for(key.0).await;
-            let error = match self.send_over(&link, key, &has_more).await {
-                Ok(never) => match never {},
-                Err(error) => error,
-            };
+            let Err(error) = self.send_over(&link, key, &has_more).await;
             tracing::debug!(peer = key.0, %error, "the stream of messages to a peer has ended");
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    async fn send_over(
-        &self,
-        link: &Link,
-        key: NodeIncarnation,
-        has_more: &Notify,
-    ) -> Result<std::convert::Infallible, PeerError> {
+    async fn send_over(&self, link: &Link, key: NodeIncarnation, has_more: &Notify) -> Result<!, PeerError> {
         let open = self.state.borrow().exchange.open_stream(key);
         let mut channel = link.open().await?;
         channel.send(&StreamHead { kind: Some(stream_head::Kind::Data(open)) }).await?;

@@ -22,7 +22,7 @@ pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     // The next folder needs that space. Older versions have no reserve.
     spare_files(path).chain([path.join(RESERVE_FILE)]).for_each(|file| drop(fs::remove_file(file)));
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let name = path.file_name().map_or_default(|name| name.to_string_lossy().into_owned());
     // The mount point of a volume cannot be renamed: its content is moved to a folder inside.
     let beside = path.with_file_name(format!("{name}.aside-{seconds}"));
     if fs::rename(path, &beside).is_ok() {

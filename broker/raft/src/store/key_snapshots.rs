@@ -40,8 +40,7 @@ impl KeySnapshots {
     /// Removes the parts of all other snapshots, if space is short. A crash has interrupted them, and the next one may not fit beside them.
     pub(super) fn keep_only(&mut self, stored: Option<StoredKeys>) -> Result<(), DiskError> {
         let own = stored
-            .map(|stored| self.key(stored.snapshot, 0)..self.key(stored.snapshot, stored.parts))
-            .unwrap_or_default();
+            .map_or_default(|stored| self.key(stored.snapshot, 0)..self.key(stored.snapshot, stored.parts));
         if !self.disk.space().budget().is_short() {
             return Ok(());
         }

@@ -440,6 +440,6 @@ mod tests {
         log.blocking_append((0..COUNT).map(|index| entry(1, index))).await.unwrap();
         let ahead: Vec<_> = log.entries_stream(0..COUNT).await.try_collect().await.unwrap();
         assert!(ahead.iter().filter_map(keys::batch_of).map(Bytes::len).eq((0..COUNT).map(|_| 0)));
-        assert!(keys::batch_of(&entry(1, 7)) == Some(&log.reach().batch(7).await.unwrap()));
+        assert_eq!(keys::batch_of(&entry(1, 7)), Some(&log.reach().batch(7).await.unwrap()));
     }
 }

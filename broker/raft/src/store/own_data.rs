@@ -80,7 +80,7 @@ impl OwnData {
 
     /// A number that is equal for copies of a folder; `None` without keys, users and limits.
     pub fn digest(&self) -> Option<u64> {
-        let users = self.users.as_ref().map(UserTable::rules).unwrap_or_default();
+        let users = self.users.as_ref().map_or_default(UserTable::rules);
         self.keys.read(|keys| {
             keys.digest_with(users, unix_ms()).or(keys.has_chosen_limits().then_some(Self::ONLY_LIMITS))
         })

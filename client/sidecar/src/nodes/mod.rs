@@ -6,7 +6,6 @@ mod survey;
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -120,7 +119,7 @@ impl Nodes {
         lock(&self.silence).clone()
     }
 
-    pub(crate) async fn watch(self: &Arc<Self>) -> Infallible {
+    pub(crate) async fn watch(self: &Arc<Self>) -> ! {
         let mut failures = 0;
         loop {
             let probe = if self.was_heard.swap(false, Relaxed) {

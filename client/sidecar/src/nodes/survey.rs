@@ -1,7 +1,6 @@
 //! Finds mistakes in `--to`: addresses that do not answer, are no nodes, or lead to separate clusters.
 
 use std::{
-    convert::Infallible,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -67,7 +66,7 @@ impl Survey {
     }
 
     /// Greets every address now and then.
-    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count) -> Infallible {
+    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count) -> ! {
         let (mut known, mut rounds, mut was_alone) = (Finding::Nothing, 0_u32, false);
         let mut had_choice: Option<Instant> = None;
         loop {

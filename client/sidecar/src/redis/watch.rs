@@ -1,6 +1,6 @@
 //! Checks the Redis: at the start, now and then, when a client has lost it, and after a failover.
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use carillon_client::Endpoint;
 use tokio::time::{sleep, timeout};
@@ -24,9 +24,7 @@ pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> KeysAtCarill
     let checks = async {
         match &redis.address.location {
             Location::Server(endpoint) => watch_server(redis, endpoint, clients).await,
-            Location::Sentinels(endpoints, name) => {
-                match watch_primary(redis, endpoints, name, clients).await {}
-            }
+            Location::Sentinels(endpoints, name) => watch_primary(redis, endpoints, name, clients).await,
         }
     };
     let mut checks = pin!(checks);
@@ -38,12 +36,7 @@ pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> KeysAtCarill
     checks.await
 }
 
-async fn watch_primary(
-    redis: &Arc<Redis>,
-    endpoints: &[Endpoint],
-    name: &str,
-    clients: &Clients,
-) -> Infallible {
+async fn watch_primary(redis: &Arc<Redis>, endpoints: &[Endpoint], name: &str, clients: &Clients) -> ! {
     let (mut sentinels, mut last) = (Sentinels::start(redis, endpoints, name).await, None);
     loop {
         let primary = sentinels.primary(matches!(redis.condition(), Condition::Fails { .. }));

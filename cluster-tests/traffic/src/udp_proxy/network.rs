@@ -251,7 +251,7 @@ impl Network {
         let transmit =
             Transmit { destination: self.nodes[to], ecn: None, contents, segment_size, src_ip: None };
         let sent: io::Result<()> =
-            gate.socket.try_io(Interest::WRITABLE, || gate.state.send((&gate.socket).into(), &transmit));
+            gate.socket.try_io(Interest::WRITABLE, || gate.state.try_send((&gate.socket).into(), &transmit));
         // A full socket drops datagrams, like any network.
         drop(sent);
     }

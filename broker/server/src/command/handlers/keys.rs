@@ -124,7 +124,7 @@ pub(super) fn watch(call: &Call<'_>) -> Flow {
             Some(keys.read(Keyspace::now_ms))
         };
         let now_ms = connection.unless_closing(newest).await;
-        now_ms.map(|now_ms| watch_at(&shard, &connection, request.as_request(), now_ms)).unwrap_or_default()
+        now_ms.map_or_default(|now_ms| watch_at(&shard, &connection, request.as_request(), now_ms))
     })
 }
 

@@ -185,7 +185,7 @@ impl TlsStream {
             let state = session.process_new_packets().map_err(|error| {
                 // Sends the reason to the client.
                 let _ = send(session, &self.socket);
-                let addr = self.socket.peer_addr().map(|addr| addr.to_string()).unwrap_or_default();
+                let addr = self.socket.peer_addr().map_or_default(|addr| addr.to_string());
                 tracing::info!(addr, %error, "TLS handshake with a client failed");
                 io::Error::new(io::ErrorKind::InvalidData, error)
             })?;

@@ -61,7 +61,7 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
     tokio::select! {
         served = listeners.pass_to(&door, stopped) => Ok(served?),
         Some(served) = observed => Ok(served?),
-        never = servers.follow(files, hangup, settings, &sidecar) => match never {},
+        never = servers.follow(files, hangup, settings, &sidecar) => never,
         error = sidecar.watch() => Err(RunError::Sidecar(error.to_string())),
     }
 }

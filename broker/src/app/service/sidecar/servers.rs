@@ -1,7 +1,6 @@
 //! The addresses of a sidecar's servers, and the certificates and passwords for them, which it reloads.
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -87,7 +86,7 @@ impl Servers {
         mut hangup: Signal,
         settings: &Settings,
         sidecar: &Sidecar,
-    ) -> Infallible {
+    ) -> ! {
         loop {
             files.changed(&mut hangup).await;
             let settings = settings.clone();
@@ -99,7 +98,7 @@ impl Servers {
                     {
                         own.renew(new);
                     }
-                    sidecar.renew(new.keys_at.map(|keys_at| keys_at.logins).unwrap_or_default());
+                    sidecar.renew(new.keys_at.map_or_default(|keys_at| keys_at.logins));
                     tracing::info!("reloaded the certificates and passwords; new connections use them");
                 }
                 Err(error) => tracing::error!(

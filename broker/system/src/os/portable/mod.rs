@@ -19,7 +19,7 @@ pub(crate) fn since_boot_ns() -> u64 {
 
 /// The memory of the machine.
 pub fn memory_bytes() -> u64 {
-    let mut system = System::new();
+    let mut system = System::new().expect("sysinfo supports this system");
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
     system.total_memory()
 }

@@ -38,7 +38,7 @@ pub fn open_file_count() -> Option<usize> {
 
 /// What any process uses, if it exists.
 pub fn process_usage(pid: u32) -> Option<ProcessUsage> {
-    let (mut system, pid) = (System::new(), Pid::from_u32(pid));
+    let (mut system, pid) = (System::new().ok()?, Pid::from_u32(pid));
     let wanted = ProcessRefreshKind::nothing().without_tasks().with_cpu().with_memory();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, wanted);
     let process = system.process(pid)?;
