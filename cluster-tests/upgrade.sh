@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 usage='upgrade.sh build [REVISION]   makes a debug build of the last release, or of that commit or tag
 upgrade.sh test [REVISION]    builds it if necessary, and upgrades from it; CARILLON_PREVIOUS_BIN names another binary'
 
-last_release=e2f00cb
+last_release=c75c792
 revision=${2:-$last_release}
 # Outside of the target folder: a commit never changes, so all checkouts can share its binary.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/carillon-tests
