@@ -210,6 +210,23 @@ fn a_subscriber_of_a_dead_node_counts_until_it_is_back() {
     assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
 }
 
+/// A node had no record of a subscriber until its replay was over.
+#[test]
+fn a_slow_subscriber_counts_when_its_node_dies_during_the_replay() {
+    let mut stage = start();
+    stage.sidecar.signal(Signal::STOP);
+    stage.cable.lead_to(stage.cluster.nodes[1].client);
+    stage.cable.cut();
+    let payload = "x".repeat(100_000);
+    (0..250).for_each(|_| drop(stage.asker.ask(&["publish", "all", &payload])));
+    stage.sidecar.signal(Signal::CONT);
+    assert!(stage.subscribers[1].hear(1).starts_with("message all x"));
+    wait_for_rosters();
+    stage.sidecar.signal(Signal::STOP);
+    stage.cluster.nodes[1].kill();
+    assert_counted_meanwhile(&stage.cluster.nodes[0]);
+}
+
 /// The subscriber is too new for the regular rosters, and the restarted node has never heard of it.
 #[test]
 fn a_subscriber_that_does_not_read_during_a_restart_counts_at_every_node() {

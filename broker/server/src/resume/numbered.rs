@@ -157,6 +157,7 @@ impl Shard {
         recent.gaps.iter().for_each(|gap| hub.tell_gap(place.seat, gap));
         let (start, mut frames) = (Instant::now(), recent.frames.into_iter());
         let mut state = connection.state.borrow_mut();
+        state.movable.iter_mut().for_each(|movable| movable.is_catching_up = true);
         let joins = state.movable.as_ref().and_then(|movable| movable.joins.as_deref());
         while let Some(next) = frames.next() {
             if frames.len().is_multiple_of(MESSAGES_BETWEEN_LOOKS) && start.elapsed() >= STEP_TIME_MAX {
@@ -185,7 +186,10 @@ impl Shard {
             Some(position) => {
                 hub.tell_position(place.seat, &position);
                 hub.set_replaying(place.seat, false);
-                state.movable.iter_mut().for_each(|movable| movable.joins = None);
+                state
+                    .movable
+                    .iter_mut()
+                    .for_each(|movable| (movable.joins, movable.is_catching_up) = (None, false));
                 ReplayProgress::Done
             }
         };

@@ -46,6 +46,8 @@ pub(crate) struct Movable {
     pub(crate) began_ns: u64,
     /// For the next replay.
     pub(crate) joins: Option<Box<Joins>>,
+    /// A replay has begun to send it messages, and is not over.
+    pub(crate) is_catching_up: bool,
     told_scripts: HashSet<String>,
     kept: AccountedBytes,
 }
@@ -68,6 +70,7 @@ impl Movable {
             publisher,
             began_ns: clock::now_ns(),
             joins: None,
+            is_catching_up: false,
             told_scripts: HashSet::new(),
             kept: shard.memory_account.part(),
         }));

@@ -67,11 +67,17 @@ impl Shard {
         }
     }
 
-    /// `None` until the connection has all the subscriptions of its session, and for a client that ends with this process.
+    /// `None` until the connection gets the messages of its session, and for a client that ends with this process.
     fn record_of(&self, connection: &Connection) -> Option<SubscriberRecord> {
         let (hub, seat) = (self.hub.borrow(), connection.seat);
-        record_without_names(connection)
-            .filter(|_| hub.is_numbered(seat) && !hub.is_replaying(seat) && relay::is_on_socket(connection))
+        // The replay of a slow reader can last for minutes.
+        let is_catching_up =
+            || connection.state.borrow().movable.as_ref().is_some_and(|movable| movable.is_catching_up);
+        record_without_names(connection).filter(|_| {
+            hub.is_numbered(seat)
+                && (!hub.is_replaying(seat) || is_catching_up())
+                && relay::is_on_socket(connection)
+        })
     }
 
     fn digests_of(&self, connection: &Connection, room: usize) -> Vec<u64> {

@@ -251,6 +251,12 @@ fn stops_without_a_history_excuse_a_gap() {
     assert_kept(Mode::Sessions, 282);
 }
 
+/// Its node had no record of it during the replay, and then crashed.
+#[test]
+fn a_slow_subscriber_counts_after_a_crash_during_its_replay() {
+    assert_kept(Mode::Sessions, 1402);
+}
+
 /// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
 /// three voters while the origin was still in the view.
 #[test]

@@ -109,12 +109,10 @@ impl Connection {
         self.rooms.contains(room_of(0))
     }
 
-    /// Its generation, if it is the subscriber's and has resumed.
+    /// Its generation, if it is the subscriber's and gets messages.
     pub(super) fn generation_of_subscriber(&self) -> Option<u64> {
-        self.numbering
-            .as_ref()
-            .filter(|_| self.is_in_lobby() && !self.is_replaying)
-            .map(Numbering::generation)
+        let gets_messages = !self.is_replaying || self.cursor.as_ref().is_some_and(|cursor| cursor.has_begun);
+        self.numbering.as_ref().filter(|_| self.is_in_lobby() && gets_messages).map(Numbering::generation)
     }
 
     /// Does what its task would do now. Returns false when it ends.
