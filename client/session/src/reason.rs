@@ -13,8 +13,8 @@ labelled! {
         NotRestored "not_restored" "a node or the Redis rejected the client's login, database or subscriptions"
         RedisLost "redis_lost" "the client uses the Redis of `--keys-at`, which is unreachable or has closed the connection; or the subscriber may have missed messages of that Redis"
         ProtocolError "protocol_error" "the client sent data that is not RESP"
-        SlowClient "slow_client" "the client has read so slowly that it exceeded the node's limit for one client, and then the history"
-        ClientSilent "client_silent" "the client's pod has acknowledged nothing for 5 s: its network is gone"
+        SlowClient "slow_client" "the client was behind with reading when its connection to a node ended, and the history no longer has its messages"
+        ClientSilent "client_silent" "the client's pod has acknowledged nothing for 8 s: its network is gone"
         MemoryBudget "memory_budget" "all clients together exceeded `--clients-bytes-max`, and this one needed the most in the pod that needed the most"
         TooManyClients "too_many_clients" "`--clients-max` or the limit on open files is reached, at the sidecar or at the nodes; with `--for-host`, the pod has as many clients as places are left"
     }

@@ -24,8 +24,8 @@ use crate::{CloseReason, clients::Clients};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// TCP has repeated a packet four times by then.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// TCP repeats a packet after about 3 s, and again after 6.5 s. A pod that has returned in between cannot answer before that.
+const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 /// Whether a client's kernel acknowledges its output.
 #[derive(Debug, Default)]

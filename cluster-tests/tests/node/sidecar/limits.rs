@@ -53,6 +53,22 @@ fn a_pod_that_loses_its_network_ends_within_seconds() {
     (0..100).for_each(|_| assert!(paused.hear(1).starts_with("message b x"), "its kernel has answered"));
 }
 
+/// The network was back, but TCP had not tried again yet.
+#[test]
+fn a_pod_outlasts_four_seconds_without_its_network() {
+    let (_node, sidecar) = start(&[]);
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    subscriber.say("subscribe a");
+    if !subscriber.die() {
+        return;
+    }
+    publisher.say("publish a 1");
+    std::thread::sleep(Duration::from_secs(4));
+    subscriber.revive();
+    assert_eq!(subscriber.hear(1), "message a 1");
+    assert_eq!(subscriber.say("unsubscribe a"), "unsubscribe a 0");
+}
+
 /// The client waited for the sidecar's whole patience.
 #[test]
 fn a_client_gets_the_error_of_full_nodes_at_once() {
