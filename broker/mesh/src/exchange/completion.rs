@@ -11,6 +11,7 @@
 //!
 //! - if the nodes that may have a message and do not answer could be a majority of the voters;
 //! - if the nodes that had it have dropped it;
+//! - if it has skipped views, whose members may have had more;
 //! - if it may still lack a message with a reply after one and a half eviction times.
 //!
 //! A node that is slow to answer harms only itself: it is reported to the leader, and the completion ends when it has left.
@@ -54,6 +55,8 @@ struct Questions {
     taken: u64,
     /// This node has every message with a reply: too few nodes can have more.
     has_answered: bool,
+    /// The origin has left in a view that this node has skipped, so its companions are unknown.
+    has_skipped_views: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -183,6 +186,9 @@ impl Departed {
     /// The result of the completion at `now`; `None` if it is in progress.
     fn verdict(&self, key: NodeIncarnation, me: u64, deadline: Nanos, now: Nanos) -> Option<CompletionStep> {
         let (questions, last) = (self.questions.as_ref()?, self.inbound.last());
+        if questions.has_skipped_views {
+            return Some(CompletionStep::Lost(key, LossReason::HoldersGone));
+        }
         let unanswered = |node: &u64| {
             let is_over = now >= deadline && !questions.has_answered;
             is_over.then_some(CompletionStep::Lost(key, LossReason::Unanswered(*node)))
@@ -209,7 +215,13 @@ impl Departed {
 impl<T> Exchange<T> {
     /// Starts to ask the nodes that were in the view with a departed incarnation and still are: the current
     /// origins.
-    pub(super) fn depart(&mut self, key: NodeIncarnation, origin: Origin, now: Nanos) {
+    pub(super) fn depart(
+        &mut self,
+        key: NodeIncarnation,
+        origin: Origin,
+        has_skipped_views: bool,
+        now: Nanos,
+    ) {
         // The departed node may have had clients of which nobody has heard yet.
         self.expect_clients(now);
         // A node that does not serve yet owes these messages only to resuming clients.
@@ -218,7 +230,7 @@ impl<T> Exchange<T> {
         let witness =
             |incarnation| Witness { incarnation, said: Said::Nothing, due: Some(now), pause: PAUSE };
         let asked = self.origins.keys().map(|(node, incarnation)| (*node, witness(*incarnation))).collect();
-        let questions = Some(Questions { asked, ..Questions::default() });
+        let questions = Some(Questions { asked, has_skipped_views, ..Questions::default() });
         self.departed.insert(key, Departed { inbound, since: now, questions, companions, voters });
     }
 

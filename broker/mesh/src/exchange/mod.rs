@@ -312,8 +312,8 @@ impl<T> Exchange<T> {
         self.voters_at_entry = index;
     }
 
-    /// Installs a view and its voters. Every view must be installed, in order: otherwise this node would not
-    /// know which nodes have the messages of a skipped view.
+    /// Installs a view and its voters. After a skipped view, this node cannot complete the origins that have left:
+    /// it does not know which nodes have their messages.
     pub fn install(&mut self, view: View, voters: Voters, now: Nanos) -> Installed {
         let mut installed = Installed::default();
         if view.epoch < self.view.epoch {
@@ -326,6 +326,7 @@ impl<T> Exchange<T> {
         }
         let was_in = self.is_in();
         let is_new_view = view.epoch > self.view.epoch;
+        let has_skipped_views = view.epoch > self.view.epoch + 1;
         self.view = view;
         self.history.follow(&self.view, &self.voters, self.voters_at_entry);
         self.clock = self.clock.max(self.view.epoch.saturating_mul(ORDERS_OF_AN_EPOCH));
@@ -346,7 +347,7 @@ impl<T> Exchange<T> {
         installed.left = self.origins.keys().copied().filter(is_gone).collect();
         for key in &installed.left {
             let Some(origin) = self.origins.remove(key) else { continue };
-            self.depart(*key, origin, now);
+            self.depart(*key, origin, has_skipped_views, now);
         }
         if is_new_view {
             self.ask_again(now);

@@ -89,7 +89,7 @@ fn a_new_member_waits_for_those_before_it() {
 #[test]
 fn a_new_incarnation_is_not_asked_for_earlier_messages() {
     let mut exchange = one_of_three([1, 2, 3].into(), 2);
-    exchange.install(view(7, &[(1, 10), (2, 20), (3, 31)]), [1, 2, 3].into(), 0);
+    exchange.install(view(6, &[(1, 10), (2, 20), (3, 31)]), [1, 2, 3].into(), 0);
     let ask = asks(&mut exchange, 0)[0];
     assert_eq!(ask.to, 2);
     exchange.take_held(&ask, Held { last: Some(2) }, 1);
@@ -167,6 +167,15 @@ fn messages_are_lost_when_a_majority_of_holders_is_gone() {
     assert_eq!(exchange.advance(0), [lost((2, 20)), lost((3, 30))]);
 }
 
+/// Before its fence, the node recorded an end of the origin, which would have hidden a gap from resuming clients.
+#[test]
+fn skipped_views_prove_no_end_of_an_origin() {
+    let mut exchange = one_of_three([1, 2, 3, 4, 5].into(), 2);
+    exchange.install(view(9, &[(1, 10), (4, 40)]), [1, 2, 3, 4, 5].into(), 0);
+    let lost = [(2, 20), (3, 30)].map(|origin| CompletionStep::Lost(origin, LossReason::HoldersGone));
+    assert_eq!(exchange.advance(0), lost);
+}
+
 /// Found by the simulation. Two nodes that were cut off together continued to publish. One of them returned,
 /// and sent messages of the other to a node whose completion was in progress; the remaining nodes did not
 /// have them.
@@ -194,7 +203,7 @@ fn holders_are_counted_per_configuration() {
     }
     // The change is complete here, but the publisher may not have known it.
     exchange.install(view(6, &members), [1, 2, 3, 4, 5].into(), 1);
-    exchange.install(view(8, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), 2);
+    exchange.install(view(7, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), 2);
     for ask in asks(&mut exchange, 2) {
         exchange.take_held(&ask, Held { last: Some(0) }, 3);
     }
@@ -208,7 +217,7 @@ fn former_voters_do_not_count() {
     let members = [(1, 10), (2, 20), (3, 30), (4, 40), (5, 50)];
     exchange.install(view(6, &members), [1, 2, 3, 4, 5].into(), 0);
     exchange.tick(SETTINGS.ring_time);
-    exchange.install(view(8, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), SETTINGS.ring_time);
+    exchange.install(view(7, &[(1, 10), (4, 40), (5, 50)]), [1, 2, 3, 4, 5].into(), SETTINGS.ring_time);
     for ask in asks(&mut exchange, SETTINGS.ring_time) {
         exchange.take_held(&ask, Held { last: Some(0) }, SETTINGS.ring_time);
     }

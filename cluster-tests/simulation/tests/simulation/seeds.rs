@@ -257,6 +257,12 @@ fn a_slow_subscriber_counts_after_a_crash_during_its_replay() {
     assert_kept(Mode::Sessions, 1402);
 }
 
+/// A snapshot replaced six views, and the node ended the completion before its fence.
+#[test]
+fn a_node_that_skips_views_completes_no_origin() {
+    assert_kept(Mode::Sessions, 6632);
+}
+
 /// A node began to serve with the view that ended the origin; the only voter was dead for long; and two nodes crashed, returned, and were two of
 /// three voters while the origin was still in the view.
 #[test]
