@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use carillon_client::{Client, Event};
 use carillon_cluster_tests::{
-    Cable, Cluster, ClusterSettings, PATIENCE, Wire,
+    Cable, Cluster, ClusterSettings, Node, PATIENCE, Server, Wire,
     applications::{
-        Fault::{CutOff, NodeKilled, NodeStopped, Reads},
+        Fault::{CutOff, NodeStopped, Reads},
         Outcome, Plan,
         Reading::{Frozen, Slow},
         Trial,
@@ -47,20 +47,42 @@ fn a_reader_that_stays_too_slow_gets_no_hole() {
     assert_closed(Plan::of_one(150, 10_000, &[(0, 100, Reads(0, Slow { events_per_s: 50 }))]));
 }
 
-/// The history had dropped its backlog for its age.
+/// The history had dropped its backlog for its age. The sidecar of a host has small sockets; those of another one could hold all of it.
 #[test]
 fn a_slow_reader_outlives_its_node() {
-    compare(Plan::of_one(
-        50,
-        10_000,
-        &[(0, 60, Reads(0, Slow { events_per_s: 15 })), (45, 50, NodeKilled(0))],
-    ));
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (sidecar, payload) =
+        (Server::sidecar(&cluster.client_addrs(), &["--for-host", "a"]), "x".repeat(10_000));
+    let [mut subscriber, mut publisher] = [sidecar.addr; 2].map(Wire::connect);
+    subscriber.say("subscribe a");
+    let has_it = |node: &&mut Node| Wire::connect(node.client).say("client list").contains(" sub=1 ");
+    let its_node = cluster.nodes.iter_mut().find(has_it).expect("it has a node");
+    (0..800).for_each(|number| drop(publisher.say(&format!("publish a {number}{payload}"))));
+    for number in 0..800 {
+        match number {
+            ..300 => std::thread::sleep(Duration::from_millis(250)),
+            300 => its_node.kill(),
+            _ => {}
+        }
+        assert!(subscriber.hear(1).starts_with(&format!("message a {number}x")), "{number} is missing");
+    }
 }
 
 /// The sidecar closed it after a minute, far below the limits of a node.
 #[test]
 fn a_reader_that_is_frozen_for_70_s_loses_nothing() {
-    assert_kept(Plan::of_one(10, 10_000, &[(0, 70, Reads(0, Frozen))]));
+    let (node, redis) = (Server::carillon(&[]), Server::redis());
+    let (sidecar, payload) = (Server::sidecar(&[node.addr], &[]), "x".repeat(10_000));
+    let subscribers = [sidecar.addr, redis.addr].map(|addr| {
+        let [mut subscriber, mut publisher] = [addr; 2].map(Wire::connect);
+        subscriber.say("subscribe a");
+        (0..600).for_each(|number| drop(publisher.say(&format!("publish a {number}{payload}"))));
+        subscriber
+    });
+    std::thread::sleep(Duration::from_secs(70));
+    for mut subscriber in subscribers {
+        (0..600).for_each(|number| assert!(subscriber.hear(1).starts_with(&format!("message a {number}x"))));
+    }
 }
 
 /// The node closed it after 6 s, and the client never learned that.
