@@ -6,7 +6,7 @@ use carillon_client::{Client, Event};
 use carillon_cluster_tests::{
     Cable, Cluster, ClusterSettings, Node, PATIENCE, Server, Wire,
     applications::{
-        Fault::{CutOff, NodeStopped, Reads},
+        Fault::{CutOff, NodeKilled, NodeStopped, Reads},
         Outcome, Plan,
         Reading::{Frozen, Slow},
         Trial,
@@ -68,6 +68,16 @@ fn a_slow_reader_outlives_its_node() {
     }
 }
 
+/// The same with steady events, counts and commands. Here the sockets hold the backlog.
+#[test]
+fn a_slow_reader_outlives_its_node_and_still_counts() {
+    compare(Plan::of_one(
+        50,
+        10_000,
+        &[(0, 60, Reads(0, Slow { events_per_s: 15 })), (45, 50, NodeKilled(0))],
+    ));
+}
+
 /// The sidecar closed it after a minute, far below the limits of a node.
 #[test]
 fn a_reader_that_is_frozen_for_70_s_loses_nothing() {
@@ -83,6 +93,11 @@ fn a_reader_that_is_frozen_for_70_s_loses_nothing() {
     for mut subscriber in subscribers {
         (0..600).for_each(|number| assert!(subscriber.hear(1).starts_with(&format!("message a {number}x"))));
     }
+}
+
+#[test]
+fn a_reader_that_is_frozen_for_70_s_still_counts() {
+    assert_kept(Plan::of_one(10, 10_000, &[(0, 70, Reads(0, Frozen))]));
 }
 
 /// The node closed it after 6 s, and the client never learned that.
