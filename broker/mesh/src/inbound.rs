@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Age, Nanos, Place, Ring, ring::fit};
+use super::{Age, Nanos, Place, Ring, block_queue::BlockQueue};
 
 /// What to do with a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct Inbound {
     acked: u64,
     /// The receivers of the last acknowledged messages in the ring, because an acknowledgement can be lost
     /// with its stream.
-    acked_counts: VecDeque<u64>,
+    acked_counts: BlockQueue<u64>,
     age: Age,
     ring_bytes_max: usize,
 }
@@ -37,7 +37,7 @@ impl Inbound {
             ring: Ring::new(first),
             unacked: VecDeque::new(),
             acked: first - 1,
-            acked_counts: VecDeque::new(),
+            acked_counts: BlockQueue::new(),
             age: Age::new(first, ring_time),
             ring_bytes_max,
         }
@@ -86,7 +86,6 @@ impl Inbound {
         receivers.clear();
         while let Some((count, 0)) = self.unacked.front().copied() {
             receivers.push(count);
-            fit(&mut self.acked_counts, 1);
             self.acked_counts.push_back(count);
             self.unacked.pop_front();
             self.acked += 1;
@@ -96,13 +95,15 @@ impl Inbound {
 
     /// The receivers of the acknowledged messages after number `after`, or of the last of them.
     pub fn counts_after(&self, after: u64) -> impl Iterator<Item = u64> {
-        let wanted = self.acked.saturating_sub(after) as usize;
-        self.acked_counts.range(self.acked_counts.len().saturating_sub(wanted)..).copied()
+        let first = self.acked_counts.len().saturating_sub(self.acked.saturating_sub(after) as usize);
+        (first..).map_while(|index| self.acked_counts.get(index).copied())
     }
 
     fn forget_counts(&mut self) {
         let held = (self.acked + 1).saturating_sub(self.ring.first()) as usize;
-        self.acked_counts.drain(..self.acked_counts.len().saturating_sub(held));
+        while self.acked_counts.len() > held {
+            self.acked_counts.pop_front();
+        }
     }
 
     /// The stored messages. Those that may not be on every node yet are needed.
@@ -123,7 +124,6 @@ impl Inbound {
         let Some(first) = self.age.tick(now, self.ring.next()) else { return };
         self.ring.forget_before(first);
         self.forget_counts();
-        fit(&mut self.acked_counts, 0);
     }
 }
 

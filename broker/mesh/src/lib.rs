@@ -1,6 +1,7 @@
 //! The data plane: each node sends its messages directly to every other node of the view. See `DESIGN.md` in
 //! this folder.
 
+mod block_queue;
 mod exchange;
 mod inbound;
 mod links;

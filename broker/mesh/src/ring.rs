@@ -1,10 +1,8 @@
 //! The recent messages of an origin, encoded as on the wire.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 
-use crate::Nanos;
+use crate::{Nanos, block_queue::BlockQueue};
 
 /// Consecutive frames with their sequence numbers. The owner limits their size.
 #[derive(Debug)]
@@ -13,7 +11,7 @@ pub struct Ring {
     start: u64,
     /// Sequence number of the first stored frame.
     first: u64,
-    frames: VecDeque<Entry>,
+    frames: BlockQueue<Entry>,
     bytes: usize,
     /// The first frame that a node may lack. Earlier ones are stored only for resuming clients.
     needed: u64,
@@ -37,28 +35,20 @@ pub struct Place {
     pub arrived: Nanos,
 }
 
-/// The size of an [`Entry`], with spare capacity. Tiny messages would otherwise use many times the limit.
+/// The memory for a message besides its frame: an [`Entry`], and the number of its receivers. Tiny messages would otherwise use many times the
+/// limit.
 pub(crate) const ENTRY_BYTES: usize = 64;
+const _: () = assert!(size_of::<Entry>() + size_of::<u64>() <= ENTRY_BYTES);
 
 /// The memory for a frame in a ring.
 pub(crate) fn held_bytes(frame: &Bytes) -> usize {
     frame.len() + ENTRY_BYTES
 }
 
-/// Makes room for `more` items, and keeps the spare capacity of a long queue small. A queue that wraps around touches all of it.
-pub(crate) fn fit<T>(queue: &mut VecDeque<T>, more: usize) {
-    let needed = queue.len() + more;
-    if needed > queue.capacity() {
-        queue.reserve_exact(more + needed / 6);
-    } else if queue.capacity() > 1024 + needed * 13 / 10 {
-        queue.shrink_to(needed + needed / 6);
-    }
-}
-
 impl Ring {
     /// An empty ring whose first frame will be number `first`.
     pub fn new(first: u64) -> Self {
-        Self { start: first, first, frames: VecDeque::new(), bytes: 0, needed: first, needed_bytes: 0 }
+        Self { start: first, first, frames: BlockQueue::new(), bytes: 0, needed: first, needed_bytes: 0 }
     }
 
     /// The sequence number of the oldest frame, or of the next if there is none.
@@ -98,7 +88,7 @@ impl Ring {
 
     /// The order of the oldest frame, if it is stored only for resuming clients.
     pub fn oldest_recent(&self) -> Option<u64> {
-        self.frames.front().filter(|_| self.first < self.needed).map(|oldest| oldest.place.order)
+        self.frames.get(0).filter(|_| self.first < self.needed).map(|oldest| oldest.place.order)
     }
 
     /// Every node has the frames before number `needed`.
@@ -113,7 +103,6 @@ impl Ring {
     pub fn push(&mut self, frame: Bytes, place: Place) -> u64 {
         self.bytes += held_bytes(&frame);
         self.needed_bytes += held_bytes(&frame);
-        fit(&mut self.frames, 1);
         self.frames.push_back(Entry { frame, place });
         self.next() - 1
     }
@@ -140,7 +129,6 @@ impl Ring {
     /// Drops the frames before number `first`.
     pub fn forget_before(&mut self, first: u64) {
         while self.first < first && self.forget_one().is_some() {}
-        fit(&mut self.frames, 0);
     }
 
     /// Drops the frames from number `next` on.
@@ -177,20 +165,6 @@ impl Ring {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// After short messages, a few long ones once kept megabytes of unused entries.
-    #[test]
-    fn entries_take_no_more_memory_than_is_counted() {
-        let mut ring = Ring::new(1);
-        for (count, len) in [(70_000, 1), (3000, 4000)] {
-            for _ in 0..count {
-                ring.push(vec![0; len].into(), Place::default());
-                ring.forget_above(70_000 * ENTRY_BYTES);
-                let spent = ring.frames.capacity().saturating_sub(1100) * size_of::<Entry>();
-                assert!(spent <= ring.frames.len() * ENTRY_BYTES, "{spent} bytes for {}", ring.frames.len());
-            }
-        }
-    }
 
     #[test]
     fn frames_keep_their_numbers_while_old_ones_are_dropped() {

@@ -78,7 +78,7 @@ impl Siege {
     fn end(self, resident_mib_max: u64) {
         let seen = self.canary.end();
         let peak = self.server.resident_bytes_peak() / MIB;
-        eprintln!("{seen:?}, at most {peak} MiB resident");
+        eprintln!("{seen:?}, {peak} of at most {resident_mib_max} MiB resident");
         assert!(seen.longest < LATENCY_MAX, "{seen:?}");
         assert!(peak < resident_mib_max, "{peak} MiB resident, {resident_mib_max} are allowed");
     }

@@ -32,14 +32,14 @@ fn publish(siege: &Siege, count: usize) {
     });
 }
 
-/// The limit counted only the bytes of the messages, and the node used 27 times as much.
+/// Each message costs more than its bytes, and a history that grows must not copy itself. Records for traces need another 4 MiB.
 #[test]
 fn tiny_messages_for_resuming_clients_stay_within_their_limit() {
     let siege = Siege::begin(&["--recent-bytes-max", "16MiB", "--recent-ms", "600000"]);
     let _numbered = connect(&siege);
     let before = siege.server.resident_bytes_peak() / MIB;
     publish(&siege, 2_000_000);
-    siege.end(before + 64);
+    siege.end(before + 40);
 }
 
 /// Each step of a replay compared a thousand messages with all patterns of the client, and others waited for 13 seconds.
