@@ -7,17 +7,18 @@ use carillon_proto::resp::Value;
 
 use crate::backups::operate;
 
-/// A released version, with its data format.
+/// A released version, with its peer protocol. Two releases share a data format.
 struct Release {
     commit: &'static str,
-    format: u32,
+    protocol: u32,
 }
 
-const FIRST: Release = Release { commit: "e017cde", format: 1 };
-const SECOND: Release = Release { commit: "1f8025e", format: 4 };
-const V0_1_0: Release = Release { commit: "6584c1d", format: 5 };
-const V0_2_0: Release = Release { commit: "7db205e", format: 6 };
-const V0_3_0: Release = Release { commit: "e2f00cb", format: 7 };
+const FIRST: Release = Release { commit: "e017cde", protocol: 2 };
+const SECOND: Release = Release { commit: "1f8025e", protocol: 7 };
+const V0_1_0: Release = Release { commit: "6584c1d", protocol: 8 };
+const V0_2_0: Release = Release { commit: "7db205e", protocol: 10 };
+const V0_3_0: Release = Release { commit: "e2f00cb", protocol: 11 };
+const V0_4_0: Release = Release { commit: "c75c792", protocol: 12 };
 
 fn unpack(release: &Release, folder: &Path) {
     let archive = format!("{}/released/data-{}.tar.gz", env!("CARGO_MANIFEST_DIR"), release.commit);
@@ -41,7 +42,7 @@ fn assert_whole(release: &Release, addr: SocketAddr) {
         assert!(matches!(&refused, Value::Error(error) if error.starts_with("NOPERM")), "{refused:?}");
     }
     let mut client = Wire::connect(addr);
-    if release.format < SECOND.format {
+    if release.protocol < SECOND.protocol {
         return;
     }
     let Value::Array(entries) = client.ask(&["xrange", "socket.io", "-", "+"]) else { panic!("no entries") };
@@ -56,19 +57,22 @@ fn assert_whole(release: &Release, addr: SocketAddr) {
     for number in 0..50 {
         assert_eq!(client.ask(&["get", &format!("session:{number}")]), text(&format!("v{number}")));
     }
-    if release.format >= V0_1_0.format {
+    if release.protocol >= V0_1_0.protocol {
         assert_eq!(client.ask(&["get", "counter"]), text("100"));
         assert_eq!(client.ask(&["get", "scripted"]), text("20"));
     }
-    if release.format >= V0_2_0.format {
+    if release.protocol >= V0_2_0.protocol {
         assert_eq!(client.ask(&["get", "formatted"]), text("055"));
         assert_eq!(
             client.ask(&["config", "get", "maxmemory"]),
             Value::Array([text("maxmemory"), text("67108864")].into())
         );
     }
-    if release.format >= V0_3_0.format {
+    if release.protocol >= V0_3_0.protocol {
         assert_eq!(client.ask(&["get", "numbered"]), text("30"));
+    }
+    if release.protocol >= V0_4_0.protocol {
+        assert_eq!(client.ask(&["get", "many"]), text("12000"), "a snapshot, and the log after it");
     }
 }
 
@@ -134,6 +138,11 @@ fn data_of_a_single_node_of_0_3_0_opens_whole() {
 }
 
 #[test]
+fn data_of_a_single_node_of_0_4_0_opens_whole() {
+    opens_alone(&V0_4_0);
+}
+
+#[test]
 fn data_of_a_cluster_of_e017cde_opens_whole() {
     opens_as_a_cluster(&FIRST);
 }
@@ -159,12 +168,19 @@ fn data_of_a_cluster_of_0_3_0_opens_whole() {
 }
 
 #[test]
-fn a_backup_of_0_3_0_is_restored_whole() {
-    let server = Server::carillon(&[]);
-    let backup = concat!(env!("CARGO_MANIFEST_DIR"), "/released/backup-e2f00cb.bin");
-    let restored = operate(server.admin, &["restore", backup, "--force"], b"");
-    assert_eq!(restored.code, Some(0), "{restored:?}");
-    assert_whole(&V0_3_0, server.addr);
+fn data_of_a_cluster_of_0_4_0_opens_whole() {
+    opens_as_a_cluster(&V0_4_0);
+}
+
+#[test]
+fn the_backup_of_each_release_is_restored_whole() {
+    for release in [V0_3_0, V0_4_0] {
+        let server = Server::carillon(&[]);
+        let backup = format!("{}/released/backup-{}.bin", env!("CARGO_MANIFEST_DIR"), release.commit);
+        let restored = operate(server.admin, &["restore", &backup, "--force"], b"");
+        assert_eq!(restored.code, Some(0), "{restored:?}");
+        assert_whole(&release, server.addr);
+    }
 }
 
 /// The upgrade that stops all nodes. The log has older rules for keys, and says nothing about the new version of the absent node.
@@ -196,7 +212,7 @@ fn an_older_member_does_not_take_the_name_of_its_host() {
 
 #[test]
 fn data_of_a_single_node_of_each_release_begins_a_cluster() {
-    for release in [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0] {
+    for release in [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0, V0_4_0] {
         let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
         let folder = cluster.folder().join("released");
         std::fs::create_dir(&folder).unwrap();
@@ -209,7 +225,7 @@ fn data_of_a_single_node_of_each_release_begins_a_cluster() {
 
 #[test]
 fn the_last_folder_of_a_cluster_of_each_release_is_rescued_whole() {
-    let clusters = [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0].map(|release| {
+    let clusters = [FIRST, SECOND, V0_1_0, V0_2_0, V0_3_0, V0_4_0].map(|release| {
         let mut cluster = prepare(&release);
         cluster.nodes[1].start();
         (release, cluster)
