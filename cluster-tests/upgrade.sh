@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A rolling upgrade of a cluster under load, from the last release to the release build (or CARILLON_BIN) and back.
+# A rolling upgrade of a cluster under load, from the last release to the release build (or CARILLON_BIN).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

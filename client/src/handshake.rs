@@ -3,7 +3,10 @@
 use std::io;
 
 use bytes::{Buf as _, BytesMut};
-use carillon_proto::resp::{Protocol, Value, ValueDecoder};
+use carillon_proto::{
+    oversized::OWN_LIBRARY,
+    resp::{Protocol, Value, ValueDecoder},
+};
 use carillon_session::encode;
 
 use crate::{Address, ConnectError, ConnectionSettings, Endpoint, Socket, Transport};
@@ -46,6 +49,8 @@ pub(crate) async fn open(
         let socket = opened.map_err(|error| ConnectError::of_opening(endpoint(), error))?;
         let mut greeting = Greeting { socket, input: BytesMut::new(), sent_bytes: 0, address };
         let protocol = if greeting.hello().await? {
+            // Redis before 7.2 replies with an error, which does not matter.
+            greeting.ask(&["client", "setinfo", "lib-name", OWN_LIBRARY]).await?;
             Protocol::Resp3
         } else {
             greeting.authenticate_in_resp2().await?;

@@ -31,6 +31,7 @@ labelled! {
         Stalled "stalled" "The same at a sidecar, whose kernel can hide 32 MiB from the node."
         TooSlow "too_slow" "It was disconnected for its unread data."
         Gap "gap" "It has missed messages between two connections."
+        LongArgument "long_argument" "A sidecar has refused its command for an argument above `--payload-bytes-max`."
         Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
         WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
         NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."

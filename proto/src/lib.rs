@@ -14,6 +14,8 @@ pub mod incident;
 mod labelled;
 pub mod limits;
 pub mod message;
+pub mod notice;
+pub mod oversized;
 pub mod peer;
 pub mod pipe;
 pub mod position;

@@ -20,8 +20,8 @@ pub const ARGUMENT_BYTES_MAX_DEFAULT: usize = 32 * 1024 * 1024;
 /// Highest value of that limit, in bytes.
 pub const ARGUMENT_BYTES_MAX_CEILING: usize = 64 * 1024 * 1024;
 
-/// Limit for a change of keys, in bytes: enough for a file of 12 MB, which Socket.IO's Streams adapter sends in base64.
-pub const CHANGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Limit for a change of keys, in bytes: a value of [`ARGUMENT_BYTES_MAX_DEFAULT`] with its key.
+pub const CHANGE_BYTES_MAX: usize = ARGUMENT_BYTES_MAX_DEFAULT + 1024 * 1024;
 
 /// Longest argument that a node reads and discards, in bytes. This is Redis's own limit: a client that
 /// declares a longer one is disconnected, as with Redis.

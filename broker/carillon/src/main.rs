@@ -75,6 +75,7 @@ fn serve(sources: Sources) -> ExitCode {
 fn redis_server(sources: Sources, args: &[String]) -> ExitCode {
     sources
         .with_redis_server(args, |name| std::env::var(name).ok())
+        .and_then(|sources| sources.check_files_of_redis().map(|()| sources))
         .map_or_else(|error| refuse(&error), serve)
 }
 

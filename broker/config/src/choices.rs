@@ -68,20 +68,55 @@ impl Typed for TlsClientAuth {
 pub enum StringsWhenFull {
     /// Those that did not change for the longest time are removed.
     Evict,
-    /// Commands that can add to them get an error.
+    /// A change that would add to them gets an error.
     Refuse,
+    /// As `Evict`, but only strings with a deadline are removed.
+    EvictExpiring,
 }
 
 impl Typed for StringsWhenFull {
     fn from_value(value: Value) -> Option<Self> {
         match String::from_value(value)?.as_str() {
             "evict" => Some(Self::Evict),
+            "evict-expiring" => Some(Self::EvictExpiring),
             "refuse" => Some(Self::Refuse),
             _ => None,
         }
     }
 
     fn to_value(&self) -> Value {
-        Value::Text(if *self == Self::Evict { "evict" } else { "refuse" }.to_owned())
+        let word = match self {
+            Self::Evict => "evict",
+            Self::EvictExpiring => "evict-expiring",
+            Self::Refuse => "refuse",
+        };
+        Value::Text(word.to_owned())
+    }
+}
+
+impl StringsWhenFull {
+    /// The value of Redis's `maxmemory-policy` with the same effect.
+    pub fn policy(self) -> &'static str {
+        match self {
+            Self::Evict => "allkeys-lrm",
+            Self::EvictExpiring => "volatile-lrm",
+            Self::Refuse => "noeviction",
+        }
+    }
+
+    /// The choice that evicts the same kind of strings as this `maxmemory-policy`, perhaps in another order.
+    pub fn of_policy(policy: &str) -> Option<Self> {
+        match policy.split_once('-') {
+            None if policy == "noeviction" => Some(Self::Refuse),
+            Some(("allkeys", "lrm" | "lru" | "lfu" | "random")) => Some(Self::Evict),
+            Some(("volatile", "lrm" | "lru" | "lfu" | "random" | "ttl")) => Some(Self::EvictExpiring),
+            _ => None,
+        }
+    }
+}
+
+impl std::fmt::Display for StringsWhenFull {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&String::from_value(self.to_value()).unwrap_or_default())
     }
 }

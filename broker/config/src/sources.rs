@@ -82,6 +82,11 @@ impl Sources {
         Ok(Self { redis: RedisSettings::read(args, variable, is_open)?, ..self })
     }
 
+    /// Fails at the first start in place of a Redis that has left keys.
+    pub fn check_files_of_redis(&self) -> Result<(), ConfigError> {
+        self.redis.stored_files.check(&self.load()?.settings.data_dir)
+    }
+
     /// Adds a setting from a flag. Returns whether the setting exists.
     pub fn add_flag(&mut self, name: &str, given: Given) -> bool {
         if let (CONFIG, Given::Text(path)) = (name, &given) {
@@ -101,7 +106,7 @@ impl Sources {
     /// Reads the file and determines the value of each setting. Reads no other file, and writes nothing.
     pub fn load(&self) -> Result<Configuration, ConfigError> {
         let file = self.file.as_deref().map(file::read).transpose()?.unwrap_or_default();
-        let RedisSettings { defaults, arguments, warnings } = &self.redis;
+        let RedisSettings { defaults, arguments, warnings, .. } = &self.redis;
         let layers = [defaults, &self.contents, &file, &self.variables, arguments, &self.flags];
         let mut loaded = Configuration::from_entries(layers.into_iter().flatten())?;
         let overridden = self.contents.iter().filter_map(|entry| {

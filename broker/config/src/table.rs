@@ -195,7 +195,7 @@ settings! {
         is_live: true,
         redis: Some(OUTBOX_LIMIT),
     }
-    /// Maximum length of a payload in bytes. A longer message reaches nobody: its PUBLISH returns 0, and the log reports it.
+    /// Maximum length of a payload in bytes. A longer message reaches nobody, and its subscribers are disconnected.
     payload_bytes_max: u64 = ARGUMENT_BYTES_MAX_DEFAULT as u64, {
         group: Group::Limits,
         used_by: UsedBy::Both,
@@ -270,21 +270,21 @@ settings! {
         redis: Some("maxmemory-clients"),
     }
     /// Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps
-    /// its last value. A new cluster has 32 MiB.
+    /// its last value. A new cluster has a sixth of a node's memory, between 32 MiB and 1 GiB.
     strings_bytes_max: Option<u64> = None, {
         group: Group::Limits,
         kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
         redis: Some("maxmemory"),
     }
-    /// Above `--strings-bytes-max`, `evict` removes large and old strings, and `refuse` answers new ones
-    /// with an error. The value applies to the whole cluster, and a new cluster has `evict`.
+    /// Above `--strings-bytes-max`, `refuse` answers a change with an error, `evict` removes the strings that did not change for the
+    /// longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster, and a new cluster has `refuse`.
     strings_when_full: Option<StringsWhenFull> = None, {
         group: Group::Limits,
-        kind: Kind::Choice(&["evict", "refuse"]),
+        kind: Kind::Choice(&["refuse", "evict", "evict-expiring"]),
         redis: Some("maxmemory-policy"),
     }
-    /// Memory for all streams, in bytes. Above it, the longest lose their oldest entries.
-    /// The value applies to the whole cluster, and a new cluster has 32 MiB.
+    /// Memory for all streams, in bytes. Above it, streams with MAXLEN lose their oldest entries sooner, and XADD to another one gets an error.
+    /// The value applies to the whole cluster, and a new cluster has a twelfth of a node's memory, between 32 MiB and 1 GiB.
     streams_bytes_max: Option<u64> = None, {
         group: Group::Limits,
         kind: Kind::Bytes { min: MIB, max: 1024 * MIB },

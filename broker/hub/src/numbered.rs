@@ -2,8 +2,9 @@
 //! ordinary path only counts them. `docs/RESUME.md` describes the protocol.
 
 use carillon_proto::{
+    notice::Notice,
     pipe::Delivery,
-    position::{Gap, Label, Position},
+    position::{Gap, Label, Position, Stamp},
     resp::{Encoder, Protocol},
 };
 
@@ -114,6 +115,12 @@ impl Hub {
         tables.find(kind, name).is_some_and(|id| tables.names(kind).subscribers(id).contains(seat))
     }
 
+    /// The connection of each subscription that a message on this channel reaches, with or without numbers.
+    pub fn hearing(&self, kind: ChannelKind, channel: &[u8]) -> Vec<Seat> {
+        let all = [&self.tables, &self.numbered].into_iter().flat_map(|tables| tables.hearing(kind, channel));
+        all.flat_map(|(_, seats)| seats.iter()).collect()
+    }
+
     /// Whether new messages for `seat` are held back.
     pub fn is_replaying(&self, seat: Seat) -> bool {
         self.clients[seat].numbered == Numbered::Replaying
@@ -182,7 +189,8 @@ impl Hub {
         }
     }
 
-    /// Delivers a recent message to `seat`, if that has a matching subscription that `is_due`. Returns whether it has.
+    /// Delivers a recent message to `seat`, if that has a matching subscription that `is_due`. Returns whether it has. A message that
+    /// was too long is a gap.
     pub fn replay(
         &mut self,
         seat: Seat,
@@ -190,6 +198,12 @@ impl Hub {
         label: &Label,
         is_due: impl Fn(SubscriptionKind, &[u8]) -> bool,
     ) -> bool {
+        let lost = match Notice::of(Message { kind, channel, payload }) {
+            Some(Notice::TooLong { kind, channel, .. }) => Some((kind, channel)),
+            Some(Notice::Count(_)) => return false,
+            None => None,
+        };
+        let (kind, channel) = lost.unwrap_or((kind, channel));
         let hearing = self.numbered.hearing(kind, channel).filter(|(pattern, seats)| {
             seats.contains(seat)
                 && match (pattern, kind) {
@@ -201,6 +215,11 @@ impl Hub {
         let mut by: Vec<Option<&[u8]>> = hearing.map(|(by, _)| by).collect();
         if by.is_empty() {
             return false;
+        }
+        if lost.is_some() {
+            let Stamp { origin, number } = label.stamp;
+            self.tell_gap(seat, &Gap { origin, first: number, last: Some(number) });
+            return true;
         }
         by.sort_unstable();
         let client = &mut self.clients[seat];

@@ -1,57 +1,31 @@
-//! Keeps the keys within their *capacity*: the size that the volumes can hold. A batch names it if it is below the limits, so that all
-//! nodes refuse and remove the same.
+//! The *capacity*: the size of keys that the volumes can hold. Each batch names it, so that all nodes refuse the same.
 
-use carillon_proto::{
-    command::{CommandId as Id, find},
-    limits::CHANGE_BYTES_MAX,
-    resp::{Request, parse_integer},
-};
+use bytes::Bytes;
+use carillon_proto::limits::CHANGE_BYTES_MAX;
 
-use crate::{
-    Batch, KeyError, Keyspace, Proposal,
-    item::{Item, KEY_BYTES},
-    limits::adds_to_strings,
-};
+use crate::{Batch, KeyLimits, Keyspace, item::KEY_BYTES};
 
 /// One change may have this part of the capacity, because the log needs space for it.
 const CHANGE_PART: usize = 4;
 
 /// Strings leave this part to the streams, or half of it if they were there before the capacity fell.
-const STREAMS_PART: usize = 4;
+pub(crate) const STREAMS_PART: usize = 4;
 
 /// A change, and all streams together, can have this size with any capacity.
-const ALWAYS_BYTES: usize = 256 * 1024;
+pub(crate) const ALWAYS_BYTES: usize = 256 * 1024;
 
 /// More than the reserve of a node leaves for new keys: a volume that other files have filled counts as nearly full.
 const NEAR_BYTES: u64 = 8 * 1024 * 1024;
 
 impl Batch {
-    /// Names the capacity, if `keys` could exceed it, and leaves out what is too long for the log.
+    /// Names the capacity, and leaves out the requests that are too long for the log.
     #[must_use]
-    pub fn within(mut self, capacity: u64, keys: &Keyspace) -> Self {
-        let steps = self.proposals.iter().filter_map(|proposal| proposal.restore.as_ref());
-        if capacity < steps.map(|step| keys.bytes_with(step)).fold(keys.capacity_needed(), u64::max) {
-            self.capacity = Some(capacity);
-            let bytes_max = (capacity as usize / CHANGE_PART).max(ALWAYS_BYTES);
-            for proposal in self.proposals.iter_mut().filter(|proposal| proposal.requests.len() > bytes_max) {
-                proposal.shorten(bytes_max);
-            }
+    pub fn within(mut self, capacity: Option<u64>) -> Self {
+        let bytes_max = capacity.map_or(usize::MAX, |bytes| (bytes as usize / CHANGE_PART).max(ALWAYS_BYTES));
+        for proposal in self.proposals.iter_mut().filter(|proposal| proposal.requests.len() > bytes_max) {
+            (proposal.lacks_space, proposal.requests) = (true, Bytes::new());
         }
-        self
-    }
-}
-
-impl Proposal {
-    /// XADD gets its usual reply, because an error would end a Socket.IO server. Other requests fail.
-    fn shorten(&mut self, bytes_max: usize) {
-        let mut shorter = None;
-        self.for_each_request(|request| {
-            let is_entry = self.in_transaction == 0 && request.is(0, "XADD");
-            shorter = is_entry.then(|| Self::without_value(request).requests);
-        });
-        let shorter = shorter.filter(|requests| requests.len() <= bytes_max);
-        (self.lacks_value, self.lacks_space) = (shorter.is_some(), shorter.is_none());
-        self.requests = shorter.unwrap_or_default();
+        Self { capacity, ..self }
     }
 }
 
@@ -66,11 +40,6 @@ impl Keyspace {
         capacity < self.limits.bytes_max() && self.bytes() as u64 + NEAR_BYTES > capacity / 3 * 2
     }
 
-    /// Whether the last batch has named a capacity.
-    pub fn is_restricted(&self) -> bool {
-        self.capacity.is_some()
-    }
-
     /// About the largest size that a snapshot of these keys can have.
     pub fn snapshot_bytes(&self) -> u64 {
         (self.bytes()
@@ -79,63 +48,27 @@ impl Keyspace {
             + self.sessions.len() * KEY_BYTES) as u64
     }
 
-    /// The size above which streams lose entries.
-    pub(crate) fn stream_bytes_max(&self) -> usize {
-        let left = self.capacity.map_or(usize::MAX, |capacity| {
-            capacity
-                .saturating_sub(self.sizes.string_bytes)
-                .max(capacity / STREAMS_PART / 2)
-                .max(ALWAYS_BYTES)
-        });
-        left.min(self.limits.stream_bytes_max)
-    }
-
-    /// Fails unless the strings may grow by this size. A script or transaction that has changed something may use the part of the
-    /// streams, and what it has deleted, so that it can finish.
-    pub(crate) fn check_capacity(&self, growth: impl FnOnce() -> usize) -> Result<(), KeyError> {
-        let Some(capacity) = self.capacity else { return Ok(()) };
-        let for_streams = (capacity / STREAMS_PART).min(self.limits.stream_bytes_max);
-        let bytes_max = self.strings_before.map_or(capacity - for_streams, |before| before.max(capacity));
-        let growth = growth();
-        let is_evicted_before = !self.refuses_strings() && self.limits.string_bytes_max <= bytes_max;
-        let fits =
-            growth == 0 || is_evicted_before || self.sizes.string_bytes.saturating_add(growth) <= bytes_max;
-        if fits { Ok(()) } else { Err(KeyError::VolumesAreFull(capacity)) }
-    }
-
-    /// About how much a request adds to the strings. A replacement counts only with the bytes by which it is longer.
-    pub(crate) fn growth(&self, request: Request<'_>) -> usize {
-        let Some(spec) = request.get(0).and_then(find) else { return 0 };
-        let arg = |at| request.get(at).unwrap_or_default();
-        let present = |key| self.get(key).map_or(0, Item::string_bytes);
-        let set = |key, len: usize| (KEY_BYTES + 2 * <[u8]>::len(key) + len).saturating_sub(present(key));
-        let (key, second) = (arg(1), arg(2).len());
-        match spec.id {
-            Id::Rename | Id::Renamenx => 2 * second.saturating_sub(key.len()),
-            _ if !adds_to_strings(request) => 0,
-            Id::Set | Id::Setnx | Id::Getset => set(key, second),
-            Id::Setex | Id::Psetex => set(key, arg(3).len()),
-            Id::Mset | Id::Msetnx => {
-                (1..request.len()).step_by(2).map(|at| set(arg(at), arg(at + 1).len())).sum()
-            }
-            Id::Incr | Id::Incrby | Id::Decr | Id::Decrby => set(key, 0),
-            Id::Setrange => {
-                let offset = parse_integer(arg(2)).and_then(|offset| u32::try_from(offset).ok());
-                set(key, offset.unwrap_or_default() as usize + arg(3).len())
-            }
-            Id::Copy => present(key) + 2 * second,
-            _ => set(key, 0) + second,
+    /// How far strings and streams may grow now: their limits, or their part of the capacity if that is less.
+    pub fn limits_within_capacity(&self) -> KeyLimits {
+        let Some(capacity) = self.capacity else { return self.limits };
+        let for_streams = (capacity / STREAMS_PART).min(self.least_limits(self.chosen).stream_bytes_max);
+        let lasting_streams = self.sizes.stream_bytes - self.sizes.trimmed_bytes;
+        let strings = capacity.saturating_sub(for_streams.max(lasting_streams));
+        let streams = capacity.saturating_sub(self.sizes.string_bytes).max(for_streams / 2).max(ALWAYS_BYTES);
+        KeyLimits {
+            string_bytes_max: strings.min(self.limits.string_bytes_max),
+            stream_bytes_max: streams.min(self.limits.stream_bytes_max),
+            ..self.limits
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use carillon_proto::resp::{OwnedRequest, Protocol};
 
     use super::*;
-    use crate::{KeyLimits, Proposer, Replica};
+    use crate::{Proposal, Proposer, Replica};
 
     const MIB: usize = 1 << 20;
     const LIMITS: KeyLimits =
@@ -152,8 +85,7 @@ mod tests {
             [request] => Proposal::new(me, number, request.as_request()),
             all => Proposal::transaction(me, number, all.iter().map(OwnedRequest::as_request), Vec::new()),
         };
-        let (batch, mut replies) =
-            (Batch::new(1, vec![proposal]).within(capacity as u64, replica.keys()), Vec::new());
+        let (batch, mut replies) = (Batch::new(1, vec![proposal]).within(Some(capacity as u64)), Vec::new());
         replica.apply(&batch, |_| true, |_| Some(Protocol::Resp2), &mut replies);
         assert!(replica.keys().bytes() <= capacity * 5 / 4, "{} bytes", replica.keys().bytes());
         String::from_utf8_lossy(&replies[0].1.reply).trim_end().to_owned()
@@ -164,7 +96,7 @@ mod tests {
         let replica = &mut Replica::new(LIMITS);
         ask(replica, 64 * MIB, "mset n 1 a VVVVVVVV b V");
         for adds in
-            ["set c v", "append n 1", "copy b c", "mset n 2 c v", "incr c", "rename b bb", "del b;set c v"]
+            ["set c v", "append n 1", "copy b c", "mset n 2 c v", "incr c", "rename b bb", "del n;set c V"]
         {
             assert!(ask(replica, MIB, adds).contains("OOM"), "{adds}");
         }
@@ -182,16 +114,19 @@ mod tests {
     }
 
     #[test]
-    fn streams_lose_their_oldest_entries_and_never_fail() {
+    fn only_a_trimmed_stream_loses_entries_and_leaves_room_for_strings() {
         let replica = &mut Replica::new(LIMITS);
+        ask(replica, MIB, "xadd kept 1 f V");
         for id in 10..50 {
-            assert!(ask(replica, MIB, &format!("xadd s {id} f V")).ends_with("-0"));
+            assert!(ask(replica, MIB, &format!("xadd s maxlen 99 {id} f V")).ends_with("-0"));
         }
-        assert!(ask(replica, MIB, "xadd s 50 f VVVV").ends_with("50-0"), "too long for the log");
-        assert!(ask(replica, MIB, "xrange s - + count 1").contains("40-0"));
-        for stream in 0..20 {
-            assert!(ask(replica, MIB, &format!("xadd s{stream} 1 f V")).ends_with("1-0"));
-        }
+        assert!(ask(replica, MIB, "xadd s maxlen 99 50 f VVVV").starts_with("-OOM"), "too long for the log");
+        assert!(ask(replica, MIB, "xrange s - + count 1").contains("41-0"));
+        assert_eq!(ask(replica, MIB, "set k VV"), "+OK");
+        assert!(replica.keys().bytes() <= MIB);
+        let added =
+            (2..20).take_while(|id| ask(replica, MIB, &format!("xadd kept {id} f V")).ends_with("-0"));
+        assert_eq!((added.count(), ask(replica, MIB, "xlen kept").as_str()), (7, ":8"));
     }
 
     #[test]

@@ -11,6 +11,11 @@ pub enum KeyError {
         "OOM command not allowed when used memory > 'maxmemory'. Delete strings, or raise the limit of {0} bytes"
     )]
     StringsAreFull(usize),
+    /// The streams would exceed this limit.
+    #[error(
+        "OOM command not allowed when the streams exceed 'maxmemory-streams'. Trim or delete streams, or raise the limit of {0} bytes"
+    )]
+    StreamsAreFull(usize),
     /// The keys would exceed this capacity.
     #[error(
         "OOM command not allowed when the volumes are nearly full: they can hold {0} bytes of keys. Delete strings, or enlarge the volumes"
@@ -28,6 +33,19 @@ pub enum KeyError {
     /// A script that cannot run.
     #[error("ERR {0}")]
     Script(String),
+    /// A script has met a limit of the interpreter. The text has an error code.
+    #[error("{0}")]
+    Stopped(String),
+    /// A transaction or a script has too many messages.
+    #[error(
+        "ERR not executed: a transaction or script with keys may publish {messages_max} messages with {bytes_max} bytes in all; do less at once"
+    )]
+    TooManyMessages {
+        /// The limit for their number.
+        messages_max: usize,
+        /// The limit for their size.
+        bytes_max: usize,
+    },
     /// An unknown or contradictory option.
     #[error("ERR syntax error")]
     Syntax,
@@ -157,4 +175,11 @@ pub enum KeyError {
     /// Not one of the 16 databases.
     #[error("ERR DB index is out of range")]
     NoSuchDatabase,
+}
+
+impl KeyError {
+    /// The reply to EXEC, if this error keeps the whole transaction from running.
+    pub fn text_at_exec(&self) -> String {
+        format!("EXECABORT Transaction discarded because of: {self}")
+    }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use carillon_hub::digest;
+use carillon_proto::oversized::is_adapter_session;
 
 use crate::stream::Stream;
 
@@ -68,6 +69,11 @@ impl Item {
     /// Whether it has not expired.
     pub(crate) fn is_live(&self, now_ms: u64) -> bool {
         self.deadline.is_none_or(|deadline| deadline > now_ms)
+    }
+
+    /// See [`is_adapter_session`].
+    pub(crate) fn is_adapter_session(&self) -> bool {
+        self.deadline.is_some() && is_adapter_session(&self.key)
     }
 
     pub(crate) fn string_bytes(&self) -> usize {

@@ -2,19 +2,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use carillon_script::Publish;
-
 use crate::{
     ChosenLimits, KeyLimits, Rules, StreamId,
     backup::Restores,
+    commands::Published,
     compiled::CompiledScripts,
     creations::Creations,
     deadlines::Deadlines,
     item::{Handle, Item, KEY_BYTES, Value, place},
+    old::OldOrders,
     orders::Orders,
     sessions::Sessions,
     stream::Stream,
     tree::Tree,
+    undo::{Step, Undo},
 };
 
 /// Numbers about the keys, for operators.
@@ -32,6 +33,8 @@ pub struct KeyCounts {
     pub bytes: usize,
     /// What was removed because of the limits.
     pub evicted: Evicted,
+    /// Changes for which the keys had no room.
+    pub refused: u64,
 }
 
 /// What was removed because of the limits.
@@ -61,6 +64,8 @@ const EXPIRED_AT_ONCE: usize = 1000;
 pub(crate) struct Sizes {
     pub(crate) string_bytes: usize,
     pub(crate) stream_bytes: usize,
+    /// The entries of streams that their writers trim.
+    pub(crate) trimmed_bytes: usize,
     pub(crate) streams: usize,
     entries: usize,
     /// How often a stream was counted, which happens with each change of it.
@@ -78,6 +83,7 @@ impl Sizes {
         if let Value::Stream(stream) = &item.value {
             self.stream_changes += 1;
             change(&mut self.streams, 1);
+            change(&mut self.trimmed_bytes, stream.trimmed_bytes());
             change(&mut self.entries, stream.len() as usize);
         }
         let (keys, with_deadline) = self.databases.entry(item.database).or_default();
@@ -88,6 +94,9 @@ impl Sizes {
         }
     }
 }
+
+/// All keys of all databases, with what follows from them.
+pub(crate) type Items = (Tree<Arc<Item>>, Option<Orders>, Sizes);
 
 /// All keys. Every node applies the same requests in the same order, and has the same keys.
 #[derive(Debug)]
@@ -117,22 +126,28 @@ pub struct Keyspace {
     unused_id: StreamId,
     /// The database of the present request.
     database: u8,
+    /// They follow from the next three fields.
     pub(crate) limits: KeyLimits,
-    /// Those of them that differ from the defaults.
+    /// The lowest default limits.
+    pub(crate) least: KeyLimits,
+    /// The [room](crate::Batch::room) of the last batch.
+    pub(crate) room: usize,
+    /// The limits that differ from the defaults.
     pub(crate) chosen: ChosenLimits,
-    /// The present proposal may not add to the strings.
-    pub(crate) is_full: bool,
     /// The [capacity](crate::Batch::capacity) of the present batch.
     pub(crate) capacity: Option<usize>,
-    /// The size of the strings before the first change of the present proposal, if it has made one. Only known with a capacity.
+    /// By the old rules, the present proposal may not add to the strings.
+    pub(crate) is_full: bool,
+    /// For the old rules, the size of the strings before the first change of the present proposal. Only known with a capacity.
     pub(crate) strings_before: Option<usize>,
     pub(crate) evicted: Evicted,
+    pub(crate) refused: u64,
+    pub(crate) undo: Undo,
     /// A stream got entries since the last call of [`take_grown`](Self::take_grown).
     has_grown: bool,
     /// Bytes that requests have read since the last call of [`take_read`](Self::take_read). All nodes count the same.
     read_bytes: usize,
-    /// The messages of the present script.
-    pub(crate) published: Vec<Publish>,
+    pub(crate) published: Published,
 }
 
 impl Clone for Keyspace {
@@ -147,7 +162,8 @@ impl Clone for Keyspace {
             sessions: self.sessions.clone(),
             restores: self.restores.clone(),
             scripts: CompiledScripts::default(),
-            published: Vec::new(),
+            undo: Undo::default(),
+            published: Published::default(),
             ..*self
         }
     }
@@ -171,14 +187,18 @@ impl Keyspace {
             unused_id: StreamId::MIN,
             database: 0,
             limits,
+            least: limits,
+            room: 0,
             chosen: ChosenLimits::default(),
             is_full: false,
             capacity: None,
             strings_before: None,
             evicted: Evicted::default(),
+            refused: 0,
             has_grown: false,
             read_bytes: 0,
-            published: Vec::new(),
+            undo: Undo::default(),
+            published: Published::default(),
         }
     }
 
@@ -194,13 +214,25 @@ impl Keyspace {
         self.sessions.advance(now_ms);
         self.unused_id = self.unused_id.max(StreamId { ms: now_ms, seq: 0 });
         for _ in 0..EXPIRED_AT_ONCE {
-            let Some((_, database, key)) =
-                self.orders().deadlines.first().filter(|(deadline, ..)| *deadline <= now_ms).cloned()
-            else {
+            if !self.remove_next_expired() {
                 return;
-            };
-            self.remove_from(database, &key);
+            }
         }
+    }
+
+    /// Returns whether a key had expired.
+    pub(crate) fn remove_next_expired(&mut self) -> bool {
+        let now_ms = self.now_ms;
+        let next = self.orders().deadlines.first().filter(|(deadline, ..)| *deadline <= now_ms).cloned();
+        next.is_some_and(|(_, database, key)| self.remove_from(database, &key).is_some())
+    }
+
+    /// Continues with these rules, if they are newer.
+    pub(crate) fn raise_rules(&mut self, rules: Rules) {
+        if self.rules < Rules::Fifth && rules >= Rules::Fifth {
+            self.drop_orders();
+        }
+        self.rules = self.rules.max(rules);
     }
 
     /// The time of the last request, in milliseconds since 1970.
@@ -259,6 +291,7 @@ impl Keyspace {
             entries: self.sizes.entries as u64,
             bytes: self.bytes(),
             evicted: self.evicted,
+            refused: self.refused,
         }
     }
 
@@ -324,20 +357,22 @@ impl Keyspace {
         self.items.get(place(database, key), |item| item.is(database, key)).map(Arc::as_ref)
     }
 
-    /// Sorts the streams again. The order of the strings does not depend on the limits.
-    pub(crate) fn fit_orders_to_limits(&mut self) {
-        let Some(orders) = &mut self.orders else { return };
-        let item = |handle: &Handle| self.items.get(handle.place, |item| item.handle() == *handle);
-        orders.streams =
-            Orders::new(self.limits, orders.streams.all.iter().filter_map(item).map(Arc::as_ref)).streams;
-        orders.strings.bytes_max = self.limits.string_bytes_max;
+    pub(crate) fn item_of(&self, handle: Handle) -> Option<&Item> {
+        self.items.get(handle.place, |item| item.handle() == handle).map(Arc::as_ref)
+    }
+
+    /// The orders no longer fit the rules or the limits.
+    pub(crate) fn drop_orders(&mut self) {
+        self.orders = None;
     }
 
     /// The orders of the keys. The first call sorts all of them.
     pub(crate) fn orders(&mut self) -> &Orders {
-        let items = &self.items;
-        self.orders
-            .get_or_insert_with(|| Orders::new(self.limits, items.starting_at(0).map(|(_, item)| &**item)))
+        let when_full = self.when_full();
+        self.orders.get_or_insert_with(|| {
+            let old = (self.rules < Rules::Fifth).then(|| OldOrders::new(self.limits));
+            Orders::new(when_full, old, self.items.starting_at(0).map(|(_, item)| &**item))
+        })
     }
 
     /// The revision at which a missing key, or another one of its group, was last created. No key ever has this revision itself.
@@ -362,9 +397,23 @@ impl Keyspace {
     }
 
     /// Adds a missing key as it is.
-    pub(crate) fn insert(&mut self, item: Item) {
+    pub(crate) fn insert(&mut self, item: impl Into<Arc<Item>>) {
+        let item = item.into();
+        self.undo.record(|| Step::Remove(item.database, Arc::clone(&item.key)));
         register(&mut self.sizes, self.orders.as_mut(), &item);
-        self.items.insert(item.place, Arc::new(item));
+        self.items.insert(item.place, item);
+    }
+
+    /// Undoes a change.
+    pub(crate) fn take_step(&mut self, step: Step) {
+        match step {
+            Step::Remove(database, key) => _ = self.remove_from(database, &key),
+            Step::Put(item) => {
+                self.remove_from(item.database, &item.key);
+                self.insert(item);
+            }
+            Step::PutAll(all) => (self.items, self.orders, self.sizes) = *all,
+        }
     }
 
     /// Removes a key and returns its value.
@@ -378,6 +427,7 @@ impl Keyspace {
 
     fn take(&mut self, place: u64, is_meant: impl Fn(&Arc<Item>) -> bool) -> Option<Arc<Item>> {
         let item = self.items.remove(place, is_meant)?;
+        self.undo.keep(&item);
         unregister(&mut self.sizes, self.orders.as_mut(), &item);
         Some(item)
     }
@@ -420,7 +470,9 @@ impl Keyspace {
         revision: u64,
         change: impl FnOnce(&mut Item) -> T,
     ) -> Option<T> {
-        let item = Arc::make_mut(self.items.get_mut(handle.place, |item| item.handle() == handle)?);
+        let item = self.items.get_mut(handle.place, |item| item.handle() == handle)?;
+        self.undo.keep(item);
+        let item = Arc::make_mut(item);
         unregister(&mut self.sizes, self.orders.as_mut(), item);
         item.revision = revision;
         let changed = change(item);
@@ -450,12 +502,16 @@ impl Keyspace {
 
     /// Removes all keys.
     pub(crate) fn clear(&mut self) {
-        (self.items, self.orders, self.sizes) = Default::default();
+        let all = (std::mem::take(&mut self.items), self.orders.take(), std::mem::take(&mut self.sizes));
+        self.undo.record(|| Step::PutAll(all.into()));
     }
 
     /// Takes these keys instead of its own. For WATCH, any missing key may have been created at the present revision.
     pub(crate) fn replace_items(&mut self, other: Self) {
-        (self.items, self.orders, self.sizes) = (other.items, other.orders, other.sizes);
+        let fits = other.rules == self.rules && other.when_full() == self.when_full();
+        let orders =
+            other.orders.filter(|_| fits && (self.rules >= Rules::Fifth || other.limits == self.limits));
+        (self.items, self.orders, self.sizes) = (other.items, orders, other.sizes);
         (self.created, self.creations) = (vec![self.revision; GROUPS], Creations::default());
         self.note_grown();
     }
@@ -497,7 +553,7 @@ fn register(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
     sizes.count(item, |sum, part| *sum += part);
     sizes.deadlines.add(item);
     if let Some(orders) = orders {
-        orders.add(item);
+        orders.change(item, true);
     }
 }
 
@@ -505,6 +561,6 @@ fn unregister(sizes: &mut Sizes, orders: Option<&mut Orders>, item: &Item) {
     sizes.count(item, |sum, part| *sum -= part);
     sizes.deadlines.remove(item);
     if let Some(orders) = orders {
-        orders.remove(item);
+        orders.change(item, false);
     }
 }

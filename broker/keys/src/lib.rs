@@ -12,20 +12,23 @@ mod copies;
 mod creations;
 mod deadlines;
 mod error;
-mod eviction;
 mod id;
 mod item;
 mod keyspace;
 mod limits;
 mod node;
+mod old;
 mod orders;
+mod receivers;
 mod replica;
+mod room;
 mod rules;
 mod sessions;
 mod shared_queue;
 mod snapshot;
 mod stream;
 mod tree;
+mod undo;
 
 /// The [database](https://redis.io/docs/latest/commands/select/) with this number. There are 16, Redis's default.
 pub fn database(number: i64) -> Option<u8> {
@@ -37,8 +40,9 @@ pub use copies::KeysCopy;
 pub use error::KeyError;
 pub use id::StreamId;
 pub use keyspace::{Evicted, KeyCounts, Keyspace};
-pub use limits::{ChosenLimits, KeyLimits};
-pub use node::{LIMITS, LogEvent, NodeKeys, OnApplied, ReadAuthority, WaitingReader, Watcher};
+pub use limits::{ChosenLimits, KeyLimits, WhenFull};
+pub use node::{LIMITS, LogEvent, NodeKeys, OnApplied, ReadAuthority, WaitingReader};
+pub use receivers::OpenCounts;
 pub use replica::{Applied, Batch, NOSCRIPT, Proposal, Proposer, Replica, ScriptMessage, Watched};
 pub use rules::Rules;
 pub use sessions::{Numbering, SessionCommand};

@@ -1,23 +1,18 @@
 //! Limits for the memory of keys. All nodes must remove the same, so the limits are a part of the replicated state.
 
-use carillon_proto::{
-    command::{Categories, CommandId as Id, CommandSpec, Flags, find},
-    resp::Request,
-};
-
 use crate::{KeyError, Keyspace, Rules};
 
-/// Strings that are never evicted can exceed their limit by this much, through longer names and scripts that have begun.
-const EXCESS_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The highest limit for strings, and for streams.
+pub(crate) const BYTES_MAX: usize = 1 << 30;
 
 /// Limits for the memory of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyLimits {
-    /// Bytes of all streams. Above it, the longest streams lose their oldest entries.
+    /// Bytes of all streams.
     pub stream_bytes_max: usize,
-    /// Bytes of all strings. Above it, those that did not change for the longest time go first, except for short ones.
+    /// Bytes of all strings.
     pub string_bytes_max: usize,
-    /// Number of streams. Above it, the one that did not change for the longest time goes first.
+    /// Number of streams, before the fifth rules.
     pub streams_max: usize,
 }
 
@@ -26,6 +21,17 @@ impl KeyLimits {
     pub fn bytes_max(&self) -> u64 {
         (self.string_bytes_max + self.stream_bytes_max) as u64
     }
+}
+
+/// Which strings make room for a new one. The stored sessions of the Streams adapter always do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum WhenFull {
+    /// None, so the change is refused.
+    Refuse = 0,
+    /// Those that did not change for the longest time.
+    Evict = 1,
+    /// The same, but only those with a deadline.
+    EvictExpiring = 2,
 }
 
 /// What an operator has chosen. Missing values stay as they are.
@@ -37,9 +43,51 @@ pub struct ChosenLimits {
     /// Bytes of all streams.
     #[prost(uint64, optional, tag = "2")]
     pub stream_bytes_max: Option<u64>,
-    /// Above their limit, no string is evicted, and commands that can add to them fail.
+    /// Only the rules before the fifth read it. A restore has set it although nobody had asked for evictions.
     #[prost(bool, optional, tag = "3")]
     pub refuses_strings: Option<bool>,
+    /// Only the later rules read it.
+    #[prost(enumeration = "WhenFull", optional, tag = "4")]
+    pub when_full: Option<i32>,
+}
+
+impl ChosenLimits {
+    /// With this choice, for all rules.
+    #[must_use]
+    pub fn with_when_full(self, choice: Option<WhenFull>) -> Self {
+        let refuses_strings = choice.map(|choice| choice != WhenFull::Evict);
+        Self { refuses_strings, when_full: choice.map(Into::into), ..self }
+    }
+
+    /// These values, and the earlier ones where they are missing.
+    #[must_use]
+    pub fn or(self, earlier: Self) -> Self {
+        Self {
+            string_bytes_max: self.string_bytes_max.or(earlier.string_bytes_max),
+            stream_bytes_max: self.stream_bytes_max.or(earlier.stream_bytes_max),
+            refuses_strings: self.refuses_strings.or(earlier.refuses_strings),
+            when_full: self.when_full.or(earlier.when_full),
+        }
+    }
+
+    /// Without what these rules lack. Older nodes drop it, so no other may store it.
+    pub(crate) fn known_to(self, rules: Rules) -> Self {
+        Self { when_full: self.when_full.filter(|_| rules >= Rules::Fifth), ..self }
+    }
+
+    /// The limits of nodes with this [room](crate::Batch::room). Without a choice, strings get two thirds of it and streams one third, unless
+    /// the choice for the other type leaves less. Neither gets less than in `least`.
+    pub(crate) fn limits(self, room: usize, least: KeyLimits) -> KeyLimits {
+        let limit = |chosen: Option<u64>, thirds: usize, other: Option<u64>, least: usize| {
+            let left = room.saturating_sub(other.unwrap_or_default() as usize);
+            chosen.map_or((room / 3 * thirds).min(left).min(BYTES_MAX).max(least), |bytes| bytes as usize)
+        };
+        KeyLimits {
+            string_bytes_max: limit(self.string_bytes_max, 2, self.stream_bytes_max, least.string_bytes_max),
+            stream_bytes_max: limit(self.stream_bytes_max, 1, self.string_bytes_max, least.stream_bytes_max),
+            ..least
+        }
+    }
 }
 
 impl Keyspace {
@@ -53,9 +101,23 @@ impl Keyspace {
         self.chosen != ChosenLimits::default()
     }
 
-    /// See [`ChosenLimits::refuses_strings`].
-    pub fn refuses_strings(&self) -> bool {
-        self.chosen.refuses_strings == Some(true)
+    /// What operators have chosen.
+    pub fn chosen_limits(&self) -> ChosenLimits {
+        self.chosen
+    }
+
+    /// The limits after a change, on nodes with the least memory. The volumes should hold that much.
+    pub fn least_limits(&self, change: ChosenLimits) -> KeyLimits {
+        change.or(self.chosen).limits(0, self.least)
+    }
+
+    /// What happens above the limit for strings.
+    pub fn when_full(&self) -> WhenFull {
+        match self.chosen.refuses_strings {
+            _ if self.rules >= Rules::Fifth => self.chosen.when_full(),
+            Some(true) => WhenFull::Refuse,
+            None | Some(false) => WhenFull::Evict,
+        }
     }
 
     /// Approximate memory of all strings, and of all streams.
@@ -63,65 +125,48 @@ impl Keyspace {
         (self.sizes.string_bytes, self.sizes.stream_bytes)
     }
 
-    /// Changes the limits, and removes what exceeds them.
+    /// Changes the limits, and removes what exceeds them and may go.
     pub(crate) fn change_limits(&mut self, change: ChosenLimits) -> Result<(), KeyError> {
         if self.rules < Rules::Third {
             return Err(KeyError::NeedsUpgrade("another limit for keys"));
         }
-        let before = self.limits;
-        self.choose(change);
-        if self.limits != before {
-            self.fit_orders_to_limits();
-        }
-        self.keep_limits();
+        self.choose(change.known_to(self.rules));
+        self.shrink_to_limits();
         Ok(())
     }
 
     pub(crate) fn choose(&mut self, change: ChosenLimits) {
-        let Self { chosen, limits, .. } = self;
-        chosen.refuses_strings = change.refuses_strings.or(chosen.refuses_strings);
-        if let Some(bytes) = change.string_bytes_max {
-            (chosen.string_bytes_max, limits.string_bytes_max) = (Some(bytes), bytes as usize);
-        }
-        if let Some(bytes) = change.stream_bytes_max {
-            (chosen.stream_bytes_max, limits.stream_bytes_max) = (Some(bytes), bytes as usize);
+        let (limits, when_full) = (self.limits, self.when_full());
+        self.chosen = change.or(self.chosen);
+        self.set_room(self.room);
+        if self.rules < Rules::Fifth && self.limits != limits || self.when_full() != when_full {
+            self.drop_orders();
         }
     }
 
-    fn refuses_above(&self, excess: usize) -> bool {
-        self.refuses_strings() && self.sizes.string_bytes > self.limits.string_bytes_max + excess
-    }
-
-    /// Decides whether the next proposal may add to the strings.
-    pub(crate) fn note_room(&mut self) {
-        (self.is_full, self.strings_before) = (self.refuses_above(0), None);
-    }
-
-    /// Why a transaction with this request cannot begin.
-    pub fn refusal(&self, request: Request<'_>) -> Option<KeyError> {
-        let is_refused = self.refuses_above(0) && adds_to_strings(request);
-        is_refused.then_some(KeyError::StringsAreFull(self.limits.string_bytes_max))
-    }
-
-    /// Fails if the present proposal may not run this request. As in Redis, a script that has changed something may continue.
-    pub(crate) fn check_room(&mut self, request: Request<'_>) -> Result<(), KeyError> {
-        self.check_capacity(|| self.growth(request))?;
-        if self.is_restricted() && request.get(0).and_then(find).is_some_and(CommandSpec::changes_keys) {
-            self.strings_before.get_or_insert(self.sizes.string_bytes);
-        }
-        let Some(spec) = self.is_full.then(|| find(request.get(0)?)).flatten() else { return Ok(()) };
-        let is_overfull = self.refuses_above(EXCESS_BYTES_MAX);
-        if adds_to_strings(request) || is_overfull && matches!(spec.id, Id::Rename | Id::Renamenx) {
-            return Err(KeyError::StringsAreFull(self.limits.string_bytes_max));
-        }
-        self.is_full = is_overfull || !spec.changes_keys();
-        Ok(())
+    pub(crate) fn set_room(&mut self, room: usize) {
+        (self.room, self.limits) = (room, self.chosen.limits(room, self.least));
     }
 }
 
-pub(crate) fn adds_to_strings(request: Request<'_>) -> bool {
-    let spec = request.get(0).and_then(find);
-    spec.is_some_and(|spec| {
-        spec.flags.contains(Flags::DENYOOM) && !spec.categories.contains(Categories::STREAM)
-    })
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LIMITS;
+
+    #[test]
+    fn the_default_limits_follow_the_room() {
+        let mebibytes = |room: usize, strings: Option<u64>| {
+            let chosen =
+                ChosenLimits { string_bytes_max: strings.map(|mib| mib << 20), ..ChosenLimits::default() };
+            let limits = chosen.limits(room << 20, LIMITS);
+            [limits.string_bytes_max >> 20, limits.stream_bytes_max >> 20]
+        };
+        assert_eq!(mebibytes(256, None), [170, 85]);
+        assert_eq!(mebibytes(16, None), [32, 32]);
+        assert_eq!(mebibytes(64_000, None), [1024, 1024]);
+        assert_eq!(mebibytes(256, Some(8)), [8, 85]);
+        assert_eq!(mebibytes(256, Some(200)), [200, 56]);
+        assert_eq!(mebibytes(256, Some(900)), [900, 32]);
+    }
 }

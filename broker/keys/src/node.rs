@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use carillon_proto::{position::Stamp, resp::Protocol};
@@ -13,10 +16,10 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 
 use crate::{
     Applied, Batch, KeyLimits, KeysCopy, Keyspace, Proposal, Proposer, Replica, Restoration, Rules,
-    ScriptMessage, copies::Retired,
+    ScriptMessage, WhenFull, copies::Retired,
 };
 
-/// The limits until an operator chooses others. All nodes must remove the same, so other defaults need new `Rules`.
+/// The lowest default limits, and the only ones before the fifth rules. All nodes must refuse the same, so other defaults need new `Rules`.
 pub const LIMITS: KeyLimits =
     KeyLimits { stream_bytes_max: 32 * 1024 * 1024, string_bytes_max: 32 * 1024 * 1024, streams_max: 10_000 };
 
@@ -49,12 +52,6 @@ pub struct ReadAuthority {
     pub until_ns: u64,
     /// Another node has the same keys when it has applied the log up to this index.
     pub index: u64,
-}
-
-/// See [`NodeKeys::watcher`].
-#[derive(Debug)]
-pub struct Watcher {
-    _counted: Arc<()>,
 }
 
 /// A proposal of this run that is not applied yet.
@@ -98,10 +95,9 @@ struct Shared {
     has_lone_readers: Notify,
     authority: Mutex<Option<ReadAuthority>>,
     capacity: Mutex<Option<u64>>,
+    room: AtomicU64,
     /// Counts the batches that added entries to streams.
     grown: watch::Sender<u64>,
-    /// Has a reference for each client that watches keys.
-    watchers: Arc<()>,
     /// Called while `clients` is locked, so that events keep their order.
     on_event: Box<dyn Fn(LogEvent) + Send + Sync>,
 }
@@ -134,8 +130,8 @@ impl NodeKeys {
             has_lone_readers: Notify::new(),
             authority: Mutex::default(),
             capacity: Mutex::default(),
+            room: AtomicU64::default(),
             grown: watch::Sender::new(0),
-            watchers: Arc::default(),
             on_event: Box::new(on_event),
         }))
     }
@@ -330,6 +326,28 @@ impl NodeKeys {
         *lock(&self.0.capacity) = Some(bytes);
     }
 
+    /// The size of keys that the memory of this node can hold.
+    pub fn room(&self) -> u64 {
+        self.0.room.load(Ordering::Relaxed)
+    }
+
+    /// Sets the [`room`](Self::room).
+    pub fn set_room(&self, bytes: u64) {
+        self.0.room.store(bytes, Ordering::Relaxed);
+    }
+
+    /// How far the keys may grow, and what happens then. Before the first change, that follows from this node alone.
+    pub fn limits(&self) -> (KeyLimits, WhenFull) {
+        let of = |keys: &Keyspace| (keys.limits_within_capacity(), keys.when_full());
+        if !self.is_new() {
+            return self.read(of);
+        }
+        let mut first = Keyspace::new(LIMITS);
+        first.set_room(self.room() as usize);
+        first.capacity = self.capacity().map(|bytes| bytes as usize);
+        of(&first)
+    }
+
     /// Changes whenever a stream gets entries.
     pub fn grown(&self) -> watch::Receiver<u64> {
         self.0.grown.subscribe()
@@ -343,16 +361,6 @@ impl NodeKeys {
     /// Differs after a change of any stream.
     pub fn revision_of_streams(&self) -> u64 {
         self.read(|keys| keys.sizes.stream_changes)
-    }
-
-    /// Counts a client that watches keys, until the result is dropped.
-    pub fn watcher(&self) -> Watcher {
-        Watcher { _counted: Arc::clone(&self.0.watchers) }
-    }
-
-    /// Whether any client watches keys. Its transaction may be checked at this node alone.
-    pub fn has_watchers(&self) -> bool {
-        Arc::strong_count(&self.0.watchers) > 1
     }
 
     /// Applies an entry of the log. Only the runs that are `present` may change keys.
@@ -430,7 +438,8 @@ impl NodeKeys {
         replica.keys_mut().orders();
         let me = lock(&self.0.clients).me;
         let applied = replica.last_of(me);
-        replica.keys_mut().evicted = self.readable().keys().evicted;
+        let keys = replica.keys_mut();
+        (keys.evicted, keys.refused) = self.read(|present| (present.evicted, present.refused));
         self.retire(self.change(|present| std::mem::replace(present, replica)));
         let mut clients = lock(&self.0.clients);
         if clients.served.is_some() {

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use carillon_proto::{
     command::CommandSpec,
     limits::SKIPPED_BYTES_MAX,
+    notice::Notice,
     position::{Origin, Stamp},
-    resp::{Encoder, OwnedRequest, Protocol, Request, RequestDecoder},
+    resp::{Encoder, Protocol, Request, RequestDecoder},
 };
 use carillon_script::Publish;
 
 use crate::{
-    ChosenLimits, KeyError, KeyLimits, Keyspace, Rules, SessionCommand, StreamId,
+    ChosenLimits, KeyError, KeyLimits, Keyspace, OpenCounts, Rules, SessionCommand, StreamId,
     backup::RestoreStep,
     sessions::{History, repeat_reply},
 };
@@ -52,13 +53,13 @@ pub struct Proposal {
     /// The [database](https://redis.io/docs/latest/commands/select/) of the requests.
     #[prost(uint32, tag = "6")]
     pub database: u32,
-    /// The request wrote a value that was too long and is left out. What it wrote is removed at once.
+    /// Only from nodes up to 0.4.0: the request had a value that was too long and is left out.
     #[prost(bool, tag = "7")]
     pub lacks_value: bool,
     /// The request causes no more work than its length shows. Older versions never set it.
     #[prost(bool, tag = "8")]
     pub is_short: bool,
-    /// A message of its script with a longer channel or payload reaches nobody.
+    /// A message with a longer channel or payload reaches nobody.
     #[prost(uint64, optional, tag = "9")]
     pub message_bytes_max: Option<u64>,
     /// Other limits, instead of requests.
@@ -70,9 +71,6 @@ pub struct Proposal {
     /// Instead of requests: the node cannot run a repeated script. The client gets NOSCRIPT, unless another node has run it.
     #[prost(bool, tag = "12")]
     pub lacks_script: bool,
-    /// Instead of requests: a client begins to watch keys, which is exact only from the fourth rules on.
-    #[prost(bool, tag = "13")]
-    pub begins_watch: bool,
     /// Instead of requests that were too long for the [capacity](Batch::capacity).
     #[prost(bool, tag = "14")]
     pub lacks_space: bool,
@@ -86,8 +84,10 @@ pub struct Proposal {
 pub struct Applied {
     /// The encoded reply.
     pub reply: Vec<u8>,
-    /// The messages of a script. This node must publish them before it replies.
+    /// The messages of a script or a transaction. This node must publish them before it replies.
     pub published: Vec<ScriptMessage>,
+    /// Has the reply instead, if that contains numbers of receivers.
+    pub open_counts: Option<OpenCounts>,
     /// Nothing has run, because the client has moved to another connection.
     pub is_replaced: bool,
 }
@@ -101,12 +101,12 @@ impl Applied {
     }
 }
 
-/// A message of a script that uses keys.
+/// A message of a script or a transaction that uses keys.
 #[derive(Debug)]
 pub struct ScriptMessage {
     /// What the script has called.
     pub publish: Publish,
-    /// The message's number in the log. Without one, it is too long, or the rules are older and only the client's node publishes it.
+    /// The message's number in the log. Only older rules leave it out: the message is too long, or only the client's node publishes it.
     pub stamp: Option<Stamp>,
 }
 
@@ -153,13 +153,13 @@ pub struct Batch {
     /// The rules that it needs, which all members have. Keys never return to older ones.
     #[prost(enumeration = "Rules", tag = "3")]
     pub rules: i32,
-    /// The size of keys that the volumes can hold, if the limits allow more.
+    /// The size of keys that the volumes can hold.
     #[prost(uint64, optional, tag = "4")]
     pub capacity: Option<u64>,
+    /// The size of keys that the memory of the nodes can hold. The default limits follow from it, from the fifth rules on.
+    #[prost(uint64, tag = "5")]
+    pub room: u64,
 }
-
-/// Longer arguments of a value that is too long are left out.
-const KEPT_BYTES_MAX: usize = 1024;
 
 impl Proposal {
     /// A single request.
@@ -170,15 +170,6 @@ impl Proposal {
     /// The same for a request whose row is known.
     pub fn of_command(proposer: Proposer, number: u64, spec: &CommandSpec, request: Request<'_>) -> Self {
         Self { is_short: !spec.may_take_long, ..Self::new(proposer, number, request) }
-    }
-
-    /// A request whose value is too long, and is left out. It has no proposer and no number yet.
-    pub fn without_value(request: Request<'_>) -> Self {
-        let shorten = |(at, arg): (usize, &[u8])| {
-            if at > 1 && arg.len() > KEPT_BYTES_MAX { Bytes::new() } else { Bytes::copy_from_slice(arg) }
-        };
-        let request = OwnedRequest::from_args(&request.args(0).enumerate().map(shorten).collect::<Vec<_>>());
-        Self { requests: encoded([request.as_request()]), lacks_value: true, ..Self::default() }
     }
 
     /// The requests of a transaction.
@@ -208,14 +199,14 @@ const SHORT_BATCH_BYTES: usize = 32 * 1024;
 impl Batch {
     /// With the rules of this version.
     pub fn new(now_ms: u64, proposals: Vec<Proposal>) -> Self {
-        Self { now_ms, rules: Rules::NEWEST.into(), proposals, capacity: None }
+        Self { now_ms, rules: Rules::NEWEST.into(), proposals, ..Self::default() }
     }
 
     /// Whether a thread with other duties must not run it, because nothing interrupts it. By the first rules, any request may sort all keys.
     pub fn may_take_long(&self) -> bool {
         let bytes: usize = self.proposals.iter().map(|proposal| proposal.requests.len()).sum();
         self.rules() == Rules::First
-            || self.capacity.is_some()
+            || self.rules() < Rules::Fifth && self.capacity.is_some()
             || bytes > SHORT_BATCH_BYTES
             || !self.proposals.iter().all(|proposal| proposal.is_short)
     }
@@ -328,7 +319,10 @@ impl Replica {
         protocol: impl Fn(&Proposal) -> Option<Protocol>,
         replies: &mut Vec<(u64, Applied)>,
     ) -> Vec<ScriptMessage> {
-        self.keys.rules = self.keys.rules.max(batch.rules());
+        self.keys.raise_rules(batch.rules());
+        if batch.rules() >= Rules::Fifth {
+            self.keys.set_room(batch.room as usize);
+        }
         self.keys.capacity = batch.capacity.map(|bytes| bytes as usize);
         self.keys.advance(batch.now_ms);
         let (mut unread, mut of_others, mut read) = (Vec::new(), Vec::new(), 0);
@@ -341,11 +335,15 @@ impl Replica {
                 break;
             }
             self.applied.insert(proposal.proposer, proposal.number);
+            self.keys.published.before = self.last_message.map_or(0, |last| last.number);
             if let Some(protocol) = protocol(proposal) {
                 let mut reply = Vec::with_capacity(SHORT_REPLY_BYTES);
                 let is_replaced = !self.run_once(proposal, protocol, &mut reply);
                 let published = self.take_published(proposal).collect();
-                replies.push((proposal.number, Applied { reply, published, is_replaced }));
+                // A stored reply can have them, too.
+                let may_count = !proposal.is_short && self.last_message.is_some();
+                let open_counts = may_count.then(|| OpenCounts::take(&mut reply)).flatten();
+                replies.push((proposal.number, Applied { reply, published, open_counts, is_replaced }));
             } else {
                 unread.clear();
                 self.run_once(proposal, Protocol::Resp2, &mut unread);
@@ -358,9 +356,14 @@ impl Replica {
 
     /// Numbers the messages of a proposal. The time of the very first one identifies the log.
     fn take_published(&mut self, proposal: &Proposal) -> impl Iterator<Item = ScriptMessage> {
-        std::mem::take(&mut self.keys.published).into_iter().map(|publish| {
-            let bytes = publish.channel.len().max(publish.payload.len()) as u64;
-            let fits = proposal.message_bytes_max.is_none_or(|max| bytes <= max);
+        self.keys.published.take().into_iter().map(|mut publish| {
+            let bytes = publish.channel.len().max(publish.payload.len());
+            let mut fits = proposal.message_bytes_max.is_none_or(|max| bytes as u64 <= max);
+            if !fits && self.keys.rules >= Rules::Fifth {
+                let payload = Notice::too_long(publish.kind, &publish.channel, bytes).payload().into();
+                publish = Publish { kind: Notice::KIND, channel: Notice::CHANNEL.into(), payload, ..publish };
+                fits = true;
+            }
             let stamp = (fits && self.keys.rules >= Rules::Third).then(|| {
                 let origin = Origin::of_log(self.keys.now_ms());
                 let last = self.last_message.get_or_insert(Stamp { origin, number: 0 });
@@ -405,6 +408,7 @@ impl Replica {
             return reply.error(NOSCRIPT);
         }
         if proposal.lacks_space {
+            self.keys.refused += 1;
             return reply.error(KeyError::VolumesAreFull(self.keys.capacity.unwrap_or_default()).to_string());
         }
         if let Some(step) = &proposal.restore {
@@ -423,38 +427,13 @@ impl Replica {
         if !proposal.watched.iter().all(|watched| watched.is_unchanged(&self.keys, now_ms)) {
             return reply.null_array();
         }
-        self.keys.select(proposal.database as u8);
-        self.keys.note_room();
-        if proposal.in_transaction > 0 {
-            let growth = || {
-                let mut sum = 0;
-                proposal.for_each_request(|request| sum += self.keys.growth(request));
-                sum
-            };
-            let mut refusal = self.keys.check_capacity(growth).err();
-            if self.keys.is_full {
-                proposal.for_each_request(|request| {
-                    refusal = self.keys.refusal(request).or(refusal.take());
-                });
-            }
-            if let Some(error) = refusal {
-                return reply.error(format!("EXECABORT Transaction discarded because of: {error}"));
-            }
-            reply.array(proposal.in_transaction as usize);
-        }
-        proposal.for_each_request(|request| {
-            if proposal.lacks_value {
-                self.keys.run_and_evict(request, reply);
-            } else {
-                self.keys.run(request, reply);
-            }
-        });
+        self.keys.run_all(proposal, reply);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use carillon_proto::command::find;
+    use carillon_proto::{command::find, resp::OwnedRequest};
 
     use super::*;
 
@@ -485,9 +464,13 @@ mod tests {
 
     /// The replies for the clients of node A.
     fn apply(replica: &mut Replica, now_ms: u64, proposals: Vec<Proposal>) -> Vec<(u64, String)> {
+        replies_to(replica, &Batch::new(now_ms, proposals))
+    }
+
+    fn replies_to(replica: &mut Replica, batch: &Batch) -> Vec<(u64, String)> {
         let mut replies = Vec::new();
         let of_a = |proposal: &Proposal| (proposal.proposer == A).then_some(Protocol::Resp2);
-        replica.apply(&Batch::new(now_ms, proposals), |proposer| proposer != B, of_a, &mut replies);
+        replica.apply(batch, |proposer| proposer != B, of_a, &mut replies);
         replies
             .into_iter()
             .map(|(number, applied)| (number, applied.reply.escape_ascii().to_string()))
@@ -542,12 +525,13 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_too_long_is_evicted_at_once() {
+    fn an_old_log_evicts_a_value_that_was_too_long() {
         let mut replica = Replica::new(LIMITS);
         let mut ask = |number, request: &str| {
             let proposal = proposal(A, number, &[request]);
             let lacks_value = request.contains("value");
-            apply(&mut replica, 1000, vec![Proposal { lacks_value, ..proposal }]).remove(0).1
+            let batch = Batch::new(1000, vec![Proposal { lacks_value, ..proposal }]);
+            replies_to(&mut replica, &Batch { rules: Rules::Fourth.into(), ..batch }).remove(0).1
         };
         assert_eq!(ask(1, "xadd s 1-1 f v"), "$3\\r\\n1-1\\r\\n");
         assert_eq!(ask(2, "xadd s 1-2 f value"), "$3\\r\\n1-2\\r\\n");
@@ -597,9 +581,10 @@ mod tests {
     #[test]
     fn a_transaction_reads_a_limited_number_of_bytes() {
         let mut replica = with_long_text();
-        let requests = [&["getex k"; 100][..], &["set k short"]].concat();
+        let requests = [&["set other 1"][..], &["getex k"; 100], &["set k short"]].concat();
         let replies = apply(&mut replica, 6, vec![proposal(A, 2, &requests)]);
-        assert_eq!(replies[0].1.matches("-ERR not executed").count(), 52);
+        assert!(replies[0].1.starts_with("-EXECABORT Transaction discarded because of: ERR not executed"));
+        assert_eq!(replica.keys().len(), 1, "none of it has run");
         let replies = apply(&mut replica, 7, vec![proposal(A, 3, &["set k short", "get k"])]);
         assert_eq!(replies[0].1, "*2\\r\\n+OK\\r\\n$5\\r\\nshort\\r\\n");
     }
@@ -627,7 +612,7 @@ mod tests {
                 now_ms: 1,
                 proposals: vec![proposal(A, number, &["incr n"])],
                 rules: rules.into(),
-                capacity: None,
+                ..Batch::default()
             };
             replica.apply(&batch, |_| true, |_| Some(Protocol::Resp2), &mut replies);
             replica = Replica::restore(replica.parts(), LIMITS).unwrap();

@@ -1,6 +1,9 @@
 //! The versions of what an entry of the log does to the keys.
 
-use carillon_proto::command::{CommandId as Id, CommandSpec};
+use carillon_proto::{
+    command::{CommandId as Id, CommandSpec},
+    peer::VERSION_WITH_FIFTH_RULES,
+};
 
 use crate::KeyError;
 
@@ -58,11 +61,19 @@ pub enum Rules {
     Third = 2,
     /// Those of version 11: the commands of a session run once, one without an effect aborts no WATCH, and there are capacities and restores.
     Fourth = 3,
+    /// Those of version 13: a full store refuses, the default limits follow the memory of the nodes, a limit undoes the whole proposal,
+    /// transactions can publish, and a script cannot compute with a number of receivers.
+    Fifth = 4,
 }
 
 impl Rules {
     /// The rules of this version.
-    pub const NEWEST: Self = Self::Fourth;
+    pub const NEWEST: Self = Self::Fifth;
+
+    /// The newest rules that a node with this version of the peer protocol has. Every version that this one links with has the fourth.
+    pub fn of_version(version: u32) -> Self {
+        if version < VERSION_WITH_FIFTH_RULES { Self::Fourth } else { Self::Fifth }
+    }
 
     /// The first release that opens a data folder after a batch with these rules; `None` if they exclude none.
     pub fn oldest_release(self) -> Option<&'static str> {
@@ -71,6 +82,7 @@ impl Rules {
             Self::Second => Some("0.1.0"),
             Self::Third => Some("0.2.0"),
             Self::Fourth => Some("0.3.0"),
+            Self::Fifth => Some("0.5.0"),
         }
     }
 
@@ -78,9 +90,10 @@ impl Rules {
     pub(crate) fn admit(self, command: &CommandSpec) -> Result<(), KeyError> {
         match self {
             _ if FIRST_COMMANDS.contains(&command.id) => Ok(()),
+            Self::Fifth if command.publishes() || command.id == Id::Select => Ok(()),
             _ if !command.is_about_keys() => Err(KeyError::UnknownCommand),
             Self::First => Err(KeyError::NeedsUpgrade(command.name)),
-            Self::Second | Self::Third | Self::Fourth => Ok(()),
+            Self::Second | Self::Third | Self::Fourth | Self::Fifth => Ok(()),
         }
     }
 }
@@ -93,6 +106,7 @@ mod tests {
     fn a_new_command_needs_new_rules() {
         let count =
             |rules: Rules| carillon_proto::command::all().filter(|row| rules.admit(row).is_ok()).count();
-        assert_eq!([Rules::First, Rules::Second, Rules::Third, Rules::Fourth].map(count), [37, 57, 57, 57]);
+        let all = [Rules::First, Rules::Second, Rules::Third, Rules::Fourth, Rules::Fifth];
+        assert_eq!(all.map(count), [37, 57, 57, 57, 60]);
     }
 }

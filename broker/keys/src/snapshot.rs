@@ -74,6 +74,8 @@ struct Head {
     restored_users: Option<RestoredUsers>,
     #[prost(message, optional, tag = "13")]
     staging: Option<StagingState>,
+    #[prost(uint64, tag = "14")]
+    room: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -123,9 +125,12 @@ impl StoredKey {
         let value = if let Some(text) = self.text {
             Value::Text(text[..].into())
         } else {
-            let StoredStream { last, deleted, added, restored } = self.stream.unwrap_or_default();
+            let StoredStream { last, deleted, added, restored, is_trimmed, evicted } =
+                self.stream.unwrap_or_default();
             (stream.last, stream.deleted, stream.added) = (last.into(), deleted.into(), added);
             stream.restored = restored.map_or(StreamId::MIN, Into::into);
+            stream.is_trimmed = is_trimmed;
+            stream.evicted = evicted.map_or(StreamId::MIN, Into::into).min(stream.last);
             Value::Stream(stream.into())
         };
         Item::new(self.database as u8, &self.key, value, self.deadline, self.revision)
@@ -142,6 +147,10 @@ pub(crate) struct StoredStream {
     pub(crate) added: u64,
     #[prost(message, optional, tag = "4")]
     restored: Option<StoredId>,
+    #[prost(bool, tag = "5")]
+    is_trimmed: bool,
+    #[prost(message, optional, tag = "6")]
+    evicted: Option<StoredId>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -188,6 +197,8 @@ pub(crate) fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
             deleted: stream.deleted.into(),
             added: stream.added,
             restored: (stream.restored > StreamId::MIN).then(|| stream.restored.into()),
+            is_trimmed: stream.is_trimmed,
+            evicted: (stream.evicted > StreamId::MIN).then(|| stream.evicted.into()),
         }),
         revision: item.revision,
         entries: Vec::new(),
@@ -244,6 +255,7 @@ impl Replica {
             restored_at: restores.revision,
             restored_users: restores.users.as_deref().cloned(),
             staging: restores.staging.as_ref().map(|staging| staging.state),
+            room: self.keys().room as u64,
         });
         let staged = restores.staging.iter().flat_map(|staging| staging.keys.items()).flat_map(pieces);
         let mut pieces = self
@@ -295,9 +307,13 @@ impl Restoration {
     pub fn add(&mut self, part: Bytes) -> Result<(), SnapshotError> {
         let Part { head, keys, previous_sessions, sessions } = Part::decode(part)?;
         self.keys.sessions.restore(previous_sessions, sessions);
-        self.head = head.unwrap_or_else(|| std::mem::take(&mut self.head));
+        if let Some(head) = head {
+            (self.keys.rules, self.keys.chosen) = (head.rules(), head.limits.unwrap_or_default());
+            self.keys.set_room(head.room as usize);
+            self.head = head;
+        }
         if let Some(state) = self.head.staging.take() {
-            self.keys.restores.staging = Some(Staging::new(state, self.keys.limits).into());
+            self.keys.restores.staging = Some(Staging::new(state, &self.keys).into());
         }
         for mut key in keys {
             let entries = std::mem::take(&mut key.entries);
@@ -328,11 +344,9 @@ impl Restoration {
     /// The keys, after the last part.
     pub fn finish(mut self) -> Replica {
         self.put_last();
-        self.keys.choose(self.head.limits.unwrap_or_default());
         self.keys.revision = self.head.revision;
         self.keys.restores.revision = self.head.restored_at;
         self.keys.restores.users = self.head.restored_users.take().map(Arc::new);
-        self.keys.rules = self.head.rules();
         self.keys.sessions.clock = self.head.period;
         if !self.head.created.is_empty() {
             // Earlier builds had none.

@@ -116,6 +116,10 @@ pub(crate) struct Stream {
     pub(crate) added: u64,
     /// The ids up to this one come from a backup. Only readers that wait use it, so it needs no rules.
     pub(crate) restored: StreamId,
+    /// Its last XADD had MAXLEN, so the limit for streams may remove entries sooner.
+    pub(crate) is_trimmed: bool,
+    /// The highest id that this limit has removed.
+    pub(crate) evicted: StreamId,
 }
 
 /// Memory for an entry besides its fields.
@@ -134,6 +138,11 @@ impl Stream {
     /// The same without the newest entry.
     pub(crate) fn history_bytes(&self) -> usize {
         self.bytes - self.last_entry().map_or(0, |(_, fields)| fields.len() + ENTRY_BYTES)
+    }
+
+    /// The part of its memory that a limit may take.
+    pub(crate) fn trimmed_bytes(&self) -> usize {
+        if self.is_trimmed { self.bytes } else { 0 }
     }
 
     /// Number of blocks.
@@ -244,6 +253,18 @@ impl Stream {
             self.drop_oldest();
         }
         before - self.len
+    }
+
+    /// Removes the oldest entry for a limit, and further ones until this much is free. Returns their number.
+    pub(crate) fn evict(&mut self, bytes: usize) -> u64 {
+        let (bytes_before, len_before) = (self.bytes, self.len);
+        while bytes_before - self.bytes < bytes.max(1)
+            && let Some((id, _)) = self.first_entry()
+        {
+            self.evicted = id;
+            self.drop_oldest();
+        }
+        len_before - self.len
     }
 
     /// Removes the oldest entry.

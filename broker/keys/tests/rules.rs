@@ -211,8 +211,9 @@ fn replay_proposals(rules: Rules, restarts: bool) -> u64 {
             10 => {
                 let mut bytes = || Some(40_000 + 10_000 * dice.below(40) as u64);
                 let (string_bytes_max, stream_bytes_max) = (bytes(), bytes());
-                let refuses_strings = Some(dice.below(2) == 0);
-                proposal.limits = Some(ChosenLimits { string_bytes_max, stream_bytes_max, refuses_strings });
+                let (refuses_strings, when_full) = (Some(dice.below(2) == 0), Some(round as i32 % 3));
+                proposal.limits =
+                    Some(ChosenLimits { string_bytes_max, stream_bytes_max, refuses_strings, when_full });
             }
             11 => (proposal.requests, proposal.lacks_value) = ("set k1 \"\"\r\n".into(), true),
             12 => (proposal.requests, proposal.lacks_value) = ("xadd hot * f \"\"\r\n".into(), true),
@@ -231,7 +232,7 @@ fn replay_proposals(rules: Rules, restarts: bool) -> u64 {
         let first = replica.last_of(proposals[0].proposer) + 1;
         (first..).zip(&mut proposals).for_each(|(number, proposal)| proposal.number = number);
         let capacity = (round / 300 % 3 == 2).then_some(round * 50);
-        let batch = Batch { rules: rules.into(), capacity, ..Batch::new(round, proposals) };
+        let batch = Batch { rules: rules.into(), capacity, room: round * 20, ..Batch::new(round, proposals) };
         replica.apply(&batch, |_| true, |_| None, &mut Vec::new());
         if round % 50 == 0 {
             all = replica.parts().fold(all, |all, part| all.rotate_left(1) ^ digest(&part));
@@ -252,4 +253,16 @@ fn the_fourth_rules_are_those_of_0_4_0() {
         assert_eq!(replay_proposals(Rules::Fourth, restarts), 15_122_787_718_478_315_329);
     }
     assert_eq!(replay_scripts(Rules::Fourth), 16_838_530_343_389_889_693);
+}
+
+#[test]
+fn the_fifth_rules_do_not_change() {
+    for restarts in [false, true] {
+        assert_eq!(
+            replay_proposals(Rules::Fifth, restarts),
+            6_424_825_717_149_185_917,
+            "another result needs new rules"
+        );
+    }
+    assert_eq!(replay_scripts(Rules::Fifth), 5_626_618_537_991_631_841, "another result needs new rules");
 }

@@ -107,8 +107,8 @@ impl Encoding {
         Ok((append, encoding))
     }
 
-    pub(crate) fn write_answer(self, answer: &AppendAnswer, has_watchers: bool) -> io::Result<Bytes> {
-        let reply = AppendReply { has_watchers, ..AppendReply::default() };
+    pub(crate) fn write_answer(self, answer: &AppendAnswer) -> io::Result<Bytes> {
+        let reply = AppendReply::default();
         let reply = match (self, answer) {
             (Self::Json, _) => return Ok(serde_json::to_vec(answer)?.into()),
             (_, AppendAnswer::Success) => reply,
@@ -120,18 +120,16 @@ impl Encoding {
         Ok(reply.encode_to_vec().into())
     }
 
-    /// Also returns whether the node may have clients that watch keys.
-    pub(crate) fn read_answer(self, body: &[u8]) -> io::Result<(AppendAnswer, bool)> {
+    pub(crate) fn read_answer(self, body: &[u8]) -> io::Result<AppendAnswer> {
         if matches!(self, Self::Json) {
-            return Ok((serde_json::from_slice(body)?, true));
+            return Ok(serde_json::from_slice(body)?);
         }
         let reply = AppendReply::decode(body)?;
-        let answer = match reply.higher_vote {
+        Ok(match reply.higher_vote {
             Some(vote) => AppendAnswer::HigherVote(read_vote(vote)),
             None if reply.is_conflict => AppendAnswer::Conflict,
             None => AppendAnswer::Success,
-        };
-        Ok((answer, reply.has_watchers))
+        })
     }
 }
 
@@ -218,10 +216,8 @@ mod tests {
             for answer in
                 [AppendAnswer::Success, AppendAnswer::Conflict, AppendAnswer::HigherVote(Vote::new(4, 2))]
             {
-                let (read, has_watchers) =
-                    encoding.read_answer(&of_answer.write_answer(&answer, false).unwrap()).unwrap();
+                let read = encoding.read_answer(&of_answer.write_answer(&answer).unwrap()).unwrap();
                 assert_eq!(to_value(read).unwrap(), to_value(answer).unwrap());
-                assert_eq!(has_watchers, matches!(encoding, Encoding::Json), "an older node does not say it");
             }
         }
     }

@@ -35,7 +35,8 @@ pub(crate) async fn apply(
     batch: Batch,
     is_present: impl Fn(Proposer) -> bool + Send + 'static,
 ) -> io::Result<()> {
-    if batch.may_take_long() {
+    // New rules sort all keys anew.
+    if batch.may_take_long() || batch.rules() > keys.rules() {
         let keys = keys.clone();
         return Ok(tokio::task::spawn_blocking(move || keys.apply(&batch, is_present)).await?);
     }

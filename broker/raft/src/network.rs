@@ -219,10 +219,7 @@ impl Client {
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let encoding = self.encoding();
         let answer = self.send(encoding.write_request(rpc).map_err(network_error)?, timeout).await?;
-        let (answer, has_watchers) = encoding.read_answer(&answer).map_err(network_error)?;
-        if has_watchers {
-            self.network.urgency.note_reader(self.target);
-        }
+        let answer = encoding.read_answer(&answer).map_err(network_error)?;
         answer.into_result(rpc).map_err(network_error)
     }
 

@@ -33,7 +33,7 @@ async fn append(node: &RaftNode, request: RaftRequest) -> Result<Bytes, String> 
     let answer = node.raft().append_entries(append).await;
     node.network.ballot.stored().await;
     let answer = answer.map_err(|error| error.to_string())?.into();
-    encoding.write_answer(&answer, node.keys.has_watchers()).map_err(|error| error.to_string())
+    encoding.write_answer(&answer).map_err(|error| error.to_string())
 }
 
 /// Answers a Raft RPC of another node.

@@ -104,7 +104,7 @@ impl Budget {
         match value {
             Value::Number(number) => Ok(Some(*number)),
             Value::Text(text) => self.scan(text.len()).map(|()| number::parse(text)),
-            _ => Ok(None),
+            _ => value.check_known().map(|()| None),
         }
     }
 
@@ -115,7 +115,7 @@ impl Budget {
             Value::Number(number) => {
                 self.spend(STEPS_OF_A_NUMBER).map(|()| Some(number::to_text(*number).into()))
             }
-            _ => Ok(None),
+            _ => value.check_known().map(|()| None),
         }
     }
 

@@ -11,6 +11,8 @@ pub(crate) enum Fault {
     Raised(Value, usize),
     /// The run has exceeded a limit. `pcall` does not catch it.
     Limit(String),
+    /// The script computes with a [number of receivers](Value::Receivers). `pcall` does not catch that either.
+    UnknownCount,
 }
 
 impl Fault {

@@ -33,6 +33,9 @@ const STEPS_OF_A_COMMAND_WITH_KEYS: usize = 25;
 /// A longer error of a script is cut.
 const FAILURE_BYTES_MAX: usize = 64 * 1024;
 
+const UNKNOWN_COUNT: &str = "a script with keys can only return the result of PUBLISH, because its messages follow its end; \
+    nothing has run, so compute with the result in your program";
+
 /// What the caller decides about a run.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {
@@ -149,6 +152,13 @@ impl Run {
             }
             Err(fault) => self.fault = Some(fault),
         }
+    }
+
+    /// Answers a publish whose receivers are not counted yet. The script can return them, and fails if it computes with them.
+    pub fn answer_receivers(&mut self, message: u64) {
+        let Some((results, _)) = self.command.take() else { return };
+        self.stack.push(Value::Receivers(message));
+        self.finish_call(results);
     }
 
     /// Answers TIME with the time since 1970.
@@ -430,8 +440,9 @@ impl Run {
     fn catch(&mut self, fault: Fault) -> Stepped {
         let error = match fault {
             Fault::Limit(text) => {
-                return Ok(Some(self.failed("ERR ", format!("{text}; do less at once").as_bytes())));
+                return Ok(Some(self.failed("ERR ", format!("{text}; do less at once").as_bytes(), true)));
             }
+            Fault::UnknownCount => return Ok(Some(self.failed("ERR ", UNKNOWN_COUNT.as_bytes(), true))),
             Fault::Here(text) => self.with_line(text.into_bytes().into(), 1)?,
             Fault::Raised(value, 0) => value,
             Fault::Raised(value, level) => self.with_line(value, level)?,
@@ -454,7 +465,7 @@ impl Run {
             }
         }
         let text = library::shown(&error, &mut self.heap.budget)?;
-        Ok(Some(self.failed(code, &text)))
+        Ok(Some(self.failed(code, &text, false)))
     }
 
     /// Puts the line of the function at this level in front of a text. `pcall` is a level without a line.
@@ -481,9 +492,9 @@ impl Run {
         self.script.program.lines[frame.at - 1]
     }
 
-    fn failed(&self, code: &str, text: &[u8]) -> RunState {
+    fn failed(&self, code: &str, text: &[u8], is_limit: bool) -> RunState {
         let text = String::from_utf8_lossy(before_zero(&text[..text.len().min(FAILURE_BYTES_MAX)]));
-        RunState::Failed(Failure { text: format!("{code}{text}"), line: self.line_of(self.frame) })
+        RunState::Failed(Failure { text: format!("{code}{text}"), line: self.line_of(self.frame), is_limit })
     }
 }
 

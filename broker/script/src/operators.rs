@@ -75,8 +75,8 @@ impl Infix {
                 let (left, right) = (text(left)?, text(right)?);
                 budget.join(&[&left, &right])
             }
-            Self::Equal => Ok(Value::Bool(left == right)),
-            Self::Unequal => Ok(Value::Bool(left != right)),
+            Self::Equal => is_equal(left, right).map(Value::Bool),
+            Self::Unequal => is_equal(left, right).map(|is_equal| Value::Bool(!is_equal)),
             Self::Less { or_equal } => is_less(left, right, or_equal),
             Self::Greater { or_equal } => is_less(right, left, or_equal),
         }
@@ -87,6 +87,7 @@ impl Infix {
 pub(crate) fn index(table: &Value, key: &Value, heap: &mut Heap) -> Result<Value, Fault> {
     heap.budget.scan(key.text_bytes())?;
     match (table, key) {
+        (Value::Table(_), Value::Receivers(_)) => Err(Fault::UnknownCount),
         (Value::Table(table), _) => Ok(heap.tables[*table].get(key).clone()),
         (Value::Text(_), Value::Text(name)) => Ok(library::member("string", name).unwrap_or_default()),
         (Value::Text(_), _) => Ok(Value::Nil),
@@ -98,11 +99,20 @@ fn number(value: &Value, budget: &mut Budget) -> Result<f64, Fault> {
     budget.number_of(value)?.ok_or_else(|| Fault::attempt("perform arithmetic on", value))
 }
 
+fn is_equal(left: &Value, right: &Value) -> Result<bool, Fault> {
+    match (left, right) {
+        (Value::Receivers(_), Value::Number(_) | Value::Receivers(_))
+        | (Value::Number(_), Value::Receivers(_)) => Err(Fault::UnknownCount),
+        _ => Ok(left == right),
+    }
+}
+
 fn is_less(left: &Value, right: &Value, or_equal: bool) -> Result<Value, Fault> {
     let order = match (left, right) {
         (Value::Number(left), Value::Number(right)) => left.partial_cmp(right),
         (Value::Text(left), Value::Text(right)) => Some(left.cmp(right)),
         _ => {
+            left.check_known().and(right.check_known())?;
             let (left, right) = (left.type_name(), right.type_name());
             let both =
                 if left == right { format!("two {left} values") } else { format!("{left} with {right}") };

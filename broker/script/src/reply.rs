@@ -21,6 +21,8 @@ pub enum Reply {
     Null,
     /// A number without its fraction, or 1 for true.
     Integer(i64),
+    /// The number of receivers of the message with this number, as [`Run::answer_receivers`](crate::Run::answer_receivers) has named it.
+    Receivers(u64),
     /// A string.
     Text(Bytes),
     /// `{err = …}`
@@ -47,6 +49,7 @@ impl Reply {
         match self {
             Self::Null => reply.null(),
             Self::Integer(number) => reply.integer(*number),
+            Self::Receivers(message) => reply.big_number(*message),
             Self::Text(text) => reply.bulk(text),
             Self::Error(text) => {
                 let text = before_zero(text);
@@ -98,6 +101,7 @@ impl Conversion<'_> {
         match value {
             Value::Bool(true) => Ok(Reply::Integer(1)),
             Value::Number(number) => Ok(Reply::Integer(number::to_integer(*number))),
+            Value::Receivers(message) => Ok(Reply::Receivers(*message)),
             Value::Text(text) => Ok(Reply::Text(text.clone())),
             Value::Table(_) if depth == DEPTH_MAX => {
                 Err(Fault::Limit(format!("the script returns more than {DEPTH_MAX} levels of tables")))
@@ -115,6 +119,7 @@ impl Conversion<'_> {
             [Value::Text(text), ..] => self.count(text.len()).map(|()| Reply::Error(text)),
             [_, Value::Text(text), ..] => self.count(text.len()).map(|()| Reply::Status(text)),
             [_, _, Value::Number(number), ..] => Ok(Reply::Double(number)),
+            [_, _, Value::Receivers(_), ..] => Err(Fault::UnknownCount),
             [.., Value::Table(map), _] => self.entries(map, true, depth).map(Reply::Map),
             [.., Value::Table(set)] => self.entries(set, false, depth).map(Reply::Set),
             _ => {

@@ -28,7 +28,7 @@ pub enum RunState {
 /// A message that a script publishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Publish {
-    /// PUBLISH or SPUBLISH, as written in the script.
+    /// PUBLISH or SPUBLISH, as written in the script. Empty for the message of a transaction.
     pub command: Bytes,
     /// The name space of its channel.
     pub kind: ChannelKind,
@@ -54,6 +54,8 @@ pub struct Failure {
     pub text: String,
     /// The line, from 1.
     pub line: u32,
+    /// The cause is a limit that Redis does not have, and no error of the script.
+    pub is_limit: bool,
 }
 
 impl Failure {

@@ -68,6 +68,8 @@ impl Table {
             self.array[at] = value;
         } else if let Some(at) = self.find(&key) {
             self.fields[at].1 = value;
+        } else if matches!(key, Value::Receivers(_)) {
+            return Err(Fault::UnknownCount);
         } else if key.is_nil() {
             return Err(Fault::Here("table index is nil".into()));
         } else if matches!(key, Value::Number(number) if number.is_nan()) {

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 
-use crate::library::Native;
+use crate::{fault::Fault, library::Native};
 
 /// A value of Lua. Tables, functions and cells are positions in the run's [`Heap`](crate::heap::Heap).
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -13,6 +13,8 @@ pub(crate) enum Value {
     Nil,
     Bool(bool),
     Number(f64),
+    /// The number of receivers of the message with this number. A script can only pass it on, because it is not known yet.
+    Receivers(u64),
     Text(Bytes),
     Table(usize),
     Closure(usize),
@@ -27,7 +29,7 @@ impl Value {
         match self {
             Self::Nil | Self::Cell(_) => "nil",
             Self::Bool(_) => "boolean",
-            Self::Number(_) => "number",
+            Self::Number(_) | Self::Receivers(_) => "number",
             Self::Text(_) => "string",
             Self::Table(_) => "table",
             Self::Closure(_) | Self::Native(_) => "function",
@@ -41,6 +43,11 @@ impl Value {
     /// All values except nil and false are true.
     pub(crate) fn is_true(&self) -> bool {
         !matches!(self, Self::Nil | Self::Bool(false))
+    }
+
+    /// Fails if an operation needs the value of a number that is not known yet.
+    pub(crate) fn check_known(&self) -> Result<(), Fault> {
+        if matches!(self, Self::Receivers(_)) { Err(Fault::UnknownCount) } else { Ok(()) }
     }
 
     /// The length of a string, and otherwise 0.
@@ -60,7 +67,7 @@ impl Hash for Value {
             Self::Text(text) => text.hash(state),
             Self::Table(at) | Self::Closure(at) | Self::Cell(at) => at.hash(state),
             Self::Native(native) => native.name.hash(state),
-            Self::Nil | Self::Bool(_) => {}
+            Self::Nil | Self::Bool(_) | Self::Receivers(_) => {}
         }
     }
 }

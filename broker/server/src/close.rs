@@ -52,6 +52,10 @@ reasons! {
         "The client reads too slowly: more data waited for it than the limit allows, not counting its largest message. The data is lost for it."
     OutboxSoftLimit "outbox_soft_limit" ["outbox-soft-bytes" "outbox-soft-s"]
         "The client reads too slowly: too much data waited for it for too long. The data is lost for it."
+    MessageTooLong "message_too_long" ["payload-bytes-max"]
+        "The client has subscribed to a channel on which a message above the limit was published. That message is lost for it."
+    EntriesEvicted "entries_evicted" ["streams-bytes-max"]
+        "The client reads a stream with XREAD, and the limit for streams has removed entries that it had not read yet. They are lost for it."
     Idle "idle" ["client-idle-s"]
         "The client was silent for the whole idle time and has no subscriptions."
     MemoryBudget "memory_budget" ["clients-bytes-max"]
@@ -115,6 +119,8 @@ impl CloseReason {
                 | Self::Killed
                 | Self::UserRemoved
                 | Self::AccessRevoked
+                | Self::MessageTooLong
+                | Self::EntriesEvicted
         )
     }
 

@@ -26,11 +26,13 @@ pub use listen::{ClientAddrs, Host, ListenError, Listeners, ReservedPorts};
 pub use node::{Node, NodeSettings};
 pub use observe::{
     histogram::Histogram,
+    losses::{Loss, Losses},
     stats::{CommandStats, CommandTable, Counter, ShardStats},
 };
 pub use settings::{
-    LiveSettings, Log, OutboxLimit, Setting, key_limits::check_key_limits, limits::Limits,
-    machine::clients_bytes_max,
+    LiveSettings, Log, OutboxLimit, Setting, key_limits,
+    limits::Limits,
+    machine::{clients_bytes_max, room_for_keys},
 };
 pub use shard::{Shard, gate::Gate, inbox::Ticket};
 pub use subscriptions::{

@@ -26,7 +26,7 @@ use crate::{
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
-    observe::{incidents::Incidents, resumable::Resumable, sidecar_hosts::SidecarHosts},
+    observe::{incidents::Incidents, losses::Losses, resumable::Resumable, sidecar_hosts::SidecarHosts},
     resume::{demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
     shard::{
@@ -109,6 +109,10 @@ pub struct Node {
     pub(super) lists: WaitingLists,
     /// The node's keys. A log changes them.
     pub keys: NodeKeys,
+    /// Why no client of this node may change keys. Set once, by an embedding program.
+    pub ban_on_changes: OnceLock<String>,
+    /// What the limits have cost.
+    pub losses: Losses,
     /// Users and their rights.
     pub(crate) access: Access,
     /// The scripts for EVALSHA.
@@ -166,6 +170,8 @@ impl Node {
             census: OnceLock::new(),
             lists: WaitingLists::default(),
             keys: Self::keys(node.clone()),
+            ban_on_changes: OnceLock::new(),
+            losses: Losses::default(),
             access: Access::default(),
             scripts: Scripts::default(),
             without_effect: SettingsWithoutEffect::default(),

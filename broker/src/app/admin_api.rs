@@ -52,7 +52,7 @@ impl AdminApi {
             keys: status_of_keys(&self.node.keys),
             ..NodeStatus::default()
         };
-        status.with_own_troubles(None, Vec::new())
+        status.with_own_troubles(None, self.node.troubles())
     }
 
     /// The status of each member, without a verdict about the cluster.

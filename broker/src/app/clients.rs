@@ -11,6 +11,7 @@ use carillon_proto::{
     pipe::{ClientEnd, Form},
 };
 use carillon_server::{FutureAnswer, Node};
+use carillon_status::Trouble;
 use carillon_system::{Tasks, lock::lock};
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
@@ -117,6 +118,10 @@ impl LocalNode for NodeClients {
 
     fn keys(&self) -> &NodeKeys {
         &self.node.keys
+    }
+
+    fn troubles(&self) -> Vec<Trouble> {
+        self.node.troubles()
     }
 
     fn script(&self, digest: &str) -> Option<Bytes> {

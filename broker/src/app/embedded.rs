@@ -141,6 +141,12 @@ impl Broker {
         Self { admin_api, client_addrs, admin_addr, runtime: Handle::current(), running }
     }
 
+    /// From now on, each change of keys at this node gets an error with this reason. Our package for Node.js uses it for a temporary folder.
+    #[doc(hidden)]
+    pub fn ban_changes(&self, reason: String) {
+        let _ = self.admin_api.node.ban_on_changes.set(reason);
+    }
+
     /// The first address for clients without TLS, with the assigned port if the configuration has port 0.
     /// `None` if only TLS is allowed.
     pub fn client_addr(&self) -> Option<SocketAddr> {

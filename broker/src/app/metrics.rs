@@ -6,7 +6,7 @@ use carillon_cluster::{ClusterNode, Condition, PeerChecks};
 use carillon_hub::SubscriptionKind;
 use carillon_keys::{KeyCounts, Keyspace};
 use carillon_mesh::Lag;
-use carillon_server::{CloseReason, Histogram, Node, ShardStats};
+use carillon_server::{CloseReason, Histogram, Loss, Node, ShardStats};
 use carillon_system::{clock, open_files, os};
 
 use super::admin_api::AdminApi;
@@ -154,6 +154,11 @@ fn of_node(node: &Node) -> Vec<Metric> {
             node.total(|stats| stats.delivered.get()),
         ),
         Metric::counter(
+            "messages_too_long",
+            "Messages above `--payload-bytes-max`, which have reached nobody",
+            node.losses.count(Loss::Message),
+        ),
+        Metric::counter(
             "input_bytes",
             "Bytes read from clients",
             node.total(|stats| stats.input_bytes.get()),
@@ -183,12 +188,25 @@ fn of_resuming(node: &Node) -> [Metric; 2] {
 }
 
 fn of_keys(node: &Node) -> Vec<Metric> {
-    let KeyCounts { keys, streams, entries, bytes, evicted, .. } = node.keys.read(Keyspace::counts);
+    let KeyCounts { keys, streams, entries, bytes, .. } = node.keys.read(Keyspace::counts);
     let (sessions, reply_bytes) = node.keys.read(Keyspace::session_counts);
-    let evicted = [("entries", evicted.entries), ("streams", evicted.streams), ("strings", evicted.strings)];
+    let what = |what: &str, value: u64| (vec![("what", what.to_owned())], value as f64);
+    let evicted = [("entries", Loss::Entry), ("streams", Loss::Stream), ("strings", Loss::String)];
     vec![
         Metric::gauge("keys", "Keys: streams and strings", keys as f64),
         Metric::gauge("key_bytes", "Approximate memory of all keys", bytes as f64),
+        Metric::family(
+            "key_used_bytes",
+            "Approximate memory of the strings, and of the streams",
+            Kind::Gauge,
+            node.fill().map(|(name, bytes, _)| what(name, bytes)),
+        ),
+        Metric::family(
+            "key_limit_bytes",
+            "How far each of them may grow: its limit, or its part of the volumes if that is less",
+            Kind::Gauge,
+            node.fill().map(|(name, _, bytes_max)| what(name, bytes_max)),
+        ),
         Metric::gauge(
             "key_capacity_bytes",
             "Size of keys that the volume can hold",
@@ -220,7 +238,12 @@ fn of_keys(node: &Node) -> Vec<Metric> {
             "keys_evicted",
             "Entries, streams and strings that were removed because of the limits",
             Kind::Counter,
-            evicted.map(|(what, count)| (vec![("what", what.to_owned())], count as f64)),
+            evicted.map(|(name, loss)| what(name, node.losses.count(loss))),
+        ),
+        Metric::counter(
+            "key_changes_refused",
+            "Changes of keys that have got an error because of a limit",
+            node.losses.count(Loss::Refusal),
         ),
         time(
             node,

@@ -93,11 +93,17 @@ pub enum RunError {
     },
     /// A node without a cluster was started on the data folder of a member.
     #[error(
-        "the data folder {0} belongs to a member of a cluster, and a node without --peer-addr would serve without its keys and users; \
+        "the data folder {path} belongs to a member of a cluster, and a node without --peer-addr would serve without its keys and users; \
          to keep them, start this node with its earlier settings, run 'carillon rescue' if the other nodes are lost, and then \
-         'carillon backup' for a node with another --data-dir; to start empty, run 'carillon set-aside --data-dir {0}'"
+         'carillon backup' for a node with another --data-dir; to start empty, run 'carillon set-aside --data-dir {path}'{}",
+        if *has_run_alone { ". A node has also run alone on this folder: to keep what that has stored, first make a backup with version 0.4.0" } else { "" }
     )]
-    FolderOfMember(String),
+    FolderOfMember {
+        /// The folder.
+        path: String,
+        /// It also has keys or users of a single node. Versions up to 0.3.0 allowed that.
+        has_run_alone: bool,
+    },
     /// A write to the disk has failed.
     #[error("cannot write to the data folder; the node stops because it cannot store what it acknowledges")]
     DiskFailed,
@@ -150,7 +156,7 @@ impl RunError {
         match self {
             Self::Settings(_)
             | Self::Sidecar(_)
-            | Self::FolderOfMember(_)
+            | Self::FolderOfMember { .. }
             | Self::Access(_)
             | Self::Tls(_)
             | Self::File { .. }

@@ -13,7 +13,9 @@ use carillon_cluster::{Identity, joined_name};
 use carillon_config::Settings;
 use carillon_mesh::quic::Credentials;
 use carillon_raft::store::{Disk, DiskError, KeyLog};
-use carillon_server::{ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts};
+use carillon_server::{
+    ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts, room_for_keys,
+};
 use carillon_system::lock::lock;
 use futures_util::future::{BoxFuture, OptionFuture};
 #[cfg(feature = "admin")]
@@ -109,6 +111,7 @@ impl Prepared {
                 settings.name = joined.unwrap_or(name);
             }
             let node = Node::new(node_settings, is_member, RandomState::new(), random_hex()?);
+            node.keys.set_room(room_for_keys(&settings.data_dir));
             let users = users::start(&settings, &node, own_disk, configured).await?;
             if let Some(tls) = tls {
                 let _ = node.tls.set(tls);
@@ -292,14 +295,8 @@ fn open_disk(settings: &Settings, is_member: bool) -> Result<Result<Disk, DiskEr
 /// Restores the keys of a single node.
 fn open_keys(settings: &Settings, disk: &Disk, node: &Node) -> Result<KeyLog, RunError> {
     if !matches!(Identity::load(disk), Ok(None)) {
-        // Earlier versions ran alone on such a folder, and may have stored something there.
-        if !KeyLog::is_used(disk) {
-            return Err(RunError::FolderOfMember(settings.data_dir.display().to_string()));
-        }
-        tracing::warn!(
-            "the data folder also has the keys and users of a cluster, which a node without --peer-addr does not use; \
-             to get them, start it with its earlier settings, and run 'carillon backup'"
-        );
+        let path = settings.data_dir.display().to_string();
+        return Err(RunError::FolderOfMember { path, has_run_alone: KeyLog::is_used(disk) });
     }
     KeyLog::open(disk, &node.keys, rand::random()).map_err(|error| match error {
         error @ DiskError::Corrupt { .. } => RunError::corrupt(error, settings),

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use carillon_acl::{DEFAULT, User, UserTable, to_text};
-use carillon_config::{Settings, StringsWhenFull};
-use carillon_keys::backup::BackupHead;
-use carillon_server::{Node, check_key_limits};
+use carillon_config::Settings;
+use carillon_keys::{ChosenLimits, LIMITS, WhenFull, backup::BackupHead};
+use carillon_server::{Node, key_limits};
 
 use super::{admin_api::AdminApi, configured_users::ConfiguredUsers};
 
@@ -19,6 +19,7 @@ pub(super) fn adapt(
 ) -> Result<Vec<String>, String> {
     let (node, configured) = (&*api.node, api.users.configured());
     let (settings, mut notes) = (node.settings.live.current(), Vec::new());
+    key_limits::check_upgraded(node, "a restore")?;
     // An ACL file keeps its users.
     backup.users.take_if(|_| present.users.is_none());
     if !node.users().default_user().is_open() && keep_password(backup, present, &configured) {
@@ -28,7 +29,7 @@ pub(super) fn adapt(
         );
     }
     notes.extend(changes_of_logins(backup, node, &configured));
-    notes.extend(fit_limits(backup, present, node, &settings)?);
+    notes.extend(fit_limits(backup, node, &settings)?);
     Ok(notes)
 }
 
@@ -55,48 +56,56 @@ fn changes_of_logins(backup: &BackupHead, node: &Node, configured: &ConfiguredUs
 }
 
 /// Gives the backup limits that hold its keys, agree with the settings, and fit this node.
-fn fit_limits(
-    backup: &mut BackupHead,
-    present: &BackupHead,
-    node: &Node,
-    settings: &Settings,
-) -> Result<Vec<String>, String> {
-    let (limits, mut notes) = (&mut backup.limits, Vec::new());
-    let (string_bytes, stream_bytes) =
-        (backup.bytes.saturating_sub(backup.stream_bytes), backup.stream_bytes);
-    limit("strings", string_bytes, &mut limits.string_bytes_max, settings.strings_bytes_max)?;
-    limit("streams", stream_bytes, &mut limits.stream_bytes_max, settings.streams_bytes_max)?;
-    if let Err(why) = check_key_limits(node, *limits) {
-        notes.push(format!("The limits of the backup are too high for this node: {why}."));
-        // The present limit, or what the keys need with a quarter to spare.
-        let lowered = |bytes: u64, present: Option<u64>| {
-            present.max(Some((bytes / 4).saturating_mul(5).div_ceil(MIB).saturating_mul(MIB)))
+fn fit_limits(backup: &mut BackupHead, node: &Node, settings: &Settings) -> Result<Vec<String>, String> {
+    let (of_backup, set, mut notes) = (chosen_in(backup), key_limits::chosen_by(settings), Vec::new());
+    let (present, when_full) = node.keys.limits();
+    // A setting replaces the backup's limit, because the node's next start would do that anyway.
+    let mut limits = set.or(of_backup);
+    let is_too_high = key_limits::check_key_limits(node, limits)
+        .inspect_err(|why| notes.push(format!("The limits of the backup are too high for this node: {why}.")))
+        .is_err();
+    let fit = |kind: &str, bytes: u64, limit: &mut Option<u64>, setting: Option<u64>, present: u64| {
+        if let Some(max) = setting.filter(|max| bytes > *max) {
+            return Err(format!(
+                "the backup has {bytes} bytes of {kind}, and this node has --{kind}-bytes-max {max}; raise that setting"
+            ));
+        }
+        // What the keys need, with a quarter to spare.
+        let needed = (bytes / 4).saturating_mul(5).div_ceil(MIB).saturating_mul(MIB).min(1024 * MIB);
+        *limit = match *limit {
+            Some(limit) if is_too_high => Some(limit.min(needed.max(present))),
+            None if bytes > present => Some(needed),
+            limit => limit,
         };
-        limits.string_bytes_max =
-            limits.string_bytes_max.min(lowered(string_bytes, present.limits.string_bytes_max));
-        limits.stream_bytes_max =
-            limits.stream_bytes_max.min(lowered(stream_bytes, present.limits.stream_bytes_max));
-    }
-    limits.refuses_strings =
-        settings.strings_when_full.map(|choice| choice == StringsWhenFull::Refuse).or(limits.refuses_strings);
-    if *limits != present.limits || !notes.is_empty() {
-        let [strings, streams] =
-            [limits.string_bytes_max, limits.stream_bytes_max].map(|bytes| bytes.unwrap_or_default() / MIB);
-        let choice = if limits.refuses_strings == Some(true) { "refuse" } else { "evict" };
+        Ok(limit.unwrap_or(present))
+    };
+    let (string_bytes, before) = (
+        backup.bytes.saturating_sub(backup.stream_bytes),
+        [present.string_bytes_max, present.stream_bytes_max].map(|bytes| bytes as u64),
+    );
+    let after = [
+        fit("strings", string_bytes, &mut limits.string_bytes_max, set.string_bytes_max, before[0])?,
+        fit("streams", backup.stream_bytes, &mut limits.stream_bytes_max, set.stream_bytes_max, before[1])?,
+    ];
+    let choice = if limits.when_full.is_some() { limits.when_full() } else { when_full };
+    if (after, choice) != (before, when_full) || !notes.is_empty() {
+        let ([strings, streams], choice) = (after.map(|bytes| bytes / MIB), key_limits::setting_for(choice));
         notes.push(format!("After the restore, the limits are {strings} MiB for strings ({choice} when full), and {streams} MiB for streams."));
     }
+    backup.limits = limits;
     Ok(notes)
 }
 
-/// A setting replaces the backup's limit. The node's next start would do that anyway, and evict what exceeds it.
-fn limit(kind: &str, bytes: u64, of_backup: &mut Option<u64>, setting: Option<u64>) -> Result<(), String> {
-    if let Some(max) = setting.filter(|max| bytes > *max && setting < *of_backup) {
-        return Err(format!(
-            "the backup has {bytes} bytes of {kind}, and this node has --{kind}-bytes-max {max}; raise that setting"
-        ));
-    }
-    *of_backup = setting.or(*of_backup);
-    Ok(())
+/// The limits that operators had chosen. Backups up to 0.4.0 also name the defaults of their time, and eviction was one of them.
+fn chosen_in(backup: &BackupHead) -> ChosenLimits {
+    let Some(refuses) = backup.limits.refuses_strings else { return backup.limits };
+    let chosen = |bytes: Option<u64>, default: usize| bytes.filter(|bytes| *bytes != default as u64);
+    let limits = ChosenLimits {
+        string_bytes_max: chosen(backup.limits.string_bytes_max, LIMITS.string_bytes_max),
+        stream_bytes_max: chosen(backup.limits.stream_bytes_max, LIMITS.stream_bytes_max),
+        ..ChosenLimits::default()
+    };
+    limits.with_when_full(refuses.then_some(WhenFull::Refuse))
 }
 
 /// Gives the backup the present default user, if its own would need no password here. Returns whether it did.

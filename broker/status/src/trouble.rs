@@ -54,6 +54,16 @@ pub enum Trouble {
     Snapshot { node: String, bytes: u64, total_bytes: u64 },
     /// The keys nearly fill a volume.
     VolumeNearlyFull { node: String, bytes: u64, capacity: u64 },
+    /// The `strings` or the `streams` are near their limit.
+    KeysNearlyFull { what: &'static str, percent: u64, bytes_max: u64 },
+    /// Changes of keys have lately got an error for a limit, or for the lack of a data folder.
+    ChangesRefused { reason: String },
+    /// A limit has lately removed strings or entries.
+    KeysEvicted { what: &'static str },
+    /// A reader was lately closed, because such entries were still unread.
+    ReaderOvertaken,
+    /// A message has lately exceeded the limit for payloads.
+    MessageTooLong { bytes: u64 },
     /// Most syncs of a disk are too slow for an election.
     SlowDisk { node: String, ms: u64, ms_max: u64 },
     /// Only some of them were.
@@ -222,6 +232,26 @@ impl Trouble {
                     "the volume of {node} is nearly full: it has {} MiB of keys, and can hold {}", bytes >> 20, capacity >> 20))
                     .advice("enlarge it or delete keys, because new strings get an error when most volumes are full")
                     .see("docs/RUNBOOKS.md#full-disk").at([node]),
+            Self::KeysNearlyFull { what, percent, bytes_max } =>
+                words("full_keys", Warning, format!("the {what} fill {percent} % of their limit of {} MiB", bytes_max >> 20))
+                    .advice(format!("delete some, or give the nodes more memory, or raise --{what}-bytes-max"))
+                    .see("docs/RUNBOOKS.md#the-keys-are-full"),
+            Self::ChangesRefused { reason } =>
+                words("full_keys", Warning, format!("changes of keys were refused in the last minutes: {reason}"))
+                    .see("docs/RUNBOOKS.md#the-keys-are-full"),
+            Self::KeysEvicted { what } =>
+                words("full_keys", Warning, format!("the limit for {what} has removed data in the last minutes"))
+                    .advice(format!("give the nodes more memory and larger volumes, or raise --{what}-bytes-max"))
+                    .see("docs/RUNBOOKS.md#the-keys-are-full"),
+            Self::ReaderOvertaken =>
+                words("full_keys", Warning,
+                    "a reader was closed in the last minutes, because the limit for streams had removed entries before it read them".to_owned())
+                    .advice("look for a blocked event loop there, or raise --streams-bytes-max")
+                    .see("docs/RUNBOOKS.md#the-keys-are-full"),
+            Self::MessageTooLong { bytes } =>
+                words("too_long", Warning, format!("a message of {bytes} bytes was too long in the last minutes, and has reached nobody"))
+                    .advice("send less at once, or raise --payload-bytes-max. The log of its node names the channel")
+                    .see("docs/RUNBOOKS.md#a-message-is-too-long"),
             Self::SlowDisk { node, ms, ms_max } =>
                 words("slow_disk", Warning, format!(
                     "the disk of {node} is too slow for the lease: it needs {ms} ms for a sync, and an election allows {ms_max} ms"))
@@ -309,6 +339,8 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
             "look for a blocked event loop there. For bursts, raise the limit", Some("docs/RUNBOOKS.md#clients-do-not-keep-up")),
         Incident::Gap => ("clients have missed events while they had no node",
             "if the nodes ran all the time, raise --recent-bytes-max", Some("docs/RUNBOOKS.md#events-were-lost")),
+        Incident::LongArgument => ("sidecars have refused changes of keys for the size of a value",
+            "write less at once. The sidecar's log names the key", Some("docs/RUNBOOKS.md#the-keys-are-full")),
         Incident::Lonely => ("sidecars reach only one address of --to, so their clients cannot move",
             "correct the other addresses; 'carillon status' at the sidecar has their errors", None),
         Incident::WrongTo => ("sidecars have a mistake in --to, such as nodes of two clusters",

@@ -54,7 +54,7 @@ export interface BrokerSettings {
   outboxSoftBytes?: number | string;
   /** Seconds for which `outboxSoftBytes` may be exceeded. Default: `60`. */
   outboxSoftS?: number | string;
-  /** Maximum length of a payload in bytes. A longer message reaches nobody: its PUBLISH returns 0, and the log reports it. Default: `32MiB`. */
+  /** Maximum length of a payload in bytes. A longer message reaches nobody, and its subscribers are disconnected. Default: `32MiB`. */
   payloadBytesMax?: number | string;
   /** Seconds of silence before the node probes a client's host; 0 disables it. The node varies the time between half and all of it, so that it does not probe all clients at once. Default: `4`. */
   tcpKeepaliveS?: number | string;
@@ -72,11 +72,11 @@ export interface BrokerSettings {
   unauthenticatedOutputBytesMax?: number | string;
   /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. When incomplete requests fill an eighth of the budget, the node reads large ones one after the other. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
-  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value. A new cluster has 32 MiB. */
+  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value. A new cluster has a sixth of a node's memory, between 32 MiB and 1 GiB. */
   stringsBytesMax?: number | string;
-  /** Above `stringsBytesMax`, `evict` removes large and old strings, and `refuse` answers new ones with an error. The value applies to the whole cluster, and a new cluster has `evict`. */
-  stringsWhenFull?: 'evict' | 'refuse';
-  /** Memory for all streams, in bytes. Above it, the longest lose their oldest entries. The value applies to the whole cluster, and a new cluster has 32 MiB. */
+  /** Above `stringsBytesMax`, `refuse` answers a change with an error, `evict` removes the strings that did not change for the longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster, and a new cluster has `refuse`. */
+  stringsWhenFull?: 'refuse' | 'evict' | 'evict-expiring';
+  /** Memory for all streams, in bytes. Above it, streams with MAXLEN lose their oldest entries sooner, and XADD to another one gets an error. The value applies to the whole cluster, and a new cluster has a twelfth of a node's memory, between 32 MiB and 1 GiB. */
   streamsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;

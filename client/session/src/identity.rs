@@ -17,7 +17,8 @@ pub struct Identity {
     /// The argument of SELECT.
     pub database: Option<Vec<u8>>,
     name: Option<Vec<u8>>,
-    lib_name: Option<Vec<u8>>,
+    /// The name of its library.
+    pub lib_name: Option<Vec<u8>>,
     lib_ver: Option<Vec<u8>>,
 }
 

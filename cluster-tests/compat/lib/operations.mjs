@@ -17,6 +17,10 @@ async function remoteSocket(io, { namespace, id }) {
 export const operations = {
   emit: ({ io }, { event, args = [], ...where }) => void target(io, where).emit(event, ...args),
 
+  /** Resolves when the adapter has sent it. */
+  emitBytes: ({ io }, { to, event, number, bytes }) =>
+    io.sockets.adapter.broadcast({ type: 2, nsp: '/', data: [event, number, Buffer.alloc(bytes)] }, { rooms: new Set([to]), except: new Set() }),
+
   emitWithAck: ({ io }, { event, args = [], ...where }) => target(io, where).emitWithAck(event, ...args),
 
   emitWithAckToSocket: async ({ io }, { event, args = [], timeout, ...where }) =>

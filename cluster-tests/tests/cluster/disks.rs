@@ -220,7 +220,7 @@ fn a_node_without_its_oldest_log_file_is_a_new_node() {
 /// An operator learned it when the rollback was stuck.
 #[test]
 fn status_and_log_say_when_older_versions_lose_the_data_folder() {
-    const CLOSED: &str = "versions before 0.3.0 cannot open the data folder";
+    const CLOSED: &str = "versions before 0.5.0 cannot open the data folder";
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(1));
     let node = &mut cluster.nodes[0];
     let says = |node: &Node| {

@@ -12,6 +12,8 @@ use carillon_cluster_tests::{Canary, Cluster, ClusterSettings, Server, SlowDisk,
 use crate::full_disks::disk_of;
 
 const ALL: [usize; 3] = [0, 1, 2];
+/// As the Streams adapter adds one.
+const ADD_EVENT: &str = "xadd events maxlen ~ 10000 * f";
 
 fn form(mib: u32) -> Option<Cluster> {
     form_on(|| SmallDisk::mount(mib))
@@ -51,12 +53,14 @@ fn use_up(wire: &mut Wire) {
     let mut replies = (0..500).map(|key| write(wire, &format!("set {key}")));
     let refusal = replies.find(|reply| reply != "OK").expect("a string is refused");
     assert!(refusal.starts_with("OOM") && refusal.contains("volumes"), "{refusal}");
-    let ids: Vec<String> = (0..100).map(|_| write(wire, "xadd events * f")).collect();
+    let ids: Vec<String> = (0..100).map(|_| write(wire, ADD_EVENT)).collect();
     assert!(ids.iter().all(|id| id.starts_with(char::is_numeric)), "{ids:?}");
     assert!(wire.say("xrevrange events + - count 1").starts_with(&ids[99]));
     assert!(wire.say("xlen events").parse::<u32>().expect("a number") < 100);
+    let refusal = write(wire, "xadd untrimmed * f");
+    assert!(refusal.starts_with("OOM") && refusal.contains("volumes"), "{refusal}");
     assert_eq!(wire.say("del events"), "1");
-    write(wire, "xadd events * f");
+    write(wire, ADD_EVENT);
 }
 
 /// All nodes exited at the same moment, and none started again.
@@ -65,7 +69,7 @@ fn stay_full(cluster: Option<Cluster>, time: Duration, has_other_files: bool) {
     let mut wire = Wire::connect(cluster.nodes[0].client);
     let refusal = wire.say("config set maxmemory 100mb");
     assert!(
-        refusal.contains("100 MiB of strings")
+        refusal.contains("132 MiB of strings and streams")
             && (17..=18).any(|mib| refusal.contains(&format!("can hold {mib} MiB"))),
         "{refusal}"
     );
@@ -186,7 +190,7 @@ fn survive_kills(disk: Option<SmallDisk>, kills: usize) {
         let mut wire = Wire::connect(server.addr);
         use_up(&mut wire);
         for _ in 0..random.u32(0..60) {
-            wire.ask(&["xadd", "events", "*", "f", &value]);
+            wire.ask(&["xadd", "events", "maxlen", "10000", "*", "f", &value]);
         }
         let sizes = wire.say("dbsize;xlen events");
         disk.fill();

@@ -138,28 +138,18 @@ fn clients_of_followers(cluster: &Cluster) -> [Wire; 2] {
     [1, 2].map(|after| Wire::connect(cluster.nodes[(leader + after) % 3].client))
 }
 
-/// These clients do not ask the leader. The third node must not wait for a heartbeat with the changes that they can notice.
+/// This client does not ask the leader. The third node must not wait for a heartbeat with the changes that it can notice.
 #[test]
-fn a_blocking_read_and_a_watch_see_recent_changes_at_the_third_node() {
+fn a_blocking_read_sees_recent_changes_at_the_third_node() {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let [mut writer, mut third] = clients_of_followers(&cluster);
+    let arrived = (1..=30).filter(|id| {
+        writer.say(&format!("xadd s {id} field value"));
+        thread::sleep(ms(20));
+        third.say(&format!("xread block 1 streams s {}", id - 1)).contains("field")
+    });
     // A busy machine can delay any change. Heartbeats would bring one in ten in time.
-    let mut most_arrive = |change: &str, has_arrived: &mut dyn FnMut(usize) -> bool| {
-        let arrived = (1..=30).filter(|number| {
-            writer.say(&change.replace('#', &number.to_string()));
-            thread::sleep(ms(20));
-            has_arrived(*number)
-        });
-        arrived.count() > 15
-    };
-    let mut has_entry =
-        |id: usize| third.say(&format!("xread block 1 streams s {}", id - 1)).contains("field");
-    assert!(most_arrive("xadd s # field value", &mut has_entry));
-    third.say("watch other");
-    // The question of WATCH counts only for a second.
-    thread::sleep(ms(1200));
-    let mut has_key = |count: usize| third.say("info keyspace").contains(&format!("keys={},", count + 1));
-    assert!(most_arrive("set k# value", &mut has_key));
+    assert!(arrived.count() > 15);
 }
 
 #[test]

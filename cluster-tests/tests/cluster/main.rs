@@ -48,7 +48,9 @@ mod slow_disks;
 mod slow_members;
 mod slow_nodes;
 mod starts_and_stops;
+mod too_long;
 mod trace;
+mod transactions;
 mod upgrades;
 mod users;
 

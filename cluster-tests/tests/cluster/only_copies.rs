@@ -1,6 +1,7 @@
 //! A node does not start without its data, unless other nodes can give it back.
 
 use carillon_cluster_tests::{Cluster, ClusterSettings, Node, run};
+use carillon_raft::store::Disk;
 
 use crate::{
     backups::{assert_ends, assert_has_sample, store_sample},
@@ -101,4 +102,23 @@ fn the_folder_of_a_member_does_not_run_alone() {
     assert_ends(&run(&alone, &[], b""), 64, "'carillon rescue'");
     cluster.start();
     assert_has_sample(cluster.nodes[0].client);
+}
+
+/// 0.3.0 ran alone on such a folder. After that, later versions did, too.
+#[test]
+fn the_folder_of_a_member_does_not_run_alone_a_second_time() {
+    let mut cluster = with_sample(1);
+    assert_eq!(cluster.nodes[0].terminate(), Some(0));
+    let data = cluster.nodes[0].data.clone();
+    Disk::open(&data).unwrap().put_now(b"keys/log/0", &"").unwrap();
+    let alone = [
+        "serve",
+        "--client-addr",
+        "127.0.0.1:0",
+        "--admin-addr",
+        "127.0.0.1:0",
+        "--data-dir",
+        data.to_str().unwrap(),
+    ];
+    assert_ends(&run(&alone, &[], b""), 64, "A node has also run alone on this folder");
 }

@@ -30,12 +30,12 @@ fn assert_one_cluster(cluster: &Cluster) {
 
 /// Replaces the binary of every node, one after the other, under load. While both builds are running, one
 /// node of each is killed and restarted; the leader, if it still runs the old build.
-fn roll(scenario: &mut Scenario, binary: Option<&PathBuf>) {
+fn roll(scenario: &mut Scenario) {
     for index in scenario.all() {
         assert_eq!(scenario.cluster.nodes[index].terminate(), Some(0), "SIGTERM ends with success");
         scenario.cluster.wait_until_serving(&scenario.others(&[index]));
         scenario.healthy_but(index);
-        scenario.cluster.nodes[index].binary = binary.cloned();
+        scenario.cluster.nodes[index].binary = None;
         scenario.cluster.nodes[index].start();
         scenario.recover();
         assert_one_cluster(&scenario.cluster);
@@ -69,27 +69,25 @@ fn of_previous_build() -> (Cluster, PathBuf) {
     (cluster, previous)
 }
 
-/// Upgrades to the build under test, and downgrades again.
 #[test]
 #[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
-fn a_rolling_upgrade_and_downgrade_only_cause_reconnects() {
-    let (cluster, previous) = of_previous_build();
+fn a_rolling_upgrade_only_causes_reconnects() {
+    let (cluster, _) = of_previous_build();
     let before = cluster.status(0).expect("answers");
     let (publishers, subscribers) = clients_of(&[0, 1, 2]);
     let mut scenario = Scenario::with(cluster, publishers, subscribers);
-    roll(&mut scenario, None);
-    roll(&mut scenario, Some(&previous));
+    roll(&mut scenario);
     let after = scenario.cluster.status(0).expect("answers");
     assert_eq!((after.node, after.cluster_id), (before.node, before.cluster_id), "it is who it was");
     assert_eq!(
         Wire::connect(scenario.cluster.nodes[0].client).say("get count"),
-        "24",
-        "four changes after each of six steps"
+        "12",
+        "four changes after each of three steps"
     );
     let start = scenario.start;
     let (_cluster, history) = scenario.finish();
-    // In each direction, the two subscribers of each node once, and those of two nodes that were killed.
-    assert_closed(&history, 2 * (3 + 2) * 2, start, "only clients of nodes that went were disconnected");
+    // The two subscribers of each node once, and those of two nodes that were killed.
+    assert_closed(&history, (3 + 2) * 2, start, "only clients of nodes that went were disconnected");
 }
 
 #[test]
@@ -109,4 +107,47 @@ fn sidecars_of_both_builds_lose_nothing_in_a_rolling_upgrade() {
     // The sidecar of the earlier build needs no upgrade for this.
     crate::outages::pause(&mut cluster, &[0, 1, 2]);
     events.finish();
+}
+
+#[test]
+#[ignore = "needs an earlier build in CARILLON_PREVIOUS_BIN: cluster-tests/upgrade.sh makes one and runs this"]
+fn a_rolling_upgrade_loses_no_key_and_ends_the_evictions() {
+    let (mut cluster, previous) = of_previous_build();
+    let sidecar = Server::sidecar_of(&previous, &cluster.client_addrs(), &[]);
+    let [mut client, mut subscriber] = [sidecar.addr; 2].map(Wire::connect);
+    subscriber.say("subscribe c");
+    let policy =
+        |cluster: &Cluster| Wire::connect(cluster.nodes[0].client).say("config get maxmemory-policy");
+    let mut stored = 0;
+    for index in 0..3 {
+        for _ in 0..10 {
+            stored += 1;
+            let replies =
+                client.say(&format!("watch n;multi;set k{stored} {stored};incr n;publish c {stored};exec"));
+            assert!(replies.ends_with(&format!(";OK {stored} 1")), "{replies}");
+            assert_eq!(subscriber.hear(1), format!("message c {stored}"));
+        }
+        assert_eq!(policy(&cluster), "maxmemory-policy allkeys-lrm", "all nodes apply the log alike");
+        assert_eq!(cluster.nodes[index].terminate(), Some(0));
+        cluster.nodes[index].binary = None;
+        cluster.nodes[index].start();
+        cluster.wait_until_serving(&[0, 1, 2]);
+    }
+    cluster.wait("the new rules", || policy(&cluster).ends_with("noeviction").then_some(()));
+    // More than the older version holds.
+    let value = "x".repeat(1 << 20);
+    (31..=70).for_each(|number| assert_eq!(client.say(&format!("set k{number} {value}")), "OK"));
+    // The older sidecar replaces such a value by zeros.
+    assert!(client.say(&format!("set k1 {}", value.repeat(33))).starts_with("ERR"));
+    for mut wire in cluster.client_addrs().into_iter().map(Wire::connect) {
+        assert_eq!(wire.say("dbsize;get k1;get n"), "71;1;30");
+    }
+
+    assert_eq!(cluster.nodes[2].terminate(), Some(0));
+    cluster.nodes[2].wipe();
+    cluster.nodes[2].binary = Some(previous);
+    cluster.nodes[2].start();
+    cluster.wait("an older node is refused", || {
+        cluster.nodes[2].log_since_start().contains("upgrade the older node").then_some(())
+    });
 }

@@ -151,7 +151,7 @@ fn a_data_folder_of_another_version_is_reported_and_unchanged() {
         assert_refused(
             &folder.serve(flags),
             1,
-            &[&data, "format \"9\"", "this version supports formats up to 7"],
+            &[&data, "format \"9\"", "this version supports formats up to 8"],
         );
         assert_eq!(content(&folder.data), before);
     }

@@ -11,7 +11,9 @@ use carillon_proto::resp::Value;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Reasons that other tests cover: the reason, the file, and text in that test.
-const ELSEWHERE: [(&str, &str, &str); 9] = [
+const ELSEWHERE: [(&str, &str, &str); 11] = [
+    ("message_too_long", "tests/node/end_users.rs", "\"message_too_long\""),
+    ("entries_evicted", "tests/cluster/key_limits.rs", "reason=\\\"entries_evicted"),
     ("memory_budget", "tests/hostile/connections.rs", "\"memory_budget\""),
     ("address_limit", "tests/hostile/connections.rs", "\"address_limit\""),
     ("no_descriptors", "tests/hostile/descriptors.rs", "\"no_descriptors\""),

@@ -1,10 +1,11 @@
 //! A node in a container: Redis's command lines, secrets in variables, and no settings of its own for a replica. The image itself is
 //! tested in `compose/`.
 
-use std::{path::Path, process::Command};
+use std::{net::SocketAddr, path::Path, process::Command};
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, PATIENCE, Running, Server, Wire, conda_forge, eventually, free_addr, run,
+    Cluster, ClusterSettings, PATIENCE, Running, Server, Signal, Wire, conda_forge, eventually, free_addr,
+    run,
 };
 use carillon_config::Sources;
 use carillon_proto::resp::Value;
@@ -98,6 +99,104 @@ fn the_defaults_of_redis_and_valkey_are_accepted() {
 }
 
 /// As in a Secret from `echo hush | base64`.
+/// Starts `carillon redis-server` on a free port, with this folder and these arguments.
+fn in_place_of_redis(folder: &Path, arguments: &str) -> (Running, SocketAddr) {
+    let addr = free_addr();
+    let line = format!(
+        "redis-server --bind 127.0.0.1 --port {} --dir {} {arguments}",
+        addr.port(),
+        folder.display()
+    );
+    (Running::start_with(&words(&line), &[("CARILLON_ADMIN_ADDR", "127.0.0.1:0")]), addr)
+}
+
+/// Keys without a deadline were gone.
+#[test]
+fn maxmemory_keeps_the_keys_that_redis_keeps() {
+    for policy in ["", "--maxmemory-policy volatile-lru"] {
+        let (folder, arguments) =
+            (tempfile::tempdir().expect("a folder"), format!("--maxmemory 8mb {policy}"));
+        let ((mut node, addr), redis) =
+            (in_place_of_redis(folder.path(), &arguments), Server::redis_with(&words(&arguments)));
+        node.errors_until(&["ready for clients"]);
+        for mut wire in [redis.addr, addr].map(Wire::connect) {
+            let value = "x".repeat(10_000);
+            assert_eq!(wire.say(&format!("set expiring {value} ex 999")), "OK");
+            let stored =
+                (0..2000).take_while(|number| wire.say(&format!("set k{number} {value}")) == "OK").count();
+            assert!(wire.say(&format!("set more {value}{value}")).starts_with("OOM"), "{stored} keys");
+            let expiring = usize::from(policy.is_empty());
+            assert_eq!(wire.say("dbsize;exists expiring"), format!("{};{expiring}", stored + expiring));
+        }
+    }
+}
+
+/// It started empty, and a counter of 1,000 answered 1.
+#[test]
+fn the_first_start_beside_the_files_of_a_redis_is_refused() {
+    for (arguments, file) in
+        [("", "dump.rdb"), ("--dbfilename keys.rdb", "keys.rdb"), ("--appendonly yes", "appendonlydir")]
+    {
+        let folder = tempfile::tempdir().expect("a folder");
+        let redis = Server::redis_with(&words(&format!("--dir {} {arguments}", folder.path().display())));
+        let save = if file.ends_with("rdb") { "save" } else { "ping" };
+        assert!(Wire::connect(redis.addr).say(&format!("incrby counter 1000;{save}")).starts_with("1000;"));
+        assert!(redis.terminate());
+        let (mut refused, _) = in_place_of_redis(folder.path(), arguments);
+        let error = refused.errors_until(&["--keys-at"]);
+        assert!(refused.code() == Some(64) && error.contains(&format!("/{file}: ")), "{error}");
+
+        let (stored, aside) = (folder.path().join(file), folder.path().join("aside"));
+        for (from, to) in [(&stored, &aside), (&aside, &stored)] {
+            std::fs::rename(from, to).expect("it exists");
+            let (mut node, _) = in_place_of_redis(folder.path(), arguments);
+            node.errors_until(&["ready for clients"]);
+            node.signal(Signal::TERM);
+            assert_eq!(node.code(), Some(0));
+        }
+    }
+}
+
+/// The container has only the file from which a node learns its memory. The tests on Kubernetes have a real limit.
+#[test]
+fn the_default_limits_follow_the_memory_of_the_container() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("socket");
+    let limit = "mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory && \
+        echo 1073741824 | tee /sys/fs/cgroup/memory.max > /sys/fs/cgroup/memory/memory.limit_in_bytes";
+    for (data, mebibytes) in [(env!("CARGO_TARGET_TMPDIR"), [170, 85]), ("/sys/fs/cgroup", [68, 34])] {
+        let own = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder on a disk");
+        let data = Path::new(data).join(own.path().file_name().expect("a name"));
+        let line = format!("serve --client-unix {} --data-dir {}", socket.display(), data.display());
+        let Some(mut node) = Running::in_container(limit, &words(&line), &[]) else { return };
+        node.errors_until(&["ready for clients"]);
+        let ask = |request: &str| {
+            Command::new("redis-cli")
+                .arg("-s")
+                .arg(&socket)
+                .args(words(request))
+                .output()
+                .expect("it runs")
+                .stdout
+        };
+        for change in ["ping", "set k v"] {
+            ask(change);
+            let limits = String::from_utf8(ask("config get maxmemory maxmemory-streams")).expect("text");
+            assert_eq!(
+                limits
+                    .lines()
+                    .filter_map(|line| line.parse::<u64>().ok())
+                    .map(|bytes| bytes >> 20)
+                    .collect::<Vec<_>>(),
+                mebibytes
+            );
+        }
+        node.signal(Signal::KILL);
+        node.code();
+        let _ = std::fs::remove_file(&socket);
+    }
+}
+
 #[test]
 fn a_password_with_a_line_end_works_on_all_sides() {
     let (folder, [node, sidecar]) = (tempfile::tempdir().expect("a folder"), [(); 2].map(|()| free_addr()));

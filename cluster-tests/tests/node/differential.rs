@@ -178,7 +178,7 @@ const ABOUT_KEYS: [&str; 20] = [
     "set a b;get a;set a c nx;set a c get;type a;del a nosuch;get a;exists a a;get;set a;dbsize",
     "set a b ex 100;expire a 200;persist a;ttl a;getdel a;getdel a;setnx a 1;setnx a 2;getex a persist;unlink a;set a 1 ex 100;rename a b;ttl b;mget a b;rename a b;rename b",
     "multi;set a b;get a;del a;exec;multi;get a;xadd a 5-1 f v;nosuch;exec;multi;get a;exec",
-    "multi;get a;set a b;publish c x;get a;del a;exec;multi;set a 1;subscribe c;exec;get a",
+    "multi;get a;set a b;publish c x;get a;del a;exec;multi;publish c x;subscribe c;exec;get a",
     "watch a;multi;set a 1;exec;watch a;set a 2;multi;get a;exec;get a;watch a a b;set a 3;unwatch;multi;get a;exec",
     "watch a;set a 4;multi;discard;multi;get a;exec;watch nosuch;multi;ping;exec;watch nosuch;set nosuch 1;multi;ping;exec",
     "watch a;set b 1;multi;get a;exec;watch a;del a;multi;get a;exec;watch a;expire b 100;multi;get b;exec;flushall;dbsize",

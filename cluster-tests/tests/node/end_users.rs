@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Server, Wire, command, numsub, run};
+use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually, numsub, run};
 use carillon_proto::resp::Value;
 
 /// Messages that are published while a subscriber does not read, and bytes of each.
@@ -49,7 +49,7 @@ fn names_of_a_megabyte_work() {
 
 /// An error would crash a Socket.IO server, and after a close ioredis would send the same message again.
 #[test]
-fn a_message_above_the_limit_is_dropped() {
+fn a_message_above_the_limit_closes_only_its_subscribers() {
     let server = Server::carillon(&["--payload-bytes-max", "1MiB"]);
     let (mut subscriber, mut publisher) = (Wire::connect(server.addr), Wire::connect(server.addr));
     subscriber.ask(&["subscribe", "a"]);
@@ -57,13 +57,14 @@ fn a_message_above_the_limit_is_dropped() {
     publisher.send(&command(&["publish", "a", "before"]));
     publisher.send(&command(&["publish", "a", &long]));
     publisher.send(&command(&["publish", "a", "behind"]));
-    for receivers in [1, 0, 1] {
+    for receivers in [1, 1] {
         assert_eq!(publisher.receive(), Value::Integer(receivers));
     }
-    for payload in ["before", "behind"] {
-        let Value::Array(message) = subscriber.receive() else { panic!("a message is an array") };
-        assert_eq!(message[2], bulk(payload));
-    }
+    assert!(matches!(publisher.receive(), Value::Integer(_)));
+    assert_eq!(subscriber.hear(1), "message a before");
+    assert_eq!(subscriber.bytes_until_end(), b"");
+    drop(subscriber);
+    eventually(PATIENCE, || (server.closed("message_too_long") > 0.0).then_some(())).expect("it is counted");
     let Value::Error(text) = publisher.ask(&["echo", &long]) else { panic!("it is no message") };
     assert_eq!(text, "ERR argument of 3145728 bytes, above the limit of 1048576 (payload-bytes-max)");
     publisher.ask(&["multi"]);
@@ -71,23 +72,25 @@ fn a_message_above_the_limit_is_dropped() {
     assert!(matches!(publisher.ask(&["exec"]), Value::Error(text) if text.starts_with("EXECABORT")));
 }
 
-/// Users choose the names of their rooms, and their session contains them. Socket.IO's Streams adapter does not handle an error of SET, so
-/// the server ended.
 #[test]
-fn a_session_or_an_entry_above_the_limit_is_evicted_at_once() {
-    let server = Server::carillon(&[]);
-    let mut client = Wire::connect(server.addr);
-    for mib in [17, 33] {
-        let long = "x".repeat(mib << 20);
-        client.ask(&["set", "session", "before"]);
-        assert_eq!(client.ask(&["set", "session", &long, "px", "120000"]), Value::Simple("OK".into()));
-        assert_eq!(client.ask(&["get", "session"]), Value::Null);
-        let added = client.ask(&["xadd", "stream", "maxlen", "~", "10000", "*", "type", "3", "data", &long]);
-        assert!(matches!(added, Value::Bulk(_)), "{added:?}");
-        assert_eq!(client.ask(&["xlen", "stream"]), Value::Integer(0));
+fn only_a_user_with_the_channel_can_close_its_subscribers() {
+    let server = Server::carillon(&["--payload-bytes-max", "1MiB"]);
+    let sidecar = Server::sidecar(&[server.addr], &["--payload-bytes-max", "1MiB"]);
+    let long = "x".repeat(2 << 20);
+    Wire::connect(server.addr).say("acl setuser app on >secret &own +publish");
+    for addr in [server.addr, sidecar.addr] {
+        let [mut own, mut foreign, mut publisher] = [addr; 3].map(Wire::connect);
+        assert_eq!(
+            [own.say("subscribe own"), foreign.say("subscribe foreign")],
+            ["subscribe own 1", "subscribe foreign 1"]
+        );
+        publisher.say("auth app secret");
+        assert!(
+            matches!(publisher.ask(&["publish", "foreign", &long]), Value::Error(text) if text.starts_with("NOPERM"))
+        );
+        assert_eq!(publisher.ask(&["publish", "own", &long]), Value::Integer(1));
+        assert_eq!((own.bytes_until_end(), foreign.say("ping")), (Vec::new(), "pong ".to_owned()));
     }
-    assert!(matches!(client.ask(&["append", "session", &"x".repeat(17 << 20)]), Value::Error(_)));
-    assert!(server.metric("carillon_keys_evicted_total{what=\"strings\"}") >= 2.0);
 }
 
 /// Closing the connection would affect every subscriber at the same time.

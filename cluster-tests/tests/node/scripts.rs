@@ -91,18 +91,22 @@ fn a_script_with_keys_publishes_within_rights_and_limits() {
         ("-publish", "publish", "NOPERM"),
         ("resetchannels", "publish", "NOPERM"),
         ("-spublish", "spublish", "ERR 'spublish' is not supported in this script"),
-        ("on", "publish", "ERR a script that uses keys may publish 1024 messages"),
+        ("on", "publish", "ERR the script takes more than 500000 steps"),
     ] {
         client.ask(&["acl", "setuser", "eve", "on", "nopass", "~*", "&*", "+@all", rule]);
         client.ask(&["auth", "eve", "x"]);
-        let reply = client.ask(&["eval", script, "0", name, "2000"]);
+        let reply = client.ask(&["eval", script, "0", name, "20000"]);
         assert!(matches!(&reply, Value::Error(text) if text.starts_with(expected)), "{rule}: {reply:?}");
     }
-    assert_eq!(client.ask(&["get", "runs"]), Value::Bulk("2".into()));
-    // As in Redis, an error undoes nothing. A client that leaves does not stop its messages either.
-    client.send(&command(&["eval", script, "0", "publish", "0"]));
+    assert_eq!(
+        client.ask(&["get", "runs"]),
+        Value::Bulk("1".into()),
+        "a limit undoes the script, and its own error does not"
+    );
+    // A client that leaves does not stop its messages.
+    client.send(&command(&["eval", script, "0", "publish", "2000"]));
     drop(client);
-    for payload in (1..=1024).map(|number| number.to_string()).chain(["end".to_owned()]) {
+    for payload in (1..=2000).map(|number| number.to_string()).chain(["end".to_owned()]) {
         let message = ["message", "a", &payload].map(|text| Value::Bulk(text.into()));
         assert_eq!(subscriber.receive(), Value::Array(message.into()));
     }
@@ -111,15 +115,14 @@ fn a_script_with_keys_publishes_within_rights_and_limits() {
 #[test]
 fn a_script_cannot_exceed_the_limit_for_payloads() {
     let server = Server::carillon(&["--payload-bytes-max", "1024"]);
-    let (mut client, mut subscriber) = (Wire::connect(server.addr), Wire::connect(server.addr));
-    subscriber.ask(&["subscribe", "a"]);
     for start in ["", "redis.call('incr', 'runs')"] {
+        let (mut client, mut subscriber) = (Wire::connect(server.addr), Wire::connect(server.addr));
+        subscriber.ask(&["subscribe", "a"]);
         let script = format!(
             "{start} redis.call('publish', 'a', ARGV[1] .. ARGV[1]) redis.call('publish', 'a', 'end')"
         );
         assert_eq!(client.ask(&["eval", &script, "0", &"x".repeat(600)]), Value::Null);
-        let message = ["message", "a", "end"].map(|text| Value::Bulk(text.into()));
-        assert_eq!(subscriber.receive(), Value::Array(message.into()), "{script}");
+        assert_eq!(subscriber.bytes_until_end(), b"", "{script}");
     }
 }
 

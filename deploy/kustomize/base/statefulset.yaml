@@ -132,7 +132,8 @@ spec:
           resources:
             # An idle node needs 20 MiB, plus recent-bytes-max (32 MiB) of recent messages. While another node lags, it
             # needs up to twice unacked-bytes-max (32 MiB) for each other node. Clients may use half of the limit
-            # (clients-bytes-max). There is no CPU limit: a node that is throttled for longer than lease-ms is fenced.
+            # (clients-bytes-max), and keys a quarter.
+            # There is no CPU limit: a node that is throttled for longer than lease-ms is fenced.
             requests:
               cpu: 250m
               memory: 256Mi

@@ -77,8 +77,6 @@ pub struct CommandSpec {
     pub takes_list: bool,
     /// The command can cause much more work for the keys than its length shows.
     pub may_take_long: bool,
-    /// The command writes a value as Socket.IO's Streams adapter does, which handles no errors.
-    pub writes_value: bool,
     /// The command's subcommands.
     pub subcommands: &'static [CommandSpec],
 }
@@ -101,7 +99,6 @@ impl CommandSpec {
             fixed: None,
             takes_list: false,
             may_take_long: false,
-            writes_value: false,
             subcommands: &[],
         }
     }
@@ -157,11 +154,6 @@ impl CommandSpec {
 
     pub(super) const fn taking_long(mut self) -> Self {
         self.may_take_long = true;
-        self
-    }
-
-    pub(super) const fn writing_value(mut self) -> Self {
-        self.writes_value = true;
         self
     }
 

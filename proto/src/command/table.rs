@@ -372,7 +372,6 @@ pub static COMMANDS: &[CommandSpec] = &[
         .doc("connection", "1.0.0", "Answers PONG, or its argument.")
         .with_tips(ALL_SHARDS),
     row(CommandId::Psetex, "psetex", 4, STORING)
-        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "2.6.0", "Sets a string that is removed after some milliseconds.")
         .with_keys(1, 1, Access::Replaces),
@@ -447,12 +446,10 @@ pub static COMMANDS: &[CommandSpec] = &[
         "Selects the database for keys; channels belong to no database.",
     ),
     row(CommandId::Set, "set", -3, STORING)
-        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "1.0.0", "Sets a string, with a deadline or a condition.")
         .with_keys(1, 1, Access::Sets),
     row(CommandId::Setex, "setex", 4, STORING)
-        .writing_value()
         .in_categories(C::STRING)
         .doc("string", "2.0.0", "Sets a string that is removed after some seconds.")
         .with_keys(1, 1, Access::Replaces),
@@ -554,7 +551,6 @@ pub static COMMANDS: &[CommandSpec] = &[
         .with_keys(1, -1, Access::Names),
     row(CommandId::Xadd, "xadd", -5, STORING.and(F::FAST))
         .taking_list()
-        .writing_value()
         .in_categories(C::STREAM)
         .doc(
             "stream",

@@ -37,7 +37,10 @@ pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, Tr
 pub use users::{UsersReply, UsersRequest};
 
 /// The protocol version of this build. Two nodes use the older of their versions.
-pub const VERSION: u32 = 12;
+pub const VERSION: u32 = 13;
+
+/// The first version with the fifth rules for keys.
+pub const VERSION_WITH_FIFTH_RULES: u32 = 13;
 
 /// The first version that answers questions about its history.
 pub const VERSION_WITH_HISTORY: u32 = 12;

@@ -92,7 +92,4 @@ pub struct AppendReply {
     /// It knows a later leader or candidate.
     #[prost(message, optional, tag = "2")]
     pub higher_vote: Option<RaftVote>,
-    /// Its clients watch keys, so it needs each change at once.
-    #[prost(bool, tag = "3")]
-    pub has_watchers: bool,
 }

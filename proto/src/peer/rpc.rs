@@ -350,6 +350,9 @@ pub struct LeaseRequest {
     /// How late its timers are on average, because it waits for a processor.
     #[prost(uint64, tag = "22")]
     pub lateness_ns: u64,
+    /// The size of keys that its memory can hold.
+    #[prost(uint64, optional, tag = "23")]
+    pub room: Option<u64>,
 }
 
 /// The leader's answer.

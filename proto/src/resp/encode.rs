@@ -35,6 +35,21 @@ impl<'a> Encoder<'a> {
         Self { buffer, protocol }
     }
 
+    /// The length of the buffer.
+    pub fn written(&self) -> usize {
+        self.buffer.len()
+    }
+
+    /// Takes back what was appended since [`written`](Self::written) returned this length.
+    pub fn truncate(&mut self, len: usize) {
+        self.buffer.truncate(len);
+    }
+
+    /// RESP3's big number, in either version.
+    pub fn big_number(&mut self, value: u64) {
+        self.line(b'(', itoa::Buffer::new().format(value).as_bytes());
+    }
+
     /// A status such as `+OK`; `text` must not hold a line end.
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', text.as_bytes());

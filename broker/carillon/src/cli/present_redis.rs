@@ -259,7 +259,7 @@ impl Answers {
             (number(self.field("used_memory_dataset")), carillon_keys::LIMITS.string_bytes_max as u64);
         if self.keys("keys") > 0 && bytes > bytes_max {
             needs.push(format!(
-                "It has {} MiB of data, and nodes keep {} MiB each of strings and streams by default.",
+                "It has {} MiB of data. By default, strings may take a sixth of a node's memory, and at least {} MiB.",
                 bytes >> 20,
                 bytes_max >> 20
             ));

@@ -1,6 +1,6 @@
 //! The leader's answers. Most need a write to the log: [`answer`] starts it, and [`finish`] gets its result.
 
-use carillon_keys::{Batch, Proposal};
+use carillon_keys::{Batch, Proposal, Rules};
 use carillon_proto::peer::{
     DoneReply, JoinReply, JoinRequest, KeysReply, KeysRequest, Refusal, UsersReply, UsersRequest, VERSION,
     ViewChangeRequest, reply, request,
@@ -181,7 +181,7 @@ fn enter<A>(
     cx: &Context<'_, A>,
 ) -> Result<Command, Refusal> {
     let ViewChangeRequest { node, incarnation, addr, linked, log_end, kept, applied, .. } = request;
-    let Facts { state, role, links, logs, .. } = *cx.facts;
+    let Facts { state, role, links, logs, keys, .. } = *cx.facts;
     let is_own = node == cx.settings.node;
     if !is_own && let Some(reason) = logs.lost_to_leader(node, role.term, log_end) {
         return Err(older_disk(node, reason));
@@ -195,11 +195,15 @@ fn enter<A>(
             names.join(" and ")
         )));
     }
+    let version = if is_own { VERSION } else { links.get(&node).copied().unwrap_or_default() };
+    // Its link can be older than the rules.
+    if let Some(refusal) = older_rules(version, keys.rules()).filter(|_| version > 0) {
+        return Err(refusal);
+    }
     leader.begin_entry(node, applied, cx.facts)?;
     // A node that has just started does not know how far its log is committed, but this leader may have a report. A delayed request can be
     // older than that report.
     let durable = kept.max(logs.durable(node)).min(log_end);
-    let version = if is_own { VERSION } else { links.get(&node).copied().unwrap_or_default() };
     Ok(Command::Enter { node, incarnation, addr, durable, version })
 }
 
@@ -233,14 +237,14 @@ fn index_reply<A>(
     }
 }
 
-/// The requests of a node about keys, with the leader's time, the rules, and the capacity.
+/// The requests of a node about keys, with the leader's time, the rules, and the sizes that the nodes can hold.
 fn change_keys<A>(
     request: &KeysRequest,
     leader: &Leader,
     admission: &mut Admission,
     cx: &Context<'_, A>,
 ) -> Result<Command, String> {
-    let Facts { state, keys, unix_ms, .. } = *cx.facts;
+    let Facts { state, unix_ms, .. } = *cx.facts;
     // This copies no request. An entry that cannot be decoded would stop every node.
     let proposals = Batch::decode(request.batch.clone()).map_err(|error| error.to_string())?.proposals;
     let Proposal { proposer, .. } = proposals.first().ok_or("the batch has no requests")?;
@@ -249,9 +253,9 @@ fn change_keys<A>(
         return Err("the sender is not in the view".to_owned());
     }
     admission.admit(request.batch.len(), cx.facts.log.applied)?;
-    let capacity = leader.capacity(cx.facts);
-    let batch = keys.read(|keys| Batch::new(unix_ms, proposals).within(capacity, keys));
-    let encoded = if batch.capacity.is_some() {
+    let ((capacity, room), rules) = (leader.sizes(cx.facts), rules(cx).into());
+    let batch = Batch { rules, room, ..Batch::new(unix_ms, proposals) }.within(capacity);
+    let encoded = if batch.proposals.iter().any(|proposal| proposal.lacks_space) {
         batch.encode_to_vec()
     } else {
         // Protobuf reads two messages in a row as one, which keeps the fields of newer senders. Senders leave the time empty.
@@ -260,10 +264,26 @@ fn change_keys<A>(
     Ok(Command::Keys(EncodedBatch(encoded.into())))
 }
 
+/// The newest rules that all members have. An absent member counts with the version with which it last served, so that it can return with that.
+fn rules<A>(cx: &Context<'_, A>) -> Rules {
+    let Facts { state, links, keys, .. } = *cx.facts;
+    let others = state.members.keys().filter(|node| **node != cx.settings.node);
+    let oldest = others.filter_map(|node| links.get(node).or(state.versions.get(node))).min();
+    keys.rules().max(Rules::of_version(*oldest.unwrap_or(&VERSION)))
+}
+
 fn change_users(request: &UsersRequest) -> Result<Command, Refusal> {
     let change = serde_json::from_slice(&request.change)
         .map_err(|error| Refusal::lasting(format!("the change cannot be decoded: {error}")))?;
     Ok(Command::Users { number: request.number, change })
+}
+
+/// The refusal for a node with this version of the peer protocol, if it would apply the log wrongly.
+pub(crate) fn older_rules(version: u32, rules: Rules) -> Option<Refusal> {
+    let release = rules.oldest_release().filter(|_| Rules::of_version(version) < rules)?;
+    Some(Refusal::lasting(format!(
+        "the keys of this cluster need version {release} or later; upgrade the older node"
+    )))
 }
 
 fn older_disk(node: u64, reason: String) -> Refusal {

@@ -137,9 +137,9 @@ impl Leader {
         &self.leases
     }
 
-    /// See [`Reports::capacity`].
-    pub(super) fn capacity(&self, facts: &Facts<'_>) -> u64 {
-        self.reports.capacity(facts)
+    /// The [capacity](Reports::capacity) and the [room](Reports::room) for keys.
+    pub(super) fn sizes(&self, facts: &Facts<'_>) -> (Option<u64>, u64) {
+        (self.reports.capacity(facts), self.reports.room(facts))
     }
 
     /// See [`Reports::rest_percent`].

@@ -285,6 +285,7 @@ impl Core {
             epoch: view.epoch,
             is_closed: !is_open,
             capacity: cx.facts.keys.capacity(),
+            room: Some(cx.facts.keys.room()),
             lateness_ns: cx.facts.lateness,
             oldest_voters: self.life.is_open().then_some(holdings.oldest_voters),
             is_completing: holdings

@@ -37,7 +37,6 @@ use carillon_mesh::{Nanos, NodeIncarnation, PlaneEvent, PlaneProgress, View, Vot
 use carillon_proto::peer::{reply, request};
 use carillon_raft::{Command, Outcome, WriteError};
 
-pub(crate) use self::reports::successors;
 use self::{
     admission::Admission,
     authority::Authority,
@@ -48,6 +47,7 @@ use self::{
     slow_leader::{ChangeTimes, SlowLeader},
     views::Views,
 };
+pub(crate) use self::{answers::older_rules, reports::successors};
 pub use self::{
     facts::{Facts, LogPositions, is_removed},
     lease::LeaseTimes,

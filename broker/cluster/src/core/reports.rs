@@ -247,19 +247,23 @@ impl Reports {
         self.last_request_of(node)?.capacity
     }
 
-    /// The size of keys that a majority of the voters can hold. A single full volume does not restrict the others, while they can do
-    /// without it. A voter outside of the view counts like the smallest one, and one that has not reported yet like the largest.
-    pub(super) fn capacity(&self, facts: &Facts<'_>) -> u64 {
-        let voters = &facts.role.voters;
-        let known = voters.all().iter().filter_map(|voter| self.capacity_of(*voter, facts));
-        let Some((least, most)) = known.clone().min().zip(known.max()) else { return u64::MAX };
-        let assumed = |voter| if facts.state.view.members.contains_key(&voter) { most } else { least };
-        voters.reached(|voter| self.capacity_of(voter, facts).unwrap_or_else(|| assumed(voter)))
+    /// The size of keys that the volumes of a majority can hold.
+    pub(super) fn capacity(&self, facts: &Facts<'_>) -> Option<u64> {
+        of_majority(facts, |voter| self.capacity_of(voter, facts))
+    }
+
+    /// The same for their memory.
+    pub(super) fn room(&self, facts: &Facts<'_>) -> u64 {
+        let own = facts.keys.room();
+        let room_of =
+            |voter| if voter == self.leader { Some(own) } else { self.last_request_of(voter)?.room };
+        of_majority(facts, room_of).unwrap_or(own)
     }
 
     /// Whether the keys may outgrow the volume of this node, but not those of a majority.
     pub(super) fn has_small_volume(&self, node: u64, facts: &Facts<'_>) -> bool {
-        let allowed = || self.capacity(facts).min(facts.keys.read(Keyspace::capacity_needed));
+        let allowed =
+            || self.capacity(facts).unwrap_or(u64::MAX).min(facts.keys.read(Keyspace::capacity_needed));
         self.capacity_of(node, facts).is_some_and(|own| own < allowed() / 8 * 7)
     }
 
@@ -269,6 +273,16 @@ impl Reports {
             .values()
             .any(|(_, request)| request.node == node && request.write_ns >= self.times.eviction / 4)
     }
+}
+
+/// The size that a majority of the voters has. A single small node does not restrict the others, while they can do without it. A voter outside
+/// of the view counts like the smallest one, and one that has not reported yet like the largest.
+fn of_majority(facts: &Facts<'_>, size_of: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+    let voters = &facts.role.voters;
+    let known = voters.all().iter().filter_map(|voter| size_of(*voter));
+    let (least, most) = known.clone().min().zip(known.max())?;
+    let assumed = |voter| if facts.state.view.members.contains_key(&voter) { most } else { least };
+    Some(voters.reached(|voter| size_of(voter).unwrap_or_else(|| assumed(voter))))
 }
 
 /// The nodes that can become the next leader: the other voters in the view. None unless this node leads.

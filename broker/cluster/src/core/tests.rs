@@ -251,7 +251,7 @@ fn an_entry_has_the_newest_rules_also_while_a_member_is_absent() {
             now_ms: 99,
             proposals: proposals(10),
             rules: rules.into(),
-            capacity: None,
+            ..Batch::default()
         };
         let mut leader = TestLeader::established();
         leader.links.remove(&3);
@@ -260,6 +260,26 @@ fn an_entry_has_the_newest_rules_also_while_a_member_is_absent() {
             panic!("it writes no keys")
         };
         assert_eq!(Batch::decode(entry.0), Ok(batch(Rules::NEWEST)));
+    }
+}
+
+/// Such a member would apply the entry by its own rules, and have other keys from then on.
+#[test]
+fn an_entry_has_older_rules_while_any_member_is_older() {
+    for (linked, last_served, rules) in [
+        (Some(VERSION - 1), VERSION, Rules::Fourth),
+        (None, VERSION - 1, Rules::Fourth),
+        (Some(VERSION), VERSION - 1, Rules::Fifth),
+        (None, VERSION, Rules::Fifth),
+    ] {
+        let mut leader = TestLeader::established();
+        leader.links.remove(&3);
+        leader.links.extend(linked.map(|version| (3, version)));
+        leader.state.versions.insert(3, last_served);
+        let (LogChange::State(Command::Keys(entry)), _) = leader.writes(change(proposals(10))) else {
+            panic!("it writes no keys")
+        };
+        assert_eq!(Batch::decode(entry.0).map(|batch| batch.rules()), Ok(rules), "{linked:?}, {last_served}");
     }
 }
 

@@ -25,7 +25,7 @@ use super::{
     census::{DirectoryCursor, kind_of},
     reads, remote_clients,
 };
-use crate::{Input, discovery, is_removed};
+use crate::{Input, core::older_rules, discovery, is_removed};
 
 /// Interval of the checks for missing links, while there are some.
 const ROUND: Duration = Duration::from_millis(100);
@@ -168,6 +168,7 @@ impl ClusterNode {
             return Err(Refusal::temporary("a node cannot connect to itself"));
         }
         let version = incoming.common_version()?;
+        older_rules(version, self.clients.keys().rules()).map_or(Ok(()), Err)?;
         let Some(identity) = self.identity() else {
             let text = "this node is not in a cluster yet";
             return if hello.is_link { Err(Refusal::temporary(text)) } else { Ok(version) };

@@ -9,6 +9,7 @@ use carillon_proto::{
     peer::{Counts, TracePage, TraceRequest},
     pipe::ClientEnd,
 };
+use carillon_status::Trouble;
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -60,6 +61,8 @@ pub trait Subscriptions: Debug + Send + Sync {
 pub trait LocalNode: ClientPort + Subscriptions + 'static {
     /// The keys of this node, which Raft's log changes.
     fn keys(&self) -> &NodeKeys;
+    /// What is wrong with the keys, and what limits have cost lately.
+    fn troubles(&self) -> Vec<Trouble>;
     /// The tasks of this node.
     fn tasks(&self) -> &Tasks;
     /// The text of a script that this node has.

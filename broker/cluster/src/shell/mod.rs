@@ -34,11 +34,14 @@ use std::{
     time::Duration,
 };
 
+use carillon_keys::Rules;
 use carillon_mesh::{
     Holdings, Lag, Links, PlaneCommand, PlaneInlet, PlaneProgress, View,
     quic::{Link, PeerEndpoint, PeerError},
 };
-use carillon_proto::peer::{Hello, Refusal, VERSION, VERSION_OLDEST, Welcome, reply, request};
+use carillon_proto::peer::{
+    Hello, Refusal, VERSION, VERSION_OLDEST, VERSION_WITH_FIFTH_RULES, Welcome, reply, request,
+};
 use carillon_raft::{ClusterState, Member, RaftNode, Role};
 use carillon_system::{Tasks, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
@@ -305,7 +308,11 @@ impl ClusterNode {
         let identity = self.identity();
         Hello {
             version: VERSION,
-            version_oldest: VERSION_OLDEST,
+            version_oldest: if self.clients.keys().rules() < Rules::Fifth {
+                VERSION_OLDEST
+            } else {
+                VERSION_WITH_FIFTH_RULES
+            },
             cluster_id: identity.map_or_default(|identity| identity.cluster_id.clone()),
             node: identity.map_or(0, |identity| identity.node),
             run: self.run,

@@ -209,7 +209,7 @@ impl ClusterNode {
                         .collect(),
                 },
             };
-            troubles.extend(self.no_commit());
+            troubles.extend(self.no_commit().into_iter().chain(self.clients.troubles()));
             let status = NodeStatus {
                 name: self.settings.name.clone(),
                 version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,6 +1,7 @@
 //! Translates the settings of a Redis container into those of a node.
 
 mod directive;
+mod stored_files;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -13,8 +14,8 @@ use std::{
 
 use carillon_system::Contents;
 
-use self::{directive::Directive, table::Effect};
-use super::{ConfigError, Given, Kind, Origin, entry::Entry, error::told_again, row};
+use self::{directive::Directive, stored_files::StoredFiles, table::Effect};
+use super::{ConfigError, Given, Kind, Origin, StringsWhenFull, entry::Entry, error::told_again, row};
 
 const PROGRAM: &str = "redis-server";
 const PORT_DEFAULT: u16 = 6379;
@@ -29,6 +30,7 @@ pub(super) struct RedisSettings {
     pub(super) arguments: Vec<Entry>,
     /// About directives that are ignored, or followed only in part.
     pub(super) warnings: Vec<String>,
+    pub(super) stored_files: StoredFiles,
 }
 
 impl RedisSettings {
@@ -70,7 +72,12 @@ impl RedisSettings {
         let warning =
             (!ignored.is_empty()).then(|| format!("these settings of Redis have no effect: {ignored}"));
         let warnings = warning.into_iter().chain(translation.policy_warning).collect();
-        Ok(Self { defaults, arguments: translation.entries, warnings })
+        Ok(Self {
+            defaults,
+            arguments: translation.entries,
+            warnings,
+            stored_files: translation.stored_files,
+        })
     }
 }
 
@@ -103,6 +110,7 @@ struct Translation {
     entries: Vec<Entry>,
     ignored: BTreeSet<String>,
     policy_warning: Option<String>,
+    stored_files: StoredFiles,
     /// Empty for all addresses.
     bind: Vec<IpAddr>,
     port: Option<u16>,
@@ -126,6 +134,9 @@ impl Translation {
             allowed: allowed.to_owned(),
         };
         let port = || directive.value().and_then(|value| value.parse().map_err(|_| invalid(value, "a port")));
+        if let [value] = &values[..] {
+            self.stored_files.note(name, value);
+        }
         match effect {
             Effect::Setting(setting) => {
                 let is_switch =
@@ -200,16 +211,14 @@ impl Translation {
 
     fn choose_policy(&mut self, directive: &Directive) -> Result<(), ConfigError> {
         let (policy, place) = (directive.value()?.to_ascii_lowercase(), &directive.place);
-        let evicts = match policy.split_once('-') {
-            None if policy == "noeviction" => false,
-            Some(("allkeys" | "volatile", "lrm" | "lru" | "lfu" | "random") | ("volatile", "ttl")) => true,
-            _ => return Err(directive.error("Redis has no such policy; use allkeys-lrm or noeviction")),
-        };
-        self.set("strings-when-full", if evicts { "evict" } else { "refuse" }, place);
-        self.policy_warning = (evicts && policy != "allkeys-lrm").then(|| {
+        let choice = StringsWhenFull::of_policy(&policy).ok_or_else(|| {
+            directive.error("Redis has no such policy; use noeviction, allkeys-lrm or volatile-lrm")
+        })?;
+        self.set("strings-when-full", &choice.to_string(), place);
+        self.policy_warning = (policy != choice.policy()).then(|| {
             format!(
-                "{place} {policy} works as allkeys-lrm: reading a string does not protect it from eviction, and strings without \
-                 a deadline are evicted, too, if they fill half of maxmemory; use noeviction to keep all"
+                "{place} {policy} works as {}: the strings that did not change for the longest time go first",
+                choice.policy()
             )
         });
         Ok(())

@@ -27,7 +27,7 @@ pub(super) enum Effect {
     TlsPort,
     Folder,
     Outbox,
-    /// `maxmemory-policy`: each of Redis's orders of eviction becomes the one that a node has.
+    /// `maxmemory-policy`: it keeps which strings may go, and each of Redis's orders becomes the one that a node has.
     Policy,
 }
 

@@ -101,13 +101,13 @@ fn arguments_override_a_redis_conf() {
 fn other_policies_of_eviction_are_mapped_with_a_warning() {
     for (policy, choice, warns) in [
         ("allkeys-lru", "evict", true),
-        ("volatile-lfu", "evict", true),
+        ("volatile-lfu", "evict-expiring", true),
         ("allkeys-lrm", "evict", false),
         ("allkeys-lru --maxmemory-policy noeviction", "refuse", false),
     ] {
         let loaded = load(&format!("--maxmemory-policy {policy}")).expect(policy);
         assert_eq!(row("strings-when-full").expect("a setting").show(&loaded.settings), choice);
-        assert_eq!(loaded.warnings().any(|line| line.contains("works as allkeys-lrm")), warns, "{policy}");
+        assert_eq!(loaded.warnings().any(|line| line.contains("works as")), warns, "{policy}");
     }
     assert!(load("--maxmemory-policy lru").is_err());
 }

@@ -35,7 +35,7 @@ pub struct BackupHead {
     /// The approximate memory of the keys.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
-    /// All limits.
+    /// The limits that operators had chosen. Until 0.4.0 it had all, also the defaults, and always `refuses_strings`.
     #[prost(message, required, tag = "4")]
     pub limits: ChosenLimits,
     /// Missing if the users are in an ACL file.
@@ -69,11 +69,7 @@ impl BackupHead {
             keys: keys.databases(now_ms).values().map(|(count, _)| *count as u64).sum(),
             bytes: keys.bytes() as u64,
             stream_bytes: keys.sizes.stream_bytes as u64,
-            limits: ChosenLimits {
-                string_bytes_max: Some(keys.limits.string_bytes_max as u64),
-                stream_bytes_max: Some(keys.limits.stream_bytes_max as u64),
-                refuses_strings: Some(keys.refuses_strings()),
-            },
+            limits: ChosenLimits { refuses_strings: None, ..keys.chosen },
             users: users.map(|by_name| UserRules { by_name }),
         }
     }

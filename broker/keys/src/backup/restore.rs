@@ -5,10 +5,10 @@ use std::{ops::RangeInclusive, sync::Arc};
 use bytes::Bytes;
 
 use super::{BackupHead, RestoreError, Staging, StagingState, UserRules};
-use crate::{ChosenLimits, Keyspace, Proposer};
+use crate::{ChosenLimits, Keyspace, Proposer, Rules, limits::BYTES_MAX};
 
 /// What the settings allow as a limit.
-const LIMIT_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
+const LIMIT_BYTES: RangeInclusive<u64> = 1 << 20..=BYTES_MAX as u64;
 
 /// A step of a restore. After an error, the restore has ended.
 #[derive(Clone, Eq, PartialEq, prost::Message)]
@@ -27,7 +27,7 @@ pub struct RestoreStep {
 /// What a step does.
 #[derive(Clone, Eq, PartialEq, prost::Oneof)]
 pub enum RestoreAction {
-    /// Begins with the limits of the backup, and ends any other restore.
+    /// Begins with the limits that the backup names, and ends any other restore.
     #[prost(message, tag = "3")]
     Begin(ChosenLimits),
     /// Adds the next part.
@@ -76,7 +76,7 @@ impl Keyspace {
     }
 
     /// The capacity that a step needs.
-    pub(crate) fn bytes_with(&self, step: &RestoreStep) -> u64 {
+    fn bytes_with(&self, step: &RestoreStep) -> u64 {
         step.bytes.saturating_add(self.bytes() as u64)
     }
 
@@ -98,12 +98,15 @@ impl Keyspace {
             }
             Some(RestoreAction::Begin(limits)) => {
                 let sizes = [limits.string_bytes_max, limits.stream_bytes_max];
-                if !sizes.iter().all(|bytes| bytes.is_some_and(|bytes| LIMIT_BYTES.contains(&bytes))) {
+                let is_valid = |bytes: &Option<u64>| {
+                    bytes.map_or(self.rules >= Rules::Fifth, |bytes| LIMIT_BYTES.contains(&bytes))
+                };
+                if !sizes.iter().all(is_valid) {
                     return Err(RestoreError::Invalid("limit"));
                 }
-                let state =
-                    StagingState { proposer, id: step.id, limits: *limits, ..StagingState::default() };
-                Box::new(Staging::new(state, self.limits))
+                let limits = limits.known_to(self.rules);
+                let state = StagingState { proposer, id: step.id, limits, ..StagingState::default() };
+                Box::new(Staging::new(state, self))
             }
         };
         if staging.keys.bytes() as u64 > step.bytes {
@@ -123,11 +126,9 @@ impl Keyspace {
         // The keys keep their revisions, which are the order of their eviction.
         let revision = self.revision.max(state.revision) + 1;
         (self.restores.revision, self.revision) = (revision, revision + 1);
-        self.replace_items(keys);
         self.choose(state.limits);
-        // The orders are missing after a snapshot, and the next entry may run on the thread that extends leases.
-        self.orders();
-        self.keep_limits();
+        self.replace_items(keys);
+        self.shrink_to_limits();
         if let Some(rules) = users {
             self.restores.users = Some(Arc::new(RestoredUsers { revision, rules }));
         }

@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::BackupPart;
 use crate::{
-    ChosenLimits, KeyLimits, Keyspace, Proposer, StreamId,
+    ChosenLimits, Keyspace, Proposer, StreamId,
     item::{Handle, Item},
     snapshot::{StoredEntry, StoredKey},
     stream::{Stream, encode_fields},
@@ -67,9 +67,10 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// Without keys. `limits` hold where the backup names none.
-    pub(crate) fn new(state: StagingState, limits: KeyLimits) -> Self {
-        let mut keys = Keyspace::new(limits);
+    /// Without keys, and with the rules and limits that `present` has after the restore.
+    pub(crate) fn new(state: StagingState, present: &Keyspace) -> Self {
+        let mut keys = Keyspace::new(present.least);
+        (keys.rules, keys.chosen) = (present.rules, present.chosen);
         keys.choose(state.limits);
         Self { state, keys }
     }

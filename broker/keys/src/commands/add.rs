@@ -161,8 +161,10 @@ pub(super) fn xadd(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
     if is_new {
         keys.put(key, Value::Stream(Stream::default().into()), None);
     }
+    let is_trimmed = keys.rules >= Rules::Fifth && matches!(options.strategy, Some(Strategy::Length(_)));
     keys.change_stream(key, |stream| {
         stream.push(id, fields);
+        stream.is_trimmed = is_trimmed;
         options.trim(stream)
     });
     keys.note_grown();
@@ -238,7 +240,8 @@ pub(super) fn xsetid(keys: &mut Keyspace, request: Request<'_>, reply: &mut Enco
         return Err(KeyError::FewerThanLength);
     }
     keys.change_stream(request.arg(1), |stream| {
-        (stream.last, stream.restored) = (last, stream.restored.min(last));
+        (stream.last, stream.restored, stream.evicted) =
+            (last, stream.restored.min(last), stream.evicted.min(last));
         stream.added = added.unwrap_or(stream.added);
         stream.deleted = deleted.unwrap_or(stream.deleted);
     });

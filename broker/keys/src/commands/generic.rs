@@ -265,10 +265,17 @@ pub(super) fn dbsize(view: &View<'_>, reply: &mut Encoder<'_>) -> Done {
     reply.integer(match view.rules {
         Rules::First => view.items().count(),
         Rules::Second => view.keys.len_of(view.database),
-        Rules::Third | Rules::Fourth => {
+        Rules::Third | Rules::Fourth | Rules::Fifth => {
             view.keys.len_of(view.database) - view.keys.expired_of(view.database, view.now_ms)
         }
     });
+    Ok(())
+}
+
+/// [SELECT](https://redis.io/docs/latest/commands/select/) in a transaction, for its further commands.
+pub(super) fn select(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
+    keys.select(database(integer(request.arg(1))?).ok_or(KeyError::NoSuchDatabase)?);
+    reply.simple("OK");
     Ok(())
 }
 

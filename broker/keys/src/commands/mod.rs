@@ -8,6 +8,7 @@ mod eval;
 mod generic;
 mod inspect;
 mod old_script;
+mod publish;
 mod range;
 mod read;
 mod script;
@@ -17,14 +18,15 @@ use std::cell::Cell;
 
 use carillon_proto::{
     command::{CommandId as Id, find},
+    message::ChannelKind,
     resp::{Encoder, Protocol, Request},
 };
 
+pub(crate) use self::publish::Published;
 pub use self::read::Reading;
 use crate::{
-    KeyError, Keyspace, Rules, StreamId, Watched,
+    KeyError, Keyspace, Proposal, Rules, StreamId, Watched,
     item::{Item, KEY_BYTES, Value, place},
-    limits::adds_to_strings,
     sessions::Sessions,
     stream::{ENTRY_BYTES, Entry, Stream},
 };
@@ -44,42 +46,66 @@ fn command(request: Request<'_>, rules: Rules) -> Result<Id, KeyError> {
 impl Keyspace {
     /// Runs a request. All nodes must run the same ones in the same order, each after [`advance`](Self::advance) with the same time.
     pub fn run(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) {
-        let done =
-            if self.has_read_enough() { Err(KeyError::TooMuchAtOnce) } else { self.try_run(request, reply) };
-        if let Err(error) = done {
+        if self.rules < Rules::Fifth {
+            self.run_without_limits(request, reply);
+            self.keep_limits();
+        } else if self.has_room_for_entry(request) {
+            self.run_without_limits(request, reply);
+        } else if let Err(error) =
+            self.atomically(reply, |keys, reply| keys.run_without_limits(request, reply))
+        {
             reply.error(error.to_string());
         }
-        self.keep_limits();
     }
 
-    /// The same for a value or an entry that is removed at once.
-    pub(crate) fn run_and_evict(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) {
-        if self.refuses_strings() && adds_to_strings(request) {
+    /// Runs the requests of a proposal.
+    pub(crate) fn run_all(&mut self, proposal: &Proposal, reply: &mut Encoder<'_>) {
+        self.select(proposal.database as u8);
+        if self.rules < Rules::Fifth {
+            return self.run_by_old_rules(proposal, reply);
+        }
+        if proposal.lacks_value {
+            // An older node has proposed it just before its upgrade.
             return reply.error(KeyError::ValueIsLeftOut.to_string());
         }
-        let key = request.arg(1);
-        let before = self.view().revision_of(key);
-        self.run(request, reply);
-        if self.view().revision_of(key) == before {
-            return;
+        if proposal.in_transaction == 0 {
+            return proposal.for_each_request(|request| self.run(request, reply));
         }
-        let newest =
-            self.view().stream(key).map(|stream| stream.and_then(Stream::last_entry).map(|(id, _)| id));
-        match newest {
-            Err(_) => {
-                self.remove(key);
-                self.evicted.strings += 1;
-            }
-            Ok(Some(id)) => {
-                self.change_stream(key, |stream| stream.delete(id));
-                self.evicted.entries += 1;
-            }
-            Ok(None) => {}
+        let done = self.atomically(reply, |keys, reply| {
+            reply.array(proposal.in_transaction as usize);
+            proposal.for_each_request(|request| keys.run_without_limits(request, reply));
+        });
+        if let Err(error) = done {
+            reply.error(error.text_at_exec());
         }
+    }
+
+    /// Runs a request, and leaves the limits for the memory to the caller.
+    fn run_without_limits(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) {
+        if !self.undo.is_due()
+            && let Err(error) = self.check_reading().and_then(|()| self.try_run(request, reply))
+        {
+            reply.error(error.to_string());
+        }
+    }
+
+    /// Fails if the present proposal has read too much for another request.
+    fn check_reading(&mut self) -> Done {
+        if self.has_read_enough() { Err(self.undo.demand(KeyError::TooMuchAtOnce)) } else { Ok(()) }
     }
 
     fn try_run(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-        self.check_room(request)?;
+        if self.rules < Rules::Fifth {
+            self.check_room(request)?;
+        }
+        match self.dispatch(request, reply) {
+            // Redis would have run the request.
+            Err(limit @ (KeyError::TooMuchAtOnce | KeyError::TooLong(_))) => Err(self.undo.demand(limit)),
+            done => done,
+        }
+    }
+
+    fn dispatch(&mut self, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
         match command(request, self.rules)? {
             Id::Xadd => add::xadd(self, request, reply),
             Id::Xtrim => add::xtrim(self, request, reply),
@@ -109,6 +135,9 @@ impl Keyspace {
             Id::Renamenx => generic::renamenx(self, request, reply),
             Id::Copy => generic::copy(self, request, reply),
             Id::Eval | Id::EvalRo => eval::eval(self, request, reply),
+            Id::Publish => publish::publish(self, request, reply, ChannelKind::Channel),
+            Id::Spublish => publish::publish(self, request, reply, ChannelKind::Shard),
+            Id::Select => generic::select(self, request, reply),
             Id::Flushall => generic::flush(self, request, reply, Keyspace::clear),
             Id::Flushdb => generic::flush(self, request, reply, Keyspace::clear_database),
             other => {
@@ -135,7 +164,7 @@ impl Keyspace {
     }
 
     /// The keys for the present request.
-    fn view(&self) -> View<'_> {
+    pub(crate) fn view(&self) -> View<'_> {
         View { rules: self.rules, ..self.at(self.database(), self.now_ms()) }
     }
 }
@@ -299,7 +328,7 @@ impl<'a> View<'a> {
     }
 
     /// The stream of a key, if the key exists.
-    fn stream(&self, key: &[u8]) -> Result<Option<&'a Stream>, KeyError> {
+    pub(crate) fn stream(&self, key: &[u8]) -> Result<Option<&'a Stream>, KeyError> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::Stream(stream)) => Ok(Some(stream)),

@@ -131,6 +131,16 @@ impl View<'_> {
         Ok(())
     }
 
+    /// Whether a limit has removed entries that the reader has not got. One that begins at 0 wants those that exist, unless it
+    /// `has_waited` there.
+    pub fn has_overtaken(&self, reading: &Reading, has_waited: bool) -> bool {
+        let is_behind = |key: &[u8], id: StreamId| {
+            (has_waited || id > StreamId::MIN)
+                && self.stream(key).ok().flatten().is_some_and(|stream| id < stream.evicted)
+        };
+        reading.streams.iter().any(|(key, start)| matches!(start, Start::After(id) if is_behind(key, *id)))
+    }
+
     /// The streams that have wanted entries, with these.
     fn wanted<'a>(&'a self, reading: &'a Reading) -> Vec<(&'a [u8], Vec<Entry<'a>>)> {
         let mut found = Vec::new();

@@ -1,12 +1,15 @@
 //! Commands about strings.
 
-use carillon_proto::resp::{Encoder, Request};
+use carillon_proto::{
+    limits::CHANGE_BYTES_MAX,
+    resp::{Encoder, Request},
+};
 
 use super::{Done, View, integer, is};
-use crate::{KeyError, Keyspace, item::Value, keyspace::READ_BYTES_MAX};
+use crate::{KeyError, Keyspace, Rules, item::Value, keyspace::READ_BYTES_MAX};
 
-/// Limit for a string that grows: the longest that SET stores.
-const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Limit for a string that grows, before the fifth rules. From then on, it is the longest that SET stores.
+const OLD_TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// When a key expires after a command.
 #[derive(Clone, Copy)]
@@ -268,8 +271,9 @@ pub(super) fn setrange(keys: &mut Keyspace, request: Request<'_>, reply: &mut En
 /// Writes a part of a string, after zeros if the string is shorter. Returns the new length.
 fn overwrite(keys: &mut Keyspace, key: &[u8], start: usize, part: &[u8]) -> Result<usize, KeyError> {
     let (before, end) = (keys.view().text(key)?.unwrap_or_default(), start.saturating_add(part.len()));
-    if end > TEXT_BYTES_MAX {
-        return Err(KeyError::TooLong(TEXT_BYTES_MAX));
+    let bytes_max = if keys.rules < Rules::Fifth { OLD_TEXT_BYTES_MAX } else { CHANGE_BYTES_MAX };
+    if end > bytes_max {
+        return Err(KeyError::TooLong(bytes_max));
     }
     let mut text = vec![0; end.max(before.len())];
     text[..before.len()].copy_from_slice(before);
@@ -289,9 +293,9 @@ mod tests {
         let limits = KeyLimits { stream_bytes_max: 1 << 30, string_bytes_max: 1 << 30, streams_max: 100 };
         let mut keys = Keyspace::new(limits);
         assert!(keys.ask("setrange k 9223372036854775807 x").starts_with("-ERR string exceeds"));
-        assert!(keys.ask("setrange k 16777215 x").starts_with(":16777216"));
+        assert!(keys.ask("setrange k 34603007 x").starts_with(":34603008"));
         assert!(keys.ask("append k x").starts_with("-ERR string exceeds"));
         (0..100).for_each(|number| drop(keys.ask(&format!("copy k k{number}"))));
-        assert_eq!(keys.len(), 3, "the limit of a transaction applies");
+        assert_eq!(keys.len(), 2, "the limit of a transaction applies");
     }
 }

@@ -41,9 +41,9 @@ pub trait FirstShard: Debug + 'static {
     /// Identifies the publisher that waits for a reply.
     type Ticket: Debug;
 
-    /// Delivers message `number` of the origin at index `slot`. Returns the number of subscribers so far, and
-    /// the number of shards that will report theirs with [`Plane::counted`].
-    fn deliver(&self, message: Message<'_>, slot: u64, number: u64) -> (u64, u32);
+    /// Delivers message `number` of the origin at index `slot`; `stamp` names the log instead for a copy of its messages. Returns the
+    /// number of subscribers so far, and the number of shards that will report theirs with [`Plane::counted`].
+    fn deliver(&self, message: Message<'_>, stamp: Stamp, slot: u64, number: u64) -> (u64, u32);
 
     /// Delivers a message of a node that left the view at `by`, to subscribers that existed then. They are
     /// not counted.

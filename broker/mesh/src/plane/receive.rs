@@ -75,7 +75,7 @@ impl<S: FirstShard> Plane<S> {
                     }
                     let Some(label) = label else { return (0, 0) };
                     self.close_replaced(publish.publication, publish.repeated_by);
-                    let counted = self.shard.deliver(publish.message, slot, number);
+                    let counted = self.shard.deliver(publish.message, label.stamp, slot, number);
                     self.deliver_numbered(label, publish.message);
                     counted
                 })?;

@@ -33,7 +33,7 @@ struct Clients {
 impl FirstShard for Clients {
     type Ticket = u32;
 
-    fn deliver(&self, _message: Message<'_>, _slot: u64, _number: u64) -> (u64, u32) {
+    fn deliver(&self, _message: Message<'_>, _stamp: Stamp, _slot: u64, _number: u64) -> (u64, u32) {
         (0, 0)
     }
 

@@ -128,8 +128,8 @@ impl KeyLog {
             if proposals.is_empty() {
                 return Ok(());
             }
-            let batch = KeyBatch::new(unix_ms(), proposals);
-            let batch = self.keys.read(|keys| batch.within(self.keys.capacity().unwrap_or(u64::MAX), keys));
+            let batch = KeyBatch { room: self.keys.room(), ..KeyBatch::new(unix_ms(), proposals) };
+            let batch = batch.within(self.keys.capacity());
             if self.disk.space().try_admit(batch.encoded_len()).is_none() {
                 self.compact().await?;
                 if self.shortening.is_none() && !self.disk.space().budget().would_snapshot_help() {
@@ -250,7 +250,7 @@ mod tests {
     #[tokio::test]
     async fn older_versions_reject_a_folder_with_newer_rules() {
         let folder = tempfile::tempdir().unwrap();
-        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "7\n"), (3, false, "7\n")] {
+        for (incarnation, changes, format) in [(1, false, "1\n"), (2, true, "8\n"), (3, false, "8\n")] {
             let mut log =
                 KeyLog::open(&Disk::open(folder.path()).unwrap(), &NodeKeys::default(), incarnation).unwrap();
             if changes {

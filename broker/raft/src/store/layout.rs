@@ -55,6 +55,7 @@ pub(super) const fn format_with(rules: Rules) -> u32 {
         Rules::Second => 5,
         Rules::Third => 6,
         Rules::Fourth => 7,
+        Rules::Fifth => 8,
     }
 }
 

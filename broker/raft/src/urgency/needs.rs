@@ -15,7 +15,7 @@ const STALL: Duration = Duration::from_millis(10);
 /// For this long after a stall, all followers get each entry at once, and the fastest ones commit it.
 const AFTER_STALL: Duration = Duration::from_secs(5);
 
-/// For this long after a read, a follower gets each entry and commit at once. Its answers to heartbeats renew that while clients watch keys there.
+/// For this long after a read, a follower gets each entry and commit at once.
 const AFTER_READ: Duration = Duration::from_secs(1);
 
 /// What the leader knows of a follower.

@@ -55,6 +55,7 @@ fn assert(args: &mut Arguments<'_>) -> Many {
 }
 
 fn next(args: &mut Arguments<'_>) -> Many {
+    args.get(1).check_known()?;
     let entry = args.heap.tables[args.table(0)?].next(args.get(1), &mut args.heap.budget)?;
     Ok(entry.map_or_else(|| vec![Value::Nil], Vec::from))
 }

@@ -154,7 +154,7 @@ impl OldRun {
     }
 
     fn failed(&self, text: String) -> OldRunState {
-        OldRunState::Failed(Failure { text, line: self.script.lines[self.at - 1] })
+        OldRunState::Failed(Failure { text, is_limit: false, line: self.script.lines[self.at - 1] })
     }
 
     fn pop(&mut self) -> OldValue {

@@ -62,7 +62,7 @@ pub(crate) fn take_apart(call: &Call<'_>) -> bool {
     let pieces: Vec<_> = call
         .request
         .pieces(PIECE_LEN)
-        .map(|request| Queued { spec: call.spec, request, publication: None, number: 0 })
+        .map(|request| Queued { spec: call.spec, request, publication: None, number: 0, reply: None })
         .collect();
     let mut state = call.connection.state.borrow_mut();
     let new = || Executing { left: VecDeque::new(), held: call.shard.memory_account.part() };

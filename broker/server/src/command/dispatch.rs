@@ -16,6 +16,7 @@ use crate::{
         arguments, handlers,
         precheck::{Objection, denial, objection},
         script::Wanted,
+        transaction::Commit,
         unknown,
     },
     connection::{Connection, Deferred, DeferredReply, state::Queued},
@@ -36,6 +37,8 @@ pub(crate) enum Flow {
     Replay(Replay),
     /// The reply follows the end of the script.
     Script(Wanted),
+    /// The reply follows the transaction's entry of the log.
+    Commit(Commit),
     /// The connection ends.
     Close(CloseReason),
 }
@@ -125,7 +128,11 @@ pub(crate) fn run(mut received: Received<'_>) -> Flow {
 }
 
 /// Runs a queued request of EXEC.
-pub(crate) fn run_queued(call: &Call<'_>) -> Flow {
+pub(crate) fn run_queued(shard: &Rc<Shard>, connection: &Rc<Connection>, queued: &Queued) -> Flow {
+    let call = &Call::queued(shard, connection, queued);
+    if let Some(reply) = &queued.reply {
+        return done(connection, call.reply_encoded(reply));
+    }
     // The user's rights may have changed meanwhile.
     let flow = match denial(call) {
         Some(denied) => {
@@ -139,7 +146,10 @@ pub(crate) fn run_queued(call: &Call<'_>) -> Flow {
 
 /// Updates the client's state after a command. A deferred command is not done yet.
 fn done(connection: &Connection, flow: Flow) -> Flow {
-    if !matches!(flow, Flow::Defer(_) | Flow::Entries(_) | Flow::Replay(_) | Flow::Script(_)) {
+    if !matches!(
+        flow,
+        Flow::Defer(_) | Flow::Entries(_) | Flow::Replay(_) | Flow::Script(_) | Flow::Commit(_)
+    ) {
         connection.state.borrow_mut().command_done();
     }
     flow
@@ -309,6 +319,7 @@ fn queue(call: &Call<'_>) -> Flow {
         request: call.request.into(),
         publication: call.publication.map(Box::new),
         number,
+        reply: None,
     };
     let bytes = transaction.held.get() + queued.bytes();
     if bytes as u64 > bytes_max {

@@ -9,4 +9,5 @@ pub(crate) mod precheck;
 pub(crate) mod read;
 pub(crate) mod script;
 pub(crate) mod script_cache;
+pub(crate) mod transaction;
 pub(crate) mod unknown;

@@ -2,7 +2,9 @@
 
 use carillon_acl::Denied;
 use carillon_proto::{
-    command::{CommandId, CommandSpec, Flags},
+    command::{self, CommandId, CommandSpec, Flags},
+    message::{ChannelKind, Message},
+    notice::Notice,
     resp::Protocol,
 };
 
@@ -37,6 +39,14 @@ pub(crate) fn denial(call: &Call<'_>) -> Option<Denied> {
         return None;
     }
     let state = call.connection.state.borrow();
+    if call.spec.id == CommandId::Spublish
+        && let message = (Message { kind: ChannelKind::Shard, channel: call.arg(1), payload: call.arg(2) })
+        && let Some(Notice::TooLong { kind, channel, .. }) = Notice::of(message)
+    {
+        // The notice needs the rights of the message for which it stands.
+        let spec = command::find(b"publish").filter(|_| kind == ChannelKind::Channel).unwrap_or(call.spec);
+        return state.user.check(spec, call.len(), |at| if at == 1 { channel } else { call.arg(at) }).err();
+    }
     state.user.check(call.spec, call.len(), |at| call.arg(at)).err()
 }
 

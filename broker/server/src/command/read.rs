@@ -2,14 +2,14 @@
 
 use std::rc::Rc;
 
-use carillon_keys::View;
+use carillon_keys::{Reading, View};
 use carillon_proto::resp::{OwnedRequest, Protocol, Request};
 use carillon_system::clock::{now_ns, unix_ms};
 
 use crate::{
     Shard,
     command::dispatch::{Call, Flow},
-    connection::Connection,
+    connection::{Connection, entries},
 };
 
 /// Creates the reply to a request.
@@ -65,7 +65,7 @@ fn briefly(
     shard.node.keys.read(|keys| {
         let view = keys.at(database, now_ms).with_seed(shard.stats().commands.get());
         let reply = view.briefly(|| query(&view, request, protocol))?;
-        Some(in_session(shard, connection, (&view, request), reply))
+        Some(for_client(shard, connection, (&view, request), reply))
     })
 }
 
@@ -81,7 +81,7 @@ async fn at_length(
         (query(&keys.at(database, now_ms).with_seed(seed), request.as_request(), protocol), request)
     });
     let ((reply, request), keys) = Box::pin(reading).await?;
-    Some(in_session(shard, connection, (&keys.at(database, now_ms), request.as_request()), reply))
+    Some(for_client(shard, connection, (&keys.at(database, now_ms), request.as_request()), reply))
 }
 
 /// The client's protocol and database.
@@ -90,13 +90,22 @@ fn choices(connection: &Connection) -> (Protocol, u8) {
     (state.protocol, state.database)
 }
 
-/// A client that repeats a read after a move may need its first reply instead of the present one.
-fn in_session(
+/// The reply that the client gets for the `present` one. After a move, it may need its first reply instead. A reader with a hole gets none.
+fn for_client(
     shard: &Shard,
     connection: &Connection,
     read: (&View<'_>, Request<'_>),
     present: Vec<u8>,
 ) -> Vec<u8> {
+    if read.1.is(0, "XREAD")
+        && let Ok(reading) = Reading::parse(read.1)
+    {
+        entries::check_overtaken(shard, connection, (read.0, &reading), false);
+        if connection.is_closing() {
+            return Vec::new();
+        }
+        connection.state.borrow_mut().has_read_streams = true;
+    }
     let state = &mut *connection.state.borrow_mut();
     let Some(movable) = &mut state.movable else { return present };
     let reply = movable.numbering.read(read, state.protocol, present);

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use carillon_keys::{KeyError, NOSCRIPT, Proposal, database};
-use carillon_proto::{command, resp::Value};
+use carillon_proto::{command, notice::Notice, resp::Value};
 use carillon_script::{Failure, Publish, Reply, Run, RunOptions, RunState, Script};
 use carillon_system::clock::unix_time;
 
@@ -44,26 +44,15 @@ pub(crate) enum Source {
 pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReason> {
     let (shard, connection) = (reader.shard, reader.connection);
     let Wanted { source, keys, args, is_read_only } = wanted;
-    let script = match source {
-        Source::Known(script) => Some(script),
-        Source::Unknown(digest) => {
-            // Another shard may have flushed the script since it joined the requests in flight.
-            wait_until_answered(reader).await;
-            let fetched = shard.node.scripts.fetch(&shard.node, digest).await;
-            fetched.inspect(|script| tell_script(shard, connection, script))
-        }
-    };
-    let Some(script) = script else {
+    let Some(script) = find(reader, source).await else {
         refuse_unknown(shard, connection);
         return None;
     };
     if script.uses_keys() {
         if script.publishes() {
-            // After the commit, its messages cannot wait for other nodes that are behind.
             let held = shard.memory_account.part();
             held.set(keys.iter().chain(&args).map(Bytes::len).sum());
-            wait_for_earlier_messages(reader).await;
-            wait_until_next_may_go(reader).await;
+            wait_before_messages_in_log(reader).await;
         }
         if !connection.is_closing() {
             keys::run_script(shard, connection, &script, (&keys, &args), is_read_only);
@@ -81,16 +70,30 @@ pub(crate) async fn run(reader: &Reader<'_>, wanted: Wanted) -> Option<CloseReas
     reason
 }
 
+/// The script, if any node has it.
+pub(crate) async fn find(reader: &Reader<'_>, source: Source) -> Option<Arc<Script>> {
+    match source {
+        Source::Known(script) => Some(script),
+        Source::Unknown(digest) => {
+            // Another shard may have flushed the script since it joined the requests in flight.
+            wait_until_answered(reader).await;
+            let fetched = reader.shard.node.scripts.fetch(&reader.shard.node, digest).await;
+            fetched.inspect(|script| tell_script(reader.shard, reader.connection, script))
+        }
+    }
+}
+
 /// Replies with NOSCRIPT. The client then sends the text as a new command, so a repeated script must not have run at another node.
 fn refuse_unknown(shard: &Shard, connection: &Connection) {
     if connection.state.borrow().repeated_by() > 0 {
-        return connection.propose(shard, Kind::Change, (0, 0), |proposer, number| Proposal {
+        connection.propose(shard, Kind::Change, (0, 0), |proposer, number| Proposal {
             proposer,
             number,
             lacks_script: true,
             is_short: true,
             ..Proposal::default()
         });
+        return;
     }
     if let Some(movable) = &mut connection.state.borrow_mut().movable {
         movable.numbering.keep_reply(format!("-{NOSCRIPT}\r\n").as_bytes());
@@ -115,11 +118,20 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
                     run.answer(Err(text));
                     continue;
                 }
-                if !oversized::admits(shard, Some(connection), publish.as_message()) {
-                    run.answer(Ok(Value::Integer(0)));
-                    continue;
+                let notice = oversized::notice_for(shard, publish.as_message());
+                if notice.is_some() {
+                    oversized::note_message(
+                        shard,
+                        connection,
+                        (publish.kind, &publish.channel),
+                        publish.payload.len() as u64,
+                    );
                 }
-                connection.publish_for_script(shard, publish.as_message(), published);
+                connection.publish_for_script(
+                    shard,
+                    notice.as_deref().map_or(publish.as_message(), Notice::message),
+                    published,
+                );
                 published += 1;
                 note_published(shard, connection, &publish);
                 held.set(run.held_bytes());
@@ -161,19 +173,24 @@ async fn run_to_its_end(reader: &Reader<'_>, mut run: Run) -> Option<CloseReason
 }
 
 /// Waits until all publishes of the connection have their replies.
-async fn wait_until_answered(reader: &Reader<'_>) {
+pub(crate) async fn wait_until_answered(reader: &Reader<'_>) {
     while !reader.connection.is_closing() && reader.connection.requests_in_flight() > 0 {
         reader.wait_for_room().await;
     }
 }
 
-/// The messages of the log reach a node on every way, and would overtake a PUBLISH that got its reply without that node.
-async fn wait_for_earlier_messages(reader: &Reader<'_>) {
+/// The messages of the log reach a node on every way, and would overtake a PUBLISH that has not reached that node. After the commit, they
+/// cannot wait for other nodes that are behind.
+pub(crate) async fn wait_before_messages_in_log(reader: &Reader<'_>) {
+    if reader.connection.in_flight().has_publish() {
+        wait_until_answered(reader).await;
+    }
     let node = &reader.shard.node;
     if let Some(stamp) = node.lacked.get().and(reader.connection.lacked_publish.take()) {
         let everywhere = until_everywhere(reader.shard, stamp, node.census.get().cloned());
         reader.hold_back_for_others(async { drop(everywhere.await) }).await;
     }
+    wait_until_next_may_go(reader).await;
 }
 
 /// Waits until the connection may publish again: too many messages may be in flight, or other nodes behind.

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
-use carillon_keys::Reading;
+use carillon_keys::{Reading, View};
 use carillon_proto::{command, resp::Encoder};
+use carillon_status::Trouble;
 use carillon_system::clock::unix_ms;
 use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
-    CloseReason,
+    CloseReason, Shard,
     command::read::catch_up,
     connection::{Connection, reader::Reader},
+    observe::losses::Loss,
     resume::relay,
 };
 
@@ -69,31 +71,40 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
         let brief = keys.read(|keys| {
             let view = keys.at(database, unix_ms());
             // A later change of the client may have removed the entries that it has read at another node.
-            let movable = &connection.state.borrow().movable;
-            if let Some(stored) = movable.as_ref().and_then(|movable| movable.numbering.stored_reply(&view)) {
+            let stored = connection
+                .state
+                .borrow()
+                .movable
+                .as_ref()
+                .and_then(|movable| movable.numbering.stored_reply(&view));
+            if let Some(stored) = stored {
                 reply.extend_from_slice(stored);
                 return Some(Some(unix_ms()));
             }
+            check_overtaken(shard, connection, (&view, &reading), has_waited);
             view.briefly(|| view.read_streams(&reading, &mut Encoder::new(&mut reply, protocol)))
         });
         let found = if let Some(found) = brief {
             found
         } else {
-            let reading = reading.clone();
+            let own = reading.clone();
             let long = keys.read_at_length(move |keys| {
                 let mut reply = Vec::new();
                 (
-                    keys.at(database, unix_ms())
-                        .read_streams(&reading, &mut Encoder::new(&mut reply, protocol)),
+                    keys.at(database, unix_ms()).read_streams(&own, &mut Encoder::new(&mut reply, protocol)),
                     reply,
                 )
             });
-            let Some(((found, entries), _)) = Box::pin(connection.unless_closing(long)).await else {
+            let Some(((found, entries), keys)) = Box::pin(connection.unless_closing(long)).await else {
                 return connection.ending.reason();
             };
+            check_overtaken(shard, connection, (&keys.at(database, unix_ms()), &reading), has_waited);
             reply = entries;
             found
         };
+        if connection.is_closing() {
+            return connection.ending.reason();
+        }
         if let Some(oldest_ms) = found {
             let age = Duration::from_millis(unix_ms().saturating_sub(oldest_ms));
             // Clients can also choose ids that are no times.
@@ -126,6 +137,7 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
             },
         }
     };
+    connection.state.borrow_mut().has_read_streams = true;
     if !has_reply {
         connection.state.borrow_mut().last_reading = Some(reading);
         Encoder::new(&mut reply, protocol).null_array();
@@ -135,6 +147,26 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     }
     reader.answer(reply.into());
     None
+}
+
+/// Closes a reader that lacks entries which a limit has removed. Its next connection gets the remaining ones, so the first request of a
+/// connection is always answered.
+pub(crate) fn check_overtaken(
+    shard: &Shard,
+    connection: &Connection,
+    (view, reading): (&View<'_>, &Reading),
+    has_waited: bool,
+) {
+    let state = connection.state.borrow();
+    let has_moved =
+        state.movable.as_ref().is_some_and(|movable| movable.numbering.generation() > 1 && movable.has_moved);
+    if (has_waited || has_moved || state.has_read_streams)
+        && view.has_overtaken(reading, has_waited)
+        && !connection.is_closing()
+    {
+        shard.node.losses.note(Loss::Reader, 1, Trouble::ReaderOvertaken);
+        connection.close(CloseReason::EntriesEvicted);
+    }
 }
 
 /// Why the user may not read these streams. Its rights may have changed while it waited.

@@ -3,9 +3,9 @@
 
 use std::{collections::VecDeque, sync::atomic::Ordering, time::Instant};
 
-use carillon_hub::{Message, OwnedMessage};
+use carillon_hub::{ChannelKind, Message, OwnedMessage};
 use carillon_mesh::PublishOptions;
-use carillon_proto::position::Publication;
+use carillon_proto::{command::CommandId, position::Publication};
 
 use super::{
     Connection,
@@ -47,6 +47,23 @@ impl Connection {
         let options =
             PublishOptions { publication, is_patient: false, repeated_by: self.state.borrow().repeated_by() };
         self.held.borrow_mut().push_back(HeldPublish { number, message: message.into(), options, bytes });
+    }
+
+    /// The client has left in the middle of EXEC. The transaction's other messages must not be missing.
+    pub(super) fn hold_rest_of_transaction(&self, shard: &Shard) {
+        let Some(executing) = self.state.borrow_mut().executing.take() else { return };
+        for queued in executing.left.iter().filter(|queued| queued.spec.publishes() && queued.reply.is_none())
+        {
+            let (request, is_shard) = (queued.request.as_request(), queued.spec.id == CommandId::Spublish);
+            if self.state.borrow().user.check(queued.spec, request.len(), |at| request.arg(at)).is_ok() {
+                let message = Message {
+                    kind: ChannelKind::of(is_shard),
+                    channel: request.arg(1),
+                    payload: request.arg(2),
+                };
+                self.hold_publish(shard, message, queued.publication.as_deref().copied());
+            }
+        }
     }
 
     /// Starts those whose earlier requests are applied. The connection's task is woken when more can follow.

@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     Publish,
     /// A command, a script or a transaction that can change keys.
     Change,
+    /// A transaction whose reply the connection's task takes, because other commands belong between its parts.
+    Commit,
     /// A read that has a place in the log, between the changes of its connection.
     Read,
     /// A count of subscribers.
@@ -123,7 +125,7 @@ impl InFlight {
         let number = self.next_number();
         match request.kind {
             Kind::Publish => self.publishes_end = number + 1,
-            Kind::Change => {
+            Kind::Change | Kind::Commit => {
                 let earlier = if self.has_change() { self.largest_change } else { 0 };
                 (self.changes_end, self.largest_change) = (number + 1, earlier.max(request.bytes));
                 self.in_log.push_back(number);

@@ -36,6 +36,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     CloseReason, Shard,
+    command::oversized,
     connection::{
         ending::Ending,
         held::HeldPublishes,
@@ -116,6 +117,8 @@ pub(crate) struct Connection {
     changes: AccountedBytes,
     /// Receivers of the last completed publish, for a script.
     pub(crate) last_receivers: Cell<u64>,
+    /// The reply to the last request of the kind [`Kind::Commit`].
+    pub(crate) committed: RefCell<Option<Vec<u8>>>,
     /// A peer may lack its publishes up to this one, although they have their replies.
     pub(crate) lacked_publish: Cell<Option<Stamp>>,
     /// After EXEC, messages for this client are held back until the publishes before this one have their replies.
@@ -158,6 +161,7 @@ impl Connection {
             patience: RefCell::default(),
             changes: memory_account.part(),
             last_receivers: Cell::new(0),
+            committed: RefCell::default(),
             lacked_publish: Cell::new(None),
             held_until: Cell::new(None),
         }
@@ -331,21 +335,23 @@ impl Connection {
     }
 
     /// Proposes requests about keys, with their size and the expected size of their results. The reply follows those of earlier ones.
+    /// Returns false if that reply is an error of this node.
     pub(crate) fn propose(
         &self,
         shard: &Shard,
         kind: Kind,
         (bytes, result_bytes): (usize, usize),
         proposal: impl FnOnce(Proposer, u64) -> Proposal,
-    ) {
-        if bytes > CHANGE_BYTES_MAX {
-            let text = format!("ERR a change of {bytes} bytes; the limit is {CHANGE_BYTES_MAX}");
-            return self.reply_error(shard, text);
-        }
-        let objection =
-            self.state.borrow().movable.as_ref().and_then(|movable| movable.numbering.objection());
-        if let Some(text) = objection {
-            return self.reply_error(shard, text);
+    ) -> bool {
+        let refusal = match shard.node.ban_on_changes.get() {
+            Some(ban) if kind != Kind::Read => Some(format!("ERR {ban}")),
+            _ => (bytes > CHANGE_BYTES_MAX).then(|| format!("ERR a change of {bytes} bytes is above the limit of {CHANGE_BYTES_MAX}; write less at once")),
+        };
+        refusal.iter().for_each(|text| oversized::note_refusal(shard, text));
+        let objection = || self.state.borrow().movable.as_ref()?.numbering.objection();
+        if let Some(text) = refusal.as_deref().or_else(objection) {
+            self.reply_error(shard, text);
+            return false;
         }
         self.inflow.outdate_keys();
         let mut in_flight = self.in_flight.borrow_mut();
@@ -362,7 +368,7 @@ impl Connection {
             result: PendingResult::Proposed(bytes),
             wants_reply: state.wants_reply(),
             bytes: bytes + result_bytes,
-            began: (kind == Kind::Change).then_some(state.last_active),
+            began: (kind != Kind::Read).then_some(state.last_active),
             record: None,
         });
         self.changes.set(self.changes.get() + bytes);
@@ -373,6 +379,7 @@ impl Connection {
         let proposal = |me, number| Proposal { database, session: command, ..proposal(me, number) };
         shard.node.keys.propose(self.generation, state.protocol, Box::new(answer), proposal);
         shard.submit_soon();
+        true
     }
 
     /// Runs `propose` for an XADD, and records the entry for traces.
@@ -448,7 +455,7 @@ impl Connection {
             if let Some(began) = request.began {
                 let stats = shard.stats();
                 let time =
-                    if request.kind == Kind::Change { &stats.change_time } else { &stats.publish_time };
+                    if request.kind == Kind::Publish { &stats.publish_time } else { &stats.change_time };
                 time.record(began.elapsed(), 1);
             }
             if let Some(record) = request.record {
@@ -476,7 +483,9 @@ impl Connection {
                 PendingResult::Proposed(_) | PendingResult::Counting { .. } => {}
                 PendingResult::Reply(encoded) => {
                     self.changes.set(self.changes.get().saturating_sub(encoded.len()));
-                    if request.wants_reply {
+                    if request.kind == Kind::Commit {
+                        self.committed.replace(Some(encoded));
+                    } else if request.wants_reply {
                         self.push_encoded(shard, encoded.into());
                     }
                 }

@@ -21,6 +21,7 @@ use crate::{
         handlers::confirm_replies,
         oversized, pipeline,
         script::{self, Wanted},
+        transaction::{self, Commit},
     },
     connection::{Connection, Deferred, DeferredReply, entries, error_loop::ErrorLoop},
     resume::replay::{self, Replay},
@@ -85,6 +86,7 @@ enum Stop {
     Entries(Reading),
     Replay(Replay),
     Script(Wanted),
+    Commit(Commit),
     Close(CloseReason),
 }
 
@@ -164,7 +166,7 @@ impl<'a> Reader<'a> {
     /// Waits for the cause of the last stop. Returns a reason to end the connection.
     async fn after_read(&mut self, stop: Stop) -> Option<CloseReason> {
         match stop {
-            Stop::NeedsInput | Stop::TurnIsOver | Stop::LookIsDue | Stop::Script(_) => {}
+            Stop::NeedsInput | Stop::TurnIsOver | Stop::LookIsDue | Stop::Script(_) | Stop::Commit(_) => {}
             Stop::MustWait | Stop::ClientMustRead if self.is_admission_blocked() => {}
             _ => self.admission = None,
         }
@@ -197,6 +199,10 @@ impl<'a> Reader<'a> {
                 let reason = script::run(self, wanted).await;
                 self.connection.state.borrow_mut().command_done();
                 return reason;
+            }
+            Stop::Commit(commit) => {
+                Box::pin(transaction::commit(self, commit)).await;
+                self.connection.state.borrow_mut().command_done();
             }
             Stop::MustWait => self.wait_for_room().await,
             Stop::ClientMustRead => Box::pin(self.wait_for_client()).await,
@@ -480,7 +486,7 @@ impl<'a> Reader<'a> {
                     }
                     return (used, Stop::MustWait);
                 }
-                dispatch::run_queued(&Call::queued(self.shard, self.connection, &queued))
+                dispatch::run_queued(self.shard, self.connection, &queued)
             } else {
                 let (request, len) = match self.decoder.decode(&input[used..]) {
                     Ok(Some(decoded)) => decoded,
@@ -537,6 +543,7 @@ impl<'a> Reader<'a> {
                 Flow::Entries(reading) => return (used, Stop::Entries(reading)),
                 Flow::Replay(replay) => return (used, Stop::Replay(replay)),
                 Flow::Script(wanted) => return (used, Stop::Script(wanted)),
+                Flow::Commit(commit) => return (used, Stop::Commit(commit)),
                 Flow::Close(reason) => return (used, Stop::Close(reason)),
             }
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use carillon_acl::User;
-use carillon_keys::{Reading, Watched, Watcher};
+use carillon_keys::{Reading, Watched};
 use carillon_proto::{
     command::{CommandId, CommandSpec},
     position::Publication,
@@ -48,8 +48,8 @@ pub(crate) struct ClientState {
     pub(crate) movable: Option<Box<Movable>>,
     /// The keys of WATCH.
     pub(crate) watched: Vec<Watched>,
-    /// Set together with them.
-    pub(crate) watcher: Option<Watcher>,
+    /// The client has got a reply to XREAD, so it relies on getting each further entry.
+    pub(crate) has_read_streams: bool,
     /// The last XREAD, if it has found nothing.
     pub(crate) last_reading: Option<Reading>,
     /// Ends its last XREAD, if that still waits.
@@ -79,6 +79,8 @@ pub(crate) struct Queued {
     pub(crate) publication: Option<Box<Publication>>,
     /// The command's number among the commands of a session; 0 if it needs none.
     pub(crate) number: u64,
+    /// The reply, if the command has run in the log, or cannot run.
+    pub(crate) reply: Option<Box<[u8]>>,
 }
 
 impl Queued {
@@ -134,7 +136,7 @@ impl ClientState {
             next_publication: None,
             movable: None,
             watched: Vec::new(),
-            watcher: None,
+            has_read_streams: false,
             last_reading: None,
             unblock: None,
         }
@@ -143,12 +145,6 @@ impl ClientState {
     /// Whether the current command gets a reply.
     pub(crate) fn wants_reply(&self) -> bool {
         matches!(self.replies, Replies::On | Replies::SkipNext)
-    }
-
-    /// Returns the watched keys, and forgets them.
-    pub(crate) fn end_watch(&mut self) -> Vec<Watched> {
-        self.watcher = None;
-        std::mem::take(&mut self.watched)
     }
 
     /// The next command of EXEC.

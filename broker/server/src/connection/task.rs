@@ -39,6 +39,9 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     }
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
+    if matches!(reason, CloseReason::ClientClosed | CloseReason::ClientReset) {
+        connection.hold_rest_of_transaction(&shard);
+    }
     // The connection's changes are stored even if the client has left, and others may wait for the messages between them.
     while connection.has_held_publishes() {
         reader.wait_for_room().await;

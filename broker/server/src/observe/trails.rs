@@ -7,6 +7,7 @@ use std::{
 
 use carillon_hub::{Message, Seat};
 use carillon_keys::Reading;
+use carillon_proto::notice::Notice;
 use carillon_proto::{
     resp::Request,
     trail::{CHANGES_HISTORY, HISTORY, Space, entry_payload},
@@ -55,10 +56,14 @@ impl Trails {
     pub(crate) fn published(
         &mut self,
         connection: &Connection,
-        Message { kind, channel, payload }: Message<'_>,
+        message @ Message { kind, channel, payload }: Message<'_>,
         (at, is_repeated): (Instant, bool),
         fact: Fact,
     ) -> u64 {
+        if Notice::of(message).is_some() {
+            // The message for which it stands has a record, and no record has this number.
+            return u64::MAX;
+        }
         let client = Label::of(connection, |bytes| self.messages.account_label(bytes));
         let head =
             Head { at, client, space: kind.into(), fact, size: payload.len() as u32, is_move: is_repeated };

@@ -13,6 +13,7 @@ use std::{
 use carillon_hub::{Message, Seat};
 use carillon_proto::{
     incident::Incident,
+    notice::Notice,
     peer::PublishRef,
     position::{Cursor, Gap, Label, Recent, RecentFrame},
 };
@@ -37,6 +38,11 @@ pub(crate) struct Recipient {
 
 impl Shard {
     pub(crate) fn deliver_numbered_here(&self, label: &Label, message: Message<'_>) {
+        if let Some(notice) = Notice::of(message) {
+            // Again, for those that have subscribed since the message was counted.
+            self.take_notice(notice);
+            return;
+        }
         self.hub.borrow_mut().publish_numbered(message, label);
         self.note_backlog(message.payload.len());
         self.schedule_flush();

@@ -241,7 +241,8 @@ pub(crate) fn subscribe(call: &Call<'_>, subscribe: impl FnOnce(&Call<'_>) -> Fl
     }
     // The first confirmation must wait for the position from the first shard.
     let (shard, connection) = (Rc::clone(call.shard), Rc::clone(call.connection));
-    let queued = Queued { spec: call.spec, request: call.request.into(), publication: None, number: 0 };
+    let queued =
+        Queued { spec: call.spec, request: call.request.into(), publication: None, number: 0, reply: None };
     Flow::defer(async move {
         let call = Call::queued(&shard, &connection, &queued);
         if shard.ask_recent(&connection, None, false).await.is_err() {

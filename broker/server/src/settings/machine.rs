@@ -1,5 +1,7 @@
 //! Limits of the machine or container.
 
+use std::path::Path;
+
 use carillon_system::{open_files, os};
 
 /// Open files of a node with one shard and no client: its store, its own sockets, its runtimes, and temporary
@@ -17,6 +19,17 @@ const CLIENTS_MEMORY_PART: u64 = 2;
 
 /// Lower limit for that default, in bytes.
 const CLIENTS_BYTES_MIN: u64 = 64 * 1024 * 1024;
+
+/// By default, keys can use this fraction of the memory. A snapshot keeps the earlier values while it is written or replaced.
+const KEYS_MEMORY_PART: u64 = 4;
+
+/// The same if the data folder is in memory, too. Its files can have five times the size of the keys.
+const KEYS_MEMORY_PART_ON_TMPFS: u64 = 10;
+
+/// The size of keys that the memory of a node with this data folder can hold.
+pub fn room_for_keys(data_dir: &Path) -> u64 {
+    os::memory_bytes() / if os::is_in_memory(data_dir) { KEYS_MEMORY_PART_ON_TMPFS } else { KEYS_MEMORY_PART }
+}
 
 /// The possible number of clients, up to `wanted`.
 pub(crate) fn clients_max(wanted: u64, shards: u64) -> u64 {

@@ -1,6 +1,6 @@
 //! Settings that SIGHUP and CONFIG SET change at run time. Reading one costs a plain load.
 
-pub(crate) mod key_limits;
+pub mod key_limits;
 pub(crate) mod limits;
 pub(crate) mod machine;
 pub(crate) mod without_effect;

@@ -1,14 +1,16 @@
-//! What the log has for clients: replies, and the messages of scripts. All such messages pass the first shard, which keeps their order.
+//! What the log has for clients: replies, and the messages of scripts and transactions. All such messages pass the first shard, which keeps their order.
 
 use std::{rc::Rc, sync::Arc, time::Instant};
 
 use carillon_keys::{Applied, Keyspace, LogEvent, ScriptMessage};
 use carillon_mesh::PublishOptions;
+use carillon_proto::notice::Notice;
 
 use crate::{
     CloseReason, Node, Shard,
     command::{oversized, script},
-    observe::trail::Fact,
+    connection::Connection,
+    observe::{fill, trail::Fact},
     settings::key_limits,
     shard::inbox::{Envelope, Ticket},
 };
@@ -17,14 +19,21 @@ impl Node {
     /// Passes the result of a proposal to its connection. Messages are published even if that has ended: others may wait for them.
     pub(crate) fn answer_proposal(&self, ticket: Ticket, applied: Option<Applied>) {
         match applied {
-            Some(applied) if !applied.published.is_empty() => self.on_shard(0, move |first| {
-                let parts = first.publish_from_log(&applied.published, ticket);
-                // Not at the end of the turn: it must arrive before the results of these parts.
-                match ticket.shard() {
-                    0 => first.changed(ticket, Some(applied), parts),
-                    other => first.node.inboxes[other].push(Envelope::Changed(ticket, Some(applied), parts)),
-                }
-            }),
+            Some(mut applied) if !applied.published.is_empty() || applied.open_counts.is_some() => {
+                self.on_shard(0, move |first| {
+                    let open_counts = applied.open_counts.take();
+                    let parts =
+                        first.publish_from_log(&applied.published, ticket) + u32::from(open_counts.is_some());
+                    // Not at the end of the turn: it must arrive before the results of these parts.
+                    match ticket.shard() {
+                        0 => first.changed(ticket, Some(applied), parts),
+                        other => {
+                            first.node.inboxes[other].push(Envelope::Changed(ticket, Some(applied), parts));
+                        }
+                    }
+                    open_counts.into_iter().for_each(|reply| first.count_receivers(reply, ticket));
+                });
+            }
             applied => self.inboxes[ticket.shard()].push(Envelope::Changed(ticket, applied, 0)),
         }
     }
@@ -43,9 +52,8 @@ impl Shard {
 
     /// A proposal is applied. Its reply waits for this many parts of its messages.
     pub(super) fn changed(&self, ticket: Ticket, applied: Option<Applied>, parts: u32) {
-        let Ticket::Client { seat, client, number, .. } = ticket else { return };
-        let Some(connection) = self.connections.of_client(seat, client) else { return };
-        let Some(Applied { reply, published, is_replaced: false }) = applied else {
+        let Some((connection, number)) = self.request_of(ticket) else { return };
+        let Some(Applied { reply, published, is_replaced: false, .. }) = applied else {
             // The client would wait for ever. If the cause is a fence, that closes it first.
             self.check_gate();
             connection.drop_held_publishes();
@@ -56,7 +64,13 @@ impl Shard {
             });
         };
         for ScriptMessage { publish, .. } in &published {
-            script::note_published(self, &connection, publish);
+            if let Some(Notice::TooLong { kind, channel, bytes }) = Notice::of(publish.as_message()) {
+                oversized::note_message(self, &connection, (kind, channel), bytes);
+                continue;
+            }
+            if !publish.command.is_empty() {
+                script::note_published(self, &connection, publish);
+            }
             self.trails.borrow_mut().published(
                 &connection,
                 publish.as_message(),
@@ -65,6 +79,19 @@ impl Shard {
             );
         }
         connection.changed(self, number, reply, parts);
+    }
+
+    /// Gives a proposal the reply that has waited for its counts.
+    pub(super) fn answer(&self, ticket: Ticket, reply: Vec<u8>) {
+        if let Some((connection, number)) = self.request_of(ticket) {
+            connection.changed(self, number, reply, 0);
+        }
+    }
+
+    /// The connection of a ticket, and the number of its request.
+    fn request_of(&self, ticket: Ticket) -> Option<(Rc<Connection>, u64)> {
+        let Ticket::Client { seat, client, number, .. } = ticket else { return None };
+        Some((self.connections.of_client(seat, client)?, number))
     }
 
     /// Only on the first shard.
@@ -82,11 +109,10 @@ impl Shard {
             }
             LogEvent::Serving(last) => {
                 lacks_some(last);
+                self.receivers.borrow_mut().drop_open_replies();
                 let is_start = !self.has_served.replace(true);
                 if is_start {
-                    self.node
-                        .tasks
-                        .spawn_local_endless("evictions", key_limits::report(Arc::clone(&self.node)));
+                    self.node.tasks.spawn_local_endless("evictions", fill::watch(Arc::clone(&self.node)));
                 }
                 // The same process may have formed a new cluster.
                 if is_start || !self.node.keys.read(Keyspace::has_chosen_limits) {
@@ -113,17 +139,20 @@ impl Shard {
     fn publish_from_log(&self, messages: &[ScriptMessage], ticket: Ticket) -> u32 {
         let (plane, mut parts) = (self.plane.borrow().clone().filter(|_| self.node.is_member), 0);
         for ScriptMessage { publish, stamp } in messages {
-            let message = publish.as_message();
+            let (message, in_log) = (publish.as_message(), stamp.map(|stamp| stamp.number));
             if let (Some(plane), Some(stamp)) = (&plane, stamp) {
                 let is_own = matches!(ticket, Ticket::Client { .. });
                 self.stats().published.add(is_own.into());
                 parts += 1;
                 if plane.publish_from_log(message, *stamp, is_own, ticket) {
-                    self.deliver_here(message);
-                    parts += self.hand_to_shards(message, ticket);
+                    self.deliver_here(message, in_log);
+                    parts += self.hand_to_shards(message, in_log, ticket);
                 }
-            } else if oversized::admits(self, None, message) {
-                parts += self.publish(message, PublishOptions::default(), ticket).1;
+            } else {
+                let notice = oversized::notice_for(self, message);
+                let message = notice.as_deref().map_or(message, Notice::message);
+                self.stats().published.add(1);
+                parts += self.spread(message, in_log, PublishOptions::default(), ticket).1;
             }
         }
         self.note_awaited();

@@ -35,6 +35,8 @@ pub enum Ticket {
     },
     /// A message of a script whose client is at another node. Nobody waits.
     Log,
+    /// The receivers of a message of the log, for this place in the first shard's open replies.
+    Count(u64),
 }
 
 impl Ticket {
@@ -42,7 +44,7 @@ impl Ticket {
     pub(crate) fn shard(self) -> usize {
         match self {
             Self::Client { shard, .. } => shard,
-            Self::Peer { .. } | Self::Log => 0,
+            Self::Peer { .. } | Self::Log | Self::Count(_) => 0,
         }
     }
 }
@@ -52,8 +54,8 @@ pub(crate) type Action = Box<dyn FnOnce(&Rc<Shard>) + Send>;
 
 /// An entry of the queue.
 pub(crate) enum Envelope {
-    /// A message for the shard's subscribers. The shard answers with their number.
-    Deliver(OwnedMessage, Ticket),
+    /// A message for the shard's subscribers, with its number if it is from the log. The shard answers with the receivers.
+    Deliver(OwnedMessage, Option<u64>, Ticket),
     /// A message of a departed node, for connections that existed when it left.
     DeliverMissing(OwnedMessage, Instant),
     /// A message with its number, for connections that want numbers. They are already counted.

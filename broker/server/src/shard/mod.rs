@@ -13,6 +13,7 @@ pub(crate) mod large_requests;
 pub(crate) mod memory_account;
 pub(crate) mod pause;
 pub(crate) mod publish;
+mod receivers;
 mod rest;
 pub(crate) mod subscriptions_first;
 pub(crate) mod turn;
@@ -50,6 +51,7 @@ use crate::{
         inbox::Envelope,
         large_requests::LargeRequests,
         memory_account::MemoryAccount,
+        receivers::Receivers,
         rest::Pace,
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
         write::Written,
@@ -81,6 +83,7 @@ pub struct Shard {
     pub(crate) given_up: RefCell<Vec<(Seat, u64)>>,
     pub(crate) monitors: Monitors,
     pub(crate) trails: RefCell<Trails>,
+    receivers: RefCell<Receivers>,
     /// Memory of connections outside of the hub.
     pub(crate) memory_account: MemoryAccount,
     pub(crate) large_requests: LargeRequests,
@@ -147,6 +150,7 @@ impl Shard {
             given_up: RefCell::default(),
             monitors: Monitors::default(),
             trails: RefCell::new(Trails::new(&node.settings)),
+            receivers: RefCell::default(),
             memory_account: MemoryAccount::default(),
             large_requests: LargeRequests::default(),
             outgoing: RefCell::new((0..node.settings.shards).map(|_| Vec::new()).collect()),
@@ -312,8 +316,8 @@ impl Shard {
 
     fn open(self: &Rc<Self>, envelope: Envelope) {
         match envelope {
-            Envelope::Deliver(message, ticket) => {
-                let receivers = self.deliver_here(message.as_message());
+            Envelope::Deliver(message, in_log, ticket) => {
+                let receivers = self.deliver_here(message.as_message(), in_log);
                 let answer = Envelope::Delivered(ticket, receivers, self.backpressure.take());
                 self.outgoing.borrow_mut()[ticket.shard()].push(answer);
             }

@@ -10,12 +10,15 @@ use carillon_hub::{Message, OwnedMessage, Seat};
 use carillon_mesh::{
     ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions, SavedHistory,
 };
-use carillon_proto::position::{Label, Position, Stamp};
+use carillon_proto::{
+    notice::Notice,
+    position::{Label, Position, Stamp},
+};
 use carillon_system::Tasks;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    Node, Shard,
+    CloseReason, Node, Shard,
     shard::inbox::{Envelope, Ticket},
 };
 
@@ -50,12 +53,24 @@ impl Shard {
         options: PublishOptions,
         ticket: Ticket,
     ) -> (u64, u32) {
-        let receivers = self.deliver_here(message);
         self.stats().published.add(1);
+        self.spread(message, None, options, ticket)
+    }
+
+    /// The same without counting it as published, and with its number if it is from the log of a single node.
+    #[inline]
+    pub(super) fn spread(
+        &self,
+        message: Message<'_>,
+        in_log: Option<u64>,
+        options: PublishOptions,
+        ticket: Ticket,
+    ) -> (u64, u32) {
+        let receivers = self.deliver_here(message, in_log);
         if !options.is_patient {
             self.note_awaited();
         }
-        let mut parts = self.hand_to_shards(message, ticket);
+        let mut parts = self.hand_to_shards(message, in_log, ticket);
         if self.node.has_plane.load(Ordering::Relaxed) {
             parts += 1;
             self.hand_to_nodes(message, options, ticket);
@@ -63,15 +78,44 @@ impl Shard {
         (receivers, parts)
     }
 
-    /// Delivers a message to this shard's subscribers and returns their number.
-    pub(crate) fn deliver_here(&self, message: Message<'_>) -> u64 {
-        let receivers = self.hub.borrow_mut().publish(message);
-        self.note_delivered(receivers, message.payload);
-        self.note_backlog(message.payload.len());
+    /// Delivers a message to this shard's subscribers and returns their number. `in_log` is its number, if it is from the log.
+    pub(crate) fn deliver_here(&self, message: Message<'_>, in_log: Option<u64>) -> u64 {
+        let receivers = if let Some(notice) = Notice::of(message) {
+            self.take_notice(notice)
+        } else {
+            let receivers = self.hub.borrow_mut().publish(message);
+            self.note_delivered(receivers, message.payload);
+            self.note_backlog(message.payload.len());
+            receivers
+        };
+        if let Some(number) = in_log {
+            self.receivers.borrow_mut().remember(number, receivers);
+        }
         receivers
     }
 
+    /// Returns the receivers of the message that a notice is about.
+    #[cold]
+    pub(crate) fn take_notice(&self, notice: Notice<'_>) -> u64 {
+        match notice {
+            Notice::Count(message) => self.receivers.borrow().of(message),
+            Notice::TooLong { kind, channel, .. } => {
+                let seats = self.hub.borrow().hearing(kind, channel);
+                for connection in seats.iter().filter_map(|seat| self.connections.get(*seat)) {
+                    // No later message or position may pass the hole.
+                    self.hub.borrow_mut().silence(connection.seat);
+                    connection.close(CloseReason::MessageTooLong);
+                }
+                seats.len() as u64
+            }
+        }
+    }
+
     pub(crate) fn deliver_missing_here(&self, message: Message<'_>, by: Instant) {
+        if let Some(notice) = Notice::of(message) {
+            self.take_notice(notice);
+            return;
+        }
         let was_there = |seat: Seat| {
             self.connections.get(seat).is_none_or(|connection| connection.state.borrow().connected <= by)
         };
@@ -95,6 +139,7 @@ impl Shard {
             }
             // The next acknowledgement tells the node of its client.
             Ticket::Log => until.into_iter().for_each(|until| self.backpressure.add_until(until)),
+            Ticket::Count(place) => self.add_receivers(place, receivers, 0),
             Ticket::Peer { slot, number } => {
                 until.into_iter().for_each(|until| self.backpressure.add_until(until));
                 if let Some(plane) = &*self.plane.borrow() {
@@ -119,7 +164,7 @@ impl Shard {
         &self.node
     }
 
-    pub(super) fn hand_to_shards(&self, message: Message<'_>, ticket: Ticket) -> u32 {
+    pub(super) fn hand_to_shards(&self, message: Message<'_>, in_log: Option<u64>, ticket: Ticket) -> u32 {
         if self.node.settings.shards == 1 {
             return 0;
         }
@@ -131,7 +176,7 @@ impl Shard {
         let mut outgoing = self.outgoing.borrow_mut();
         for (shard, batch) in outgoing.iter_mut().enumerate() {
             if others & (1 << shard) != 0 {
-                batch.push(Envelope::Deliver(message.clone(), ticket));
+                batch.push(Envelope::Deliver(message.clone(), in_log, ticket));
             }
         }
         self.schedule_flush();
@@ -181,8 +226,12 @@ impl Shard {
 impl FirstShard for Shard {
     type Ticket = Ticket;
 
-    fn deliver(&self, message: Message<'_>, slot: u64, number: u64) -> (u64, u32) {
-        (self.deliver_here(message), self.hand_to_shards(message, Ticket::Peer { slot, number }))
+    fn deliver(&self, message: Message<'_>, stamp: Stamp, slot: u64, number: u64) -> (u64, u32) {
+        let in_log = stamp.origin.is_log().then_some(stamp.number);
+        (
+            self.deliver_here(message, in_log),
+            self.hand_to_shards(message, in_log, Ticket::Peer { slot, number }),
+        )
     }
 
     /// `by` is the time at which this node installed the view without the departed one. The lease of that
@@ -190,7 +239,7 @@ impl FirstShard for Shard {
     /// have received the message from that node, and must not get it again.
     fn deliver_missing(&self, message: Message<'_>, by: Instant) {
         self.deliver_missing_here(message, by);
-        let interested = self.node.directory.interested(message.kind, message.channel) & !(1 << self.index);
+        let interested = self.others_for(message);
         if interested == 0 {
             return;
         }
@@ -305,7 +354,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        CloseReason, NodeSettings,
+        NodeSettings,
         transport::{Ends, SocketKind},
     };
 
@@ -365,7 +414,8 @@ mod tests {
         let mut late = [subscribe("SUBSCRIBE", "c"), subscribe("SUBSCRIBE", "c")];
         node.on_shard(0, move |shard| {
             shard.deliver_missing(Message::new(b"c", b"old"), by);
-            shard.deliver(Message::new(b"c", b"new"), 0, 1);
+            shard.deliver_here(Message::new(b"c", b"new"), None);
+            shard.hand_to_shards(Message::new(b"c", b"new"), None, Ticket::Log);
         });
         let message = |payload: &str| format!("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$3\r\n{payload}\r\n");
         for client in &mut early {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use carillon_hub::Message;
 use carillon_mesh::Nanos;
+use carillon_proto::notice::Notice;
 use carillon_system::clock;
 
 use crate::{Shard, subscriptions::directory::ShardSet};
@@ -51,6 +52,11 @@ impl Shard {
 
     /// The other shards that have a subscriber of a message, or may be about to.
     pub(super) fn others_for(&self, message: Message<'_>) -> ShardSet {
-        self.node.directory.interested(message.kind, message.channel) & !(1 << self.index) | self.unsure.get()
+        let interested = if Notice::of(message).is_some() {
+            u64::MAX.unbounded_shr(u64::BITS - self.node.settings.shards as u32)
+        } else {
+            self.node.directory.interested(message.kind, message.channel)
+        };
+        interested & !(1 << self.index) | self.unsure.get()
     }
 }

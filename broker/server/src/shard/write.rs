@@ -137,7 +137,7 @@ mod tests {
             node.on_shard(0, move |shard| {
                 let mut payload = vec![0; 32 * 1024];
                 let turns = (0..2048).try_for_each(|turn| {
-                    shard.deliver_here(Message::new(b"c", &payload));
+                    shard.deliver_here(Message::new(b"c", &payload), None);
                     shard.flush(&mut Vec::new());
                     // The client begins to read when it is 16 MiB behind, and then keeps the pace.
                     if turn < 512 { Ok(()) } else { client.read_exact(&mut payload) }
@@ -157,7 +157,7 @@ mod tests {
             let (sender, in_one_turn) = mpsc::channel();
             node.on_shard(0, move |shard| {
                 let before = shard.stats().output_bytes.get();
-                shard.deliver_here(Message::new(b"c", &payload));
+                shard.deliver_here(Message::new(b"c", &payload), None);
                 shard.flush(&mut Vec::new());
                 sender.send(shard.stats().output_bytes.get() - before).unwrap();
             });

@@ -34,6 +34,13 @@ pub fn frees_blocks_in_parts(file: &std::fs::File) -> bool {
     !rustix::fs::fstatfs(file).is_ok_and(|volume| i128::from(volume.f_type) == BTRFS)
 }
 
+/// Whether the files of a folder take memory, and count towards the limit of their container.
+pub fn is_in_memory(folder: &std::path::Path) -> bool {
+    /// `TMPFS_MAGIC` of statfs(2).
+    const TMPFS: i128 = 0x0102_1994;
+    rustix::fs::statfs(folder).is_ok_and(|volume| i128::from(volume.f_type) == TMPFS)
+}
+
 /// The same tests for this system's code and for the portable code.
 #[cfg(test)]
 mod tests {

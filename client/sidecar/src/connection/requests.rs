@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
     incident::{Detour, Incident},
-    limits::CHANGE_BYTES_MAX,
-    resp::{Encoder, Fields, Protocol, ProtocolError, Request, RequestDecoder},
+    oversized::{self, Substitute},
+    resp::{Encoder, Fields, Protocol, ProtocolError, RequestDecoder},
 };
 use carillon_session::{CloseReason, Command, Kind, Session, Subscriptions, encode, shown};
 use tokio::time::Instant;
@@ -116,7 +116,9 @@ impl Requests {
         session: &Session,
         now: Instant,
     ) -> Result<usize, ProtocolError> {
-        let Some((request, len)) = self.decoder.decode(input)? else { return self.skip(input, sidecar) };
+        let Some((request, len)) = self.decoder.decode(input)? else {
+            return self.skip(input, sidecar, session);
+        };
         if request.is_empty() {
             return Ok(len);
         }
@@ -180,13 +182,13 @@ impl Requests {
     }
 
     /// Answers a request with an argument above the limit as a node does, and skips it.
-    fn skip(&mut self, input: &[u8], sidecar: &Sidecar) -> Result<usize, ProtocolError> {
+    fn skip(&mut self, input: &[u8], sidecar: &Sidecar, session: &Session) -> Result<usize, ProtocolError> {
         if let Some((begun, bytes)) = self.decoder.oversized(input) {
             let bytes_max = self.argument_bytes_max;
             let spec = begun.get(0).and_then(command::find);
             // Other commands can have a password there.
             let name =
-                begun.get(1).filter(|_| spec.is_some_and(|spec| spec.publishes() || spec.writes_value));
+                begun.get(1).filter(|_| spec.is_some_and(|spec| spec.publishes() || spec.changes_keys()));
             tracing::warn!(
                 command = begun.get(0).map(shown),
                 name = name.map(shown),
@@ -194,18 +196,17 @@ impl Requests {
                 bytes_max,
                 "dropped an argument that is too long; raise --payload-bytes-max"
             );
-            let spec = spec.filter(|_| self.transaction.is_none());
             let is_at_nodes = sidecar.redis.is_none()
                 || sidecar.node_keys.as_ref().zip(name).is_some_and(|(keys, key)| keys.contains(key));
-            let command = if spec.is_some_and(CommandSpec::publishes) {
-                Command::answered(":0\r\n")
-            } else if is_at_nodes && spec.is_some_and(|spec| spec.writes_value) {
-                with_evicted_value(begun)
-            } else {
-                let text = format!(
-                    "ERR argument of {bytes} bytes, above the limit of {bytes_max} (payload-bytes-max)"
-                );
-                refused(encoded(&text), self.transaction.is_some())
+            let command = match Substitute::of(begun, bytes).filter(|_| self.transaction.is_none()) {
+                Some(notice @ Substitute::Notice(_)) => Command::of(notice.request().as_request()).0,
+                Some(removal) if is_at_nodes => Command::of(removal.request().as_request()).0,
+                _ => {
+                    if spec.is_some_and(CommandSpec::changes_keys) {
+                        sidecar.note(Incident::LongArgument, self.pod.ip, session.identity.name());
+                    }
+                    refused(encoded(&oversized::error(bytes, bytes_max)), self.transaction.is_some())
+                }
             };
             self.next = Some((command, Route::NodeKeys));
         }
@@ -300,13 +301,6 @@ fn claims_next(keys: &NodeKeys, input: &[u8]) -> Option<bool> {
             Some(words.aggregate().and(words.bulk()).and(words.bulk()).is_some_and(|key| keys.contains(key)))
         }
     }
-}
-
-/// Completes a command with a value that every node evicts at once. It gets the usual reply: an error would end a Socket.IO server.
-fn with_evicted_value(begun: Request<'_>) -> Command {
-    let value = vec![0; CHANGE_BYTES_MAX + 1];
-    let args: Vec<_> = begun.args(0).chain([&value[..]]).collect();
-    Command::new(encode(&args), Kind::Change)
 }
 
 /// A command that gets this error. In a transaction the server must reject something, too, so that EXEC fails.

@@ -153,11 +153,14 @@ fn an_argument_above_the_limit_is_answered_as_at_a_node() {
 }
 
 #[test]
-fn a_value_above_the_limit_is_evicted_without_an_error() {
-    let (_node, sidecar) = start(&["--payload-bytes-max", "1024"]);
+fn a_value_above_the_limit_is_refused_and_reported() {
+    let (node, sidecar) = start(&["--payload-bytes-max", "1024"]);
     let long = "x".repeat(100_000);
     let requests = format!("set k old;set k {long} px 1000000;get k;xadd s 1-1 data {long};xlen s");
-    assert_eq!(Wire::connect(sidecar.addr).say(&requests), "OK;OK;null;1-1;0");
+    let refused = "ERR argument of 100000 bytes, above the limit of 1024 (payload-bytes-max)";
+    assert_eq!(Wire::connect(sidecar.addr).say(&requests), format!("OK;{refused};old;{refused};0"));
+    let is_counted = || (node.metric("carillon_key_changes_refused_total") > 0.0).then_some(());
+    eventually(PATIENCE, is_counted).expect("the node raises the alert");
 }
 
 #[test]

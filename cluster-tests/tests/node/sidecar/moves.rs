@@ -118,9 +118,9 @@ fn a_command_that_the_log_does_not_record_never_runs_twice() {
     client.tell("multi;incr n;publish a 1;exec;acl setuser app;set done 1");
     wait_for(&mut direct, "get done", "1");
     stage.cable.cut();
-    assert_eq!(client.hear(6), format!("OK;QUEUED;QUEUED;{UNKNOWN};{UNKNOWN};OK"));
+    assert_eq!(client.hear(6), format!("OK;QUEUED;QUEUED;1 0;{UNKNOWN};OK"));
     assert_eq!(client.say("get n"), "1");
-    assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 2.0);
+    assert!(stage.sidecar.metric("carillon_sidecar_unknown_outcomes_total") >= 1.0);
 }
 
 #[test]

@@ -17,7 +17,7 @@ patches:
           name: data
           emptyDir:
             medium: Memory
-            # Counts towards the pod's memory. Full streams need up to 150 MiB.
+            # Counts towards the pod's memory. The default limits for keys are lower here.
             sizeLimit: 512Mi
       - op: add
         path: /spec/template/spec/containers/0/env/-

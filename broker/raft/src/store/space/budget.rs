@@ -3,6 +3,8 @@
 //! Only a snapshot makes the log shorter, and it is written before the previous one goes. The keys therefore get a third of the space, the next
 //! snapshot a third, and the log the rest.
 
+use carillon_proto::limits::CHANGE_BYTES_MAX;
+
 pub(super) const MIB: u64 = 1024 * 1024;
 
 const PARTS: u64 = 3;
@@ -16,8 +18,8 @@ const LAST_FLOOR: u64 = 5 * MIB / 2;
 /// Space for the log, however few keys fit.
 const LOG_BYTES_MIN: u64 = 4 * MIB;
 
-/// What a node with keys reserves for changes that it accepts before it notices that the volume is full. The largest one has 16 MiB.
-const UNDER_WAY_BYTES: u64 = 24 * MIB;
+/// What a node with keys reserves for changes that it accepts before it notices that the volume is full.
+const UNDER_WAY_BYTES: u64 = CHANGE_BYTES_MAX as u64 + 8 * MIB;
 
 /// A snapshot must free at least this much.
 const FREED_BYTES_MIN: u64 = MIB / 2;

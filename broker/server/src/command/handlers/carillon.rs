@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use crate::{
     access,
     command::dispatch::{Call, Flow, Received},
+    command::oversized,
     observe::label::LABEL_BYTES_MAX,
     resume::{
         relay::{self, Relay},
@@ -187,6 +188,12 @@ pub(super) fn host(call: &Call<'_>) -> Flow {
     let reports = call.request.args(3).take(Incident::ALL.len()).filter_map(Incident::of_label);
     for kind in reports.filter(|kind| kind.is_for_sidecars()) {
         node.incidents.note(kind, call.connection, "");
+        if kind == Incident::LongArgument {
+            oversized::note_refusal(
+                call.shard,
+                "a value is above the limit of a sidecar (payload-bytes-max)",
+            );
+        }
     }
     call.ok()
 }

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use carillon_acl::DEFAULT;
-use carillon_config::{Given, Kind, OUTBOX_LIMIT, Row, Settings, TABLE, Value, parse_redis_bytes};
+use carillon_config::{
+    Given, Kind, OUTBOX_LIMIT, Row, Settings, StringsWhenFull, TABLE, Value, parse_redis_bytes,
+};
 use carillon_hub::Glob;
-use carillon_keys::ChosenLimits;
+use carillon_keys::{ChosenLimits, WhenFull};
 use carillon_proto::resp::{Encoder, parse_integer};
 use tracing::level_filters::LevelFilter;
 
@@ -16,26 +18,22 @@ use crate::{
         dispatch::{Call, Flow},
         handlers::client::{encoded, on_every_shard},
     },
-    settings::{
-        LiveSettings, OUTBOX_CLASSES,
-        key_limits::{self, EVICT, REFUSE},
-        without_effect,
-    },
+    settings::{LiveSettings, OUTBOX_CLASSES, key_limits, without_effect},
 };
 
 /// Redis's names for the node's settings, with their current values.
 fn settings(node: &Node) -> Vec<(&'static str, String)> {
     let live = &node.settings.live;
-    let current = live.current();
+    let (current, (limits, when_full)) = (live.current(), node.keys.limits());
     let rows = TABLE.iter().filter(|row| row.redis != Some(OUTBOX_LIMIT));
     let rows = rows.filter_map(|row| {
         // The machine may allow less than the setting.
         let value = match row.redis? {
             "maxclients" => live.clients_max.get().to_string(),
             "maxmemory-clients" => live.limits.clients_bytes.get().to_string(),
-            "maxmemory" => node.keys.read(|keys| keys.limits().string_bytes_max.to_string()),
-            "maxmemory-streams" => node.keys.read(|keys| keys.limits().stream_bytes_max.to_string()),
-            "maxmemory-policy" => node.keys.read(key_limits::policy).to_owned(),
+            "maxmemory" => limits.string_bytes_max.to_string(),
+            "maxmemory-streams" => limits.stream_bytes_max.to_string(),
+            "maxmemory-policy" => key_limits::setting_for(when_full).policy().to_owned(),
             _ => redis_value(row, &current),
         };
         Some((row.redis?, value))
@@ -152,6 +150,11 @@ pub(super) fn set(call: &Call<'_>) -> Flow {
         let name = if limits.string_bytes_max.is_some() { "maxmemory" } else { "maxmemory-streams" };
         return fail(call, name, &reason);
     }
+    if limits.when_full() != WhenFull::Refuse
+        && let Err(reason) = key_limits::check_upgraded(node, "another policy")
+    {
+        return fail(call, "maxmemory-policy", &reason);
+    }
     if password.is_none() && limits == ChosenLimits::default() {
         wanted.apply_and_tell(node, client, &addr);
         return call.ok();
@@ -159,7 +162,9 @@ pub(super) fn set(call: &Call<'_>) -> Flow {
     let (node, protocol) = (Arc::clone(node), call.connection.state.borrow().protocol);
     Flow::defer(async move {
         let set = async {
-            key_limits::change(&node, limits).await.map_err(|reason| failure("maxmemory", &reason))?;
+            if limits != ChosenLimits::default() {
+                key_limits::change(&node, limits).await.map_err(|reason| failure("maxmemory", &reason))?;
+            }
             if let Some(password) = password {
                 set_password(&node, &password).await.map_err(|reason| failure("requirepass", &reason))?;
             }
@@ -292,11 +297,10 @@ fn parse(row: &Row, value: &[u8]) -> Result<Value, String> {
     }
     match row.kind {
         _ if row.redis == Some("maxmemory-policy") => {
-            match &*String::from_utf8_lossy(value).to_ascii_lowercase() {
-                EVICT => Ok(Value::Text("evict".to_owned())),
-                REFUSE => Ok(Value::Text("refuse".to_owned())),
-                _ => Err(format!("argument(s) must be one of the following: {EVICT}, {REFUSE}")),
-            }
+            let policy = String::from_utf8_lossy(value).to_ascii_lowercase();
+            let choice = StringsWhenFull::of_policy(&policy).filter(|choice| choice.policy() == policy);
+            let allowed = "argument(s) must be one of the following: noeviction, allkeys-lrm, volatile-lrm";
+            choice.map(|choice| Value::Text(choice.to_string())).ok_or_else(|| allowed.to_owned())
         }
         Kind::Number { min, max } => parse_number(value, min, max).map(Value::Number),
         Kind::Bytes { min, max } => {

@@ -88,14 +88,12 @@ fn clients(node: &Node, text: &mut String) {
 
 fn memory(node: &Node, text: &mut String) {
     resident_memory(text);
-    node.keys.read(|keys| {
-        let (strings, streams) = keys.bytes_by_type();
-        field(text, "used_memory_strings", strings);
-        field(text, "used_memory_streams", streams);
-        field(text, "maxmemory", keys.limits().string_bytes_max);
-        field(text, "maxmemory_streams", keys.limits().stream_bytes_max);
-        field(text, "maxmemory_policy", key_limits::policy(keys));
-    });
+    let [(_, strings, strings_max), (_, streams, streams_max)] = node.fill();
+    field(text, "used_memory_strings", strings);
+    field(text, "used_memory_streams", streams);
+    field(text, "maxmemory", strings_max);
+    field(text, "maxmemory_streams", streams_max);
+    field(text, "maxmemory_policy", key_limits::setting_for(node.keys.limits().1).policy());
 }
 
 fn persistence(_: &Node, text: &mut String) {

@@ -10,20 +10,23 @@ mod info;
 pub(crate) mod keys;
 mod maintenance;
 mod pubsub;
-mod script;
+pub(crate) mod script;
 mod sentinel;
 mod session;
 mod subscribe;
 mod transaction;
 
 use carillon_hub::{ChannelKind, Message, SubscriptionKind as Kind};
-use carillon_proto::command::CommandId as Id;
+use carillon_proto::{command::CommandId as Id, notice::Notice};
 
 pub(crate) use crate::command::handlers::carillon::confirm_replies;
 pub(crate) use crate::command::handlers::client::{describe as describe_client, encoded};
 pub(crate) use crate::command::handlers::sentinel::run as run_on_sentinel_port;
 
-use crate::command::dispatch::{Call, Flow};
+use crate::command::{
+    dispatch::{Call, Flow},
+    oversized,
+};
 
 /// Runs a command with the right number of arguments.
 pub(crate) fn run(call: &Call<'_>) -> Flow {
@@ -119,10 +122,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::Unwatch => transaction::unwatch(call),
         Id::Monitor => session::monitor(call),
         Id::Shutdown => session::shutdown(call),
-        Id::Eval => script::eval(call, false),
-        Id::EvalRo => script::eval(call, true),
-        Id::Evalsha => script::evalsha(call, false),
-        Id::EvalshaRo => script::evalsha(call, true),
+        Id::Eval | Id::EvalRo | Id::Evalsha | Id::EvalshaRo => script::eval(call),
         Id::ScriptExists => script::script_exists(call),
         Id::ScriptFlush => script::script_flush(call),
         Id::ScriptKill => call.error("NOTBUSY No scripts in execution right now."),
@@ -156,6 +156,9 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
 /// return an error, because it would end a Socket.IO server.
 fn publish(call: &Call<'_>, kind: ChannelKind) -> Flow {
     let message = Message { kind, channel: call.arg(1), payload: call.arg(2) };
+    if let Some(Notice::TooLong { kind, channel, bytes }) = Notice::of(message) {
+        return oversized::publish(call, message, (kind, channel), bytes);
+    }
     call.connection.publish(call.shard, message, call.publication);
     Flow::Continue
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_keys::NOSCRIPT;
-use carillon_proto::resp::parse_integer;
+use carillon_proto::{command::CommandId as Id, resp::parse_integer};
 use carillon_script::Script;
 
 use crate::{
@@ -19,37 +19,28 @@ use crate::{
 /// Length of a script's digest.
 const DIGEST_LEN: usize = 40;
 
-/// EVAL and `EVAL_RO`.
-pub(super) fn eval(call: &Call<'_>, is_read_only: bool) -> Flow {
-    let (keys, args) = match arguments(call) {
-        Ok(arguments) => arguments,
-        Err(text) => return call.error(text),
-    };
-    match load(call, 1) {
-        Ok(script) => Flow::Script(Wanted { source: Source::Known(script), keys, args, is_read_only }),
-        Err(text) => call.error(text),
-    }
+/// EVAL, EVALSHA, and their forms that only read.
+pub(super) fn eval(call: &Call<'_>) -> Flow {
+    wanted(call).map_or_else(|text| call.error(text), Flow::Script)
 }
 
-/// EVALSHA and `EVALSHA_RO`.
-pub(super) fn evalsha(call: &Call<'_>, is_read_only: bool) -> Flow {
-    let digest = match std::str::from_utf8(call.arg(1)) {
-        Ok(digest) if digest.len() == DIGEST_LEN => digest,
-        _ => return call.error(NOSCRIPT),
+/// The script of such a command with its arguments, or the error.
+pub(crate) fn wanted(call: &Call<'_>) -> Result<Wanted, String> {
+    let digest = match (call.spec.id, std::str::from_utf8(call.arg(1))) {
+        (Id::Eval | Id::EvalRo, _) => None,
+        (_, Ok(digest)) if digest.len() == DIGEST_LEN => Some(digest),
+        _ => return Err(NOSCRIPT.to_owned()),
     };
-    let (keys, args) = match arguments(call) {
-        Ok(arguments) => arguments,
-        Err(text) => return call.error(text),
+    let (keys, args) = arguments(call)?;
+    let is_alone =
+        || call.shard.node.census.get().is_none() && call.connection.state.borrow().movable.is_none();
+    let source = match digest.map(|digest| (digest, find(call, digest))) {
+        None => Source::Known(load(call, 1)?),
+        Some((_, Some(script))) => Source::Known(script),
+        Some((_, None)) if is_alone() => return Err(NOSCRIPT.to_owned()),
+        Some((digest, None)) => Source::Unknown(digest.to_owned()),
     };
-    let node = &call.shard.node;
-    let source = match find(call, digest) {
-        Some(script) => Source::Known(script),
-        None if node.census.get().is_none() && call.connection.state.borrow().movable.is_none() => {
-            return call.error(NOSCRIPT);
-        }
-        None => Source::Unknown(digest.to_owned()),
-    };
-    Flow::Script(Wanted { source, keys, args, is_read_only })
+    Ok(Wanted { source, keys, args, is_read_only: matches!(call.spec.id, Id::EvalRo | Id::EvalshaRo) })
 }
 
 pub(super) fn script_load(call: &Call<'_>) -> Flow {

@@ -1,10 +1,13 @@
 //! What is removed when keys need more memory than the limits allow. All nodes remove the same.
 
-mod first_rules;
-
-use crate::{Keyspace, Rules, orders::lengths::kept_bytes_max, stream::Stream};
+use super::{OldOrders, lengths::kept_bytes_max};
+use crate::{Keyspace, Rules, stream::Stream};
 
 impl Keyspace {
+    fn old_orders(&mut self) -> &OldOrders {
+        self.orders().old.as_ref().expect("keys have them until the fifth rules")
+    }
+
     /// Removes what exceeds the limits, and no more. The time depends on what it removes, not on what stays.
     pub(crate) fn keep_limits(&mut self) {
         if self.rules == Rules::First {
@@ -16,22 +19,22 @@ impl Keyspace {
         let limits = self.limits;
         while self.sizes.string_bytes > limits.string_bytes_max
             && !self.refuses_strings()
-            && let Some(next) = self.orders().strings.next()
+            && let Some(next) = self.old_orders().strings.next()
         {
             self.evicted.strings += self.remove_all(&[next]);
         }
         while self.sizes.streams > limits.streams_max
-            && let Some(next) = self.orders().streams.oldest()
+            && let Some(next) = self.old_orders().streams.oldest()
         {
             self.evicted.streams += self.remove_all(&[next]);
         }
-        let stream_bytes_max = self.stream_bytes_max();
-        if self.is_restricted() && self.sizes.stream_bytes > stream_bytes_max {
+        let stream_bytes_max = self.old_stream_bytes_max();
+        if self.capacity.is_some() && self.sizes.stream_bytes > stream_bytes_max {
             self.evict_new_entry_above(kept_bytes_max(stream_bytes_max));
         }
         while self.sizes.stream_bytes > stream_bytes_max {
             let excess = self.sizes.stream_bytes - stream_bytes_max;
-            let streams = &self.orders().streams;
+            let streams = &self.old_orders().streams;
             if let Some(next) = streams.without_room(stream_bytes_max) {
                 self.evicted.streams += self.remove_all(&[next]);
                 continue;
@@ -51,7 +54,7 @@ impl Keyspace {
 
     /// An entry that exceeds what the capacity leaves to the streams would remove all of them, and then itself.
     fn evict_new_entry_above(&mut self, bytes_max: usize) {
-        let Some(&changed) = self.orders().streams.all.last() else { return };
+        let Some(&changed) = self.old_orders().streams.all.last() else { return };
         let is_evicted = self.edit_stream(changed, |stream| {
             let too_long = stream.last_entry().filter(|(_, fields)| fields.len() > bytes_max);
             too_long.map(|(id, _)| id).is_some_and(|id| stream.delete(id))
@@ -63,12 +66,12 @@ impl Keyspace {
     fn evict_what_cannot_fit(&mut self) {
         while self.sizes.string_bytes > self.limits.string_bytes_max
             && !self.refuses_strings()
-            && let Some(next) = self.orders().strings.too_long()
+            && let Some(next) = self.old_orders().strings.too_long()
         {
             self.evicted.strings += self.remove_all(&[next]);
         }
         while self.sizes.stream_bytes > self.limits.stream_bytes_max
-            && let Some(&next) = self.orders().streams.too_long.first()
+            && let Some(&next) = self.old_orders().streams.too_long.first()
         {
             let delete_newest = |stream: &mut Stream| {
                 stream.last_entry().map(|(id, _)| id).is_some_and(|id| stream.delete(id))
@@ -84,10 +87,16 @@ impl Keyspace {
 
 #[cfg(test)]
 mod tests {
-    use crate::{KeyLimits, Keyspace};
+    use crate::{KeyLimits, Keyspace, Rules};
 
     const LIMITS: KeyLimits =
         KeyLimits { stream_bytes_max: 100_000, string_bytes_max: 10_000, streams_max: 32 };
+
+    fn by_fourth_rules(limits: KeyLimits) -> Keyspace {
+        let mut keys = Keyspace::new(limits);
+        keys.rules = Rules::Fourth;
+        keys
+    }
 
     fn text(len: usize) -> String {
         "x".repeat(len)
@@ -95,7 +104,7 @@ mod tests {
 
     #[test]
     fn a_value_above_the_limit_evicts_only_itself() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         keys.advance(1);
         for number in 0..5 {
             keys.ask(&format!("xadd s{number} * f v"));
@@ -108,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_limits_hold() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         for number in 1..500 {
             keys.advance(number);
             keys.ask(&format!("xadd s{} * field {}", number % 40, text(500)));
@@ -125,7 +134,7 @@ mod tests {
     /// All of the excess once came out of a single stream, which then lost entries that nobody had read.
     #[test]
     fn similar_streams_lose_their_oldest_entries_and_keep_the_newest() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         for number in 1..2000 {
             keys.advance(number);
             let stream = format!("s{}", number % 20);
@@ -142,7 +151,7 @@ mod tests {
     /// A large entry must reach the readers of its stream although all other streams are small.
     #[test]
     fn a_new_large_entry_stays() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         (0..400).for_each(|number| drop(keys.ask(&format!("xadd s{} * f {}", number % 30, text(300)))));
         keys.ask(&format!("xadd large * f {}", text(40_000)));
         assert_eq!(keys.ask("xlen large"), ":1\\r\\n");
@@ -152,7 +161,7 @@ mod tests {
     /// With several streams, two files in a chat removed all other streams.
     #[test]
     fn large_new_entries_do_not_remove_other_streams() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         (0..20).for_each(|number| drop(keys.ask(&format!("xadd s{number} * f v"))));
         for file in ["a", "b", "c"] {
             keys.ask(&format!("xadd {file} * f {}", text(35_000)));
@@ -165,7 +174,7 @@ mod tests {
     /// Names count for the limit, but only entries were removed: then every stream lost all of its entries at once.
     #[test]
     fn long_names_do_not_empty_other_streams() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         (0..5).for_each(|number| drop(keys.ask(&format!("xadd {number}{} maxlen 0 * f v", text(20_000)))));
         keys.ask("xadd s * f v");
         assert_eq!(keys.ask("xlen s"), ":1\\r\\n");
@@ -175,7 +184,7 @@ mod tests {
     /// Two clients could get the same lock, because strings with an early deadline went first.
     #[test]
     fn locks_outlive_sessions() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         keys.advance(1);
         keys.ask("set lock a nx px 10000");
         for number in 0..200 {
@@ -187,7 +196,7 @@ mod tests {
 
     #[test]
     fn strings_that_stay_and_those_with_a_deadline_do_not_remove_each_other() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         keys.advance(1);
         keys.ask(&format!("set document {}", text(3000)));
         (0..50).for_each(|number| drop(keys.ask(&format!("set session{number} {} px 9000", text(500)))));
@@ -198,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_new_string_stays() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         keys.advance(1);
         (0..8).for_each(|number| drop(keys.ask(&format!("set session{number} {} px 9000", text(500)))));
         keys.ask(&format!("set document {}", text(4900)));
@@ -210,7 +219,7 @@ mod tests {
     /// Two strings of 4 MB removed the sessions of all other users.
     #[test]
     fn a_few_long_strings_do_not_remove_sessions() {
-        let mut keys = Keyspace::new(KeyLimits { string_bytes_max: 1 << 20, ..LIMITS });
+        let mut keys = by_fourth_rules(KeyLimits { string_bytes_max: 1 << 20, ..LIMITS });
         keys.advance(1);
         (0..1000).for_each(|number| drop(keys.ask(&format!("set session{number} {} px 9000", text(300)))));
         for number in 0..20 {
@@ -227,7 +236,7 @@ mod tests {
         let script = "for i=1,9000 do redis.call('xadd',KEYS[1],'*','f',ARGV[1]) end";
         let args = ["eval", script, "1", "s", &text(1_000_000)]
             .map(|arg| bytes::Bytes::copy_from_slice(arg.as_bytes()));
-        let mut keys = Keyspace::new(KeyLimits { stream_bytes_max: 1 << 20, ..LIMITS });
+        let mut keys = by_fourth_rules(KeyLimits { stream_bytes_max: 1 << 20, ..LIMITS });
         let reply = keys.ask_with(&args);
         assert!(reply.starts_with("-ERR not executed"), "{reply}");
         assert!(keys.counts().evicted.entries < 60);
@@ -236,7 +245,7 @@ mod tests {
     /// For an hour, no key expired after a leader's clock had been an hour ahead.
     #[test]
     fn keys_expire_in_time_after_a_wrong_clock_was_corrected() {
-        let mut keys = Keyspace::new(LIMITS);
+        let mut keys = by_fourth_rules(LIMITS);
         keys.advance(3_600_000);
         keys.ask("xadd s * f v");
         keys.advance(1000);
@@ -251,7 +260,7 @@ mod tests {
     /// One request removed a sixteenth of all sessions, or 626 of 10,000 streams.
     #[test]
     fn an_eviction_removes_only_the_excess() {
-        let mut keys = Keyspace::new(KeyLimits { string_bytes_max: 1 << 20, ..LIMITS });
+        let mut keys = by_fourth_rules(KeyLimits { string_bytes_max: 1 << 20, ..LIMITS });
         for number in 10_000..15_000 {
             let before = keys.len();
             keys.ask(&format!("set session{number} {} px 9000", text(150)));
@@ -268,7 +277,7 @@ mod tests {
     /// With equal shares, a busy stream among many would lose entries before its readers are woken.
     #[test]
     fn idle_streams_make_room_for_a_busy_one() {
-        let mut keys = Keyspace::new(KeyLimits { stream_bytes_max: 1 << 20, streams_max: 1000, ..LIMITS });
+        let mut keys = by_fourth_rules(KeyLimits { stream_bytes_max: 1 << 20, streams_max: 1000, ..LIMITS });
         (0..5000).for_each(|number| drop(keys.ask(&format!("xadd s{} * f {}", number % 500, text(300)))));
         (0..64).for_each(|_| drop(keys.ask(&format!("xadd busy * f {}", text(300)))));
         assert_eq!(keys.ask("xlen busy"), ":64\\r\\n");

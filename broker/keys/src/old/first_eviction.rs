@@ -3,12 +3,8 @@
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
-use crate::{
-    Keyspace, StreamId,
-    item::Item,
-    orders::lengths::{LONG_PART, LONG_STREAM_PART, kept_bytes, length},
-    stream::Stream,
-};
+use super::lengths::{LONG_PART, LONG_STREAM_PART, kept_bytes, length};
+use crate::{Keyspace, StreamId, item::Item, stream::Stream};
 
 /// What remains when something exceeds its limit. It is less than the limit, so that not every request compares all keys.
 fn enough(max: usize) -> usize {
