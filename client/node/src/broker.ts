@@ -18,6 +18,9 @@ import type { BrokerSettings } from './settings.js';
 const OWN_DEFAULTS: BrokerSettings = { clientAddr: '127.0.0.1:0', adminAddr: '127.0.0.1:0', logLevel: 'warn' };
 /** An instance that was killed returns as a new node. */
 const EPHEMERAL_DEFAULTS: BrokerSettings = { ephemeral: true, deadAfterS: 30 };
+/** When most instances are killed together, the next ones begin anew: a counter would restart, and a lock would get a second holder. */
+const KEYS_NEED_A_FOLDER =
+  'this node has only a temporary folder, so keys would vanish with its cluster; give Broker.start a dataDir, or ephemeral: true to accept that';
 
 /** After this many reads of up to 256 KiB, the rest of the application runs. */
 const READS_AT_ONCE = 8;
@@ -85,14 +88,16 @@ export class Broker {
   /**
    * Starts a node. Its addresses are bound when this returns; a member of a cluster accepts clients when it is `ready`.
    *
-   * Without `dataDir` the node uses a temporary folder until it ends, and is `ephemeral`.
+   * Without `dataDir` the node uses a temporary folder until it ends, and is `ephemeral`. It then refuses changes of keys, unless
+   * you set `ephemeral: true` yourself.
    */
   static async start(settings: BrokerSettings = {}): Promise<Broker> {
     const folder = settings.dataDir === undefined ? await mkdtemp(path.join(tmpdir(), 'carillon-')) : undefined;
     const ephemeral = folder !== undefined && { ...EPHEMERAL_DEFAULTS, dataDir: path.join(folder, 'data') };
+    const ban = folder !== undefined && settings.ephemeral !== true ? KEYS_NEED_A_FOLDER : undefined;
     const all = { ...OWN_DEFAULTS, ...ephemeral, ...settings };
     try {
-      return new Broker(await native().start(nativeSettings(all)), folder);
+      return new Broker(await native().start(nativeSettings(all), ban), folder);
     } catch (error) {
       await removed(folder);
       throw error instanceof CarillonError ? error : failed(error);

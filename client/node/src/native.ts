@@ -38,7 +38,7 @@ export interface NativeNode {
 }
 
 interface Native {
-  start(settings: NativeSetting[]): Promise<NativeNode>;
+  start(settings: NativeSetting[], ban: string | undefined): Promise<NativeNode>;
 }
 
 /** A module that `native/build.sh` has compiled comes before that of the platform's package. */

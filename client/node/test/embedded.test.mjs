@@ -18,6 +18,7 @@ import { Server } from 'socket.io';
 import { io } from 'socket.io-client';
 import { freePort } from '../../../cluster-tests/compat/lib/ports.mjs';
 import { eventually } from '../../../cluster-tests/compat/lib/wait.mjs';
+import { createEmitter } from '../dist/emitter.js';
 import { Broker, connect } from '../dist/index.js';
 
 test('clients inside and outside of the process exchange messages', async (t) => {
@@ -32,6 +33,32 @@ test('clients inside and outside of the process exchange messages', async (t) =>
   const heard = Promise.all([inside, outside].map(({ sub }) => once(sub, 'message')));
   assert.equal(await inside.pub.publish('news', 'hello'), 2);
   assert.deepEqual(await heard, [['news', 'hello'], ['news', 'hello']]);
+});
+
+test('changes of keys need a dataDir, or ephemeral by name', async (t) => {
+  const dataDir = mkdtempSync(path.join(tmpdir(), 'carillon-test-'));
+  t.after(() => rmSync(dataDir, { recursive: true }));
+  for (const [settings, outcome] of [[{}, /give Broker.start a dataDir/], [{ ephemeral: true }, /^1$/], [{ dataDir }, /^1$/], [{ dataDir }, /^2$/]]) {
+    const broker = await Broker.start(settings);
+    const { pub } = broker.client();
+    assert.match(String(await pub.call('INCR', 'counter').catch((error) => error.message)), outcome);
+    assert.deepEqual([await pub.publish('news', 'hello'), await pub.call('GET', 'other')], [0, null]);
+    await broker.close();
+  }
+});
+
+test('a message above the limit is rejected, also by the emitter, and closes nobody', async (t) => {
+  const broker = await Broker.start();
+  t.after(() => broker.close());
+  const { pub, sub } = broker.client();
+  const reported = once(pub, 'error');
+  await sub.psubscribe('*');
+  const [file, heard] = [Buffer.alloc(33 * 1024 * 1024), once(sub, 'pmessage')];
+  await assert.rejects(pub.publish('news', file), /payload-bytes-max/);
+  await assert.rejects(createEmitter({ pub, sub }).emit('file', file), /payload-bytes-max/);
+  await pub.publish('news', 'after');
+  assert.deepEqual(await heard, ['*', 'news', 'after']);
+  assert.match((await reported)[0].message, /payload-bytes-max/, 'an adapter does not await its events');
 });
 
 test('the status of a member can be sent as JSON', async (t) => {

@@ -43,9 +43,9 @@ pub struct Setting {
 #[napi]
 pub struct Node(Mutex<Option<Arc<Broker>>>);
 
-/// Starts a node. Its addresses are bound when this returns.
+/// Starts a node. Its addresses are bound when this returns. With a `ban`, changes of keys get that error.
 #[napi]
-pub async fn start(settings: Vec<Setting>) -> Result<Node> {
+pub async fn start(settings: Vec<Setting>, ban: Option<String>) -> Result<Node> {
     let mut sources = Sources::default();
     for Setting { name, value } in settings {
         let given = match value {
@@ -59,10 +59,11 @@ pub async fn start(settings: Vec<Setting>) -> Result<Node> {
     }
     let settings = sources.load().map_err(failed)?.settings;
     let log = logging::start(&settings.log_level);
-    Broker::start_with(settings, log)
-        .await
-        .map(|broker| Node(Mutex::new(Some(Arc::new(broker)))))
-        .map_err(failed)
+    let broker = Broker::start_with(settings, log).await.map_err(failed)?;
+    if let Some(reason) = ban {
+        broker.ban_changes(reason);
+    }
+    Ok(Node(Mutex::new(Some(Arc::new(broker)))))
 }
 
 impl Node {
