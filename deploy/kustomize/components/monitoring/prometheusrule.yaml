@@ -111,15 +111,48 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} cannot commit: no node can join or leave, and changes of streams get no replies"
             runbook: docs/RUNBOOKS.md#raft-cannot-commit
-        - alert: CarillonKeysEvicted
+        - alert: CarillonKeysNearlyFull
           expr: >-
-            sum by (namespace, pod, what) (rate(carillon_keys_evicted_total{what!="entries"}[5m])) > 0
-          for: 5m
+            max by (namespace, app_kubernetes_io_instance, what) (carillon_key_used_bytes / carillon_key_limit_bytes)
+            >= 0.8
+          for: 1m
           labels:
             severity: warning
           annotations:
-            summary: "{{ $labels.pod }} removes {{ $labels.what }} because the keys exceed a limit"
-            runbook: docs/RUNBOOKS.md#keys-are-removed
+            summary: "The {{ $labels.what }} in {{ $labels.namespace }} are near their limit"
+            runbook: docs/RUNBOOKS.md#the-keys-are-full
+        - alert: CarillonChangesRefused
+          expr: >-
+            max by (namespace, app_kubernetes_io_instance) (increase(carillon_key_changes_refused_total[5m])) > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "Changes of keys in {{ $labels.namespace }} get errors because of a limit"
+            runbook: docs/RUNBOOKS.md#the-keys-are-full
+        - alert: CarillonKeysEvicted
+          expr: >-
+            max by (namespace, app_kubernetes_io_instance, what) (increase(carillon_keys_evicted_total[5m])) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "A limit removes {{ $labels.what }} in {{ $labels.namespace }}"
+            runbook: docs/RUNBOOKS.md#the-keys-are-full
+        - alert: CarillonReaderOvertaken
+          expr: >-
+            increase(carillon_connections_closed_total{reason="entries_evicted"}[5m]) > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.pod }} has closed a reader that has lost entries of a full stream"
+            runbook: docs/RUNBOOKS.md#the-keys-are-full
+        - alert: CarillonMessageTooLong
+          expr: >-
+            increase(carillon_messages_too_long_total[5m]) > 0
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.pod }} has got a message above the limit, which has reached nobody"
+            runbook: docs/RUNBOOKS.md#a-message-is-too-long
         - alert: CarillonVolumeNearlyFull
           expr: >-
             carillon_volume_nearly_full == 1

@@ -197,25 +197,78 @@ tests:
             exp_annotations:
               summary: "carillon-0 cannot commit: no node can join or leave, and changes of streams get no replies"
               runbook: docs/RUNBOOKS.md#raft-cannot-commit
-  - name: sessions and entries that exceed their limits
+  - name: full keys, and a single loss of each kind
     interval: 1m
     input_series:
+      - series: 'carillon_key_used_bytes{namespace="app",pod="carillon-0",what="strings"}'
+        values: '80x10'
+      - series: 'carillon_key_limit_bytes{namespace="app",pod="carillon-0",what="strings"}'
+        values: '100x10'
+      - series: 'carillon_key_used_bytes{namespace="app",pod="carillon-0",what="streams"}'
+        values: '79x10'
+      - series: 'carillon_key_limit_bytes{namespace="app",pod="carillon-0",what="streams"}'
+        values: '100x10'
+      - series: 'carillon_key_changes_refused_total{namespace="app",pod="carillon-0"}'
+        values: '0x5 1x5'
       - series: 'carillon_keys_evicted_total{namespace="app",pod="carillon-0",what="strings"}'
-        values: '0+60x20'
+        values: '7x10'
       - series: 'carillon_keys_evicted_total{namespace="app",pod="carillon-0",what="entries"}'
-        values: '0+60x20'
+        values: '0x5 1x5'
+      - series: 'carillon_connections_closed_total{namespace="app",pod="carillon-0",reason="entries_evicted"}'
+        values: '0x5 1x5'
+      - series: 'carillon_messages_too_long_total{namespace="app",pod="carillon-0"}'
+        values: '0x5 1x5'
     alert_rule_test:
-      - eval_time: 15m
+      - eval_time: 8m
+        alertname: CarillonKeysNearlyFull
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              what: strings
+            exp_annotations:
+              summary: "The strings in app are near their limit"
+              runbook: docs/RUNBOOKS.md#the-keys-are-full
+      - eval_time: 8m
+        alertname: CarillonChangesRefused
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: app
+            exp_annotations:
+              summary: "Changes of keys in app get errors because of a limit"
+              runbook: docs/RUNBOOKS.md#the-keys-are-full
+      - eval_time: 8m
         alertname: CarillonKeysEvicted
         exp_alerts:
           - exp_labels:
               severity: warning
               namespace: app
-              pod: carillon-0
-              what: strings
+              what: entries
             exp_annotations:
-              summary: "carillon-0 removes strings because the keys exceed a limit"
-              runbook: docs/RUNBOOKS.md#keys-are-removed
+              summary: "A limit removes entries in app"
+              runbook: docs/RUNBOOKS.md#the-keys-are-full
+      - eval_time: 8m
+        alertname: CarillonReaderOvertaken
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: app
+              pod: carillon-0
+              reason: entries_evicted
+            exp_annotations:
+              summary: "carillon-0 has closed a reader that has lost entries of a full stream"
+              runbook: docs/RUNBOOKS.md#the-keys-are-full
+      - eval_time: 8m
+        alertname: CarillonMessageTooLong
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              namespace: app
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 has got a message above the limit, which has reached nobody"
+              runbook: docs/RUNBOOKS.md#a-message-is-too-long
   - name: a node that has a nearly full volume
     interval: 1m
     input_series:
