@@ -208,13 +208,13 @@ describe('the table of the doctor', { concurrency: true, skip: brokerName === 'r
     }
     await eventually('the user has all', () => user.got.length === 400);
 
-    const numbers = { published: 200, scripts: 200, received: 400 };
-    const { findings, table } = await reportWith(scene, (report) => report.table.through_redis[0]?.received === 400);
+    const numbers = { published: 0, scripts: 200, received: 200 };
+    const { findings, table } = await reportWith(scene, (report) => report.table.through_redis[0]?.received === 200);
     assert.deepEqual([findings, table.through_redis], [[], [{ pod: hostname(), ...numbers }]]);
-    assert.match(await text(scene), /does not protect .*\n.* published 200 messages in transactions; ran 200 scripts.*; got 400 messages/);
+    assert.match(await text(scene), /does not protect .*\n.* ran 200 scripts.*; got 200 messages/);
     for (const { lines } of [trace, await Trace.start(context, scene.broker.asked)]) {
       const sum = (field) => lines.filter(({ notice }) => notice === 'through_redis').reduce((all, line) => all + line[field], 0);
-      await eventually('the trace has all', () => sum('received') >= 400);
+      await eventually('the trace has all', () => sum('received') >= 200);
       assert.deepEqual({ published: sum('published'), scripts: sum('scripts'), received: sum('received') }, numbers);
     }
   });
@@ -259,8 +259,8 @@ describe('the table of the doctor', { concurrency: true, skip: brokerName === 'r
 
     await (await scene.connect('relay')).subscribe('orders');
     await backend.eval('return redis.call("publish", "orders", "1")', 0);
-    await backend.multi().publish('orders', '2').exec();
-    assert.match(await advice(), /^no_gain: Its 2 messages can all come from its 2 scripts and transactions/);
+    await backend.eval('return redis.call("publish", "orders", "2")', 0);
+    assert.match(await advice(), /^no_gain: Its 2 messages can all come from its 2 scripts,/);
 
     await backend.config('RESETSTAT');
     await (await scene.server('web', 'classic', 'shop', { db: 20 })).subscriber.ping();

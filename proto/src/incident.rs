@@ -46,7 +46,7 @@ labelled! {
     #[derive(PartialOrd, Ord)]
     Detour {
         Received "redis_received" "Its subscribers have got messages from the Redis."
-        Published "redis_published" "It has published in transactions."
+        Published "redis_published" "It has published in transactions, behind a sidecar of 0.4.0."
         Scripts "redis_scripts" "It has run scripts. A sidecar cannot see whether they publish."
     }
 }

@@ -22,6 +22,8 @@ pub struct Command {
     pub came: Option<Instant>,
     /// The reply that the client gets, whatever a server says.
     pub(crate) instead: Option<Vec<u8>>,
+    /// The client has not sent it in this form, and does not get its reply.
+    pub(crate) is_hidden: bool,
     /// Set when a node has got it.
     pub(crate) sent: Option<Sent>,
 }
@@ -91,7 +93,7 @@ impl Replies {
 impl Command {
     /// An encoded request with a known effect.
     pub fn new(request: Vec<u8>, kind: Kind) -> Self {
-        Self { request, kind, came: None, instead: None, sent: None }
+        Self { request, kind, came: None, instead: None, is_hidden: false, sent: None }
     }
 
     /// A request, and its row in the table of commands.

@@ -210,6 +210,11 @@ impl Session {
         self.dialogue.push(command);
     }
 
+    /// Adds a command that does not change the connection. Its reply becomes [`Event::HiddenReply`].
+    pub fn push_hidden(&mut self, command: Command) {
+        self.push(Command { is_hidden: true, ..command });
+    }
+
     /// Adds a SELECT whose reply the client does not get. An error becomes [`Event::NotSelected`].
     pub fn select(&mut self, database: &[u8]) {
         self.push(Command::new(encode(&[&b"SELECT"[..], database]), Kind::HiddenSelect));
@@ -348,6 +353,10 @@ impl Session {
         events: &mut Vec<Event>,
     ) -> usize {
         self.confirmed = (0, 0);
+        if command.is_hidden {
+            events.push(Event::HiddenReply(of_node.to_vec()));
+            return of_node.len();
+        }
         let error = command.instead.as_deref().unwrap_or(of_node).strip_prefix(b"-");
         if matches!(command.kind, Kind::HiddenSelect) {
             if error.is_some() {

@@ -26,6 +26,8 @@ pub enum Event {
     Unsubscribed(Name),
     /// The node's error for [`Session::select`].
     NotSelected(Vec<u8>),
+    /// The reply to a command of [`Session::push_hidden`].
+    HiddenReply(Vec<u8>),
     /// A command has got an error because it may have run at a node that has failed.
     UnknownOutcome,
 }

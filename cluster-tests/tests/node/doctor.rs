@@ -101,7 +101,8 @@ fn the_doctor_says_which_way_fits_a_redis() {
         ("xadd socket.io * f v;incr invoices", "keys_at", "2 keys without an expiry"),
         ("acl setuser reader -client -pubsub", "sidecar", "has refused CLIENT LIST"),
         ("config resetstat;set session x ex 600", "no_gain", "No client has published"),
-        ("config resetstat;lpush jobs a;multi;publish a b;exec", "no_gain", "lacks: LPUSH (1)"),
+        ("config resetstat;lpush jobs a;multi;publish a b;exec", "keys_at", "lacks: LPUSH (1)"),
+        ("config resetstat;lpush jobs a;eval redis.call('publish','a','b') 0", "no_gain", "lacks: LPUSH (1)"),
         ("config resetstat;multi;publish a b;exec", "sidecar", "PUBLISH (1)"),
     ] {
         let redis = Server::redis();

@@ -16,9 +16,8 @@ const OF_OPERATORS: &str = "acl auth bgrewriteaof bgsave client cluster command 
     module object psync replconf replicaof role save slaveof slowlog sync";
 
 /// The commands inside of which a PUBLISH runs at the Redis of `--keys-at`.
-const WRAPPERS: [&str; 4] = ["eval", "evalsha", "fcall", "exec"];
-const STAY: &str =
-    "Messages of scripts and transactions would still go through this Redis, and stop with it.";
+const WRAPPERS: [&str; 3] = ["eval", "evalsha", "fcall"];
+const STAY: &str = "Messages of scripts would still go through this Redis, and stop with it.";
 
 /// With more changes of keys in a second, their wait for a majority matters.
 const CHANGES_A_SECOND_MAX: u64 = 1000;
@@ -176,7 +175,7 @@ impl Answers {
         self.clients.iter().flat_map(|list| list.lines())
     }
 
-    /// Why no message would move to Carillon. The statistics count a PUBLISH in a script or a transaction like any other.
+    /// Why no message would move to Carillon. The statistics count a PUBLISH in a script like any other.
     fn no_gain(&self, is_kept: bool) -> Option<String> {
         let is_sentinel = |line: &str| value(line, "name").is_some_and(|name| name.starts_with("sentinel-"));
         let of_applications = || self.client_lines().filter(|line| !is_sentinel(line));
@@ -186,7 +185,7 @@ impl Answers {
         let is_plain = has_names(&self.main_channels)
             || has_names(&self.python_channels)
             || self.calls(&["ssubscribe", "spublish"]) > 0
-            || self.calls(&["xread"]) > 0 && wrappers == 0
+            || self.calls(&["xread"]) > 0 && wrappers + self.calls(&["exec"]) == 0
             || of_applications().any(|line| matches!(value(line, "cmd"), Some("publish" | "xadd")));
         if is_plain || !self.has_statistics() {
             return None;
@@ -199,7 +198,7 @@ impl Answers {
         } else {
             (is_kept && self.clients.is_some() && messages <= wrappers).then(|| {
                 format!(
-                    "Its {} can all come from its {wrappers} scripts and transactions, and no client shows a plain PUBLISH. {STAY}",
+                    "Its {} can all come from its {wrappers} scripts, and no client shows a plain PUBLISH. {STAY}",
                     counted(messages as usize, "message")
                 )
             })

@@ -76,6 +76,9 @@ impl Keys {
         has_backlog: bool,
         turn: &mut Turn<'_, '_>,
     ) -> Result<(), CloseReason> {
+        if turn.io.router.is_publishing() {
+            return Ok(());
+        }
         if !turn.io.router.uses_redis() {
             self.poll_handshake(redis, turn);
             return Ok(());

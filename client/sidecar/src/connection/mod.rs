@@ -1,6 +1,7 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
 mod audience;
+mod commit;
 mod confirmations;
 mod denials;
 mod keys;
@@ -27,7 +28,7 @@ use carillon_client::{
     relay::{Link, NodeSocket, READ_BYTES},
 };
 use carillon_proto::incident::Incident;
-use carillon_session::{Event, Failover, Session, shown};
+use carillon_session::{Buffer, Event, Failover, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
@@ -88,7 +89,7 @@ struct AtRedis {
 
 impl AtRedis {
     /// Follows what has happened at the nodes.
-    fn note(&mut self, event: Event, router: &mut Router) {
+    fn note(&mut self, event: Event, router: &mut Router, output: &mut Buffer) {
         match event {
             Event::Subscribed(name) => return self.tap.note_change(true, name),
             Event::Unsubscribed(name) => return self.tap.note_change(false, name),
@@ -97,7 +98,7 @@ impl AtRedis {
             Event::Reset => self.keys = Keys::default(),
             _ => {}
         }
-        router.note(event);
+        router.note(event, output);
     }
 }
 
@@ -213,7 +214,7 @@ impl Connection {
         if !turn.events.is_empty() {
             report_unknown_outcomes(&self.sidecar, &turn.events);
             if let Some(at) = &mut self.redis {
-                turn.events.drain(..).for_each(|event| at.note(event, turn.io.router));
+                turn.events.drain(..).for_each(|event| at.note(event, turn.io.router, turn.output));
             }
         }
         let mut is_held = false;

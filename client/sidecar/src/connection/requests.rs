@@ -244,6 +244,7 @@ impl Requests {
             self.next = Some((command, route));
             return false;
         };
+        let transaction = self.transaction;
         match command.kind {
             Kind::Multi => {
                 // Otherwise the client is subscribed, and the node rejects MULTI.
@@ -260,9 +261,6 @@ impl Requests {
                 };
                 if let Some(error) = denial(rights, &command) {
                     command = refused(encoded(&String::from_utf8_lossy(error)), true);
-                } else {
-                    command.kind = Kind::Plain;
-                    sidecar.note_detour(Detour::Published, self.pod.ip);
                 }
             }
             Kind::Subscriptions(..) if sidecar.redis.is_some() && command.subscribes() => {
@@ -270,7 +268,7 @@ impl Requests {
             }
             _ => {}
         }
-        router.push(command, place, session);
+        router.push(command, place, transaction, session);
         true
     }
 }

@@ -1,4 +1,4 @@
-//! Applies the nodes' rights to a PUBLISH in a transaction at the Redis, which may know only the sidecar's login.
+//! Applies the nodes' rights to a PUBLISH in a transaction at the Redis. The node itself sees the message only after the commit.
 
 use carillon_hub::Glob;
 use carillon_proto::resp::Fields;

@@ -4,9 +4,13 @@
 
 use std::task::Poll;
 
+use carillon_proto::resp::Fields;
 use carillon_session::{Buffer, Command, Dialogue, Event, Kind, Session};
 
-use super::route::Route;
+use super::{
+    commit::{Commit, take_value},
+    route::Route,
+};
 use crate::redis::Redis;
 
 const OK: &[u8] = b"+OK\r\n";
@@ -41,6 +45,7 @@ pub(super) struct Router {
     /// The client has sent a command that only the Redis can run, and shares its failures.
     uses_redis: bool,
     at_redis: Dialogue,
+    commit: Commit,
     /// The argument of the client's last SELECT, which went to the Redis.
     database: Option<Vec<u8>>,
     node_database: NodeDatabase,
@@ -59,6 +64,9 @@ impl Router {
         redis: Option<&Redis>,
         session: &mut Session,
     ) -> Option<Place> {
+        if self.commit.is_running() {
+            return None;
+        }
         let place = if command.request.is_empty() {
             self.place
         } else {
@@ -135,8 +143,15 @@ impl Router {
         None
     }
 
-    /// Adds a command at the place that [`place`](Self::place) has returned.
-    pub(super) fn push(&mut self, command: Command, place: Place, session: &mut Session) {
+    /// Adds a command at the place that [`place`](Self::place) has returned for the same `transaction`.
+    pub(super) fn push(
+        &mut self,
+        command: Command,
+        place: Place,
+        transaction: Option<Place>,
+        session: &mut Session,
+    ) {
+        let command = if transaction == Some(Place::Redis) { self.commit.queue(command) } else { command };
         if matches!(command.kind, Kind::Reset) {
             self.node_database = NodeDatabase::Changing;
         }
@@ -151,8 +166,9 @@ impl Router {
     }
 
     /// Follows what has happened at the nodes.
-    pub(super) fn note(&mut self, event: Event) {
+    pub(super) fn note(&mut self, event: Event, output: &mut Buffer) {
         match event {
+            Event::HiddenReply(count) => self.commit.count(count, output),
             Event::Arrived { needs_login } => self.needs_login = Some(needs_login),
             Event::Restored => _ = self.rights.get_or_insert_default(),
             Event::Rights(rights) => self.rights = Some(rights),
@@ -176,6 +192,11 @@ impl Router {
     /// Whether commands for the Redis have no reply, and are of this place.
     pub(super) fn waits_for(&self, place: Place) -> bool {
         self.place == place && !self.at_redis.is_answered()
+    }
+
+    /// Whether the Redis has committed a transaction whose messages have no reply. Nothing that happens at the Redis may stop them.
+    pub(super) fn is_publishing(&self) -> bool {
+        self.commit.is_publishing()
     }
 
     pub(super) fn uses_redis(&self) -> bool {
@@ -232,9 +253,30 @@ impl Router {
         output: &mut Buffer,
     ) -> Option<usize> {
         let command = self.at_redis.take_awaited()?;
+        let is_last = self.at_redis.is_answered() && matches!(command.kind, Kind::Exec);
+        if is_last && self.commit.is_executing() {
+            self.end_commit(command, reply, session, output);
+            return Some(reply.len());
+        }
         let len = self.answer(command, reply, session, output);
         self.answer_own(session, output);
         Some(len)
+    }
+
+    /// Processes the reply to the EXEC of a transaction with messages.
+    fn end_commit(&mut self, exec: Command, reply: &[u8], session: &mut Session, output: &mut Buffer) {
+        if Fields(reply).aggregate().is_none() {
+            self.commit = Commit::default();
+            self.answer(exec, reply, session, output);
+            return;
+        }
+        let mut held = Buffer::default();
+        let mut elements = &reply[self.answer(exec, reply, session, &mut held)..];
+        while let Some(queued) = self.at_redis.take_awaited() {
+            self.answer(queued, take_value(&mut elements), session, &mut held);
+        }
+        self.commit.publish(held, session);
+        self.place = Place::Nodes;
     }
 
     fn answer(
@@ -287,13 +329,13 @@ impl Router {
             self.answer(command, reply, session, output);
         }
         if !self.at_redis.is_in_transaction() {
-            (self.uses_redis, self.place) = (false, Place::Nodes);
+            (self.uses_redis, self.place, self.commit) = (false, Place::Nodes, Commit::default());
         }
         self.at_redis.is_in_transaction()
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.at_redis.held_bytes() + self.rights.as_ref().map_or(0, Vec::len)
+        self.at_redis.held_bytes() + self.commit.held_bytes() + self.rights.as_ref().map_or(0, Vec::len)
     }
 }
 

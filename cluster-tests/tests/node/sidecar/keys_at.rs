@@ -43,7 +43,7 @@ fn subscribers_get_the_messages_of_both_servers() {
     let ([mut node, mut redis, mut client], [.., mut subscriber]) = (connect(&servers), connect(&servers));
     subscriber.say("subscribe a;psubscribe __key*;ssubscribe s");
     wait_for(&mut redis, "pubsub shardnumsub s", "s 1");
-    client.say("eval redis.call('publish','a','script') 0;multi;spublish s together;exec;hset h f v");
+    client.say("eval redis.call('publish','a','script')redis.call('spublish','s','together') 0;hset h f v");
     assert_eq!(
         subscriber.hear(3),
         "message a script;smessage s together;pmessage __key* __keyspace@0__:h hset"
@@ -242,9 +242,10 @@ fn no_message_of_the_redis_is_lost_or_doubled_when_the_last_bridge_stops() {
     wait_for(&mut redis, "pubsub shardnumsub s", "s 1");
 
     let mut expected = Vec::new();
+    let script = "redis.call('publish','a',ARGV[1])redis.call('spublish','s',ARGV[1])";
     let mut publish = || {
         let number = expected.len();
-        client.say(&format!("multi;publish a {number};spublish s {number};exec;publish a plain-{number}"));
+        client.say(&format!("eval {script} 0 {number};publish a plain-{number}"));
         expected.extend([
             format!("message a {number}"),
             format!("smessage s {number}"),

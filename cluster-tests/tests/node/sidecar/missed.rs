@@ -11,15 +11,20 @@ fn subscriber(sidecar: &Server, requests: &str) -> Wire {
     wire
 }
 
-/// The library reconnects, and gets what a transaction publishes directly after the confirmation.
+/// The request for a script that publishes this.
+fn script(channel: &str, payload: &str) -> String {
+    format!("eval return(redis.call('publish',ARGV[1],ARGV[2])) 0 {channel} {payload}")
+}
+
+/// The library reconnects, and gets what a script publishes directly after the confirmation.
 #[track_caller]
 fn expect_recovery(sidecar: &Server, channel: &str) {
     let mut again = subscriber(sidecar, &format!("subscribe {channel}"));
-    Wire::connect(sidecar.addr).say(&format!("multi;publish {channel} next;exec"));
+    Wire::connect(sidecar.addr).say(&script(channel, "next"));
     assert_eq!(again.hear(1), format!("message {channel} next"));
 }
 
-/// Celery's `get()` timed out: the worker's sidecar sent the result before the subscriber's had subscribed again.
+/// The worker's sidecar sent its script before the subscriber's had subscribed again.
 #[test]
 fn a_subscriber_is_closed_when_the_redis_returns() {
     let [node, mut redis, sidecar] = start();
@@ -29,11 +34,11 @@ fn a_subscriber_is_closed_when_the_redis_returns() {
     wait_for_redis(&sidecar, false);
     let during = subscriber(&sidecar, "psubscribe *");
     let mut worker = Wire::connect(of_worker.addr);
-    worker.tell("multi;set task done;publish task done;exec");
+    worker.tell(&script("task", "done"));
 
     sidecar.signal(Signal::STOP);
     redis.start_again();
-    assert_eq!(worker.hear(4), "OK;QUEUED;QUEUED;OK 0");
+    assert_eq!(worker.hear(1), "0");
     sidecar.signal(Signal::CONT);
     for mut wire in [before, during] {
         expect_close(&sidecar, &mut wire, "redis_lost");

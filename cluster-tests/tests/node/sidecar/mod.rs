@@ -12,6 +12,7 @@ mod operation;
 mod outages;
 mod sentinels;
 mod shared;
+mod transactions;
 
 use std::net::SocketAddr;
 
