@@ -35,6 +35,7 @@ labelled! {
         Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
         WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
         NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
+        RedisDenied "redis_denied" "That Redis rejects its login, its database or its subscription."
         SharedPublisher "shared_publisher" "A connection carries events of Socket.IO, and commands for that Redis."
         StreamsAtRedis "streams_at_redis" "The Streams adapter uses that Redis."
         Replaced "old_sidecar" "The sidecar of a host has got SIGTERM, and still has clients."

@@ -347,6 +347,8 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
             "'carillon status' at the sidecar names it", Some("docs/CONNECTING.md#mistakes-and-outages")),
         Incident::NoRedis => ("sidecars cannot use the Redis of --keys-at",
             "'carillon status' at the sidecar says why", Some("docs/CONNECTING.md#mistakes-and-outages")),
+        Incident::RedisDenied => ("the Redis of --keys-at rejects the login, the database or a subscription of clients",
+            "their errors and the Redis's ACL LOG name the cause; create their user there, and allow its channels", Some("docs/KEYS_AT.md#login")),
         Incident::SharedPublisher => (
             "one connection carries events and commands for the Redis of --keys-at, so the events stop when that Redis fails",
             "give the adapter or the emitter its own connection, with duplicate()", Some("docs/KEYS_AT.md#when-the-redis-fails")),

@@ -60,11 +60,6 @@ impl Buffer {
         }
     }
 
-    /// Removes and returns the bytes after the first `len`.
-    pub fn split_off(&mut self, len: usize) -> Vec<u8> {
-        self.bytes.split_off(self.start + len)
-    }
-
     /// Removes all bytes.
     pub fn clear(&mut self) {
         self.start = 0;

@@ -61,8 +61,8 @@ pub struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// Returns the name if this changes anything.
-    pub(crate) fn set(&mut self, kind: SubscriptionKind, name: &[u8], is_subscribed: bool) -> Option<Name> {
+    /// Adds or removes a name. Returns it if this changes anything.
+    pub fn set(&mut self, kind: SubscriptionKind, name: &[u8], is_subscribed: bool) -> Option<Name> {
         let (names, name) = (&mut self.by_kind[kind as usize], Bytes::copy_from_slice(name));
         match is_subscribed {
             true if names.insert(name.clone()) => self.bytes += NAME_BYTES + name.len(),
@@ -84,6 +84,11 @@ impl Subscriptions {
     /// Whether it has all names of the other.
     pub fn includes(&self, other: &Self) -> bool {
         self.by_kind.iter().zip(&other.by_kind).all(|(own, other)| own.is_superset(other))
+    }
+
+    /// Whether it has this name.
+    pub fn has(&self, (kind, name): &Name) -> bool {
+        self.of_kind(*kind).contains(name)
     }
 
     /// The names of one kind.

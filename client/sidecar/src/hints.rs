@@ -62,7 +62,10 @@ impl Hints {
 
     /// The reply with which the Redis has denied a subscription.
     pub(crate) fn note_denial(&self, reply: &[u8]) {
-        *lock(&self.denial) = Some(logged(Trouble::DeniedByRedis { reply: shown(reply) }));
+        let (trouble, mut last) = (Trouble::DeniedByRedis { reply: shown(reply) }, lock(&self.denial));
+        if last.as_ref() != Some(&trouble) {
+            *last = Some(logged(trouble));
+        }
     }
 }
 

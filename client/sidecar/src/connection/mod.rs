@@ -2,8 +2,6 @@
 
 mod audience;
 mod commit;
-mod confirmations;
-mod denials;
 mod keys;
 mod outage;
 mod redis_link;
@@ -13,6 +11,7 @@ mod route;
 mod router;
 mod sockets;
 mod tap;
+mod tapped;
 
 use std::{
     future::poll_fn,
@@ -32,7 +31,6 @@ use carillon_session::{Buffer, Event, Failover, Session, shown};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::{
-    confirmations::{Confirmations, Wait},
     keys::Keys,
     requests::Requests,
     router::{Place, Router},
@@ -41,7 +39,7 @@ use self::{
 };
 use crate::{CloseReason, Sidecar, clients::Seat, farewell};
 
-pub(crate) use self::requests::UNKNOWN_CARILLON;
+pub(crate) use self::requests::{UNKNOWN_CARILLON, encoded};
 
 /// From this much unread output on, the sidecar reads no more messages. They wait at the server, and only its limits apply.
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
@@ -84,15 +82,13 @@ struct Connection {
 struct AtRedis {
     keys: Keys,
     tap: Tap,
-    confirmations: Confirmations,
 }
 
 impl AtRedis {
     /// Follows what has happened at the nodes.
     fn note(&mut self, event: Event, router: &mut Router, output: &mut Buffer) {
         match event {
-            Event::Subscribed(name) => return self.tap.note_change(true, name),
-            Event::Unsubscribed(name) => return self.tap.note_change(false, name),
+            Event::Subscribed(name) | Event::Unsubscribed(name) => return self.tap.note_change(name),
             Event::NewIdentity => self.keys.note_new_identity(),
             // A new link is the same as one after RESET.
             Event::Reset => self.keys = Keys::default(),
@@ -186,11 +182,9 @@ impl Connection {
 
     /// Does what is possible without waiting. Returns the time of the next turn, if no socket causes one earlier.
     fn turn(&mut self, context: &mut Context<'_>, now: Instant) -> Result<Option<Instant>, CloseReason> {
-        let old_len = self.client.output.len();
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
         let has_pipelines = self.router.uses_redis() && self.session.subscriptions.is_empty();
-        let held_bytes = self.redis.as_deref().map_or(0, |at| at.confirmations.held_bytes());
         let mut turn = Turn {
             io: Sockets {
                 sidecar: &self.sidecar,
@@ -201,8 +195,7 @@ impl Connection {
             },
             session: &mut self.session,
             output: &mut self.client.output,
-            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX }
-                .saturating_sub(held_bytes),
+            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX },
             has_client_left: self.closed.is_some(),
             is_last: has_all && self.closed.is_some(),
             now,
@@ -217,18 +210,11 @@ impl Connection {
                 turn.events.drain(..).for_each(|event| at.note(event, turn.io.router, turn.output));
             }
         }
-        let mut is_held = false;
-        if let (Some(redis), Some(at)) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
-            let wait = at_nodes
-                .and_then(|()| at.keys.poll(redis, !has_all, &mut turn))
-                .and_then(|()| at.tap.poll(redis, self.requests.audience, &mut turn));
-            // A client that is disconnected gets all its output.
-            at.confirmations.sort(wait.unwrap_or_default(), old_len, &mut turn);
-            is_held = at.confirmations.held_bytes() > 0;
-            let is_paused = wait? == Wait::Strict && is_held;
-            turn.has_progress |= std::mem::replace(&mut self.requests.is_paused, is_paused) && !is_paused;
-        }
         at_nodes?;
+        if let (Some(redis), Some(at)) = (&self.sidecar.redis, self.redis.as_deref_mut()) {
+            at.keys.poll(redis, !has_all, &mut turn)?;
+            at.tap.poll(redis, !has_all, &mut turn)?;
+        }
         if let Some(since) = self.failover.searching_since() {
             check_search(since, &mut turn)?;
         }
@@ -263,10 +249,7 @@ impl Connection {
         let end = self.requests.end.or(self.closed.map(|_| CloseReason::ClientClosed));
         match end {
             Some(reason)
-                if has_all
-                    && !is_held
-                    && self.router.is_answered(&self.session)
-                    && self.client.output.is_empty() =>
+                if has_all && self.router.is_answered(&self.session) && self.client.output.is_empty() =>
             {
                 Err(reason)
             }
@@ -297,6 +280,7 @@ impl Connection {
                 &self.sidecar,
                 &mut self.router,
                 &mut self.session,
+                self.redis.as_deref_mut().map(|at| &mut at.tap),
                 now,
             );
             self.client.consume(used);
@@ -307,10 +291,7 @@ impl Connection {
 
     /// Returns false if the client must go.
     fn hold_memory(&mut self) -> bool {
-        let at_redis = self
-            .redis
-            .as_deref()
-            .map_or(0, |at| at.keys.held_bytes() + at.tap.held_bytes() + at.confirmations.held_bytes());
+        let at_redis = self.redis.as_deref().map_or(0, |at| at.keys.held_bytes() + at.tap.held_bytes());
         let buffers = self.client.held_bytes() + self.failover.held_bytes() + at_redis;
         let commands = self.requests.held_bytes() + self.router.held_bytes() + self.session.held_bytes();
         self.sidecar.clients.hold(&self.seat, buffers + commands)
@@ -327,11 +308,14 @@ impl Connection {
         ) {
             report_unknown_outcomes(&self.sidecar, &self.session.give_up(&mut self.client.output));
         }
-        (self.redis, self.search) = (None, Search::default());
+        let has_heard_redis = self.redis.take().is_some_and(|at| at.tap.has_delivered());
+        self.search = Search::default();
         // A bookmark delays the next SUBSCRIBE. A subscriber that has only messages of the Redis would miss more for it.
         let bookmark = match reason {
             CloseReason::Gap => self.session.position_after_gap().cloned(),
-            CloseReason::RedisLost => self.session.has_heard_nodes().then(|| self.session.position().clone()),
+            CloseReason::RedisLost => {
+                (self.session.has_heard_nodes() || !has_heard_redis).then(|| self.session.position().clone())
+            }
             _ => None,
         };
         // The buffers of an evicted client must be free at once.

@@ -1,6 +1,6 @@
 //! Turns the input of a client into commands.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, task::Poll, time::Duration};
 
 use carillon_proto::{
     command::{self, CommandId, CommandSpec},
@@ -12,10 +12,10 @@ use carillon_session::{CloseReason, Command, Kind, Session, Subscriptions, encod
 use tokio::time::Instant;
 
 use super::{
-    audience::Audience,
     rights::denial,
     route::{Route, objection},
     router::{Place, Router},
+    tap::Tap,
 };
 use crate::{Sidecar, hints::is_of_socket_io, node_keys::NodeKeys, pod::Pod};
 
@@ -42,9 +42,6 @@ pub(super) struct Requests {
     is_watching: bool,
     pod: Arc<Pod>,
     has_subscribed: bool,
-    pub(super) audience: Audience,
-    /// Commands wait behind a confirmation. With ever more subscriptions, the Redis would never have all.
-    pub(super) is_paused: bool,
     /// Until then its first SUBSCRIBE waits for further ones, because it may have a [bookmark](crate::bookmarks).
     pub(super) held_until: Option<Instant>,
     /// No command follows, for this reason.
@@ -63,8 +60,6 @@ impl Requests {
             is_watching: false,
             pod,
             has_subscribed: false,
-            audience: Audience::default(),
-            is_paused: false,
             held_until: None,
             end: None,
         }
@@ -86,11 +81,11 @@ impl Requests {
         sidecar: &Sidecar,
         router: &mut Router,
         session: &mut Session,
+        mut tap: Option<&mut Tap>,
         now: Instant,
     ) -> usize {
         let mut used = 0;
-        while (!self.is_paused || self.next.is_none())
-            && !self.waits_for_bookmark(&input[used..], router, session, now)
+        while self.prepare_subscription(&input[used..], sidecar, router, session, tap.as_deref_mut(), now)
             && self.pass_on(sidecar, router, session)
         {
             if self.end.is_some() {
@@ -213,26 +208,44 @@ impl Requests {
         if self.decoder.is_skipping() { self.decoder.skip(input) } else { Ok(0) }
     }
 
-    /// Lets the first subscriptions continue where a client with their names was closed. Returns whether they must wait for that.
-    fn waits_for_bookmark(
+    /// Asks the Redis for new names, and lets the first ones continue where a client with them was closed. Returns false if the next
+    /// command must wait for that.
+    fn prepare_subscription(
         &mut self,
         rest: &[u8],
+        sidecar: &Sidecar,
         router: &Router,
         session: &mut Session,
+        tap: Option<&mut Tap>,
         now: Instant,
     ) -> bool {
-        let Some((command, _)) = &self.next else { return false };
-        if !self.has_subscribed && command.subscribes() {
-            self.has_subscribed = true;
+        let Some((command, _)) = self.next.as_mut().filter(|(command, _)| command.subscribes()) else {
+            return true;
+        };
+        if !std::mem::replace(&mut self.has_subscribed, true) {
             let may_fit = self.transaction.is_none() && self.pod.bookmarks.may_fit(|| names_of(command, &[]));
             self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
         }
-        if self.held_until.take_if(|until| now >= *until && router.is_answered(session)).is_some()
+        if self.held_until.is_some_and(|until| now < until || !router.is_answered(session)) {
+            return false;
+        }
+        if let Some(tap) = tap {
+            let Poll::Ready(denial) =
+                ask_redis(tap, (command, rest), self.held_until.is_some(), router, session)
+            else {
+                return false;
+            };
+            if let Some(error) = denial {
+                sidecar.note(Incident::RedisDenied, self.pod.ip, session.identity.name());
+                (*command, self.held_until) = (Command::answered(error), None);
+            }
+        }
+        if self.held_until.take().is_some()
             && let Some(position) = self.pod.bookmarks.take(&session.identity, &names_of(command, rest))
         {
             session.inherit(position);
         }
-        self.held_until.is_some()
+        true
     }
 
     /// Returns false if the next command must wait.
@@ -263,13 +276,38 @@ impl Requests {
                     command = refused(encoded(&String::from_utf8_lossy(error)), true);
                 }
             }
-            Kind::Subscriptions(..) if sidecar.redis.is_some() && command.subscribes() => {
-                self.audience.note(&command);
-            }
             _ => {}
         }
         router.push(command, place, transaction, session);
         true
+    }
+}
+
+/// The error of the Redis for a command that subscribes, if it has one. One question covers the input behind it, too.
+///
+/// With `needs_all`, those commands must follow without a further wait.
+fn ask_redis(
+    tap: &mut Tap,
+    (command, rest): (&Command, &[u8]),
+    needs_all: bool,
+    router: &Router,
+    session: &mut Session,
+) -> Poll<Option<Vec<u8>>> {
+    let names = names_of(command, &[]);
+    if !needs_all && tap.knows(&names) {
+        return tap.admit(&names, &names);
+    }
+    // An earlier command can be a login.
+    session.need_node();
+    match router.is_logged_in(session).filter(|_| router.is_answered(session)) {
+        None => Poll::Pending,
+        // The node rejects the command.
+        Some(false) => Poll::Ready(None),
+        Some(true) => {
+            let all = names_of(command, rest);
+            tap.expect(&all);
+            tap.admit(&names, &all)
+        }
     }
 }
 
@@ -310,7 +348,7 @@ fn refused(error: Vec<u8>, is_in_transaction: bool) -> Command {
     command
 }
 
-pub(super) fn encoded(error: &str) -> Vec<u8> {
+pub(crate) fn encoded(error: &str) -> Vec<u8> {
     let mut reply = Vec::new();
     Encoder::new(&mut reply, Protocol::Resp2).error(error);
     reply

@@ -117,12 +117,17 @@ impl Router {
             // Only the node knows that the client may send nothing else now.
             return Some(Place::Nodes);
         }
-        if session.identity.login.is_none() && self.needs_login? {
+        if !self.is_logged_in(session)? {
             // The sidecar may have a password for the Redis.
             *command = Command::answered("-NOAUTH Authentication required.\r\n");
             return Some(self.place);
         }
         Some(place)
+    }
+
+    /// Whether the nodes have accepted the client; `None` before one has answered. The session must have all replies.
+    pub(super) fn is_logged_in(&self, session: &Session) -> Option<bool> {
+        Some(session.identity.login.is_some() || !self.needs_login?)
     }
 
     /// Gives the node the database that the client has at the Redis. Returns `None` until that is done, or the node's error.
@@ -192,6 +197,11 @@ impl Router {
     /// Whether commands for the Redis have no reply, and are of this place.
     pub(super) fn waits_for(&self, place: Place) -> bool {
         self.place == place && !self.at_redis.is_answered()
+    }
+
+    /// Whether the Redis may commit a transaction with messages, or has done so.
+    pub(super) fn is_committing(&self) -> bool {
+        self.commit.is_running()
     }
 
     /// Whether the Redis has committed a transaction whose messages have no reply. Nothing that happens at the Redis may stop them.

@@ -1,36 +1,34 @@
-//! Repeats a client's subscriptions at the Redis of `--keys-at`, where scripts and transactions publish.
+//! Repeats a client's subscriptions at the Redis of `--keys-at`, where the messages of scripts and keyspace events arise.
+//!
+//! The Redis gets a new name before the node does, so a confirmation holds for both, and a denial is the client's reply.
+//!
+//! A subscriber that has had a subscription without the Redis is closed, but only when the tap works again. Its library reconnects at once,
+//! and can catch up only then.
 //!
 //! A bridge carries these messages to the nodes. While the Redis has one, the tap stands by.
-//!
-//! A subscriber that may have missed such a message is closed, but only when the tap works again. Its library reconnects at once, and
-//! can catch up only then.
 
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, task::Poll, time::Duration};
 
 use carillon_client::{
     SubscriptionKind,
     relay::{BRIDGE_CHANNEL, BRIDGE_HANDED_OVER, BRIDGE_LEAVING_CHANNEL, Link},
 };
 use carillon_proto::{incident::Detour, resp::Fields};
-use carillon_session::{Name, encode, shown};
+use carillon_session::{Name, Subscriptions, encode, shown};
 use tokio::time::Instant;
 
 use super::{
     OUTPUT_BYTES_MAX,
     audience::Audience,
-    confirmations::Wait,
-    denials::Denials,
     redis_link::RedisLink,
     sockets::{self, Turn},
+    tapped::Tapped,
 };
 use crate::{
     CloseReason,
     attempt::rejects_connection,
-    redis::{Condition, HANDSHAKE_TIME, Redis, is_lacking, rejected_login},
+    redis::{Condition, HANDSHAKE_TIME, Redis, is_lacking, rejected_client, rejected_login},
 };
-
-/// How long a confirmation waits for the Redis if the subscriber does not need it. It waits once, until the Redis has caught up.
-const CONFIRMATION_TIME: Duration = Duration::from_millis(250);
 
 /// Within this time after an outage, all sidecars have sent the commands that they have held. A subscriber that catches up meanwhile can
 /// miss their messages between its read and its SUBSCRIBE, so it is closed only afterwards.
@@ -42,199 +40,249 @@ const BRIDGE_INTERVAL: Duration = Duration::from_millis(100);
 /// A leaving bridge that has not handed over after this time has died.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The pause after the Redis has rejected the client's own login. An operator may still create that user.
-const REJECTION_TIME: Duration = Duration::from_secs(30);
-
 /// Limit for the changes that a hung Redis has not read, beyond the size of all names.
 const UNSENT_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Tap {
     link: RedisLink,
     failures: u32,
     stage: Stage,
-    /// The names that were added (true) or removed, and that the Redis has not got. `None` while the tap does not subscribe.
-    changes: Option<Vec<(bool, Name)>>,
-    /// Commands without a reply. Each has one name, which is here if the command subscribes to it for the client.
-    unanswered: VecDeque<Option<Name>>,
-    /// Those of them up to the last one that subscribes.
-    lacking: usize,
-    /// Since when the Redis lacks a subscription, without the time in which earlier messages kept its reply back.
+    tapped: Tapped,
+    /// The names of commands that wait for the Redis, or for the node after it.
+    expected: Subscriptions,
+    /// The names that may have come or gone since the last command for the Redis.
+    changed: Vec<Name>,
+    /// The Redis has answered for all names, or the client no longer waits for that.
+    is_settled: bool,
+    /// Since when the Redis owes such an answer, without the time in which earlier messages kept it back.
     behind_since: Option<Instant>,
-    /// The subscriber has got a message on this link, so it needs the Redis, whatever its names are.
+    audience: Audience,
+    /// The subscriber has got a message from the Redis, so it needs that, whatever its names are.
     has_delivered: bool,
-    /// The subscriber may need the Redis, and had a confirmed subscription that the Redis lacked.
-    may_have_missed: bool,
-    /// When it is closed for that.
-    close_at: Option<Instant>,
-    denials: Denials,
-    is_beside_bridge: bool,
-    needs_login: bool,
+    loss: Loss,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+/// How far the present connection to the Redis is.
+#[derive(Default)]
 enum Stage {
-    /// The last reply will say whether there is a bridge.
     #[default]
-    Asking,
+    Connecting,
+    /// The next reply is that to the login, which may have to succeed.
+    LoggingIn {
+        is_required: bool,
+    },
+    /// The next reply says whether there is a bridge, and leads to one of the next three stages.
+    Asking {
+        had_bridge: bool,
+    },
     /// The tap asks again at this time.
     StandingBy(Instant),
     /// The tap is subscribed, and drops messages until the bridge has handed over, or until this time.
     TakingOver(Instant),
     Subscribed,
-    /// The tap connects again at this time.
-    Rejected(Instant),
+    /// The Redis has rejected the client's own login, and new names get this error. They also lead to another attempt.
+    Rejected(Vec<u8>),
+}
+
+/// Whether a subscriber may have missed a message that it needs.
+#[derive(Clone, Copy, Default)]
+enum Loss {
+    #[default]
+    No,
+    /// The Redis is not back yet.
+    Lasting,
+    /// The subscriber is closed at this time.
+    Over(Instant),
 }
 
 impl Tap {
     /// A node has added or removed a subscription.
-    pub(super) fn note_change(&mut self, is_added: bool, name: Name) {
-        if let Some(changes) = &mut self.changes {
-            changes.push((is_added, name));
+    pub(super) fn note_change(&mut self, name: Name) {
+        self.changed.push(name);
+    }
+
+    /// Whether a subscription to these names may go to the node without a further question to the Redis.
+    pub(super) fn knows(&self, names: &Subscriptions) -> bool {
+        !self.needs_redis(self.audience_with(names)) || self.is_settled && self.expected.includes(names)
+    }
+
+    /// Asks the Redis for the names to which the client is about to subscribe.
+    pub(super) fn expect(&mut self, names: &Subscriptions) {
+        for name in names.names() {
+            if let Some(name) = self.expected.set(name.0, &name.1, true) {
+                self.changed.push(name);
+                self.is_settled = false;
+                if matches!(self.stage, Stage::Rejected(_)) {
+                    self.stage = Stage::Connecting;
+                }
+            }
         }
     }
 
-    /// Returns how confirmations wait, because the Redis lacks a subscription.
+    /// Decides on a command with `names`, which is the first of those with `all` names. Returns the error for the client, if it gets one.
+    pub(super) fn admit(&mut self, names: &Subscriptions, all: &Subscriptions) -> Poll<Option<Vec<u8>>> {
+        if !self.knows(all) {
+            return Poll::Pending;
+        }
+        // An adapter's first command may not show what it is.
+        let audience = self.audience_with(if self.audience_with(all).is_of_nodes() { all } else { names });
+        let denial = match &self.stage {
+            _ if audience != Audience::Unknown => None,
+            Stage::Rejected(error) => Some(error.clone()),
+            _ => names.names().iter().find_map(|name| self.tapped.denial(name)).map(denied_subscription),
+        };
+        if denial.is_none() {
+            self.audience = audience;
+        }
+        Poll::Ready(denial)
+    }
+
+    fn audience_with(&self, names: &Subscriptions) -> Audience {
+        names.names().iter().fold(self.audience, |audience, (_, name)| audience.with(name))
+    }
+
+    fn needs_redis(&self, audience: Audience) -> bool {
+        self.has_delivered || !audience.is_of_nodes()
+    }
+
+    pub(super) fn has_delivered(&self) -> bool {
+        self.has_delivered
+    }
+
+    /// `has_backlog` says that commands wait before the router.
     pub(super) fn poll(
         &mut self,
         redis: &Arc<Redis>,
-        audience: Audience,
+        has_backlog: bool,
         turn: &mut Turn<'_, '_>,
-    ) -> Result<Wait, CloseReason> {
-        let is_used = !turn.session.subscriptions.is_empty();
-        if !is_used {
-            (self.may_have_missed, self.close_at, self.failures) = (false, None, 0);
+    ) -> Result<(), CloseReason> {
+        if !self.expected.is_empty() && !has_backlog && turn.session.is_answered() {
+            self.changed.extend(std::mem::take(&mut self.expected).names());
         }
-        if self.close_at.is_some_and(|time| turn.is_due(time)) {
-            return Err(CloseReason::RedisLost);
+        let is_used = !turn.session.subscriptions.is_empty() || !self.expected.is_empty();
+        let is_early = is_used
+            && !self.link.exists()
+            && redis.returned().is_some_and(|time| turn.now < time + RELEASE_TIME);
+        if self.link.exists() && self.link.is_superfluous(is_used, turn) {
+            self.disconnect(0);
         }
-        if !self.link.exists() && (!is_used || !self.may_connect(redis, turn)) {
-            self.behind_since = None;
-            self.may_have_missed |= is_used && audience.may_need_redis();
-            return Ok(Wait::No);
-        }
-        if !self.link.exists() && redis.returned().is_some_and(|time| turn.now < time + RELEASE_TIME) {
-            self.may_have_missed |= audience.may_need_redis();
-        }
-        if self.link.is_superfluous(is_used, turn) {
-            *self = Self::default();
-            return Ok(Wait::No);
-        }
-        if let Err(error) = self.exchange(redis, audience, turn) {
+        let is_trying = self.link.exists() || is_used && self.may_connect(redis);
+        if is_trying && let Err(error) = self.exchange(redis, turn) {
             self.start_over(&error, redis, turn);
         }
-        if self.stage == Stage::Subscribed && self.lacking == 0 || self.is_beside_bridge {
-            (self.behind_since, self.failures) = (None, 0);
-            if self.may_have_missed {
-                turn.is_due(*self.close_at.get_or_insert(turn.now + RELEASE_TIME));
-            }
-            return Ok(Wait::No);
-        }
-        let since = *self.behind_since.get_or_insert(turn.now);
-        let (wait, time) = if audience.may_need_redis() {
-            (Wait::Strict, HANDSHAKE_TIME)
-        } else {
-            (Wait::Lenient, CONFIRMATION_TIME)
+        self.changed.clear();
+        let has_answers = match self.stage {
+            Stage::Connecting | Stage::LoggingIn { .. } => false,
+            Stage::Asking { had_bridge } => had_bridge,
+            Stage::StandingBy(_) | Stage::Rejected(_) => true,
+            Stage::TakingOver(_) | Stage::Subscribed => self.tapped.is_settled(),
         };
-        if self.failures == 0 && !turn.is_due(since + time) {
-            return Ok(wait);
+        if has_answers {
+            self.failures = 0;
         }
-        if wait == Wait::Strict && !std::mem::replace(&mut self.may_have_missed, true) {
-            // If the Redis hangs, the next subscribers need not wait.
-            redis.check_soon();
+        self.settle(is_trying && !has_answers && self.failures == 0, redis, turn);
+        self.loss = match self.loss {
+            _ if !is_used || !self.needs_redis(self.audience) => Loss::No,
+            Loss::No if !is_early && !self.lacks_any(&turn.session.subscriptions) => Loss::No,
+            Loss::No | Loss::Lasting if has_answers => Loss::Over(turn.now + RELEASE_TIME),
+            Loss::No | Loss::Lasting => Loss::Lasting,
+            over @ Loss::Over(_) => over,
+        };
+        match self.loss {
+            Loss::Over(time) if turn.is_due(time) && !turn.io.router.is_committing() => {
+                Err(CloseReason::RedisLost)
+            }
+            _ => Ok(()),
         }
-        Ok(Wait::No)
+    }
+
+    /// Ends the client's wait when the Redis has answered, is of no use, or takes too long.
+    fn settle(&mut self, is_behind: bool, redis: &Redis, turn: &mut Turn<'_, '_>) {
+        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(turn.now));
+        if !self.is_settled && self.behind_since.is_none_or(|since| turn.is_due(since + HANDSHAKE_TIME)) {
+            (self.is_settled, turn.has_progress) = (true, true);
+            if is_behind {
+                // If the Redis hangs, the next subscribers need not wait.
+                redis.check_soon();
+            }
+        }
+    }
+
+    /// Whether a message of the Redis for one of these names would not arrive now.
+    fn lacks_any(&self, names: &Subscriptions) -> bool {
+        match self.stage {
+            Stage::Asking { had_bridge: true } | Stage::StandingBy(_) | Stage::TakingOver(_) => false,
+            Stage::Subscribed => self.tapped.lacking().any(|name| names.has(name)),
+            _ => !names.is_empty(),
+        }
+    }
+
+    fn disconnect(&mut self, failures: u32) {
+        (self.link, self.stage, self.tapped) = Default::default();
+        self.failures = failures;
     }
 
     fn start_over(&mut self, error: &io::Error, redis: &Redis, turn: &mut Turn<'_, '_>) {
         if self.failures == 0 {
-            tracing::warn!(redis = %redis.address, %error, "a subscriber gets no messages from the Redis; retrying");
+            tracing::warn!(redis = %redis.address, %error, "a subscriber gets no messages from the Redis");
             turn.io.sidecar.stats.redis_interruptions.add(1);
         }
-        *self = Self {
-            failures: self.failures.saturating_add(1),
-            may_have_missed: self.may_have_missed || self.has_delivered,
-            ..Self::default()
-        };
+        self.disconnect(self.failures.saturating_add(1));
         if error.kind() == io::ErrorKind::PermissionDenied && !redis.has_own_login() {
-            self.stage = Stage::Rejected(turn.now + REJECTION_TIME);
+            self.stage = Stage::Rejected(rejected_client(&turn.session.identity, error));
         }
         redis.check_soon();
         turn.has_progress = true;
     }
 
-    fn may_connect(&mut self, redis: &Redis, turn: &mut Turn<'_, '_>) -> bool {
+    fn may_connect(&mut self, redis: &Redis) -> bool {
         if matches!(redis.condition(), Condition::Fails { .. }) {
             // When the Redis returns, scripts may publish at once.
             self.failures = self.failures.min(1);
             return false;
         }
-        redis.has_pubsub() && !matches!(self.stage, Stage::Rejected(until) if !turn.is_due(until))
+        redis.has_pubsub() && !matches!(self.stage, Stage::Rejected(_))
     }
 
-    fn exchange(
-        &mut self,
-        redis: &Arc<Redis>,
-        audience: Audience,
-        turn: &mut Turn<'_, '_>,
-    ) -> io::Result<()> {
-        let Some(mut link) = self.take_link(redis, turn)? else { return Ok(()) };
-        let was_beside_bridge = self.is_beside_bridge;
-        let is_busy = turn.output.len() >= OUTPUT_BYTES_MAX || self.receive(&mut link, turn)?;
-        if is_busy && audience.may_need_redis() {
+    fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
+        self.link.connect(redis, self.failures, turn)?;
+        let Some(mut link) = self.link.open.take() else { return Ok(()) };
+        if turn.output.len() >= OUTPUT_BYTES_MAX || self.receive(&mut link, turn)? {
             self.behind_since = None;
         }
-        let mut has_bridge_died = was_beside_bridge && self.stage == Stage::Subscribed;
-        if matches!(self.stage, Stage::StandingBy(until) if turn.is_due(until)) {
-            self.send(
-                &mut link,
-                &encode(&[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL, BRIDGE_LEAVING_CHANNEL]),
-            );
-            self.stage = Stage::Asking;
-        } else if matches!(self.stage, Stage::TakingOver(until) if turn.is_due(until)) {
-            (self.stage, has_bridge_died) = (Stage::Subscribed, true);
-        }
-        self.may_have_missed |= has_bridge_died && audience.may_need_redis();
-        for (is_added, (kind, name)) in self.changes.iter_mut().flat_map(std::mem::take) {
-            let command = if is_added { kind.subscribe() } else { kind.unsubscribe() };
-            link.output.push(&encode(&[command.as_bytes(), &name]));
-            let is_wanted = is_added && audience.may_need_redis() && *name != *BRIDGE_CHANNEL;
-            self.unanswered.push_back(is_wanted.then_some((kind, name)));
-            if is_added {
-                self.lacking = self.unanswered.len();
+        match self.stage {
+            Stage::Connecting => {
+                let login = redis.login(&turn.session.identity);
+                login.iter().for_each(|login| link.output.push(&login.request));
+                ask_for_bridge(&mut link);
+                self.stage = login.map_or(Stage::Asking { had_bridge: false }, |login| Stage::LoggingIn {
+                    is_required: login.is_required,
+                });
             }
+            Stage::StandingBy(until) if turn.is_due(until) => {
+                ask_for_bridge(&mut link);
+                self.stage = Stage::Asking { had_bridge: true };
+            }
+            Stage::TakingOver(until) if turn.is_due(until) => {
+                (self.stage, self.loss) = (Stage::Subscribed, Loss::Lasting);
+            }
+            Stage::TakingOver(_) | Stage::Subscribed => {
+                for name in self.changed.drain(..) {
+                    let is_wanted = turn.session.subscriptions.has(&name)
+                        || self.expected.has(&name)
+                        || name == bridge_pattern();
+                    self.tapped.set(name, is_wanted, &mut link.output);
+                }
+            }
+            _ => {}
         }
-        for (kind, name) in self.denials.take_due(turn) {
-            link.output.push(&encode(&[kind.subscribe().as_bytes(), &name]));
-            self.unanswered.push_back(Some((kind, name)));
-        }
-        let subscriptions = &turn.session.subscriptions;
         link.write(turn.io.context);
-        if link.output.len() > UNSENT_BYTES_MAX + subscriptions.bytes() {
+        if link.output.len() > UNSENT_BYTES_MAX + turn.session.subscriptions.bytes() + self.expected.bytes() {
             return Err(io::Error::other("it does not read"));
         }
         self.link.open = Some(link);
         Ok(())
-    }
-
-    /// The open connection, or a new one; `None` while it connects.
-    fn take_link(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<Option<Link>> {
-        let is_new = self.link.connect(redis, self.failures, turn)?;
-        let mut link = self.link.open.take();
-        if is_new && let Some(link) = &mut link {
-            if let Some(login) = redis.login(&turn.session.identity) {
-                self.send(link, &login.request);
-                self.needs_login = login.is_required;
-            }
-            self.stage = Stage::StandingBy(turn.now);
-        }
-        Ok(link)
-    }
-
-    fn send(&mut self, link: &mut Link, request: &[u8]) {
-        link.output.push(request);
-        self.unanswered.push_back(None);
     }
 
     /// Returns whether there was input.
@@ -261,15 +309,16 @@ impl Tap {
         let name = fields.bulk().unwrap_or_default();
         let channel =
             if kind == SubscriptionKind::Pattern { fields.bulk().unwrap_or_default() } else { name };
+        let is_subscribed = matches!(self.stage, Stage::Subscribed);
         if channel == BRIDGE_CHANNEL {
             if fields.bulk() == Some(BRIDGE_HANDED_OVER) {
                 self.stage = Stage::Subscribed;
-            } else if self.stage == Stage::Subscribed {
+            } else if is_subscribed {
                 // Otherwise a rollout that begins with the sidecars would disconnect Socket.IO's servers.
                 self.has_delivered = false;
                 return Err(io::Error::other("a bridge has started"));
             }
-        } else if self.stage == Stage::Subscribed && turn.session.subscriptions.of_kind(kind).contains(name) {
+        } else if is_subscribed && turn.session.subscriptions.of_kind(kind).contains(name) {
             turn.io.sidecar.hints.note_message(channel);
             turn.io.sidecar.note_detour(Detour::Received, turn.io.pod.ip);
             turn.session.forward_push(value, turn.output);
@@ -285,37 +334,45 @@ impl Tap {
         mut counts: Fields<'_>,
         turn: &mut Turn<'_, '_>,
     ) -> io::Result<()> {
-        let name = self.unanswered.pop_front().ok_or_else(|| io::Error::other(shown(reply)))?;
-        self.lacking = self.lacking.saturating_sub(1);
-        let is_login = self.stage == Stage::Asking && !self.unanswered.is_empty();
-        if rejects_connection(reply) {
-            return Err(io::Error::other(shown(reply)));
-        } else if reply.starts_with(b"-NOAUTH") || is_login && self.needs_login && reply.starts_with(b"-") {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(reply)));
-        } else if is_login {
-            return Ok(());
-        } else if reply.starts_with(b"-NOPERM") || is_lacking(reply) {
-            if name.filter(|_| !is_lacking(reply)).is_none_or(|name| self.denials.add(name, turn)) {
-                turn.io.sidecar.hints.note_denial(reply);
+        let (is_error, is_denial) = (reply.starts_with(b"-"), reply.starts_with(b"-NOPERM"));
+        let is_expected = match self.stage {
+            _ if rejects_connection(reply) => false,
+            Stage::LoggingIn { is_required } if !is_error || !is_required => {
+                self.stage = Stage::Asking { had_bridge: false };
+                return Ok(());
             }
-        } else if reply.starts_with(b"-") {
-            return Err(io::Error::other(shown(reply)));
-        } else if let Some(name) = name {
-            self.may_have_missed |= self.denials.remove(&name);
+            _ if matches!(self.stage, Stage::LoggingIn { .. }) || reply.starts_with(b"-NOAUTH") => {
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(reply)));
+            }
+            // A Redis that lacks a command, such as SSUBSCRIBE, has no such messages either.
+            _ if is_error && !is_denial && !is_lacking(reply) => false,
+            Stage::Asking { had_bridge } => {
+                let has_bridge = counts.integer() > Some(0);
+                self.follow_bridge(
+                    had_bridge,
+                    has_bridge,
+                    counts.bulk().and(counts.integer()) > Some(0),
+                    turn,
+                );
+                true
+            }
+            _ => self.tapped.answer(is_denial.then_some(reply)),
+        };
+        if is_denial {
+            turn.io.sidecar.hints.note_denial(reply);
         }
-        if self.stage == Stage::Asking {
-            self.follow_bridge(
-                counts.integer() > Some(0),
-                counts.bulk().and(counts.integer()) > Some(0),
-                turn,
-            );
-        }
-        Ok(())
+        if is_expected { Ok(()) } else { Err(io::Error::other(shown(reply))) }
     }
 
-    fn follow_bridge(&mut self, has_bridge: bool, is_leaving: bool, turn: &mut Turn<'_, '_>) {
+    fn follow_bridge(
+        &mut self,
+        had_bridge: bool,
+        has_bridge: bool,
+        is_leaving: bool,
+        turn: &mut Turn<'_, '_>,
+    ) {
         let stands_by = has_bridge && !is_leaving;
-        if std::mem::replace(&mut self.is_beside_bridge, stands_by) != stands_by {
+        if had_bridge != stands_by {
             let source = if stands_by { "a bridge" } else { "the sidecar" };
             tracing::info!("a subscriber gets the messages of the Redis through {source}");
         }
@@ -323,16 +380,27 @@ impl Tap {
             self.stage = Stage::StandingBy(turn.now + BRIDGE_INTERVAL);
             return;
         }
-        // As a pattern, so that NUMSUB counts only bridges.
-        let names = [(SubscriptionKind::Pattern, BRIDGE_CHANNEL.into())]
-            .into_iter()
-            .chain(turn.session.subscriptions.names());
-        self.changes = Some(names.map(|name| (true, name)).collect());
+        self.changed =
+            [vec![bridge_pattern()], turn.session.subscriptions.names(), self.expected.names()].concat();
         self.stage =
             if has_bridge { Stage::TakingOver(turn.now + HANDOVER_TIME_MAX) } else { Stage::Subscribed };
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.link.held_bytes()
+        self.link.held_bytes() + self.expected.bytes()
     }
+}
+
+fn ask_for_bridge(link: &mut Link) {
+    link.output.push(&encode(&[&b"PUBSUB"[..], b"NUMSUB", BRIDGE_CHANNEL, BRIDGE_LEAVING_CHANNEL]));
+}
+
+/// As a pattern, so that NUMSUB counts only bridges.
+fn bridge_pattern() -> Name {
+    (SubscriptionKind::Pattern, BRIDGE_CHANNEL.into())
+}
+
+fn denied_subscription(reply: &[u8]) -> Vec<u8> {
+    let advice = b" (at the Redis of --keys-at, where scripts publish; allow it there, with +@pubsub &*)\r\n";
+    [reply.trim_ascii_end(), advice].concat()
 }

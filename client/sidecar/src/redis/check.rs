@@ -1,15 +1,17 @@
 //! Logs in at a server as a client would, and learns what kind of Redis it is.
 
+use std::io;
+
 use carillon_client::{
     ConnectError, Endpoint, Network,
     relay::{BRIDGE_CHANNEL, Link},
 };
 use carillon_proto::resp::Fields;
-use carillon_session::{Setup, encode, shown};
+use carillon_session::{Identity, Setup, encode, shown};
 
 use crate::{
     attempt::{CONNECT_TIME_MAX, Failure, ask, open, rejects_connection, within},
-    connection::UNKNOWN_CARILLON,
+    connection::{UNKNOWN_CARILLON, encoded},
 };
 
 const IS_SENTINEL: &str = "is a Sentinel; use redis+sentinel://:PASSWORD@HOST:PORT,HOST:PORT/NAME, \
@@ -183,6 +185,14 @@ impl Check<'_> {
 pub(crate) fn rejected_login(reply: &[u8]) -> String {
     let own_words = reply.split(|byte| b"'`\"".contains(byte)).next().unwrap_or_default();
     format!("rejects the login ({}); correct the user or the password", shown(own_words))
+}
+
+/// The error for the commands of a client whose own login or database the Redis has rejected.
+pub(crate) fn rejected_client(client: &Identity, error: &io::Error) -> Vec<u8> {
+    let user = shown(client.login.as_ref().map_or(b"default", |(user, _)| user));
+    encoded(&format!(
+        "NOPERM for the user '{user}', the Redis of --keys-at {error}. Create that user there, or give the sidecar a login of its own"
+    ))
 }
 
 /// Whether the error is about the command itself, and not about this user or this moment.

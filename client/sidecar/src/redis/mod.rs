@@ -30,7 +30,7 @@ use crate::{
 
 pub use self::address::{KeysAt, Logins};
 pub(crate) use self::{
-    check::{IS_CLUSTER, is_lacking, rejected_login},
+    check::{IS_CLUSTER, is_lacking, rejected_client, rejected_login},
     watch::watch,
 };
 

@@ -4,7 +4,7 @@ use std::{thread::sleep, time::Duration};
 
 use carillon_cluster_tests::{Cable, Server, Wire, free_addr};
 
-use super::{beside, wait_for_readiness};
+use super::{ROOM, beside, wait_for_readiness};
 
 #[test]
 fn hello_gets_the_error_of_a_redis_that_lacks_it() {
@@ -23,20 +23,22 @@ fn a_permanent_refusal_of_subscriptions_is_not_retried() {
         ["SUBSCRIBE", "PSUBSCRIBE", "PUBSUB"].map(|name| ["--rename-command", name, ""]).as_flattened(),
     );
     let locked = Server::redis_with(&["--requirepass", "unknown"]);
-    for (server, reply) in
-        [(Server::twemproxy(redis.addr), "1"), (without, "1"), (locked, "NOAUTH Authentication required.")]
-    {
+    for (server, reply, channel) in [
+        (Server::twemproxy(redis.addr), "1", "a"),
+        (without, "1", "a"),
+        (locked, "NOAUTH Authentication required.", ROOM),
+    ] {
         let counter = Cable::to(server.addr);
         let sidecar = beside(&node, &counter.addr, &[]);
         let [mut subscriber, mut client] = [(); 2].map(|()| Wire::connect(sidecar.addr));
         assert_eq!(client.say("incr n"), reply);
         let before = counter.accepted();
-        subscriber.say("subscribe a");
+        subscriber.say(&format!("subscribe {channel}"));
         // Retries would make nine attempts in this time.
         sleep(Duration::from_secs(1));
         assert!(counter.accepted() - before <= 2, "{} attempts and checks", counter.accepted() - before);
-        client.say("publish a x");
-        assert_eq!(subscriber.hear(1), "message a x");
+        client.say(&format!("publish {channel} x"));
+        assert_eq!(subscriber.hear(1), format!("message {channel} x"));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use carillon_cluster_tests::{Cable, Running, Server, Signal, Wire};
 
-use super::{ROOM, beside, expect_close, keys_at::start, wait_for, wait_for_redis};
+use super::{ROOM, beside, expect_close, keys_at::start, wait_for, wait_for_page, wait_for_redis};
 
 /// A connection with these subscriptions.
 fn subscriber(sidecar: &Server, requests: &str) -> Wire {
@@ -97,13 +97,15 @@ fn adapters_stay_unless_they_have_other_names_or_messages() {
     let [node, mut redis, sidecar] = start();
     let adapters = [
         "psubscribe socket.io#/#*;subscribe socket.io-request#/chat#;ssubscribe shop#/#room#",
+        "ssubscribe socket.io#/#;ssubscribe socket.io#/#0123456789abcdef#",
+        "subscribe carillon#/#0123456789abcdef",
         "subscribe socketio",
         "subscribe flask-socketio",
         "subscribe _action_cable_internal;subscribe chat_1",
     ];
-    let mut adapters = adapters.map(|requests| subscriber(&sidecar, &format!("{requests};subscribe {ROOM}")));
+    let mut adapters = adapters.map(|requests| subscriber(&sidecar, &format!("{requests};subscribe io#/#")));
     let mut shared = subscriber(&sidecar, &format!("subscribe {ROOM};subscribe jobs"));
-    let mut of_emitter = subscriber(&sidecar, "subscribe emitter#/#");
+    let mut of_emitter = subscriber(&sidecar, "subscribe emitter#/#;subscribe emitter-request#/#");
     wait_for(&mut Wire::connect(redis.addr), "publish emitter#/# x", "1");
     assert_eq!(of_emitter.hear(1), "message emitter#/# x");
 
@@ -111,11 +113,11 @@ fn adapters_stay_unless_they_have_other_names_or_messages() {
     redis.start_again();
     expect_close(&sidecar, &mut shared, "redis_lost");
     expect_close(&sidecar, &mut of_emitter, "redis_lost");
-    wait_for(&mut Wire::connect(redis.addr), &format!("pubsub numsub {ROOM}"), &format!("{ROOM} 4"));
+    wait_for(&mut Wire::connect(redis.addr), "pubsub numsub io#/#", "io#/# 6");
     for (server, text) in [(&redis, "first"), (&node, "second")] {
-        Wire::connect(server.addr).say(&format!("publish {ROOM} {text}"));
+        Wire::connect(server.addr).say(&format!("publish io#/# {text}"));
         for adapter in &mut adapters {
-            assert_eq!(adapter.hear(1), format!("message {ROOM} {text}"));
+            assert_eq!(adapter.hear(1), format!("message io#/# {text}"));
         }
     }
 }
@@ -178,14 +180,70 @@ fn a_subscriber_is_closed_when_a_bridge_starts_or_dies() {
     expect_recovery(&sidecar, "task");
 }
 
-/// The subscriber stayed deaf after the operator had granted the right.
+/// The subscription was confirmed, and the messages of scripts never came.
 #[test]
-fn a_subscriber_is_closed_when_the_redis_grants_its_channel() {
-    let [_node, redis, sidecar] = start();
+fn a_channel_that_the_redis_denies_gets_its_error() {
+    let [node, redis, sidecar] = start();
     let mut operator = Wire::connect(redis.addr);
-    assert_eq!(operator.say("acl setuser default resetchannels"), "OK");
-    let mut denied = subscriber(&sidecar, "subscribe job");
-    assert_eq!(operator.say("acl setuser default allchannels;publish job missed"), "OK;0");
-    expect_close(&sidecar, &mut denied, "redis_lost");
-    expect_recovery(&sidecar, "job");
+    operator.say("acl setuser default resetchannels &open &carillon:*");
+    let requests =
+        "subscribe open;subscribe job;psubscribe o*;ssubscribe job;unsubscribe open;subscribe open";
+    let mut clients = [&redis, &sidecar].map(|server| Wire::connect(server.addr));
+    let [theirs, ours] = clients.each_mut().map(|client| client.say(requests));
+    let advice = " (at the Redis of --keys-at, where scripts publish; allow it there, with +@pubsub &*)";
+    assert_eq!((ours.replace(advice, ""), ours.matches(advice).count()), (theirs, 3));
+    assert_eq!(Wire::connect(node.addr).say("pubsub numsub job"), "job 0");
+    wait_for_page(sidecar.admin, "/status", 200, r#""kind":"redis_denied""#);
+
+    // The connection stays, and asks again.
+    let [_, mut client] = clients;
+    operator.say("acl setuser default allchannels");
+    assert_eq!(client.say("subscribe job"), "subscribe job 2");
+    operator.say(&script("job", "granted"));
+    assert_eq!(client.hear(1), "message job granted");
+
+    // As at the Redis, the loss of the right ends the connection.
+    operator.say("acl setuser default resetchannels");
+    expect_close(&sidecar, &mut client, "redis_lost");
+}
+
+/// An error would end the process of an adapter, whose messages are all at the nodes.
+#[test]
+fn an_adapter_needs_no_right_at_the_redis() {
+    let [node, redis, sidecar] = start();
+    Wire::connect(redis.addr).say("acl setuser default resetchannels");
+    let mut adapter = Wire::connect(sidecar.addr);
+    assert_eq!(adapter.say("psubscribe io#/#*"), "psubscribe io#/#* 1");
+    adapter.say(&format!("subscribe {ROOM}"));
+    assert!(adapter.say("subscribe job").starts_with("NOPERM"));
+    expect_close(&sidecar, &mut subscriber(&sidecar, "subscribe orders#/eu#"), "redis_lost");
+    Wire::connect(node.addr).say("publish io#/# x");
+    assert_eq!(adapter.hear(1), "pmessage io#/#* io#/# x");
+}
+
+/// Such subscribers were taken for adapters, and stayed connected.
+#[test]
+fn a_name_that_only_looks_like_an_adapters_hides_no_loss() {
+    let [_node, redis, sidecar] = start();
+    let names = ["orders#/eu#", "socket.io#/#", "jobs-socketio"];
+    let subscribe = |server| names.map(|name| subscriber(server, &format!("subscribe {name}")));
+    let (plain, ours) = (subscribe(&redis), subscribe(&sidecar));
+    let scripts = names.map(|name| script(name, "missed")).join(";");
+    let replies = Wire::connect(redis.addr).say(&format!("multi;client kill type pubsub;{scripts};exec"));
+    assert!(replies.ends_with(" 0 0 0"), "{replies}");
+    plain.into_iter().for_each(|mut wire| assert_eq!(wire.bytes_until_end(), b""));
+    ours.into_iter().for_each(|mut wire| expect_close(&sidecar, &mut wire, "redis_lost"));
+    names.into_iter().for_each(|name| expect_recovery(&sidecar, name));
+}
+
+#[test]
+fn a_client_without_a_login_subscribes_to_nothing_at_the_redis() {
+    let [node, redis, sidecar] = start();
+    let mut monitor = Wire::connect(redis.addr);
+    monitor.say("monitor");
+    Wire::connect(node.addr).say("config set requirepass nodes");
+    assert!(Wire::connect(sidecar.addr).say("subscribe first").starts_with("NOAUTH"));
+    subscriber(&sidecar, "auth nodes;subscribe second");
+    let mut lines = std::iter::repeat_with(|| monitor.hear(1)).take_while(|line| !line.contains("second"));
+    assert_eq!(lines.find(|line| line.contains("first")), None);
 }

@@ -4,7 +4,7 @@ use carillon_cluster_tests::{
     Cable, Cluster, ClusterSettings, NameServer, Server, Signal, Wire, free_addr, run,
 };
 
-use super::{beside, logging, wait_for, wait_for_page, wait_for_readiness};
+use super::{ROOM, beside, logging, wait_for, wait_for_page, wait_for_readiness};
 
 /// Readiness, status and the metric name the mistake.
 #[track_caller]
@@ -24,17 +24,17 @@ pub(super) fn expect_refusal(node: &Server, keys_at: &str, flags: &[&str], words
     let sidecar = Server::sidecar(&[node.addr], &[&["--keys-at", keys_at], flags].concat());
     expect_mistake(&sidecar, "keys-at", words);
     wait_for_page(sidecar.admin, "/startupz", 503, words);
-    expect_only_pubsub(&sidecar, words);
+    expect_only_pubsub(&sidecar, "a", words);
 }
 
 #[track_caller]
-fn expect_only_pubsub(sidecar: &Server, words: &str) {
+fn expect_only_pubsub(sidecar: &Server, channel: &str, words: &str) {
     let mut client = Wire::connect(sidecar.addr);
-    assert!(client.say("hello 3;info;subscribe a").contains("loading:0"));
+    assert!(client.say(&format!("hello 3;info;subscribe {channel}")).contains("loading:0"));
     let error = client.say("get k");
     assert!(error.contains(words) && !error.contains("hush"), "{error}");
-    Wire::connect(sidecar.addr).say("publish a x");
-    assert_eq!(client.hear(1), "message a x");
+    Wire::connect(sidecar.addr).say(&format!("publish {channel} x"));
+    assert_eq!(client.hear(1), format!("message {channel} x"));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_redis_that_has_never_answered_is_reported_and_blocks_no_start() {
     let sidecar = Server::sidecar(&[node.addr], &["--keys-at", &redis.addr.to_string()]);
     expect_mistake(&sidecar, "keys-at", "has never answered");
     wait_for_page(sidecar.admin, "/startupz", 200, "");
-    expect_only_pubsub(&sidecar, "cannot connect to");
+    expect_only_pubsub(&sidecar, "a", "cannot connect to");
     let (mut worker, start) = (Wire::connect(sidecar.addr), std::time::Instant::now());
     (0..3).for_each(|_| drop(worker.say("evalsha next-job 0")));
     assert!(start.elapsed().as_millis() >= 300, "a worker that tries again at once would spin");
@@ -84,7 +84,9 @@ fn a_redis_that_has_never_answered_is_reported_and_blocks_no_start() {
 fn a_password_that_no_client_has_is_reported() {
     let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--requirepass", "hush"]));
     let sidecar = beside(&node, &redis.addr, &[]);
-    expect_only_pubsub(&sidecar, "NOAUTH");
+    expect_only_pubsub(&sidecar, ROOM, "NOAUTH");
+    let error = Wire::connect(sidecar.addr).say("subscribe a");
+    assert!(error.starts_with("NOPERM") && error.contains("NOAUTH"), "{error}");
     expect_mistake(&sidecar, "keys-at", "asks for a password");
     assert_eq!(Wire::connect(sidecar.addr).say("auth hush;incr n"), "OK;1");
     wait_for_readiness(&sidecar, 200, "ready");

@@ -18,8 +18,8 @@ use std::net::SocketAddr;
 
 use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_addr, http};
 
-/// A channel of Socket.IO, whose subscribers do not need the Redis.
-const ROOM: &str = "io#/#";
+/// A channel that only an adapter of Socket.IO has. Its subscribers do not need the Redis.
+const ROOM: &str = "io-request#/#";
 
 /// A sidecar that has reached this node and this Redis.
 #[track_caller]

@@ -2,9 +2,7 @@
 
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually, http};
 
-use super::{
-    ROOM, beside, expect_close, keys_at::start, wait_for, wait_for_close, wait_for_readiness, wait_for_redis,
-};
+use super::{ROOM, beside, expect_close, keys_at::start, wait_for_close, wait_for_readiness, wait_for_redis};
 
 /// A connection of this library, which has sent these requests.
 fn client_of(library: &str, sidecar: &Server, requests: &str) -> Wire {
@@ -117,25 +115,18 @@ fn a_cache_fails_at_once_and_no_part_of_a_transaction_runs() {
 }
 
 #[test]
-fn a_busy_redis_delays_only_confirmations() {
+fn a_busy_redis_delays_no_adapter_and_no_message() {
     let [_node, redis, sidecar] = start();
-    let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
-    subscriber.say(&format!("subscribe {ROOM}"));
-    // On a busy machine, the message can take longer than the confirmation waits.
-    let passes = |number| {
-        let room = format!("{ROOM}{number}#");
-        wait_for(&mut Wire::connect(redis.addr), &format!("publish {ROOM} ready"), "1");
-        assert_eq!(subscriber.hear(1), format!("message {ROOM} ready"));
-        redis.signal(Signal::STOP);
-        subscriber.tell(&format!("subscribe {room}"));
-        wait_for(&mut publisher, &format!("pubsub numsub {room}"), &format!("{room} 1"));
-        publisher.say(&format!("publish {ROOM} 1;publish {room} 2;publish {ROOM} 3"));
-        let first = subscriber.hear(2);
-        assert_eq!(subscriber.hear(2), format!("message {room} 2;message {ROOM} 3"), "after {first}");
-        redis.signal(Signal::CONT);
-        first.starts_with(&format!("message {ROOM} 1;subscribe"))
-    };
-    assert!((0..5).any(passes), "messages wait behind the confirmation");
+    let [mut adapter, mut other, mut publisher] = [(); 3].map(|()| Wire::connect(sidecar.addr));
+    other.say("subscribe a");
+    redis.signal(Signal::STOP);
+    other.tell("subscribe b");
+    adapter.say(&format!("psubscribe io#/#*;subscribe {ROOM}"));
+    adapter.say("ssubscribe io#/#room#");
+    assert_eq!(publisher.say("spublish io#/#room# 1;publish a 2;publish b early"), "1;1;0");
+    assert_eq!([adapter.hear(1), other.hear(1)], ["smessage io#/#room# 1", "message a 2"]);
+    redis.signal(Signal::CONT);
+    assert_eq!(other.hear(1), "subscribe b 2");
 }
 
 #[test]
