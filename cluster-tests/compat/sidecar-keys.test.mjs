@@ -151,6 +151,17 @@ describe('one URL for keys and pub/sub', { skip: brokerName === 'redis' && 'a si
     assert.equal(await within('HSET', client.hset('presence', 'ada', 1)).finally(() => client.disconnect()), 1);
   });
 
+  test("the tutorial's user works at a Redis without a password", async () => {
+    const node = stopLater(await Broker.start());
+    await node.command('ACL', 'SETUSER', 'carillon-app', 'on', '>of-the-application', '~*', '&*', '+@all', '-@dangerous', '+info');
+    const { port } = stopLater(await Sidecar.start([node.port], ['--keys-at', `redis://127.0.0.1:${redis.clientPort}`]));
+    const client = new Redis(`redis://carillon-app:of-the-application@127.0.0.1:${port}`);
+    let reconnects = 0;
+    client.on('reconnecting', () => (reconnects += 1));
+    assert.equal(await within('SET', client.set('greeting', 'hello')).finally(() => client.disconnect()), 'OK');
+    assert.deepEqual([await askRedis('GET', 'greeting'), reconnects], ['hello', 0]);
+  });
+
   test('the adapters work beside them, and nothing has failed', async () => {
     await adaptersWork('before the outage');
     assert.deepEqual(errors, []);

@@ -12,6 +12,9 @@ pub const ABSENCE_MAX: Duration = Duration::from_secs(50);
 /// How long a count waits to learn whether a subscriber is absent or gone. A proxy that cuts a connection looks like a process that has ended.
 pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
 
+/// The user for applications, which the settings of the nodes provide.
+pub const APP_USER: &[u8] = b"carillon-app";
+
 /// The error for a repeated command whose reply the cluster does not have. A library may send the command again after a disconnect.
 pub const UNKNOWN_OUTCOME: &str =
     "ERR the node failed before it replied; the command may or may not have run";

@@ -18,6 +18,7 @@ mod tests;
 mod user;
 mod users;
 
+pub use carillon_proto::session::APP_USER as APP;
 pub use check::Denied;
 pub use file::{FileError, parse_file, write_file};
 pub use log::{AclLog, Context, LogEntry, Reason};
@@ -26,4 +27,4 @@ pub use rule::{Known, RuleError, merge_selectors, without_plain_passwords};
 pub use selector::Selector;
 pub use table::{Change, ChangeError, Changed, USER_BYTES_MAX, UserTable, from_text, to_text};
 pub use user::{User, is_valid_name};
-pub use users::{APP, DEFAULT, Users};
+pub use users::{DEFAULT, Users};

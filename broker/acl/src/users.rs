@@ -10,9 +10,6 @@ use super::{Selector, User};
 /// The initial user of a connection.
 pub const DEFAULT: &[u8] = b"default";
 
-/// The user for applications, which the settings provide.
-pub const APP: &[u8] = b"carillon-app";
-
 /// Users by name. There is always a default user.
 #[derive(Clone, Debug)]
 pub struct Users {

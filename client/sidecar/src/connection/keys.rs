@@ -2,12 +2,12 @@
 
 use std::{collections::VecDeque, io, sync::Arc, task::Poll, time::Duration};
 
-use carillon_proto::resp::Protocol;
+use carillon_proto::{incident::Incident, resp::Protocol};
 use carillon_session::{Setup, encode, shown};
 use tokio::time::Instant;
 
 use super::{
-    outage::Outage,
+    outage::{Outage, PAUSE},
     redis_link::RedisLink,
     requests::encoded,
     router::Place,
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     CloseReason,
     attempt::{Failure, rejects_connection},
-    redis::{Condition, HANDSHAKE_TIME, IS_CLUSTER, Redis, rejected_login},
+    redis::{Condition, HANDSHAKE_TIME, IS_CLUSTER, Redis, rejected_client, rejected_login},
 };
 
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
@@ -49,8 +49,8 @@ enum Stage {
     Waiting,
     /// This many attempts have failed, the first one after this many passed checks.
     Retrying { failures: u32, checks: u64 },
-    /// The start of a transaction has got this error, and its rest must not run.
-    Aborting(Vec<u8>),
+    /// Commands get this error at this time: the Redis has rejected the client, or the start of their transaction has got it.
+    Failing(Vec<u8>, Instant),
     /// Commands of the client may have run on the link.
     Used,
 }
@@ -86,8 +86,8 @@ impl Keys {
         if turn.has_client_left && self.is_retrying() {
             return Err(CloseReason::Abandoned);
         }
-        if let Stage::Aborting(error) = &self.stage {
-            if turn.io.router.waits_for(Place::Redis) {
+        if let Stage::Failing(error, time) = &self.stage {
+            if turn.io.router.waits_for(Place::Redis) && turn.is_due(*time) {
                 self.reject(error.clone(), turn);
             }
             return Ok(());
@@ -159,8 +159,10 @@ impl Keys {
 
     fn reject(&mut self, error: Vec<u8>, turn: &mut Turn<'_, '_>) {
         let is_open = turn.io.router.fail_at_redis(&error, turn.session, turn.output);
-        *self =
-            Self { stage: if is_open { Stage::Aborting(error) } else { Stage::Unused }, ..Self::default() };
+        *self = Self {
+            stage: if is_open { Stage::Failing(error, turn.now) } else { Stage::Unused },
+            ..Self::default()
+        };
         turn.has_progress = true;
     }
 
@@ -176,11 +178,18 @@ impl Keys {
         };
         let is_rejected = error.kind() == io::ErrorKind::PermissionDenied;
         // The second check has begun after the first failure, so the cause is this client.
-        if is_rejected || matches!(self.stage, Stage::Used) || redis.passed_checks() >= checks + 2 {
+        if matches!(self.stage, Stage::Used) || !is_rejected && redis.passed_checks() >= checks + 2 {
             tracing::warn!(redis = %redis.address, %error, "lost the Redis");
             return Err(if is_rejected { CloseReason::NotRestored } else { CloseReason::RedisLost });
         }
-        *self = Self { stage: Stage::Retrying { failures, checks }, ..Self::default() };
+        let stage = if is_rejected {
+            // A library answers a close by sending its commands again, for ever.
+            note_rejection(turn);
+            Stage::Failing(rejected_client(&turn.session.identity, error), turn.now + PAUSE)
+        } else {
+            Stage::Retrying { failures, checks }
+        };
+        *self = Self { stage, ..Self::default() };
         turn.has_progress = true;
         Ok(())
     }
@@ -254,6 +263,10 @@ impl Keys {
     }
 }
 
+fn note_rejection(turn: &Turn<'_, '_>) {
+    turn.io.sidecar.note(Incident::RedisDenied, turn.io.pod.ip, turn.session.identity.name());
+}
+
 /// Processes a value. Returns how much of it is done.
 fn take(
     value: &[u8],
@@ -261,6 +274,9 @@ fn take(
     redis: &Redis,
     turn: &mut Turn<'_, '_>,
 ) -> io::Result<usize> {
+    if value.starts_with(b"-NOAUTH") && turn.io.router.uses_redis() {
+        note_rejection(turn);
+    }
     let Turn { session, output, io: Sockets { router, .. }, .. } = turn;
     if value.starts_with(b">") {
         output.push(value);
@@ -285,7 +301,10 @@ fn take(
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(value)));
         }
         Some(Step::Required) if is_error => {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, shown(value)));
+            return Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                format!("rejects the connection ({})", shown(value)),
+            ));
         }
         Some(_) => Some(value.len()),
         None if !is_wanted => None,

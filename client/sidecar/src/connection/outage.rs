@@ -11,7 +11,7 @@ use crate::attempt::Failure;
 const FIRST_ANSWER_TIME: Duration = Duration::from_secs(5);
 
 /// The shortest wait for an error. Workers of queues and the Streams adapter try again at once, and would take a whole processor.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// The same with `--keys-wait-ms`, which is for caches.
 const SHORT_PAUSE: Duration = Duration::from_millis(5);

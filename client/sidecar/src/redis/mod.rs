@@ -15,7 +15,10 @@ use std::{
 };
 
 use carillon_client::{Credentials, Endpoint, Network, relay::Link};
-use carillon_proto::resp::{Encoder, Protocol};
+use carillon_proto::{
+    resp::{Encoder, Protocol},
+    session::APP_USER,
+};
 use carillon_session::{Identity, Setup};
 use carillon_status::{RedisTrouble, Trouble};
 use carillon_system::lock::lock;
@@ -178,7 +181,8 @@ impl Redis {
         })
     }
 
-    /// The sidecar's login, otherwise the client's own. A Redis without a password rejects that of the default user.
+    /// The sidecar's login, otherwise the client's own. A Redis without a password rejects the two users that the settings of the nodes
+    /// provide, and then serves them as it serves anybody. Any other user may have fewer rights than its default user.
     pub(crate) fn login(&self, client: &Identity) -> Option<Setup> {
         let mut state = lock(&self.state);
         if let Some(own) = &state.logins.redis {
@@ -189,7 +193,7 @@ impl Redis {
             state.borrowed = Some(client.clone());
             self.check_soon();
         }
-        Some(auth(user, password, user != b"default"))
+        Some(auth(user, password, user != b"default" && user != APP_USER))
     }
 
     pub(crate) fn note_client_without_login(&self) {

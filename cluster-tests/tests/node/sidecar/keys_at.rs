@@ -2,7 +2,7 @@
 
 use carillon_cluster_tests::{PATIENCE, Running, Server, Signal, Wire, eventually, free_addr, run};
 
-use super::{ROOM, beside, expect_close, wait_for};
+use super::{ROOM, beside, expect_close, wait_for, wait_for_page};
 
 /// A node, a Redis, and a sidecar for both.
 pub(super) fn start() -> [Server; 3] {
@@ -119,15 +119,41 @@ fn the_password_of_the_redis_serves_only_clients_that_have_logged_in() {
     assert_eq!(client.say("auth nodes;incr n;reset;incr n"), format!("OK;2;RESET;{refused}"));
 }
 
+/// ioredis reconnected for ever, and its SET never returned.
+#[test]
+fn the_user_for_applications_works_at_a_redis_without_a_password() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "pw").expect("writes");
+    let node = Server::carillon(&["--app-password-file", &file.path().display().to_string()]);
+    let redis = Server::redis();
+    let sidecar = beside(&node, &redis.addr, &[]);
+    let [mut client, mut subscriber] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    assert_eq!(subscriber.say("auth carillon-app pw;subscribe a"), "OK;subscribe a 1");
+    assert!(client.say("hello 3 auth carillon-app pw;info").contains("redis_version"));
+    assert_eq!(client.say("set k v;eval return(redis.call('publish','a','x')) 0"), "OK;1");
+    assert_eq!([subscriber.hear(1), Wire::connect(redis.addr).say("get k")], ["message a x", "v"]);
+    wait_for_page(sidecar.admin, "/status", 200, r#""healthy":true"#);
+}
+
+/// The connection was closed, so the library sent its commands again, and the sidecar was healthy.
 #[test]
 fn a_user_that_the_redis_rejects_is_not_its_default_user() {
     let servers = start();
     let [mut node, mut redis, mut client] = connect(&servers);
-    node.say("acl setuser app on >pw +@pubsub");
-    assert_eq!(client.say("auth app pw"), "OK");
-    client.tell("set k v");
-    expect_close(&servers[2], &mut client, "not_restored");
+    node.say("acl setuser app on >hush &* +@pubsub");
+    assert_eq!(client.say("auth app hush"), "OK");
+    for request in ["set k v", "subscribe a", "multi;set k v;publish a x;exec"] {
+        let replies = client.say(request);
+        let error = replies.split_once("NOPERM for the user 'app'").expect(&replies).1;
+        assert!(error.contains("WRONGPASS") && !error.contains("hush"), "{replies}");
+    }
     assert_eq!(redis.say("dbsize"), "0");
+    wait_for_page(servers[2].admin, "/status", 200, r#""healthy":false"#);
+    let doctor = || run(&["doctor", "--json", "--admin-addr", &servers[0].admin.to_string()], &[], b"");
+    eventually(PATIENCE, || doctor().output.find("redis_denied")).expect("the nodes know it, too");
+
+    redis.say("acl setuser app on >hush ~* +set");
+    assert_eq!(client.say("set k v"), "OK");
 }
 
 #[test]
