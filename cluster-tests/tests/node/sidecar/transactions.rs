@@ -2,7 +2,7 @@
 
 use std::net::Shutdown;
 
-use carillon_cluster_tests::{Cable, Server, Wire};
+use carillon_cluster_tests::{Cable, Server, Signal, Wire};
 
 use super::{beside, expect_close, keys_at::start};
 
@@ -15,12 +15,16 @@ fn subscriber(server: &Server) -> Wire {
 /// The messages of the transactions came through the Redis, and overtook the others.
 #[test]
 fn messages_keep_their_order_in_and_beside_transactions() {
-    let ([_node, _redis, sidecar], alone) = (start(), Server::redis());
-    for server in [&alone, &sidecar] {
-        let (mut subscriber, mut publisher) = (subscriber(server), Wire::connect(server.addr));
+    let ([node, redis, sidecar], alone) = (start(), Server::redis());
+    let busy = beside(&node, &redis.addr, &[]);
+    for (of_subscriber, of_publisher) in [(&alone, &alone), (&busy, &sidecar)] {
+        let (mut subscriber, mut publisher) = (subscriber(of_subscriber), Wire::connect(of_publisher.addr));
         let pair = |number| format!("publish a {number};multi;incr n;publish a {};exec", number + 1);
-        (0..500).step_by(2).for_each(|number| drop(publisher.say(&pair(number))));
-        publisher.say(&(500..1000).step_by(2).map(pair).collect::<Vec<_>>().join(";"));
+        (0..900).step_by(2).for_each(|number| drop(publisher.say(&pair(number))));
+        // With two ways, a sidecar that has to wait for the processor finds messages on both.
+        busy.signal(Signal::STOP);
+        publisher.say(&(900..1000).step_by(2).map(pair).collect::<Vec<_>>().join(";"));
+        busy.signal(Signal::CONT);
         let swapped = (0..1000).filter(|number| subscriber.hear(1) != format!("message a {number}"));
         assert_eq!(swapped.count(), 0);
     }
@@ -28,10 +32,9 @@ fn messages_keep_their_order_in_and_beside_transactions() {
 
 #[test]
 fn a_transaction_reaches_subscribers_that_do_not_use_its_redis() {
-    let ([node, redis, sidecar], other_redis) = (start(), Server::redis());
+    let ([node, _redis, sidecar], other_redis) = (start(), Server::redis());
     let others = [Server::sidecar(&[node.addr], &[]), beside(&node, &other_redis.addr, &[])];
     let mut subscribers = [&node, &sidecar, &others[0], &others[1]].map(subscriber);
-    Wire::connect(redis.addr).say("acl setuser default resetchannels &a -publish");
     let replies = Wire::connect(sidecar.addr).say("multi;incr n;publish a x;exec");
     assert_eq!(replies, "OK;QUEUED;QUEUED;1 4");
     subscribers.iter_mut().for_each(|one| assert_eq!(one.hear(1), "message a x"));
