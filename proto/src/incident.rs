@@ -32,6 +32,7 @@ labelled! {
         TooSlow "too_slow" "It was disconnected for its unread data."
         Gap "gap" "It has missed messages between two connections."
         LongArgument "long_argument" "A sidecar has refused its command for an argument above `--payload-bytes-max`."
+        BridgeLost "bridge_lost" "It was disconnected, because a bridge may have lost messages for it."
         Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
         WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
         NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
@@ -70,7 +71,7 @@ impl Incident {
 
     /// Whether a sidecar can report it.
     pub fn is_for_sidecars(self) -> bool {
-        !matches!(self, Self::UnknownCommand | Self::Login | Self::Denied | Self::Blocked)
+        !matches!(self, Self::UnknownCommand | Self::Login | Self::Denied | Self::Blocked | Self::BridgeLost)
     }
 
     /// Without a repetition in this time, it is over.

@@ -6,6 +6,7 @@
 //! Everything here is pure: no sockets, no clock, no runtime. Tests can therefore fuzz the code, compare it
 //! with a real Redis byte by byte, and run it in a simulation.
 
+pub mod bridge;
 pub mod certificate;
 pub mod cluster_id;
 pub mod command;

@@ -197,7 +197,7 @@ impl Shard {
     }
 
     /// Stops deliveries to the connection at once, although it closes a little later.
-    fn revoke(&self, connection: &Connection, reason: CloseReason) {
+    pub(crate) fn revoke(&self, connection: &Connection, reason: CloseReason) {
         // The connection's task ends the subscriptions, in turns: there may be hundreds of thousands.
         self.hub.borrow_mut().silence(connection.seat);
         connection.close(reason);

@@ -80,6 +80,8 @@ reasons! {
         "The client's user was deleted, by ACL DELUSER or in the ACL file."
     AccessRevoked "access_revoked" ["acl-file"]
         "The client was subscribed to a channel that its user may no longer access."
+    BridgeLost "bridge_lost" []
+        "The subscriber may have missed messages of another broker: their bridge has died, or has lost them."
     AuthTimeout "auth_timeout" ["auth-timeout-s"]
         "The client did not authenticate in time."
     UnauthenticatedInput "unauthenticated_input" ["unauthenticated-input-bytes-max"]
@@ -121,6 +123,7 @@ impl CloseReason {
                 | Self::AccessRevoked
                 | Self::MessageTooLong
                 | Self::EntriesEvicted
+                | Self::BridgeLost
         )
     }
 

@@ -5,6 +5,7 @@
 //! loop, the shard writes them. A message therefore does not wake the tasks of its subscribers.
 
 pub(crate) mod access;
+mod bridges;
 mod close;
 pub(crate) mod command;
 pub(crate) mod connection;

@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use crate::{
     Census, CloseReason, Directory, Gate, LiveSettings, Shard, ShardStats, Tls, UnknownCommands,
     access::Access,
+    bridges::Bridges,
     command::script_cache::Scripts,
     discovery::Discovery,
     listen::per_address::Addresses,
@@ -134,6 +135,7 @@ pub struct Node {
     /// Connections in MONITOR mode on all shards.
     pub(crate) monitors: AtomicUsize,
     pub(crate) incidents: Incidents,
+    pub(crate) bridges: Bridges,
     pub(crate) sidecar_hosts: SidecarHosts,
     /// The pods whose sidecars have no client.
     pub(crate) idle_pods: SidecarHosts,
@@ -184,6 +186,7 @@ impl Node {
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),
             incidents: Incidents::default(),
+            bridges: Bridges::default(),
             sidecar_hosts: SidecarHosts::default(),
             idle_pods: SidecarHosts::default(),
             resumable: Mutex::new(Resumable::new(&settings.live.current())),

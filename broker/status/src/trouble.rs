@@ -341,6 +341,8 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
             "if the nodes ran all the time, raise --recent-bytes-max", Some("docs/RUNBOOKS.md#events-were-lost")),
         Incident::LongArgument => ("sidecars have refused changes of keys for the size of a value",
             "write less at once. The sidecar's log names the key", Some("docs/RUNBOOKS.md#the-keys-are-full")),
+        Incident::BridgeLost => ("subscribers were disconnected, because a bridge has died or lost events",
+            "keep a bridge running until all servers have moved; its log has the cause", Some("docs/RUNBOOKS.md#events-were-lost")),
         Incident::Lonely => ("sidecars reach only one address of --to, so their clients cannot move",
             "correct the other addresses; 'carillon status' at the sidecar has their errors", None),
         Incident::WrongTo => ("sidecars have a mistake in --to, such as nodes of two clusters",

@@ -227,6 +227,11 @@ impl<L: NodeLink> Stay<L> {
                     }
                     b"client_closed" | b"shutdown" => End::Move(MoveCause::Drained),
                     _ if Io::HAS_NOTICES => End::Move(MoveCause::Lost),
+                    b"bridge_lost" => {
+                        // The nodes have all their own messages from here on.
+                        turn.session.arrivals.after_gap = Some(turn.session.position().clone());
+                        End::Close(CloseReason::Gap)
+                    }
                     // This connection has waited while a slow client read the last output of the previous one.
                     b"auth_timeout" | b"idle" if !self.is_restored() => End::Move(MoveCause::Lost),
                     b"idle" if turn.io.is_client_busy_elsewhere() => End::Move(MoveCause::Lost),

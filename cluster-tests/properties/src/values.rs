@@ -2,7 +2,10 @@
 //! the bytes after it and of how it was split, and memory depends on the bytes received, not on the declared
 //! lengths. The scanner finds the same ends, and `Fields` reads the same strings and numbers.
 
-use carillon_proto::resp::{Fields, FrameScanner, Value, ValueDecoder};
+use carillon_proto::{
+    bridge::BridgeNews,
+    resp::{Fields, FrameScanner, Value, ValueDecoder},
+};
 
 use crate::allocated_by;
 
@@ -15,6 +18,10 @@ const PREFIXES_MAX: usize = 64;
 
 /// Checks the module's property.
 pub fn check(input: &[u8]) {
+    // A node also reads the payloads on the channel of bridges.
+    if let Some(news) = BridgeNews::parse(input) {
+        assert_eq!(BridgeNews::parse(&news.payload()), Some(news));
+    }
     let decode = |input: &[u8]| ValueDecoder::new(4096).decode(input);
     let mut rest = input;
     loop {

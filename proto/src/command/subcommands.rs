@@ -66,6 +66,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Waits until every node has a message, so that the next ones cannot overtake it.",
     ),
+    row(CommandId::CarillonBridges, "carillon|bridges", 3, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Lists the bridges with this pattern that have fallen silent without ending in order.",
+    ),
     row(CommandId::CarillonCluster, "carillon|cluster", 2, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
         "pubsub",
         "7.2.0",

@@ -44,6 +44,7 @@ impl Incidents {
         let kind = match reason {
             OutboxHardLimit | OutboxSoftLimit | MemoryBudget => Incident::TooSlow,
             TooManyClients | AddressLimit | TlsError => Incident::Refused,
+            CloseReason::BridgeLost => return self.add(Incident::BridgeLost, client(), b"", Instant::now()),
             _ => return,
         };
         let detail = format!("{}, see --{}", reason.label(), reason.settings().join(" and --"));

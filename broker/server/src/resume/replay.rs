@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use carillon_proto::{gap::GapError, position::Cursor};
+use carillon_proto::{
+    gap::GapError,
+    position::{Cursor, Gap, Origin},
+};
 
 use crate::{connection::reader::Reader, subscriptions::change};
 
@@ -44,7 +47,16 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
     let (shard, connection) = (reader.shard, reader.connection);
     let Replay { mut cursor, is_strict } = replay;
     let (mut is_first, began, mut pause) = (true, Instant::now(), EARLY_PAUSE);
+    let has_missed_bridged = cursor.is_some() && shard.has_missed_bridged(connection);
+    if has_missed_bridged && !is_strict {
+        // These messages have never had a number.
+        let gap = Gap { origin: Origin::UNKNOWN, first: 1, last: None };
+        shard.hub.borrow_mut().tell_gap(connection.seat, &gap);
+    }
     let origins = loop {
+        if has_missed_bridged && is_strict {
+            break Some(1);
+        }
         while shard.hub.borrow().outbox(connection.seat).pending_bytes() > WAITING_BYTES_MAX {
             if connection.is_closing() {
                 return None;

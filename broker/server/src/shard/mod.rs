@@ -172,6 +172,9 @@ impl Shard {
             let tasks = &shard.node.tasks;
             tasks.spawn_local_endless("output", flush_turns(Rc::clone(&shard)));
             tasks.spawn_local_endless("client limits", client_limits::tick(Rc::clone(&shard)));
+            if shard.index == 0 {
+                tasks.spawn_local_endless("bridges", crate::bridges::watch(Rc::clone(&shard)));
+            }
             tasks.spawn_local("hosts of clients", hosts::watch(Rc::clone(&shard)));
             receive(&shard).await;
         });

@@ -66,6 +66,7 @@ impl Shard {
         options: PublishOptions,
         ticket: Ticket,
     ) -> (u64, u32) {
+        self.node.hear_bridges(message);
         let receivers = self.deliver_here(message, in_log);
         if !options.is_patient {
             self.note_awaited();
@@ -227,6 +228,7 @@ impl FirstShard for Shard {
     type Ticket = Ticket;
 
     fn deliver(&self, message: Message<'_>, stamp: Stamp, slot: u64, number: u64) -> (u64, u32) {
+        self.node.hear_bridges(message);
         let in_log = stamp.origin.is_log().then_some(stamp.number);
         (
             self.deliver_here(message, in_log),
@@ -238,6 +240,7 @@ impl FirstShard for Shard {
     /// node had expired before, so it had sent everything earlier. A client with a later subscription may
     /// have received the message from that node, and must not get it again.
     fn deliver_missing(&self, message: Message<'_>, by: Instant) {
+        self.node.hear_bridges(message);
         self.deliver_missing_here(message, by);
         let interested = self.others_for(message);
         if interested == 0 {

@@ -31,7 +31,11 @@ pub(super) fn find<'a>(
         let is_over = u128::from(record.age_ms) > kind.lifetime().as_millis();
         let is_relevant = match kind {
             Incident::Blocked => !is_over && (!is_final || record.count >= BLOCKED_SECONDS_MIN),
-            Incident::UnknownCommand | Incident::Denied | Incident::TooSlow | Incident::Gap => true,
+            Incident::UnknownCommand
+            | Incident::Denied
+            | Incident::TooSlow
+            | Incident::Gap
+            | Incident::BridgeLost => true,
             _ => !is_over,
         };
         if is_relevant {

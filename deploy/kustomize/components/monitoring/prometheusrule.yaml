@@ -291,6 +291,14 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} may have missed events: its sidecar closed a connection for {{ $labels.reason }}"
             runbook: docs/RUNBOOKS.md#events-were-lost
+        - alert: CarillonBridgeLost
+          expr: >-
+            increase(carillon_connections_closed_total{reason="bridge_lost"}[15m]) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "{{ $labels.pod }} closed subscribers, because a bridge has died or lost events"
+            runbook: docs/RUNBOOKS.md#events-were-lost
         - alert: CarillonShortHistory
           expr: >-
             carillon_resumable_seconds < clamp_max(carillon_resumable_seconds_max / 2, 7.5)

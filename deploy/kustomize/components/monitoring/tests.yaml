@@ -605,6 +605,10 @@ tests:
         values: '0+1x22'
       - series: 'carillon_sidecar_closed_total{namespace="app",pod="well",reason="client_closed"}'
         values: '0+1x22'
+      - series: 'carillon_connections_closed_total{namespace="app",pod="sick",reason="bridge_lost"}'
+        values: '0 0 1x20'
+      - series: 'carillon_connections_closed_total{namespace="app",pod="well",reason="bridge_lost"}'
+        values: '0x22'
       - series: 'carillon_resumable_seconds{namespace="app",pod="sick"}'
         values: '15 6x20'
       - series: 'carillon_resumable_seconds{namespace="app",pod="well"}'
@@ -635,6 +639,17 @@ tests:
               pod: sick
             exp_annotations:
               summary: "Clients of sick have missed events, because the nodes no longer stored them"
+              runbook: docs/RUNBOOKS.md#events-were-lost
+      - eval_time: 8m
+        alertname: CarillonBridgeLost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              namespace: app
+              pod: sick
+              reason: bridge_lost
+            exp_annotations:
+              summary: "sick closed subscribers, because a bridge has died or lost events"
               runbook: docs/RUNBOOKS.md#events-were-lost
       - eval_time: 8m
         alertname: CarillonSidecarEventsLost

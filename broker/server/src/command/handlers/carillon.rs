@@ -161,6 +161,15 @@ pub(crate) fn confirm_replies(call: &Received<'_>) -> bool {
     false
 }
 
+/// Lets a bridge learn that it follows one that has died.
+pub(super) fn bridges(call: &Call<'_>) -> Flow {
+    let silent = call.shard.node.bridges.silent(call.arg(2));
+    call.reply(|reply| {
+        reply.array(silent.len());
+        silent.iter().for_each(|bridge| reply.bulk(format!("{bridge:016x}")));
+    })
+}
+
 /// Lets a sidecar check that its nodes belong together.
 pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
