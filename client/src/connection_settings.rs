@@ -39,6 +39,8 @@ pub struct ConnectionSettings {
     /// Limit for requests without a reply; further ones wait before they are sent. Default: 1,024, which
     /// allows tens of thousands a second with a round trip of 30 ms.
     pub requests_in_flight_max: usize,
+    /// The name with which a connection begins, for CLIENT LIST: printable ASCII without spaces. Default: none.
+    pub name: Option<&'static str>,
 }
 
 impl Default for ConnectionSettings {
@@ -49,6 +51,7 @@ impl Default for ConnectionSettings {
             reply_bytes_max: 512 * 1024 * 1024,
             unread_bytes_max: 8 * 1024 * 1024,
             requests_in_flight_max: 1024,
+            name: None,
         }
     }
 }

@@ -48,12 +48,16 @@ pub(crate) async fn open(
         let opened = transport.open(&address.endpoint).await;
         let socket = opened.map_err(|error| ConnectError::of_opening(endpoint(), error))?;
         let mut greeting = Greeting { socket, input: BytesMut::new(), sent_bytes: 0, address };
-        let protocol = if greeting.hello().await? {
+        let protocol = if greeting.hello(settings.name).await? {
             // Redis before 7.2 replies with an error, which does not matter.
             greeting.ask(&["client", "setinfo", "lib-name", OWN_LIBRARY]).await?;
             Protocol::Resp3
         } else {
             greeting.authenticate_in_resp2().await?;
+            if let Some(name) = settings.name {
+                // A server may refuse that, and still serve the client.
+                greeting.ask(&["client", "setname", name]).await?;
+            }
             Protocol::Resp2
         };
         let select_error = greeting.select().await?;
@@ -79,12 +83,13 @@ struct Greeting<'a> {
 }
 
 impl Greeting<'_> {
-    /// Sends `HELLO 3` with the credentials. Returns false if the server does not support it.
-    async fn hello(&mut self) -> Result<bool, ConnectError> {
+    /// Sends `HELLO 3` with the credentials and the name. Returns false if the server does not support it.
+    async fn hello(&mut self, name: Option<&str>) -> Result<bool, ConnectError> {
         let mut words = vec!["hello", "3"];
         if let Some(credentials) = &self.address.credentials {
             words.extend(["auth", username(self.address), &credentials.password]);
         }
+        words.extend(name.into_iter().flat_map(|name| ["setname", name]));
         match self.ask(&words).await? {
             Value::Error(reply) if is_hello_missing(&reply) => Ok(false),
             Value::Error(reply) => Err(self.refusal(reply)),

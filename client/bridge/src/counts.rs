@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Time between two counts. After a server starts or stops, the numbers are wrong for as long.
-const INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a broker may take to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -75,6 +75,7 @@ pub(crate) async fn balance(shared: &Arc<Shared>) {
         if shared.state().stage != Stage::Running {
             continue;
         }
+        shared.state().has_both = from.keys().any(|name| to.contains_key(name));
         follow(shared, Side::From, &mut stand_ins[Side::From], to).await;
         follow(shared, Side::To, &mut stand_ins[Side::To], from).await;
     }

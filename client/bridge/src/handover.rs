@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use carillon_client::relay::{BRIDGE_HANDED_OVER, BRIDGE_LEAVING_CHANNEL};
 use tokio::time::{sleep, timeout};
 
-use crate::{listener::BEATS, presence::SILENCE, primary::connect, shared::Shared, side::Side};
+use crate::{counts, listener::BEATS, presence::SILENCE, primary::connect, shared::Shared, side::Side};
 
 /// The time for sidecars to subscribe. They ask ten times a second.
 const NOTICE_TIME: Duration = Duration::from_secs(1);
@@ -31,6 +31,9 @@ pub(crate) enum Stage {
     Marking,
     /// The bridge has heard the mark.
     HandedOver,
+    /// All messages have crossed. The bridge tells the other broker that it ends.
+    Ending,
+    Ended,
 }
 
 /// Returns when the bridge may stop. The bridge must run meanwhile.
@@ -45,6 +48,13 @@ pub(crate) async fn hand_over(shared: &Shared) {
         if has_company() {
             return;
         }
+    }
+    if shared.state().has_both {
+        // The last server may just have stopped.
+        sleep(2 * counts::INTERVAL).await;
+    }
+    if shared.state().has_both {
+        tracing::warn!("stops while servers are at both brokers; they no longer hear each other");
     }
     if let Ok(Some(())) = timeout(TIME_MAX, mark(shared)).await {
         tracing::info!("stopped; sidecars with --keys-at carry the further messages of their Redis");
@@ -67,6 +77,11 @@ async fn mark(shared: &Shared) -> Option<()> {
             marks.request([&b"publish"[..], BEATS, BRIDGE_HANDED_OVER]).await.ok()?;
             repeated += 1;
         }
+    }
+    shared.state().stage = Stage::Ending;
+    shared.work[Side::To].notify_one();
+    while shared.state().stage != Stage::Ended {
+        sleep(MARK_INTERVAL).await;
     }
     Some(())
 }

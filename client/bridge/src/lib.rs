@@ -3,7 +3,7 @@
 //!
 //! Each message that is published at one broker reaches the subscribers of the other one once, unchanged, and
 //! in the order of its publisher. Several bridges can run between the same brokers: one publishes, and another
-//! takes over when it is gone.
+//! takes over when it is gone. If messages may be lost, the subscribers who lack them are closed.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -22,6 +22,7 @@ mod answers;
 mod counts;
 mod handover;
 mod listener;
+mod losses;
 mod metrics;
 mod mirror;
 mod presence;
@@ -46,7 +47,7 @@ pub struct BridgeSettings {
     /// The channels to join, as a pattern. Default: all.
     pub pattern: String,
     /// Limit for messages that wait for a broker, in bytes for each broker. Default: 64 MiB. Beyond it the
-    /// bridge drops messages, and reports it.
+    /// bridge drops messages, and closes their subscribers.
     pub waiting_bytes_max: usize,
     /// How long messages wait for an unreachable broker. Default: 10 seconds, enough for a restart.
     pub waiting_time_max: Duration,
@@ -99,6 +100,7 @@ impl Bridge {
         let clients = Each::new(|side| {
             let network = Arc::new(settings.network_of(side).clone());
             let mut settings = ClientSettings::default();
+            settings.connection.name = Some(primary::NAME);
             // Carillon resumes a subscription. Giving up a Redis that only stalls would lose messages.
             if side == Side::To {
                 settings.connection.silence_time_max = writer::SILENCE_TIME_MAX;
@@ -127,6 +129,8 @@ impl Bridge {
             error = listener::listen(shared, Side::To) => error,
             () = writer::write(shared, Side::From) => unreachable!("it retries"),
             () = writer::write(shared, Side::To) => unreachable!("it retries"),
+            () = losses::tell(shared, Side::From) => unreachable!("it repeats"),
+            () = losses::tell(shared, Side::To) => unreachable!("it repeats"),
             () = counts::balance(shared) => unreachable!("it repeats"),
         }
     }

@@ -56,8 +56,8 @@ async fn listen_once(shared: &Shared, side: Side) -> Result<!, ClientError> {
                 let mut state = shared.state();
                 state.presence.set_connected(side, true, Instant::now());
                 state.links[side].has_gap = true;
+                shared.lose(&mut state, side.other(), "gap", 1);
                 drop(state);
-                shared.metrics.lose(side.other(), "gap", 1);
                 let missed_ms = gap.until.duration_since(gap.since).unwrap_or_default().as_millis();
                 tracing::warn!(
                     broker = side.name(), missed_ms, cause = %gap.cause,

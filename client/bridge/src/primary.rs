@@ -5,12 +5,15 @@ use std::{
     time::Duration,
 };
 
-use carillon_client::{ConnectError, Connection, ConnectionSettings, Endpoint, RequestError};
+use carillon_client::{Address, ConnectError, Connection, ConnectionSettings, Endpoint, RequestError};
 
 use crate::{shared::Shared, side::Side, writer::SILENCE_TIME_MAX};
 
 /// Time between two questions for the role. After FAILOVER or REPLICAOF, a former primary keeps its connections.
 const ROLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The name of all connections of a bridge. It closes those of other subscribers.
+pub(crate) const NAME: &str = "carillon-bridge";
 
 /// Why the bridge cannot publish at a server.
 #[derive(Debug, thiserror::Error)]
@@ -31,10 +34,8 @@ pub(crate) async fn connect(shared: &Shared, side: Side) -> Result<Connection, P
     let mut last = ConnectError::NoAddress.into();
     for _ in addresses {
         let at = next.load(Ordering::Relaxed);
-        let mut settings = ConnectionSettings::default();
-        settings.silence_time_max = SILENCE_TIME_MAX;
         let address = &addresses[at % addresses.len()];
-        last = match Connection::open_over(shared.settings.network_of(side), address, settings).await {
+        last = match open(shared, side, address).await {
             Ok(connection) => match connection.is_replica().await {
                 Ok(Some(true)) => PrimaryError::Replica(address.endpoint.clone(), side),
                 Ok(_) => return Ok(connection),
@@ -47,14 +48,22 @@ pub(crate) async fn connect(shared: &Shared, side: Side) -> Result<Connection, P
     Err(last)
 }
 
+/// A connection to one server of a broker.
+pub(crate) async fn open(shared: &Shared, side: Side, address: &Address) -> Result<Connection, ConnectError> {
+    let mut settings = ConnectionSettings::default();
+    (settings.silence_time_max, settings.name) = (SILENCE_TIME_MAX, Some(NAME));
+    Connection::open_over(shared.settings.network_of(side), address, settings).await
+}
+
 /// Returns when the server has become a replica or is lost.
 pub(crate) async fn watch(shared: &Shared, side: Side, connection: &Connection) -> PrimaryError {
     loop {
         match connection.is_replica().await {
             Ok(Some(false)) => tokio::time::sleep(ROLE_INTERVAL).await,
             Ok(Some(true)) => {
-                shared.state().links[side].is_demoted = true;
-                shared.metrics.lose(side, "gap", 1);
+                let state = &mut shared.state();
+                state.links[side].is_demoted = true;
+                shared.lose(state, side, "gap", 1);
                 return PrimaryError::Demoted(connection.endpoint().clone());
             }
             Ok(None) => {

@@ -48,6 +48,12 @@ pub(crate) struct State {
     pub(crate) presence: Presence,
     pub(crate) links: Each<Link>,
     pub(crate) stage: Stage,
+    /// The last other bridge that this one has heard at work.
+    pub(crate) predecessor: Option<u64>,
+    /// This bridge or that one has been at work, so subscribers expect the messages of the other broker.
+    pub(crate) has_carried: bool,
+    /// The last count has found servers of one application at both brokers.
+    pub(crate) has_both: bool,
 }
 
 /// The connection on which the bridge publishes at a broker.
@@ -59,6 +65,8 @@ pub(crate) struct Link {
     pub(crate) is_confirmed: bool,
     /// The subscription has missed messages since the last confirmation.
     pub(crate) has_gap: bool,
+    /// The broker may lack messages for good, and its subscribers have not been closed since.
+    pub(crate) has_loss: bool,
     /// The broker's last server has become a replica, and the connections that count subscribers are still there.
     pub(crate) is_demoted: bool,
     /// The shard channels that the bridge is subscribed to at this broker.
@@ -78,6 +86,9 @@ impl Shared {
             presence: Presence::new(id, Instant::now()),
             links: Each::default(),
             stage: Stage::Running,
+            predecessor: None,
+            has_carried: false,
+            has_both: false,
         };
         let work = Each::new(|_| Notify::new());
         let next_server = Each::new(|_| AtomicUsize::new(0));
@@ -105,6 +116,17 @@ impl Shared {
         self.state().presence.role(Instant::now()) == Role::Active
     }
 
+    /// Whether it publishes, and this broker has confirmed its connection.
+    pub(crate) fn carries_to(&self, side: Side) -> bool {
+        self.is_active() && self.state().links[side].is_confirmed
+    }
+
+    /// Notes that a broker may lack this many messages for good. Returns the new number for this reason.
+    pub(crate) fn lose(&self, state: &mut State, at: Side, reason: &'static str, count: usize) -> u64 {
+        state.links[at].has_loss |= state.has_carried && count > 0;
+        self.metrics.lose(at, reason, count)
+    }
+
     /// Whether this is the bridge's own mark, after which the sidecars carry the messages of that broker.
     pub(crate) fn is_mark(&self, at: Side, message: &Message) -> bool {
         at == Side::From
@@ -128,7 +150,7 @@ impl Shared {
             Heard::Paired => {}
             Heard::New => self.work[at.other()].notify_one(),
             Heard::Dropped => {
-                self.metrics.lose(at.other(), "overflow", 1);
+                self.lose(&mut self.state(), at.other(), "overflow", 1);
             }
         }
     }
@@ -148,10 +170,17 @@ impl Shared {
 
     /// Reads a beat that a broker has delivered.
     pub(crate) fn hear_beat(&self, at: Side, beat: Beat) {
-        let now = Instant::now();
-        let State { mirror, presence, links, .. } = &mut *self.state();
+        let (now, state) = (Instant::now(), &mut *self.state());
+        let State { mirror, presence, links, .. } = state;
         if beat.bridge != self.id {
-            return presence.receive(at, beat, now);
+            presence.receive(at, beat, now);
+            let is_at_work = |bridge, role| bridge == beat.bridge && role == Role::Active;
+            if presence.role(now) == Role::Standby && presence.has_rival(now, is_at_work) {
+                // That bridge answers for the time until now.
+                Side::BOTH.into_iter().for_each(|side| links[side].has_loss = false);
+                (state.predecessor, state.has_carried) = (Some(beat.bridge), true);
+            }
+            return;
         }
         let link = &mut links[at];
         if beat.connection != link.connection {
@@ -164,14 +193,14 @@ impl Shared {
             link.has_gap = false;
         } else if std::mem::take(&mut link.has_gap) {
             let count = mirror.forget_sent(at);
-            self.metrics.lose(at, "unknown", count);
+            self.lose(state, at, "unknown", count);
             if count > 0 {
                 tracing::warn!(broker = at.name(), count, "cannot know whether the last messages arrived");
             }
         } else {
             mirror.send_again(at);
         }
-        link.is_confirmed = true;
+        state.links[at].is_confirmed = true;
         self.work[at].notify_one();
     }
 }

@@ -35,9 +35,8 @@ impl StandIn {
         let task = tokio::spawn(async move {
             let Err(error) = serve(&shared, side, passes_on, subscriber, orders, &confirming).await;
             tracing::warn!(broker = side.name(), %error, "lost a connection that stands in for subscribers");
-            if passes_on && !confirming.borrow().is_empty() {
+            if passes_on {
                 shared.expect_from(side, &HashSet::new(), &HashSet::new());
-                shared.metrics.lose(side.other(), "gap", 1);
             }
         });
         Some(Self { wanted, confirmed, task, passes_on: passing })
@@ -79,6 +78,9 @@ impl Drop for StandIn {
         self.task.abort();
         if let Some((shared, side)) = &self.passes_on {
             shared.expect_from(*side, &HashSet::new(), &HashSet::new());
+            if self.names().iter().any(|(kind, _)| *kind == SubscriptionKind::Shard) {
+                shared.lose(&mut shared.state(), side.other(), "gap", 1);
+            }
         }
     }
 }

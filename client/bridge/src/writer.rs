@@ -1,11 +1,12 @@
 //! Publishes at a broker what it lacks.
 
 use std::{
-    sync::atomic::Ordering,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use carillon_client::{Connection, Reply, RequestError, relay::BRIDGE_HANDED_OVER};
+use carillon_proto::bridge::BridgeNews;
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
@@ -28,14 +29,14 @@ pub(crate) const SILENCE_TIME_MAX: Duration = Duration::from_secs(5);
 const REPLIES_MAX: usize = 4096;
 
 /// Publishes for ever, on one connection after the other.
-pub(crate) async fn write(shared: &Shared, side: Side) {
+pub(crate) async fn write(shared: &Arc<Shared>, side: Side) {
     let mut told = String::new();
     loop {
         match connect(shared, side).await {
             Ok(connection) => {
                 told.clear();
                 let (sent, replies) = mpsc::channel(REPLIES_MAX);
-                let reading = tokio::spawn(read_replies(replies, shared.metrics.clone(), side));
+                let reading = tokio::spawn(read_replies(replies, Arc::clone(shared), side));
                 let at = shared.next_server[side].load(Ordering::Relaxed);
                 let error = tokio::select! {
                     Err(error) = write_on(shared, side, &connection, &sent) => PrimaryError::from(error),
@@ -87,8 +88,8 @@ async fn write_on(
             () = shared.work[side].notified() => {}
         }
         loop {
-            if side == Side::From && shared.state().stage >= Stage::Marking {
-                connection.send([&b"publish"[..], BEATS, BRIDGE_HANDED_OVER]).await?;
+            if shared.state().stage >= if side == Side::From { Stage::Marking } else { Stage::Ending } {
+                end(shared, side, connection).await?;
                 return std::future::pending().await;
             }
             // Others would take this bridge for gone while it has much to publish. The mark of a beat is for all messages that were taken, so
@@ -106,6 +107,21 @@ async fn write_on(
     }
 }
 
+/// Sends the last words for a broker. Without `Ended`, the nodes close their subscribers, and the next bridge closes those of both.
+async fn end(shared: &Shared, side: Side, connection: &Connection) -> Result<(), RequestError> {
+    let has_loss = Side::BOTH.into_iter().any(|side| shared.state().links[side].has_loss);
+    if !has_loss && !shared.state().has_both {
+        connection
+            .request([&b"publish"[..], BEATS, &BridgeNews::Ended { bridge: shared.id }.payload()])
+            .await?;
+    }
+    match side {
+        Side::From => drop(connection.send([&b"publish"[..], BEATS, BRIDGE_HANDED_OVER]).await?),
+        Side::To => shared.state().stage = Stage::Ended,
+    }
+    Ok(())
+}
+
 /// Returns the present time.
 async fn send_beat(
     shared: &Shared,
@@ -116,12 +132,17 @@ async fn send_beat(
     forget_old(shared, side);
     let beat = beat(shared, side, number);
     connection.send([&b"publish"[..], BEATS, beat.to_text().as_bytes()]).await?;
+    if beat.role == Role::Active {
+        let news = BridgeNews::Carries { bridge: shared.id, pattern: shared.settings.pattern.as_bytes() };
+        connection.send([&b"publish"[..], BEATS, &news.payload()]).await?;
+    }
     Ok(Instant::now())
 }
 
 fn beat(shared: &Shared, side: Side, connection: u64) -> Beat {
-    let State { mirror, presence, .. } = &mut *shared.state();
+    let State { mirror, presence, has_carried, .. } = &mut *shared.state();
     let role = presence.role(Instant::now());
+    *has_carried |= role == Role::Active;
     shared.metrics.set_role(role);
     Beat { bridge: shared.id, role, connection, mark: mirror.mark(side) }
 }
@@ -142,14 +163,14 @@ fn next(shared: &Shared, side: Side) -> Option<crate::mirror::Parcel> {
 
 /// Drops messages that have waited too long. While another bridge publishes, none should wait.
 fn forget_old(shared: &Shared, side: Side) {
-    let now = Instant::now();
-    let State { mirror, presence, .. } = &mut *shared.state();
+    let (now, state) = (Instant::now(), &mut *shared.state());
+    let State { mirror, presence, .. } = state;
     let is_standby = presence.role(now) == Role::Standby;
     let Some(then) = now.checked_sub(shared.settings.waiting_time_max) else { return };
     let count = mirror.forget_older(side, then);
     shared.metrics.set_waiting(side, mirror.bytes(side));
     if count > 0 && !is_standby {
-        shared.metrics.lose(side, "late", count);
+        shared.lose(state, side, "late", count);
         tracing::warn!(
             broker = side.name(),
             count,
@@ -159,10 +180,10 @@ fn forget_old(shared: &Shared, side: Side) {
 }
 
 /// Reports rejected messages.
-async fn read_replies(mut replies: mpsc::Receiver<Reply>, metrics: crate::Metrics, side: Side) {
+async fn read_replies(mut replies: mpsc::Receiver<Reply>, shared: Arc<Shared>, side: Side) {
     while let Some(reply) = replies.recv().await {
         if let Err(error @ RequestError::Refused { .. }) = reply.receivers().await {
-            let count = metrics.lose(side, "rejected", 1);
+            let count = shared.lose(&mut shared.state(), side, "rejected", 1);
             if count.is_power_of_two() {
                 tracing::warn!(broker = side.name(), count, %error, "a message did not cross");
             }

@@ -10,22 +10,28 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A running bridge, and the address of its metrics.
-struct Bridge {
-    process: Running,
+pub(crate) struct Bridge {
+    pub(crate) process: Running,
     metrics: SocketAddr,
     _ports: Ports,
 }
 
 impl Bridge {
-    fn start(from: &Server, to: &Server) -> Self {
+    pub(crate) fn start(from: &Server, to: &Server) -> Self {
         Self::between(&from.addr.to_string(), &to.addr.to_string())
     }
 
-    fn between(from: &str, to: &str) -> Self {
+    pub(crate) fn between(from: &str, to: &str) -> Self {
+        Self::with(from, to, &[])
+    }
+
+    pub(crate) fn with(from: &str, to: &str, flags: &[&str]) -> Self {
         let mut ports = Ports::take();
         let metrics = ports.next_addr();
-        let process =
-            Running::start(&["bridge", "--from", from, "--to", to, "--metrics-addr", &metrics.to_string()]);
+        let process = Running::start(
+            &[&["bridge", "--from", from, "--to", to, "--metrics-addr", &metrics.to_string()], flags]
+                .concat(),
+        );
         Self { process, metrics, _ports: ports }
     }
 
@@ -33,10 +39,13 @@ impl Bridge {
         (http::metric(self.metrics, "carillon_bridge_active")? > 0.0).then_some(())
     }
 
-    fn active(from: &Server, to: &Server) -> Self {
-        let bridge = Self::start(from, to);
-        eventually(PATIENCE, || bridge.is_active()).expect("it publishes when it has seen no other bridge");
-        bridge
+    pub(crate) fn active(from: &Server, to: &Server) -> Self {
+        Self::start(from, to).at_work()
+    }
+
+    pub(crate) fn at_work(self) -> Self {
+        eventually(PATIENCE, || self.is_active()).expect("it publishes when it has seen no other bridge");
+        self
     }
 
     /// The bridge's lost messages, for all reasons.
@@ -161,7 +170,7 @@ async fn a_redis_that_stalls_for_four_seconds_keeps_the_subscription() {
 }
 
 /// The value of PUBSUB NUMSUB or SHARDNUMSUB.
-fn subscribers(server: &Server, what: &str, channel: &str) -> i64 {
+pub(crate) fn subscribers(server: &Server, what: &str, channel: &str) -> i64 {
     match Wire::connect(server.addr).ask(&["pubsub", what, channel]) {
         Value::Array(reply) => match reply[..] {
             [_, Value::Integer(count)] => count,

@@ -11,7 +11,7 @@ use carillon_proto::resp::Value;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Reasons that other tests cover: the reason, the file, and text in that test.
-const ELSEWHERE: [(&str, &str, &str); 11] = [
+const ELSEWHERE: [(&str, &str, &str); 12] = [
     ("message_too_long", "tests/node/end_users.rs", "\"message_too_long\""),
     ("entries_evicted", "tests/cluster/key_limits.rs", "reason=\\\"entries_evicted"),
     ("memory_budget", "tests/hostile/connections.rs", "\"memory_budget\""),
@@ -21,6 +21,7 @@ const ELSEWHERE: [(&str, &str, &str); 11] = [
     ("fenced", "tests/cluster/partitions.rs", "\"fenced\""),
     ("reply_lost", "../broker/server/src/shard/publish.rs", "CloseReason::ReplyLost.index()"),
     ("replaced", "tests/cluster/sidecar.rs", "reason=\\\"replaced"),
+    ("bridge_lost", "tests/node/bridge_losses.rs", "\"bridge_lost\""),
     ("tls_error", "tests/node/tls.rs", "\"tls_error\""),
     ("tls_timeout", "tests/node/tls.rs", "\"tls_timeout\""),
 ];

@@ -6,6 +6,7 @@ mod app_user;
 mod bad_input;
 mod bench;
 mod bridge;
+mod bridge_losses;
 mod broker;
 mod cli;
 mod client;
