@@ -110,6 +110,9 @@ pub enum ClientError {
         /// The limit.
         bytes_max: usize,
     },
+    /// Messages may be missing, and the reader of the subscription cannot continue without them. The client itself reports an [`Event::Gap`].
+    #[error("messages may be missing: {}", .0.cause)]
+    Gap(Box<Gap>),
     /// The subscription has too many unread events about lost and new connections: nobody reads it.
     #[error("{events_max} events about lost and new connections were not read; the subscription has ended")]
     Unread {

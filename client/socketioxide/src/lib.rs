@@ -3,9 +3,12 @@
 //!
 //! It is a [`Driver`] for [`socketioxide_redis`], whose adapter provides rooms, acknowledgements and remote
 //! sockets. Instances with this driver and with the one for redis-rs can be mixed. This driver uses the
-//! [`Client`]: when a node dies, it continues at another one, and each message arrives once and in order. If
-//! messages may be missing, it reports that: see [`on_gap`](CarillonDriver::on_gap) and
-//! [`on_end`](CarillonDriver::on_end).
+//! [`Client`]: when a node dies, it continues at another one, and each message arrives once and in order. A
+//! slow instance gets its messages late, and loses none.
+//!
+//! **If messages may be missing, the driver ends the process**, because only that disconnects the users who lack them. They then
+//! reconnect and load the current state. To handle it yourself, set [`on_gap`](CarillonDriver::on_gap) or
+//! [`on_end`](CarillonDriver::on_end). With a plain Redis, each reconnect is such a gap.
 //!
 //! ```
 //! use carillon_client::Client;
@@ -32,13 +35,14 @@
 use std::{
     collections::HashMap,
     fmt,
+    io::{self, Write as _},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use carillon_client::{Client, ClientError, Event, Gap, SlowReader, Subscription};
+use carillon_client::{Client, ClientError, ConnectError, Event, Gap, SlowReader, Subscription};
 use socketioxide_redis::{
     CustomRedisAdapter,
     drivers::{ChanItem, Driver, MessageStream},
@@ -56,7 +60,7 @@ pub type CarillonAdapter<E> = CustomRedisAdapter<E, CarillonDriver>;
 pub struct CarillonDriver {
     client: Client,
     shared: Arc<Shared>,
-    on_gap: Arc<OnGap>,
+    on_gap: Option<Arc<OnGap>>,
     on_end: Arc<OnEnd>,
 }
 
@@ -71,32 +75,25 @@ struct Shared {
 }
 
 impl CarillonDriver {
-    /// A driver that uses this client. It counts gaps and logs them as warnings.
+    /// A driver that uses this client.
     pub fn new(client: Client) -> Self {
-        let on_gap = |channel: &str, gap: &Gap| {
-            let (since, until, cause) = (gap.since, gap.until, &gap.cause);
-            tracing::warn!(channel, ?since, ?until, %cause, "messages of other instances may be lost");
-        };
-        let on_end = |channel: &str, error: &ClientError| {
-            tracing::error!(channel, %error, "this instance no longer receives messages of the others");
-        };
-        Self { client, shared: Arc::default(), on_gap: Arc::new(on_gap), on_end: Arc::new(on_end) }
+        Self { client, shared: Arc::default(), on_gap: None, on_end: Arc::new(end_process) }
     }
 
-    /// Sets a function that is called, instead of logging, whenever messages of other instances may be
-    /// missing: the sockets of this instance did not get these broadcasts. The application can then let its
+    /// Sets a function that is called whenever messages of other instances may be missing: the sockets of this instance did not get
+    /// these broadcasts. The subscription then continues, and the application can let its
     /// sockets load the current state. The function must return quickly, because messages wait for it. The
     /// channel is the adapter's own name.
     #[must_use]
     pub fn on_gap(mut self, on_gap: impl Fn(&str, &Gap) + Send + Sync + 'static) -> Self {
-        self.on_gap = Arc::new(on_gap);
+        self.on_gap = Some(Arc::new(on_gap));
         self
     }
 
-    /// Sets a function that is called, instead of logging, when a subscription has ended with an error. This
-    /// instance then gets no messages of others in this channel until it is restarted. It happens when
-    /// servers reject the client's credentials or rights, or when the node in this process was stopped and
-    /// the client knows no other. A good reaction is to end the process.
+    /// Sets a function that is called, instead of ending the process, when a subscription has ended with an error. This
+    /// instance then gets no messages of others in this channel until it is restarted. It happens at a gap
+    /// without [`on_gap`](Self::on_gap), when servers reject the client's credentials or rights, or when the node in this process was
+    /// stopped and the client knows no other. The last case ends no process, because the program has stopped that node.
     #[must_use]
     pub fn on_end(mut self, on_end: impl Fn(&str, &ClientError) + Send + Sync + 'static) -> Self {
         self.on_end = Arc::new(on_end);
@@ -114,7 +111,7 @@ impl CarillonDriver {
     }
 
     /// Forwards messages until the adapter drops the stream. If the adapter is slow, messages wait in the
-    /// subscription, which has a limit and reports what it drops.
+    /// subscription, and then at the server.
     async fn hand_on(self, channel: String, mut subscription: Subscription, items: mpsc::Sender<ChanItem>) {
         loop {
             let event = tokio::select! {
@@ -129,7 +126,10 @@ impl CarillonDriver {
                 }
                 Some(Ok(Event::Gap(gap))) => {
                     self.shared.gaps.fetch_add(1, Ordering::Relaxed);
-                    (self.on_gap)(&channel, &gap);
+                    match &self.on_gap {
+                        Some(on_gap) => on_gap(&channel, &gap),
+                        None => return (self.on_end)(&channel, &ClientError::Gap(gap.into())),
+                    }
                 }
                 Some(Ok(_)) => {}
                 // This ends the adapter's stream: the instance gets no more messages of others.
@@ -137,6 +137,23 @@ impl CarillonDriver {
                 None => return,
             }
         }
+    }
+}
+
+/// The driver cannot reach the sockets of its instance, whose users would stay connected and get no events of the others.
+fn end_process(channel: &str, error: &ClientError) {
+    tracing::error!(channel, %error, "this instance no longer receives messages of the others");
+    let is_stopped = match error {
+        ClientError::GivenUp(error) => matches!(**error, ConnectError::ServerEnded { .. }),
+        other => matches!(other, ClientError::Stopped),
+    };
+    if !is_stopped {
+        // The program may have no subscriber for the log.
+        let _ = writeln!(
+            io::stderr(),
+            "carillon-socketioxide: {channel}: {error}. The process ends, so that its users reconnect; to handle this, set on_gap or on_end"
+        );
+        std::process::exit(1);
     }
 }
 
@@ -162,8 +179,8 @@ impl Driver for CarillonDriver {
     }
 
     async fn subscribe(&self, channel: String, size: usize) -> Result<MessageStream<ChanItem>, ClientError> {
-        // A slow channel must not delay answers in another one.
-        let subscription = self.client.subscription().channels([&channel]).slow_reader(SlowReader::Drop);
+        // The adapter reads all its channels in one task, so a wait for one of them delays no other.
+        let subscription = self.client.subscription().channels([&channel]).slow_reader(SlowReader::Block);
         let subscription = subscription.open().await?;
         let (items, stream) = mpsc::channel(size);
         let task = tokio::spawn(self.clone().hand_on(channel.clone(), subscription, items)).abort_handle();

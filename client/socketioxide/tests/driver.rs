@@ -1,9 +1,9 @@
 //! Tests the driver with a node in this process, and with one that restarts.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
 
 use carillon_broker::{Broker, config::Settings};
-use carillon_client::{Client, GapCause};
+use carillon_client::{Client, ClientError, GapCause};
 use carillon_socketioxide::CarillonDriver;
 use futures_util::StreamExt as _;
 use socketioxide_redis::drivers::{ChanItem, Driver as _, MessageStream};
@@ -70,6 +70,60 @@ async fn gaps_are_reported_by_channel() {
     driver.publish("c".to_owned(), b"2".to_vec()).await.expect("publishes");
     assert_eq!(next(&mut heard).await.1, b"2");
     broker.shutdown().await.expect("ends in order");
+}
+
+/// The driver dropped what exceeded the 8 MiB of its subscription.
+#[tokio::test]
+async fn a_slow_instance_loses_nothing() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let broker = start(folder.path(), ([127, 0, 0, 1], 0).into()).await;
+    let driver = CarillonDriver::new(
+        Client::new(&broker.client_addr().expect("a port").to_string()).expect("an address"),
+    );
+    let mut heard = driver.subscribe("c".to_owned(), 1).await.expect("subscribes");
+    for number in 0..=u8::MAX {
+        driver.publish("c".to_owned(), vec![number; 64 * 1024]).await.expect("publishes");
+    }
+    for number in 0..=u8::MAX {
+        assert_eq!(next(&mut heard).await.1[0], number);
+    }
+    assert_eq!(driver.gaps(), 0);
+}
+
+/// Lets a driver meet a gap. Returns whether its stream then ends.
+async fn ends_at_a_gap(folder: &Path, with_handlers: impl FnOnce(CarillonDriver) -> CarillonDriver) -> bool {
+    let broker = start(&folder.join("lost"), ([127, 0, 0, 1], 0).into()).await;
+    let addr = broker.client_addr().expect("a port");
+    let driver = with_handlers(CarillonDriver::new(Client::new(&addr.to_string()).expect("an address")));
+    let mut heard = driver.subscribe("c".to_owned(), 16).await.expect("subscribes");
+    broker.shutdown().await.expect("ends in order");
+    let _broker = start(&folder.join("new"), addr).await;
+    tokio::time::timeout(PATIENCE, heard.next()).await == Ok(None)
+}
+
+/// It was only logged, and the users stayed connected.
+#[tokio::test]
+async fn a_gap_without_a_handler_ends_the_process() {
+    const FOLDER: &str = "CARILLON_TEST_FOLDER_OF_INSTANCE";
+    if let Some(folder) = std::env::var_os(FOLDER) {
+        ends_at_a_gap(folder.as_ref(), |driver| driver).await;
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut instance = Command::new(std::env::current_exe().expect("this program"));
+    instance.args(["--exact", "a_gap_without_a_handler_ends_the_process"]).env(FOLDER, folder.path());
+    let ended = instance.output().expect("runs");
+    let errors = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.code() == Some(1) && errors.contains("set on_gap or on_end"), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_gap_ends_the_stream_of_an_instance_that_handles_only_ends() {
+    let (folder, (tell, mut told)) =
+        (tempfile::tempdir().expect("a temporary folder"), mpsc::unbounded_channel());
+    let on_end = move |_: &str, error: &ClientError| _ = tell.send(matches!(error, ClientError::Gap(_)));
+    assert!(ends_at_a_gap(folder.path(), |driver| driver.on_end(on_end)).await);
+    assert_eq!(told.try_recv(), Ok(true));
 }
 
 #[tokio::test]
