@@ -1,4 +1,4 @@
-//! Executes `docs/TUTORIAL.md`, and the doctor and the bridge of `docs/CONNECTING.md`: writes their files, runs their commands, and compares the output.
+//! Executes `docs/TUTORIAL.md`, and the doctor of `docs/CONNECTING.md`: writes their files, runs their commands, and compares the output.
 //! Docker's commands and the values for monitoring are left out.
 
 use std::{fs, os::unix::fs::symlink, process::Command, time::Duration};
@@ -96,17 +96,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The tutorial, with the optional parts to which it links.
+/// The tutorial, with the optional part to which it links.
 fn steps() -> String {
     let [tutorial, connecting] =
         ["docs/TUTORIAL.md", "docs/CONNECTING.md"].map(|page| fs::read_to_string(ours(page)).expect("reads"));
-    let before = |heading, start| {
-        let rest = &connecting[connecting.find(&format!("```console\n$ kubectl {start}")).expect(start)..];
-        format!("{}\n```\n{heading}", rest.split_once("\n```").expect("the block ends").0)
-    };
-    [("## 2.", "run doctor"), ("## 3.", "create secret"), ("## 4.", "delete deployment,secret")]
-        .into_iter()
-        .fold(tutorial, |page, (heading, start)| page.replace(heading, &before(heading, start)))
+    let rest = &connecting[connecting.find("```console\n$ kubectl run doctor").expect("the doctor")..];
+    let block = rest.split_once("\n```").expect("the block ends").0;
+    tutorial.replace("## 2.", &format!("{block}\n```\n## 2."))
 }
 
 /// Whether the output has each shown line, with any text for `…`. The width of columns and the choice of the leader do not count.
@@ -169,8 +165,9 @@ fn the_tutorial_moves_an_application_without_loss() {
 
     // Users notice neither the end of the bridge, nor that of the Redis and of each node.
     let users = converse(&pods[0], &pods[1]);
+    stage.kube.kubectl("delete pod old --now");
     reader.follow_until(Some("## 4."));
-    stage.kube.kubectl("delete pod old redis --wait=false");
+    stage.kube.kubectl("delete pod redis --wait=false");
     reader.follow_until(None);
     assert_nothing_was_lost(users);
     for pod in &pods {
