@@ -90,8 +90,6 @@ fn the_next_bridge_closes_the_subscribers_of_both_brokers() {
     let mut second = Bridge::between(&from, &to);
     [old, new].into_iter().for_each(expect_close);
     assert_eq!(node.closed("bridge_lost"), 1.0);
-    let doctor = run(&["doctor", "--json", "--admin-addr", &node.admin.to_string()], &[], b"");
-    assert!(doctor.output.contains(r#""kind":"bridge_lost""#), "{doctor:?}");
 
     expect_crossing(node.addr, &mut subscriber(redis.addr, "subscribe news"));
     second.process.signal(Signal::TERM);
@@ -108,6 +106,8 @@ fn a_restart_of_the_redis_closes_the_subscribers_of_the_nodes() {
     redis.start_again();
     subscribers.into_iter().for_each(expect_close);
     expect_crossing(redis.addr, &mut subscriber(node.addr, "subscribe news"));
+    let doctor = run(&["doctor", "--json", "--admin-addr", &node.admin.to_string()], &[], b"");
+    assert!(doctor.output.contains(r#""kind":"bridge_lost""#), "{doctor:?}");
 }
 
 #[test]
