@@ -57,8 +57,6 @@ fn use_up(wire: &mut Wire) {
     assert!(ids.iter().all(|id| id.starts_with(char::is_numeric)), "{ids:?}");
     assert!(wire.say("xrevrange events + - count 1").starts_with(&ids[99]));
     assert!(wire.say("xlen events").parse::<u32>().expect("a number") < 100);
-    let refusal = write(wire, "xadd untrimmed * f");
-    assert!(refusal.starts_with("OOM") && refusal.contains("volumes"), "{refusal}");
     assert_eq!(wire.say("del events"), "1");
     write(wire, ADD_EVENT);
 }
@@ -162,6 +160,17 @@ fn one_full_volume_does_not_restrict_the_other_nodes() {
     cluster.wait_until_serving(&ALL);
     assert_eq!((Wire::connect(cluster.nodes[leader].client).say("dbsize"), id()), ("100".to_owned(), before));
     canary.end();
+}
+
+#[test]
+fn a_stream_without_maxlen_keeps_its_entries_on_a_full_volume() {
+    let Some(disk) = SmallDisk::mount(64) else { return };
+    let server = Server::carillon(&["--data-dir", disk.data().to_str().expect("UTF-8")]);
+    let mut wire = Wire::connect(server.addr);
+    let mut replies = (0..500).map(|count| (count, write(&mut wire, "xadd orders * f")));
+    let (count, refusal) = replies.find(|(_, reply)| reply.starts_with("OOM")).expect("an entry is refused");
+    assert!(count > 50 && refusal.contains("volumes"), "{count}: {refusal}");
+    assert_eq!(wire.say("xlen orders"), count.to_string());
 }
 
 /// The parts of an interrupted snapshot must not take the space of the next one.
