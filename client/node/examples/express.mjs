@@ -8,7 +8,7 @@
 
 import { createServer } from 'node:http';
 import { createAdapter } from '@socket.io/redis-adapter';
-import { Broker, connect, drain } from 'carillon';
+import { Broker, connect, drain, reconnectUsers } from 'carillon';
 import express from 'express';
 import { Server } from 'socket.io';
 
@@ -17,11 +17,12 @@ const broker = peers && (await Broker.start({ name, peerAddr, peers, clusterSecr
 await broker?.ready();
 const carillon = broker ? broker.client() : connect(process.env.CARILLON ?? 'localhost:6379');
 carillon.on('error', (error) => console.error(error.message));
-carillon.on('gap', ({ since, until }) => console.warn(`messages may be missing from ${since.toISOString()} to ${until.toISOString()}`));
 
 const app = express();
 const http = createServer(app);
 const io = new Server(http, { adapter: createAdapter(carillon.pub, carillon.sub) });
+// The users may have missed events. Without a listener, that would end the process.
+carillon.on('gap', () => reconnectUsers(io));
 
 app.get('/', (_request, response) => {
   response.send(`<!doctype html>

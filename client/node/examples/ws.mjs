@@ -18,5 +18,9 @@ server.on('connection', (socket) => {
 sub.on('messageBuffer', (_channel, message) => {
   for (const socket of server.clients) socket.send(message);
 });
+// The clients may have missed messages. Without a listener, that would end the process.
+sub.on('gap', () => {
+  for (const socket of server.clients) socket.close(1012, 'messages were lost, connect again');
+});
 await sub.subscribe('news');
 console.log(`http://localhost:${server.address().port}`);

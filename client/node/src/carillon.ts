@@ -16,7 +16,7 @@ export type Api = 'ioredis' | 'node-redis';
 interface Events {
   /** An error. The client continues. Without a listener, the error is printed. */
   error: [error: CarillonError];
-  /** Messages may be missing. */
+  /** Messages may be missing. Without a listener, it is an uncaught exception, unless only `carillon/adapter` has needed them. */
   gap: [gap: Gap];
   /** The client has reconnected, and no message is missing. */
   resumed: [];
@@ -40,7 +40,7 @@ export class Carillon<C extends Client = IoredisClient> extends EventEmitter<Eve
         if (this.listenerCount('error') > 0) this.emit('error', error);
         else console.error(`[carillon] ${error.message}`);
       });
-      client.on('gap', (gap: Gap) => this.emit('gap', gap));
+      client.passGap = (gap) => this.emit('gap', gap);
       client.on('resumed', () => this.emit('resumed'));
       client.on('unrecovered', (failure: Unrecovered) => this.emit('unrecovered', failure));
     }

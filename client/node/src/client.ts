@@ -11,7 +11,7 @@ import type { Settings } from './options.js';
 import type { Position } from './position.js';
 import { Requests } from './requests.js';
 import type { Reply, Word } from './resp.js';
-import { type Gap, type Kind, type Settled, type Subscriber, Subscriptions } from './subscriptions.js';
+import { type Gap, type Kind, type Settled, type Subscriber, Subscriptions, describeGap } from './subscriptions.js';
 import { successorOf } from './successor.js';
 import { NONE_UNRECOVERED, type Unrecovered, type UnrecoveredCounts, counterOf } from './unrecovered.js';
 import { type Argument, commandOf, toText, toWord } from './words.js';
@@ -63,6 +63,11 @@ export abstract class Client extends EventEmitter {
     ...NONE_UNRECOVERED,
   };
 
+  /** @internal Passes a gap on to the object that has created this client. Returns whether that has a listener. */
+  passGap: (gap: Gap) => boolean = () => false;
+  /** @internal Whether only the adapter depends on the messages, so that it can handle a gap by itself. */
+  isGapCovered: () => boolean = () => false;
+
   protected readonly addresses: readonly Address[];
   protected readonly settings: Settings;
   protected readonly requests: Requests;
@@ -96,7 +101,7 @@ export abstract class Client extends EventEmitter {
     return this.#connection?.server;
   }
 
-  /** @internal For the adapter, as are the events `copy` and `view`. */
+  /** @internal For the adapter, as are the events `copy`, `missed` and `view`. */
   get position(): Position {
     return this.subscriptions.position;
   }
@@ -274,10 +279,7 @@ export abstract class Client extends EventEmitter {
       duplicate: () => (this.stats.duplicates += 1),
       copy: (...message) => this.#notify('copy', ...message),
       viewChanged: () => this.#notify('view'),
-      gap: (gap: Gap) => {
-        this.stats.gaps += 1;
-        this.#notify('gap', gap);
-      },
+      gap: (gap: Gap) => this.reportGap(gap),
       resumed: () => {
         this.stats.resumed += 1;
         this.#notify('resumed');
@@ -316,6 +318,31 @@ export abstract class Client extends EventEmitter {
     else console.error(`[carillon] ${error.message}`);
   }
 
+  /** @internal A gap that nobody handles is an uncaught exception, as is an `error` without a listener in Node.js. */
+  reportGap(gap: Gap): void {
+    this.stats.gaps += 1;
+    this.#notify('missed');
+    if (!this.#emitGap(gap) && !this.isGapCovered()) rethrow(unhandled(gap));
+  }
+
+  /** Returns whether a listener has got it. */
+  #emitGap(gap: Gap): boolean {
+    const isHeard = this.listenerCount('gap') > 0;
+    this.#notify('gap', gap);
+    try {
+      return this.passGap(gap) || isHeard;
+    } catch (error) {
+      rethrow(error);
+      return true;
+    }
+  }
+
+  /** Packages such as the Streams adapter duplicate a client, and the application cannot listen to the duplicate. */
+  protected adopt<Duplicate extends Client>(duplicate: Duplicate): Duplicate {
+    duplicate.passGap = (gap) => duplicate.listenerCount('gap') > 0 || this.#emitGap(gap);
+    return duplicate;
+  }
+
   /** @internal */
   reportUnrecovered(failure: Unrecovered): void {
     this.stats[counterOf(failure.reason)] += 1;
@@ -336,6 +363,14 @@ const WHAT_HAPPENED: Partial<Record<ErrorCode, string>> = {
   EXPIRED: 'waited too long for a server and were not sent (option queueMsMax)',
   QUEUE_FULL: 'were rejected because the queue is full (option queueBytesMax)',
 };
+
+function unhandled(gap: Gap): CarillonError {
+  return new CarillonError(
+    'GAP',
+    `${describeGap(gap)}, and the event gap has no listener; ` +
+      'add one that reloads your state, with Socket.IO for example carillon.on("gap", () => reconnectUsers(io))',
+  );
+}
 
 /** Turns an exception of the application's listener into an uncaught exception. It must not interrupt the client. */
 function rethrow(error: unknown): void {

@@ -2,7 +2,9 @@ import { isIPv6 } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import type { AbstractConnector } from 'ioredis';
 import { parseAddresses } from './address.js';
+import { CarillonError } from './error.js';
 import { type Options, settingsOf } from './options.js';
+import { type Gap, describeGap } from './subscriptions.js';
 import { Tunnel } from './tunnel.js';
 
 export type { Options } from './options.js';
@@ -28,6 +30,7 @@ type ConnectorClass = new (options: unknown) => AbstractConnector;
  *     new Redis({ Connector: connectorTo("a:6379,b:6379,c:6379", { unanswered: "fail" }) })
  *
  * Without `servers` it connects to the `host` and `port` of ioredis. Errors, `gap` and `resumed` are events of the `Redis` object.
+ * Each gap is also an `error`.
  */
 export function connectorTo(servers?: string | readonly string[], options: Options = {}): ConnectorClass {
   // ioredis would report an invalid address later, and only as an event. Its option `tls` is not known yet.
@@ -53,6 +56,8 @@ export function connectorTo(servers?: string | readonly string[], options: Optio
       const tunnel = new Tunnel(parseAddresses(servers ?? serverOf(this.#target), settings, db || undefined), settings);
       this.#tunnel = tunnel;
       for (const event of ['error', 'gap', 'resumed']) tunnel.on(event, (value) => emit(event, value));
+      // ioredis does not tell whether `gap` has a listener, and packages make duplicates that the application cannot reach.
+      tunnel.on('gap', (gap: Gap) => emit('error', new CarillonError('GAP', describeGap(gap))));
       const end = performance.now() + settings.connectMsMax;
       const failed = () => void (performance.now() >= end && tunnel.stream.destroy());
       tunnel.on('error', failed);

@@ -6,7 +6,7 @@ export type ErrorCode =
   | 'UNREACHABLE'
   /** The connection ended. */
   | 'LOST'
-  /** The server lacks messages that another server may have. */
+  /** Messages may be missing, or the server lacks some that another server may have. */
   | 'GAP'
   /** The client lagged too far behind (option lagMsMax). */
   | 'LAG'

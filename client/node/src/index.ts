@@ -10,6 +10,7 @@ export type { Stats, Status } from './client.js';
 export { type Drainable, type DrainOptions, drain } from './drain.js';
 export { CarillonError, type ErrorCode } from './error.js';
 export type { Options } from './options.js';
+export { reconnectUsers } from './reconnect.js';
 export type { Reply } from './resp.js';
 export type { BrokerSettings } from './settings.js';
 export type { Gap } from './subscriptions.js';

@@ -138,7 +138,7 @@ export class IoredisClient extends Client {
 
   /** Creates another client of the same servers. */
   duplicate(): IoredisClient {
-    return new IoredisClient(this.addresses, this.settings);
+    return this.adopt(new IoredisClient(this.addresses, this.settings));
   }
 
   protected deliver(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void {

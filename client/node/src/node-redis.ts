@@ -258,7 +258,7 @@ export class NodeRedisClient extends Client {
 
   /** Creates another client of the same servers. */
   duplicate(): NodeRedisClient {
-    return new NodeRedisClient(this.addresses, this.settings);
+    return this.adopt(new NodeRedisClient(this.addresses, this.settings));
   }
 
   protected deliver(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void {

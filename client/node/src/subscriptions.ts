@@ -48,6 +48,10 @@ export interface Gap {
   cause: 'reconnected' | 'forgotten' | 'skipped';
 }
 
+export function describeGap({ since, until, cause }: Gap): string {
+  return `messages from ${since.toISOString()} to ${until.toISOString()} may be missing (${cause})`;
+}
+
 /** The events of subscriptions. */
 export interface Subscriber {
   /** `pattern` is null if the subscription is to the channel itself. */

@@ -150,6 +150,8 @@ async function openNodeRedis({ module, options }, port, onError, original) {
 async function openCarillon({ module, options }, port, onError, original) {
   const { connect } = require(module);
   const pair = ownPairs.get(original) ?? connect(`127.0.0.1:${port}`, options).on('error', onError);
+  // As with the other clients, the users stay connected when a test restarts the broker.
+  if (!original) pair.on('gap', ({ cause }) => onError(new Error(`gap: ${cause}`)));
   ownPairs.set(pair.pub, pair);
   const client = original ? pair.sub : pair.pub;
   await client.connect();

@@ -31,6 +31,9 @@ const io = new Server(httpServer, {
   allowRequest: (_request, decide) => decide(stopping ? "this instance is stopping" : null, !stopping),
 });
 
+// Carillon's own client says when this instance may have missed events. The pages then reconnect, and load the history again.
+subClient.on("gap", () => Object.values(io.engine.clients).forEach((page) => page.close()));
+
 httpServer.on("error", (error) => {
   const advice = error.code === "EADDRINUSE" ? "choose another with PORT, or with --port if you ran npm start" : "check HOST and PORT";
   log(`cannot listen on ${HOST}:${PORT} (${error.code}): ${advice}`);

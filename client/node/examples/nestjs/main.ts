@@ -11,7 +11,7 @@ import { NestFactory } from '@nestjs/core';
 import { IoAdapter } from '@nestjs/platform-socket.io';
 import { SubscribeMessage, WebSocketGateway, WebSocketServer } from '@nestjs/websockets';
 import { createAdapter } from '@socket.io/redis-adapter';
-import { connect } from 'carillon';
+import { connect, reconnectUsers } from 'carillon';
 import type { Server, ServerOptions, Socket } from 'socket.io';
 
 const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
@@ -19,6 +19,8 @@ const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
 class CarillonIoAdapter extends IoAdapter {
   override createIOServer(port: number, options?: ServerOptions): Server {
     const server: Server = super.createIOServer(port, options);
+    // The users may have missed events. Without a listener, that would end the process.
+    carillon.on('gap', () => reconnectUsers(server));
     return server.adapter(createAdapter(carillon.pub, carillon.sub));
   }
 }

@@ -9,7 +9,8 @@ import {
   type Session,
   type SocketId,
 } from 'socket.io-adapter';
-import { type Hold, replyTo } from './channels.js';
+import { reconnect } from '../reconnect.js';
+import { Channels, type Hold, replyTo } from './channels.js';
 import type { Clients } from './clients.js';
 import { CountWatches } from './count-watches.js';
 import { Counts } from './counts.js';
@@ -24,7 +25,7 @@ import { Standbys } from './recovery/standbys.js';
 import type { RedisEmitter } from './redis-emitter.js';
 import { isPortable } from './room-name.js';
 import { Routes } from './routes.js';
-import { type Namespace, checkNames, closeWithServer, postponeCleanup } from './socket-io.js';
+import { type Namespace, checkNames, closeWithServer, listensToServers, postponeCleanup } from './socket-io.js';
 import { Wire } from './wire.js';
 
 const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.ClientAck]);
@@ -69,10 +70,16 @@ export class CarillonAdapter extends ClusterAdapter {
     this.#greet();
   };
   /** Called when messages begin to arrive: at the start, and after a gap. */
-  readonly #afterGap = () => {
+  readonly #begin = () => {
     this.#restart();
     this.#recovery?.own.endAtGap();
   };
+  readonly #afterGap = () => {
+    this.#begin();
+    if (!this.#recovery) reconnect(Array.from((this.nsp as Namespace).sockets.values(), ({ conn }) => conn));
+  };
+  /** Users get their state again when they reconnect, but nothing replaces a missed `serverSideEmit`. */
+  readonly #coversGap = () => !listensToServers(this.nsp);
 
   constructor(nsp: Namespace, settings: Settings, isStandby = false) {
     super(nsp);
@@ -96,8 +103,9 @@ export class CarillonAdapter extends ClusterAdapter {
     // Before the greeting, which would end the servers that it looks for.
     if (nsp.name === '/') this.#holds.at(-1)!.onReply(() => void wire.checkPrefix());
     // Another adapter on this client may have the common channel already, but the answers to a greeting need this server's own.
-    this.#greeted = Promise.all(this.#holds.map(replyTo)).then((errors) => errors.at(-1) || this.#afterGap());
-    clients.sub.on('resumed', this.#greet).on('gap', this.#afterGap);
+    this.#greeted = Promise.all(this.#holds.map(replyTo)).then((errors) => errors.at(-1) || this.#begin());
+    clients.sub.on('resumed', this.#greet).on('missed', this.#afterGap);
+    if (!isStandby) Channels.of(clients.sub).gapCovers.add(this.#coversGap);
     wire.onLoss = this.#restart;
 
     if (isDynamic) this.#routes = new Routes(this, wire, peers, (message) => message.uid === this.uid || this.#apply(message));
@@ -145,7 +153,8 @@ export class CarillonAdapter extends ClusterAdapter {
     this.#peers.close();
     this.#wire.close();
     for (const hold of this.#holds) hold.release();
-    this.#wire.clients.sub.off('resumed', this.#greet).off('gap', this.#afterGap);
+    this.#wire.clients.sub.off('resumed', this.#greet).off('missed', this.#afterGap);
+    Channels.of(this.#wire.clients.sub).gapCovers.delete(this.#coversGap);
     await standbys;
   }
 

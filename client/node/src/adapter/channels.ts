@@ -24,6 +24,10 @@ export interface Hold {
   release(): void;
 }
 
+/** The events with which a client delivers messages. */
+const MESSAGES = ['message', 'pmessage', 'smessage'].flatMap((event) => [event, `${event}Buffer`]);
+const OWN_LISTENERS = 2;
+
 const ofClients = new WeakMap<IoredisClient, Channels>();
 
 export class Channels {
@@ -31,6 +35,8 @@ export class Channels {
   readonly id = randomBytes(4).toString('hex');
   /** When this client last changed its node, or the broker its nodes. */
   failoverAt = -Infinity;
+  /** One for each adapter: whether it can handle a gap without the application. */
+  readonly gapCovers = new Set<() => boolean>();
   readonly #sub: IoredisClient;
   readonly #all = { channel: new Map<string, Subscription>(), pattern: new Map<string, Subscription>() };
 
@@ -47,6 +53,9 @@ export class Channels {
     else sub.once('view', () => sub.on('view', noteFailover));
     sub.on('messageBuffer', (channel: Buffer, payload: Buffer) => this.#deliver('channel', channel.toString(), payload));
     sub.on('pmessageBuffer', (pattern: string, _channel: Buffer, payload: Buffer) => this.#deliver('pattern', pattern, payload));
+    sub.isGapCovered = () =>
+      MESSAGES.reduce((sum, event) => sum + sub.listenerCount(event), 0) === OWN_LISTENERS &&
+      [...this.gapCovers].every((covers) => covers());
     sub.on('copy', (pattern: Buffer | null, channel: Buffer, payload: Buffer) =>
       this.#deliver(pattern ? 'pattern' : 'channel', String(pattern ?? channel), payload, true),
     );

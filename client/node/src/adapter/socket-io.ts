@@ -9,6 +9,8 @@ import { CarillonError } from '../error.js';
 /** Interval between checks whether an empty child namespace is still needed. */
 const REVIEW_MS = 500;
 const CONNECT_PACKET = 0;
+/** All other events of a namespace come from `serverSideEmit`. */
+const OWN_EVENTS: readonly unknown[] = ['connect', 'connection', 'new_namespace'];
 const FIRST_POLL_BYTES = 8 * 1024;
 /** An application can use the name `pid` for something else, such as the number of a player. */
 const PRIVATE_ID = /^[\w-]{20}$/;
@@ -38,7 +40,7 @@ type Connected = ((socket: Socket) => void) | undefined;
 type Headers = { cookie?: string };
 
 /** Socket.IO emits its own events, such as `connection`, through `emitReserved`. */
-export interface Emitter extends Pick<EventEmitter, 'rawListeners'> {
+export interface Emitter extends Pick<EventEmitter, 'rawListeners' | 'eventNames'> {
   emitReserved(event: string, ...args: unknown[]): boolean;
 }
 
@@ -229,6 +231,11 @@ function holdWrites(connection: Connection): () => void {
 export function middlewareOf({ _fns, server }: Namespace): 'none' | 'skipped' | 'runs' {
   if (_fns.length === 0) return 'none';
   return server.opts.connectionStateRecovery?.skipMiddlewares ? 'skipped' : 'runs';
+}
+
+/** Whether the application listens to `serverSideEmit` of other servers. */
+export function listensToServers(nsp: Namespace): boolean {
+  return nsp.eventNames().some((event) => !OWN_EVENTS.includes(event));
 }
 
 /** Sends the packet CONNECT now, and drops the one that Socket.IO is about to send. */

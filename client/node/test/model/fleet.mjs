@@ -75,7 +75,7 @@ export class Fleet {
     const result = send();
     await this.#patience.within('the end of a gap', Promise.all([ended, sender.carillon.pub.publish(end, '')]));
     delete sub.deliver;
-    sub.emit('gap', { cause: 'forgotten' });
+    sub.reportGap({ cause: 'forgotten' });
     return result;
   }
 
@@ -145,6 +145,8 @@ export class Fleet {
   #connect() {
     const carillon = connect(this.#broker.addresses);
     this.#clients.add(carillon);
+    // The barriers are events between servers, which the adapter cannot replace.
+    carillon.on('gap', () => {});
     carillon.on('unrecovered', ({ socketId, reason }) => this.reasons.set(socketId, reason));
     return carillon.on('error', (error) => this.#clients.has(carillon) && this.#patience.fail(new Fault('error event', error.stack)));
   }

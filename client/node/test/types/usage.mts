@@ -2,7 +2,7 @@
 
 import { createAdapter, createShardedAdapter } from '@socket.io/redis-adapter';
 import { Emitter } from '@socket.io/redis-emitter';
-import { Broker, CarillonError, connect, drain, type Gap, type Options } from 'carillon';
+import { Broker, CarillonError, connect, drain, type Gap, type Options, reconnectUsers } from 'carillon';
 import { countUsers, createAdapter as createOwnAdapter, synchronize, watchUsers } from 'carillon/adapter';
 import { createEmitter } from 'carillon/emitter';
 import { Connector, connectorTo } from 'carillon/ioredis';
@@ -15,6 +15,7 @@ new Server({ adapter: createShardedAdapter(carillon.pub, carillon.sub, { subscri
 new Emitter(carillon.pub).emit('news');
 
 carillon.on('gap', (gap: Gap) => gap.since.getTime() + gap.until.getTime());
+carillon.on('gap', () => reconnectUsers(new Server()));
 carillon.on('error', (error) => error satisfies CarillonError);
 const count: number = await carillon.pub.publish('news', Buffer.from('x'));
 carillon.pub.send_command('PUBSUB', ['NUMSUB', 'news'], (error, reply) => [error?.message, reply]);

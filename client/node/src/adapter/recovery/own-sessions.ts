@@ -3,6 +3,7 @@
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import type { BroadcastOptions, Room, SocketId } from 'socket.io-adapter';
 import { mute } from '../../dismiss.js';
+import { endInGroups } from '../../reconnect.js';
 import { isPortable } from '../room-name.js';
 import { type Connection, type Socket, cutOff } from '../socket-io.js';
 import { ActiveSessions } from './active-sessions.js';
@@ -16,9 +17,6 @@ import type { Change, StoredSession, SessionNews } from './session.js';
 const RENEW_PAUSE_MS = 5;
 /** Interval between looks at the handlers of `connection` that are still running. */
 const HANDLERS_MS = 100;
-/** After a gap, 1,000 users a second sign in again. All at once could overload the servers, and cause the next gap. */
-const GAP_USERS = 100;
-const GAP_PAUSE_MS = 100;
 /** Each report of an end lists them, and a client can choose how many namespaces it opens. */
 const SIBLINGS_MAX = 32;
 const PRIVATE_IDS = Symbol('private ids');
@@ -155,7 +153,7 @@ export class OwnSessions {
     }
     this.#connected.clear();
     if (sockets.length > 0) this.#report({ gone: sockets.map(({ pid }) => pid!), reason: 'gap' });
-    void closeGradually(sockets);
+    void endInGroups(sockets, cutOff);
   }
 
   /** Called when the position has become valid. The connected users have missed nothing, but their earlier offsets have no meaning. */
@@ -259,10 +257,4 @@ export class OwnSessions {
 /** By namespace. */
 function privateIdsOf(connection: Connection & { [PRIVATE_IDS]?: Map<string, string> }): Map<string, string> {
   return (connection[PRIVATE_IDS] ??= new Map());
-}
-
-/** Begins after the adapters of the other namespaces have heard of the gap. */
-async function closeGradually(sockets: Socket[]): Promise<void> {
-  for (await nextTurn(); sockets.length > 0; await pause(GAP_PAUSE_MS, undefined, { ref: false }))
-    sockets.splice(0, GAP_USERS).forEach(cutOff);
 }
