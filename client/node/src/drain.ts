@@ -11,6 +11,7 @@ import { Handovers } from './handovers.js';
 
 /** Timeout for `io.close()`, which waits for every HTTP request and for clients that have lost their network. */
 const CLOSE_MS_MAX = 5_000;
+const STARTING_CHECK_MS = 50;
 /** The limit of Node's timers. */
 const DURATION_MS_MAX = 2 ** 31 - 1;
 
@@ -87,6 +88,7 @@ async function closeGradually(io: Drainable, overMs: number, lingerMs: number, g
     dismissed.push(turn());
   }
   if (turns.length > 0) await Promise.all([...dismissed, pause(lingerMs)]);
+  while (Handovers.of(io).starting.size > 0 && performance.now() < startMs + overMs + lingerMs) await pause(STARTING_CHECK_MS);
   if (isClusterEngine(engine)) await stopRelaying(engine);
 
   io.close = close;

@@ -8,6 +8,8 @@ const TOGETHER = 32;
 const ofServers = new WeakMap<object, Handovers>();
 
 export class Handovers {
+  /** The namespaces with new sessions that would end with this server, because their handlers may still be at work. */
+  readonly starting = new Set<object>();
   #running = 0;
   readonly #waiting: (() => void)[] = [];
   #succeededAt = -Infinity;

@@ -33,11 +33,13 @@ for (const mode of ['static', 'dynamic']) {
     const user = await first.connect(...rooms, 10n, Symbol('room'));
     for (const room of rooms) first.io.to([room]).emit('news', 'here');
     await tell(first, 'all', user);
+    // No other server can name these, so they would prevent the recovery.
+    for (const room of [...user.socket.rooms]) if (![user.socket.id, null, 7].includes(room)) user.socket.leave(room);
     await leave(user);
     for (const room of [7, '7', { toString: 1 }, { toJSON: () => 7 }]) second.io.to(room).emit('news', room);
     assert.ok(await returnTo(second, user));
     assert.deepEqual(user.news, [...rooms.map(() => 'here'), 'all', 7, 7]);
-    assert.deepEqual([...first.errors, ...second.errors], []);
+    assert.deepEqual([...first.errors, ...second.errors].map((error) => /room that is no string or number/.test(error)), [true]);
   });
 
   test(`${mode}: two servers on one client hear and count`, async (t) => {

@@ -122,7 +122,7 @@ for (const mode of ['static', 'dynamic']) {
     test('a session that cannot be stored harms only its own recovery', async (t) => {
       const { first, second } = await start(t);
       const users = [await first.connect('x'.repeat(10_000_000)), await first.connect(), await first.connect(), await first.connect()];
-      users[2].socket.data.seen = new Set([1]);
+      users[2].socket.data.seen = new WeakSet();
       users[1].socket.data.id = 1n;
       await tell(second, 'still connected', ...users);
       await Promise.all(users.map(leave));

@@ -9,6 +9,8 @@ import { CarillonError } from '../error.js';
 /** Interval between checks whether an empty child namespace is still needed. */
 const REVIEW_MS = 500;
 const CONNECT_PACKET = 0;
+/** Socket.IO's reason after `socket.disconnect()`. */
+const KICKED = 'server namespace disconnect';
 /** All other events of a namespace come from `serverSideEmit`. */
 const OWN_EVENTS: readonly unknown[] = ['connect', 'connection', 'new_namespace'];
 const FIRST_POLL_BYTES = 8 * 1024;
@@ -58,7 +60,7 @@ export interface Socket {
   join(rooms: Room | Room[]): unknown;
   leave(room: Room): unknown;
   leaveAll(): void;
-  disconnect(): unknown;
+  disconnect(close?: boolean): unknown;
   /** The client has called `disconnect()`. */
   ondisconnect(): void;
   packet(packet: { type: number; data: unknown }): void;
@@ -109,7 +111,7 @@ export interface SocketHooks {
   /** Called when a socket has ended or was rejected, before it leaves its rooms. */
   end(socket: Socket): void;
   /** Called for the end of a connected socket. `close` runs the listeners of `disconnecting`, `end`, and those of `disconnect`. */
-  disconnect(socket: Socket, close: () => void): void;
+  disconnect(socket: Socket, isKicked: boolean, close: () => void): void;
 }
 
 /** Throws if this Socket.IO lacks a name. A hook with such a name would silently never run. */
@@ -177,7 +179,7 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
         cleanUp.call(socket);
       };
       socket._onclose = (reason, description) =>
-        socket.connected && hooks.disconnect(socket, () => close.call(socket, reason, description));
+        socket.connected && hooks.disconnect(socket, reason === KICKED, () => close.call(socket, reason, description));
       if (first) overrideRejection(socket, first, connected);
       return socket;
     });

@@ -12,6 +12,11 @@ const LOSS_MS = 1_000;
 /** Time in which all servers have changed to another node. */
 const FAILOVER_MS = 4_000;
 
+/** The id of a server's client, which is the same in all its namespaces. */
+export function clientOf(uid: string): string {
+  return uid.slice(uid.length / 2);
+}
+
 export class Wire {
   readonly clients: Clients;
   /** The id of this server. */
@@ -132,7 +137,7 @@ export class Wire {
     const listeners = await this.listeners(uids);
     const present = new Set(uids.filter((uid) => listeners.of(uid) > 0));
     const { id } = this.#channels;
-    const clients = [this.uid, ...present].map((uid) => uid.slice(-id.length));
+    const clients = [this.uid, ...present].map(clientOf);
     const areAllHere = clients.filter((client) => client === id).length >= this.#channels.holders(this.channel);
     return { present, areAll: areAllHere && new Set(clients).size >= listeners.all };
   }

@@ -1,6 +1,7 @@
 // Events and commands. Each is applied to the model and to a real sender.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { dataOf } from './data.mjs';
 import { argumentsOf } from './ledger.mjs';
 
 const ACK_MS_MAX = 1_000;
@@ -42,7 +43,7 @@ export function act(world, sender, action) {
   if (!sender.io && (action.local || action.ack)) return;
   if (action.local && model.sessions.some(({ server, isEnded }) => !server && !isEnded)) return;
   if (action.do === 'leaveAll' && !socket) return;
-  if (action.do === 'data') return socket && (socket.data.version = session.version += 1);
+  if (action.do === 'data') return socket && Object.assign(socket.data, dataOf((session.version += 1), world.program));
 
   const [to, except] = [action.to, action.except].map((names = []) => names.map((name) => ids.get(name) ?? name));
   const isDirect = socket && !action.broadcast;

@@ -1,6 +1,8 @@
 // A user connects or returns, and the model judges the outcome.
 
+import { inspect, isDeepStrictEqual } from 'node:util';
 import { flow, senderOf } from './actions.mjs';
+import { dataOf } from './data.mjs';
 import { Fault } from './fault.mjs';
 import { Ledger } from './ledger.mjs';
 
@@ -55,7 +57,7 @@ function judge(world, user, server) {
     if (!attempt.isAlive) throw new Fault('ended session recovered', name);
     if (attempt.reject && !world.program.skipMiddlewares) throw new Fault('middleware skipped', name);
     if (session.handler?.isVisible) throw new Fault('recovered before the handler has finished', name);
-    checkData(user);
+    checkData(user, world.program);
     world.counts.recoveries += 1;
     Object.assign(session, { server, excuse: undefined, wasKilledWithoutRoom: false });
     user.socket = socket;
@@ -75,6 +77,7 @@ function judge(world, user, server) {
   if (session) session.isEnded = true;
   if (outcome === 'rejected') return;
   user.session = Object.assign(world.model.open(attempt.id, server), { version: 0, firstServer: server, handler: attempt.handler });
+  if (attempt.handler && !attempt.handler.result) user.session.callback = attempt.handler;
   user.ledger = new Ledger(name, user.session);
   user.socket = socket;
   user.isLowered = false;
@@ -89,7 +92,7 @@ function kindOfLoss({ offsets, attempt }) {
 /** The only reasons for which a user may lose a session. */
 function excuseOf({ broker, fleet }, { session, ledger, attempt }, reason) {
   if (reason === 'unfinished' && session.handler?.result) return 'unfinished handler';
-  if (reason === 'unfinished' && session.wasKilledWithoutRoom) return 'kill before the first room';
+  if (reason === 'unfinished' && session.callback && session.wasKilledWithoutRoom) return 'kill before the first room';
   if (reason === 'gap' && session.firstServer.hadGap) return 'began just after a gap';
   if (attempt.isLowered) return 'lowered offset';
   if (ledger.isTooFarBehind) return 'many changes of rooms';
@@ -98,7 +101,8 @@ function excuseOf({ broker, fleet }, { session, ledger, attempt }, reason) {
 }
 
 /** Each step waits until `socket.data` is stored, so it is current even after a kill. */
-function checkData({ name, session, attempt: { id, socket } }) {
-  const { owner, version } = socket.data;
-  if (id !== session.id || owner !== id || version !== session.version) throw new Fault('wrong data', `${name} has ${JSON.stringify(socket.data)}, not version ${session.version} of ${session.id}`);
+function checkData({ name, session, attempt: { id, socket } }, program) {
+  const { owner, user: _, ...data } = socket.data;
+  if (id !== session.id || owner !== id || !isDeepStrictEqual(data, dataOf(session.version, program)))
+    throw new Fault('wrong data', `${name} has ${inspect(socket.data)}, not version ${session.version} of ${session.id}`);
 }

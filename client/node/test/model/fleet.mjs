@@ -8,6 +8,7 @@ import { Server } from '../pods/builds.mjs';
 import { connect, createAdapter, createEmitter, drain, synchronize } from './build.mjs';
 import { Fault } from './fault.mjs';
 import { identify } from './login.mjs';
+import { SIDE } from './side.mjs';
 
 /** Longer than any program: only a step ends a session or a hanging connection. */
 const NEVER_MS = 3_600_000;
@@ -33,6 +34,7 @@ export class Fleet {
   constructor(program, broker, patience, application) {
     [this.#program, this.#broker, this.#patience, this.#application] = [program, broker, patience, application];
     this.namespace = program.child ? '/tenant-1' : '/';
+    this.hasSide = program.steps.some((step) => step.do === 'side');
     this.hasRedisEmitter = program.steps.some((step) => (step.during ?? step).from === 'redisEmitter');
   }
 
@@ -116,6 +118,11 @@ export class Fleet {
     await Promise.all(this.servers.map((server) => this.barrier(server)));
   }
 
+  async sideBarriers() {
+    for (const { url, io } of this.#running.values())
+      if (url) await this.#patience.until('stuck', 'the servers of the second namespace meet', () => synchronize(io.of(SIDE)).then(() => true, () => false));
+  }
+
   /** Waits until the end of one server loses no state. */
   async keepersComplete() {
     await this.barriers();
@@ -185,6 +192,7 @@ export class Fleet {
     const listen = (namespace) => namespace.on('barrier', (number) => server.barriers.add(number));
     listen(io.on('new_namespace', listen));
     this.#application(io.of(child ? /^\/tenant-/ : '/'));
+    if (this.hasSide) io.of(SIDE);
     await once(http.listen(0, '127.0.0.1'), 'listening');
     return Object.assign(server, { url: `http://127.0.0.1:${http.address().port}` });
   }

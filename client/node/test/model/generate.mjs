@@ -9,7 +9,7 @@ export const FEATURES = [
   ...WORKERS,
   ...['child', 'twins', 'skipMiddlewares', 'polling', 'identify', 'lazy'],
   ...['hang', 'quit', 'remount', 'drain', 'close', 'kill', 'killNode', 'gap'],
-  ...['awaits', 'finish', 'leaveAll', 'login', 'edit'],
+  ...['awaits', 'finish', 'leaveAll', 'login', 'edit', 'side', 'values'],
   ...['reject', 'slow', 'lower', 'breaks', 'during', 'burst', 'commands', 'kick', 'data'],
   ...['except', 'volatile', 'local', 'ack', 'binary', 'mutate', 'text', 'large'],
 ];
@@ -54,6 +54,7 @@ export function generate(seed, mode, without = []) {
       return ['start', 'killNode'].includes(name) ? { do: name, server } : { do: name, server, ...option('moveTo', 2, () => random(servers)), ...during };
     }
     if (!absent.has('edit') && random(12) === 0) return { do: 'edit', user, ...flags(3, 'waits') };
+    if (!absent.has('side') && random(8) === 0) return { do: 'side', user };
     if (random(2)) return { do: choose(['break', 'break', 'hang', 'hang', 'quit', 'remount', 'finish', 'finish']), user };
     const trouble = pick([
       option('reject', 2),
@@ -65,5 +66,5 @@ export function generate(seed, mode, without = []) {
   }
 
   const arrivals = users.map((user) => ({ do: 'connect', user, server: random(servers), ...handler() }));
-  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares', 'identify'), ...flags(2, 'polling', 'lazy'), steps: [...arrivals, ...some(50, step)] };
+  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares', 'identify', 'values'), ...flags(2, 'polling', 'lazy'), steps: [...arrivals, ...some(50, step)] };
 }

@@ -1,5 +1,7 @@
 // Who a browser is, and how the application finds that out.
 
+import { SIDE } from './side.mjs';
+
 /** A new `token` is the same person. A new `account` is another one, and so is a new `cookie`. After a `logout`, the browser is a guest. */
 export class Credentials {
   auth = { account: 0, token: 0 };
@@ -34,4 +36,4 @@ export function storeUser(socket, { identify, lazy }) {
   socket.data.user = identify ? { name, token: socket.handshake.auth.token } : name;
 }
 
-export const identify = async (socket) => socket.data.user?.name;
+export const identify = async (socket) => (socket.nsp.name === SIDE ? 'anybody' : socket.data.user?.name);

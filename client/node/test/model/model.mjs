@@ -38,7 +38,10 @@ export class Model {
   }
 
   kick(target) {
-    for (const session of this.#select(target)) session.isEnded = true;
+    for (const session of this.#select(target)) {
+      session.isEnded = true;
+      if (target.close && session.side) session.side.mustEnd = true;
+    }
   }
 
   /** All servers have received all messages. */

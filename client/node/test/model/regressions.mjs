@@ -1,6 +1,7 @@
 // Shrunk programs that have found a fault, by the behaviour that they hold. Each runs in both modes.
 
 const connect = (server, options) => ({ do: 'connect', user: 'ann', server, ...options });
+const start = (server) => ({ do: 'start', server });
 const send = (from, ...actions) => ({ do: 'send', from, actions });
 const [away, remount] = ['break', 'remount'].map((name) => ({ do: name, user: 'ann' }));
 const [join, leave] = ['join', 'leave'].map((name) => ({ do: name, room: 'red' }));
@@ -33,6 +34,20 @@ export const REGRESSIONS = {
     steps: [connect(1), send(1, join), connect(0, { login: 'logout', slow: true, during: { from: 1, actions: [{ do: 'kick', to: ['red'] }] } }), connect(0)],
   },
   'data that a handler has changed survives a kill': { steps: [connect(1), { do: 'edit', user: 'ann', waits: true }, { do: 'kill', server: 1, moveTo: 0 }] },
+  'a kill ends a session whose callback may not have joined yet': {
+    steps: [connect(1, { awaits: 'callback' }), send(1, join, emit), { do: 'kill', server: 1, moveTo: 0 }],
+  },
+  'a close ends such a session at another server': { steps: [connect(1, { awaits: 'callback' }), connect(0), { do: 'close', server: 1 }] },
+  'a kick after a kill ends the second namespace': {
+    steps: [start(0), connect(1), { do: 'side', user: 'ann' }, { do: 'kill', server: 1 }, send(0, join, { do: 'kick', to: ['red'], close: true })],
+  },
+  'a kick ends a second namespace that has not returned yet': {
+    steps: [connect(1), { do: 'side', user: 'ann' }, connect(0), send('ann', { do: 'kick', socket: 'ann', close: true })],
+  },
+  'values that JSON would change survive a kill': {
+    values: true,
+    steps: [connect(1), send('ann', { do: 'data', socket: 'ann' }), { do: 'kill', server: 1, moveTo: 0 }],
+  },
   'a local command applies in a reopened namespace': {
     child: true,
     steps: [connect(0, { user: 'bob' }), connect(2, { user: 'eve' }), connect(1), away, send(1, { ...join, local: true })],

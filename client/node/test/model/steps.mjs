@@ -3,8 +3,9 @@
 import { act, flow, send, senderOf, settle } from './actions.mjs';
 import { connect } from './connect.mjs';
 import { LATE_ROOM } from './handler.mjs';
+import { side } from './side.mjs';
 
-export const STEPS = { connect, send, break: sever, hang, quit, remount, finish, edit, gap, start, drain: stop, close: stop, kill: stop, killNode };
+export const STEPS = { connect, send, break: sever, hang, quit, remount, finish, edit, side, gap, start, drain: stop, close: stop, kill: stop, killNode };
 
 async function sever(world, step) {
   const user = world.user(step.user);
@@ -97,6 +98,9 @@ async function stop(world, { do: how, server: name, moveTo = name, during }) {
   if (moveTo !== name) await fleet.get(moveTo);
   await (how === 'kill' ? fleet.keepersComplete() : fleet.barriers());
   const isLast = how === 'kill' ? fleet.servers.every((other) => other === server) : await fleet.isAlone(server);
+  const doomed = await startingAt(world, server);
+  // They get events until a keeper ends them.
+  for (const { session } of doomed) session.isNew = true;
   for (const session of model.sessions) {
     if (isLast) session.excuse = 'last server ended';
     if (how === 'kill' && server.current()?.sockets.has(session.id)) session.wasKilledWithoutRoom = session.rooms.size === 1;
@@ -105,10 +109,25 @@ async function stop(world, { do: how, server: name, moveTo = name, during }) {
     user.session.link = 'moving';
     await patience.until('stuck', `${user.name} stays at a stopped server`, () => !user.client.connected);
     // A kick that is still in flight would race with this return.
-    if (moveTo !== name && !user.session.isEnded) await connect(world, { user: user.name, server: moveTo });
+    if (moveTo !== name && !user.session.isEnded && !doomed.includes(user)) await connect(world, { user: user.name, server: moveTo });
   };
   const users = [...world.users.values()].filter(({ client, session }) => client.connected && session.server === server);
   await Promise.all([...users.map(move), fleet.stop(server, how), sender && sender !== server && flow(world, sender, during.actions)]);
+  if (doomed.length === 0) return;
+  for (const { session } of doomed) session.isEnded = true;
+  await patience.until('not ended with its handler', () => doomed.map((user) => user.name).join(), () => doomed.every(({ client }) => !client.connected));
+  await fleet.barriers();
+}
+
+/** The users whose session must end with a server, wherever they are: its handler has returned no promise, and may still be at work. */
+async function startingAt({ users }, server) {
+  const begun = [...users.values()].filter(({ session }) => session?.callback && !session.isEnded && session.firstServer === server);
+  // The wait for one makes the others older.
+  for (;;) {
+    const startMs = performance.now();
+    const areYoung = await Promise.all(begun.map(({ session }) => session.callback.isYoung()));
+    if (performance.now() - startMs < 100) return begun.filter((_, index) => areYoung[index]);
+  }
 }
 
 function killNode({ broker }, step) {

@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { WAIT_MS_MAX } from '../pods/until.mjs';
 import { countUsers } from './build.mjs';
+import { dataOf } from './data.mjs';
 import { Fault } from './fault.mjs';
 import { Fleet } from './fleet.mjs';
 import { ROOMS } from './generate.mjs';
@@ -11,6 +12,7 @@ import { Handler } from './handler.mjs';
 import { storeUser } from './login.mjs';
 import { Model } from './model.mjs';
 import { Patience } from './patience.mjs';
+import { checkSides } from './side.mjs';
 import { STEPS } from './steps.mjs';
 import { User } from './user.mjs';
 
@@ -42,6 +44,7 @@ export class World {
         await Promise.all([...this.users.values()].map((user) => this.#check(user)));
       }
       await this.#checkCounts();
+      await checkSides(this);
       return { counts: this.counts };
     } catch (fault) {
       this.patience.fail(fault);
@@ -86,14 +89,14 @@ export class World {
       if ('pid' in socket.handshake.auth) this.patience.fail(new Fault('private id in the handshake', socket.id));
       const holders = this.attempts.filter((other) => other.socket?.connected && other.socket.id === socket.id);
       if (holders.length > 1) this.patience.fail(new Fault('two holders', `session ${socket.id}`));
-      if (!socket.recovered) socket.data = { ...socket.data, owner: socket.id, version: 0 };
+      if (!socket.recovered) socket.data = { ...socket.data, owner: socket.id, ...dataOf(0, this.program) };
       const { data } = socket;
       socket.on('edit', async (version, waits, answer) => {
         if (waits) await pause(EDIT_MS);
-        answer((data.version = version));
+        answer(Object.assign(data, dataOf(version, this.program)).version);
       });
       socket.on('flush', (answer) => answer());
-      if (socket.recovered || !attempt.awaits) return undefined;
+      if (socket.recovered || !attempt.awaits) return Promise.resolve();
       attempt.handler = new Handler(socket, attempt.awaits === 'promise');
       return attempt.handler.result;
     });

@@ -85,6 +85,11 @@ export class Archive {
     return [...found.values()].sort((a, b) => a.order - b.order);
   }
 
+  /** All commands that have not expired, in order. */
+  commands(): Entry[] {
+    return this.#table.commandOrders().map((order) => this.#table.get(order));
+  }
+
   /** Those of the last events for these rooms that have arrived between two times. */
   last(count: number, rooms: Iterable<Room>, from: number, to: number): Numbers[] {
     if (to < from || to < this.#table.oldestAt) return [];

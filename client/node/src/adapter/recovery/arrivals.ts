@@ -23,12 +23,16 @@ import type { OwnSession } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import type { Return } from './return.js';
 import type { Returns } from './returns.js';
+import { Siblings } from './siblings.js';
+import { type Restored, restore } from './snapshot.js';
 
 interface Arrival {
   connection: Connection;
   login: Login;
   /** Until the middleware has decided, if the client has asked for its session. */
   outcome?: Return | UnrecoveredReason;
+  /** If the data of the session could not be restored as it was. */
+  lacking?: Restored['lacking'];
   /** Until the middleware has accepted the socket. */
   identify?: () => Promise<Login | undefined>;
   /** The client's recovered socket, which waits until the middleware has named the user of this new one. */
@@ -61,7 +65,7 @@ export class Arrivals implements SocketHooks {
     this.#context = context;
     this.#nsp = context.adapter.nsp;
     this.#identification = new Identification(this.#nsp, context.identify);
-    this.lateChanges = new LateChanges(this.#nsp, (pid, reason) => returns.endSession(pid, reason));
+    this.lateChanges = new LateChanges(this.#nsp, context.wire, (pid, reason) => returns.endSession(pid, reason));
     this.#own = own;
     this.#returns = returns;
     this.#started = started;
@@ -105,8 +109,12 @@ export class Arrivals implements SocketHooks {
     if (arrival.login && !this.#identification.mayBeSame(loginBefore(user), arrival.login))
       return void (arrival.outcome = this.#refuse(user));
     const { session, missed } = user.found!;
-    const data = this.#own.dataOf(session);
-    if (session.stay.lacksData && data === session.data) return void this.#returns.end(user, (arrival.outcome = 'data'));
+    const { extras, lacksData } = session.stay;
+    const restored: Partial<Restored> | undefined =
+      this.#own.originalOf(session) ?? (extras === undefined ? undefined : restore(session.data, extras));
+    if (lacksData && !restored) return void this.#returns.end(user, (arrival.outcome = 'data'));
+    const { data } = restored ?? session;
+    arrival.lacking = restored?.lacking;
     return { sid: session.sid, pid, rooms: missed.rooms, data, missedPackets: [] };
   }
 
@@ -130,7 +138,9 @@ export class Arrivals implements SocketHooks {
     const recovered = arrival.first ?? socket;
     const user = recovered[ARRIVAL]?.outcome;
     if (login) arrival.login = login;
+    if (user === 'data' && recovered !== socket) this.#reportFailure(socket, user);
     if (typeof user !== 'object' || !isOpen(socket.conn)) return socket;
+    if (recovered === socket && user.isWanted && this.#refusesData(socket, arrival, user)) return 'repeat';
     arrival.first = undefined;
     if (login && user.isWanted && this.#identification.isSame(loginBefore(user), login)) {
       if (recovered !== socket) discard(socket);
@@ -146,7 +156,19 @@ export class Arrivals implements SocketHooks {
   }
 
   isWaiting(first: Arriving): boolean {
-    return (first[ARRIVAL]!.outcome as Return).isWanted;
+    const { outcome } = first[ARRIVAL]!;
+    return typeof outcome === 'object' && outcome.isWanted;
+  }
+
+  /** Ends the session if the middleware has not written a field again that could not be restored. */
+  #refusesData(socket: Socket, arrival: Arrival, user: Return): boolean {
+    const field = arrival.lacking?.(socket.data);
+    if (field === undefined) return false;
+    const problem = `socket ${socket.id} has not recovered, because ${field} has an instance of a class, a function or a symbol`;
+    this.#context.wire.report('lost', `${problem}; store plain values, or let the middleware set it at each connection`);
+    this.#returns.end(user, (arrival.outcome = 'data'));
+    discard(socket);
+    return true;
   }
 
   #refuse(user: Return): 'auth' {
@@ -183,12 +205,14 @@ export class Arrivals implements SocketHooks {
     if (first) discard(first);
   }
 
-  disconnect(socket: Arriving, close: () => void): void {
+  disconnect(socket: Arriving, isKicked: boolean, close: () => void): void {
     const session = socket[ARRIVAL]?.session;
     const { rooms } = socket;
     if (session) session.isDisconnecting = true;
     close();
     if (session?.ended) this.lateChanges.watch(socket, rooms, session.changedWhileDisconnecting);
+    // `disconnect(true)` ends all sockets, and then closes the connection. That leaves the sessions that have not returned yet.
+    if (isKicked) queueMicrotask(() => isOpen(socket.conn) || Siblings.of(socket.conn).endAll(this.#context.wire));
   }
 
   close(): void {

@@ -156,6 +156,11 @@ export class EntryTable {
     return orders;
   }
 
+  /** The orders of all commands, the oldest first. */
+  commandOrders(): number[] {
+    return [...new Set([...this.#newest.command.keys()].flatMap((key) => this.ordersOf('command', key, 0)))].sort((a, b) => a - b);
+  }
+
   forgetParsed(): void {
     this.#longAudiences.clear();
     this.#parsedChars = 0;

@@ -23,6 +23,11 @@ export class Handlers {
     return this.#pending > 0 && performance.now() - this.#startMs < RUNNING_MS_MAX;
   }
 
+  /** Whether a listener may be at work although the state is `finished`. `endMs` is the end of the socket, which ends a loop. */
+  mayRun(endMs = Infinity): boolean {
+    return (this.#pending > 0 || this.areOpaque) && performance.now() - (this.#pending > 0 ? endMs : this.#startMs) < RUNNING_MS_MAX;
+  }
+
   /** As `EventEmitter.emit`, which drops the results. */
   emit(emitter: Emitter, event: string, args: unknown[]): boolean {
     const listeners = emitter.rawListeners(event);

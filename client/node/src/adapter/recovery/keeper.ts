@@ -1,18 +1,21 @@
 // The state of a keeper, and its answers: all sessions, the archive, and the bases of offsets.
 
 import { Type } from '../messages.js';
+import { clientOf } from '../wire.js';
 import { Archive, TRACE_MS } from './archive.js';
 import { sizeOf } from './batches.js';
+import { closedBy } from './closed-connections.js';
 import type { Context } from './context.js';
 import { Coverage, type CoverageData } from './coverage.js';
-import { bytesOf } from './entry.js';
+import { type Entry, bytesOf } from './entry.js';
 import { after } from './history.js';
 import { type Base, positionOf } from './offsets.js';
 import type { Position } from './position.js';
 import type { Item, KeeperService, RequestOf, ResultOf } from './protocol.js';
 import { Replay } from './replay.js';
-import { isReadable } from './session.js';
+import { isReadable, siblingsOf } from './session.js';
 import { Sessions } from './sessions.js';
+import { endSiblings } from './siblings.js';
 
 /** A server announces about one base a minute. */
 const BASES_MAX = 20_000;
@@ -53,10 +56,21 @@ export class Keeper implements KeeperService {
     if (this.#bases.size > BASES_MAX) this.#bases.delete(this.#bases.keys().next().value!);
   }
 
+  /** `disconnectSockets(true)` also ends what its users have in other namespaces. The command is the last entry of the archive. */
+  closeConnections(kick: Entry): void {
+    const closed = closedBy(kick, this.sessions, this.archive, Date.now());
+    for (const [closer, all] of Map.groupBy(closed, ({ owner, endedAt }) => (endedAt === undefined ? clientOf(owner) : undefined)))
+      endSiblings(
+        this.#context.wire,
+        all.flatMap(({ session }) => siblingsOf(session)),
+        closer,
+      );
+  }
+
   forgetOld(now: number): void {
     const { peers, wire, keptMs } = this.#context;
     // A copy can contain sessions of servers that ended before this one knew them.
-    for (const uid of this.sessions.owners()) if (uid !== wire.uid && !peers.has(uid)) this.sessions.endAllOf(uid, now);
+    for (const uid of this.sessions.servers()) if (uid !== wire.uid && !peers.has(uid)) this.sessions.endAllOf(uid, now);
     this.sessions.forgetOld(now);
     this.archive.forgetOld(now);
     for (const [id, { at }] of this.#bases) if (now - at > keptMs + TRACE_MS) this.#bases.delete(id);

@@ -127,11 +127,18 @@ export class Keepers {
   #tick(): void {
     this.#ticks += 1;
     // A keeper has nothing to do when another one dies.
-    if (this.role.isReady) return;
+    if (this.role.isReady) return this.#lookAtStarters();
     const isCalm = this.#phase === 'running' && this.#shortChecks === 0 && !this.recorder;
     if (isCalm && this.#ticks % RARE_CHECK_TICKS > 0 && !this.#isYoung()) return;
     if (!this.#checking) this.#shortChecks += 1;
     void this.check();
+  }
+
+  #lookAtStarters(): void {
+    const starters = this.recorder?.keeper?.sessions.startersOfMoved();
+    if (!starters?.size || !this.#context.wire.isConnected) return;
+    // The client reports a failure.
+    this.#look(({ uid }) => starters.has(uid)).catch(() => {});
   }
 
   /** Whether this server may be next if the keepers die. */
@@ -180,7 +187,8 @@ export class Keepers {
   }
 
   async #begin(): Promise<void> {
-    const recorder = (this.recorder = new Recorder(this.#context));
+    const isAmongFirst = () => !this.role.isReady || this.ready().slice(0, KEEPERS).includes(this.#context.wire.uid);
+    const recorder = (this.recorder = new Recorder(this.#context, isAmongFirst));
     this.#change({ rank: 1 + Math.max(0, ...this.#context.peers.all().map(({ introduction }) => introduction?.keeper?.rank ?? 0)) });
     this.#listener.announce(false);
     try {

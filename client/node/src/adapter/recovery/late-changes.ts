@@ -5,20 +5,25 @@ import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import type { Namespace, Socket } from '../socket-io.js';
 import { type Caller, callerOf, warnOnce } from '../warnings.js';
+import type { Wire } from '../wire.js';
 import { RUNNING_MS_MAX } from './handlers.js';
-import { onUseOfData, peekAtData, textOfData } from './socket-data.js';
+import { Siblings } from './siblings.js';
+import { isSameSnapshot, snapshotOf } from './snapshot.js';
+import { onUseOfData, peekAtData } from './socket-data.js';
 
 const CHECK_MS = 500;
 
 export class LateChanges {
   readonly #nsp: Namespace;
+  readonly #wire: Wire;
   readonly #endSession: (pid: string, reason: UnrecoveredReason) => void;
   /** `socket.data.role = await load()` takes the object before it waits, so only a comparison of its fields can find the change. */
   readonly #recent = new Map<string, { data: Record<string, unknown>; fields: unknown[]; endMs: number }>();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(nsp: Namespace, endSession: (pid: string, reason: UnrecoveredReason) => void) {
+  constructor(nsp: Namespace, wire: Wire, endSession: (pid: string, reason: UnrecoveredReason) => void) {
     this.#nsp = nsp;
+    this.#wire = wire;
     this.#endSession = endSession;
   }
 
@@ -39,7 +44,8 @@ export class LateChanges {
       [joined].flat().every((room) => rooms.has(room)) ? undefined : end('changed', 'called socket.join', callerOf(socket.join));
     socket.leave = (room) => (rooms.has(room) ? end('changed', 'called socket.leave', callerOf(socket.leave)) : undefined);
     socket.leaveAll = () => end('changed', 'called socket.leaveAll', callerOf(socket.leaveAll));
-    socket.disconnect = () => {
+    socket.disconnect = (close) => {
+      if (close) Siblings.of(socket.conn).endAll(this.#wire);
       end('disconnected', 'called socket.disconnect', callerOf(socket.disconnect));
       return socket;
     };
@@ -89,9 +95,9 @@ function watchUses(socket: Socket, changed: (caller: Caller) => void): void {
   onUseOfData(socket, function used(): void {
     if (isComparing) return;
     isComparing = true;
-    const [before, caller] = [textOfData(peekAtData(socket)), callerOf(used)];
+    const [before, caller] = [snapshotOf(peekAtData(socket)), callerOf(used)];
     queueMicrotask(() => {
-      if (textOfData(peekAtData(socket)) !== before) changed(caller);
+      if (!isSameSnapshot(snapshotOf(peekAtData(socket)), before)) changed(caller);
       isComparing = false;
     });
   });

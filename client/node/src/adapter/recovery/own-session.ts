@@ -11,21 +11,29 @@ import { Handlers } from './handlers.js';
 import { type History, type PastInterval, advance, difference, keyOf } from './history.js';
 import type { Login } from './login.js';
 import type { LongReplay } from './long-replay.js';
-import type { Change, StoredSession } from './session.js';
-import { dataIn, hasCollection, peekAtData, textOfData } from './socket-data.js';
+import type { Change, Sibling, StoredSession } from './session.js';
+import { Siblings } from './siblings.js';
+import { type Snapshot, hasCollection, isSameSnapshot, jsonIn, snapshotOf } from './snapshot.js';
+import { peekAtData } from './socket-data.js';
 
 /** For rooms, data and history together. Each keeper stores them, and they must fit into one message. */
 const SESSION_BYTES_MAX = 1024 * 1024;
+/** The extras of the data can repeat all of it, in Base64. */
+const EXTRAS_BYTES_MAX = 2 * SESSION_BYTES_MAX;
+/** A session that cannot be recovered is reported whole at each change, so it names only few rooms. */
+const REFUSAL_ROOMS_MAX = 64;
+const REFUSAL_ROOMS_BYTES_MAX = 8 * 1024;
 
 /** What a recovered session begins with. */
 export interface Continuation extends Omit<History, 'open'> {
   turn: number;
   replay: LongReplay | undefined;
+  siblings: Sibling[];
 }
 
 /** What the keepers have. */
 interface Reported {
-  data: string | undefined;
+  data: Snapshot | undefined;
   failure: UnrecoveredReason | undefined;
   /** The last past interval, and the length of its `changed`. */
   interval: PastInterval | undefined;
@@ -48,16 +56,18 @@ export class OwnSession {
   /** The last offset that was sent in the open interval. */
   last: string | undefined;
   /** The state at the end of the connection. */
-  ended: { rooms: Room[]; data: string | undefined; original: unknown; hadFinished: boolean } | undefined;
+  ended: { rooms: Room[]; data: Snapshot | undefined; original: unknown; hadFinished: boolean; atMs: number } | undefined;
+  /** The number of rooms that no other server can name. */
+  localRooms: number;
   readonly #context: Context;
   readonly #login: Login;
   #history: History;
   #replay: LongReplay | undefined;
   #reports = 0;
-  #lacksData = false;
   #reported: Reported | undefined;
   /** The rooms that were joined or left since the last report. */
   #toggled: Room[] = [];
+  #newSiblings: Sibling[] | undefined;
   /** `size` is final, so that a user at the limit does not cause a large report with each change. */
   #finalFailure: UnrecoveredReason | undefined;
 
@@ -67,6 +77,7 @@ export class OwnSession {
     this.#login = login;
     this.turn = before?.turn ?? 1;
     this.#replay = before?.replay;
+    this.localRooms = socket.rooms.size - roomsOf(socket).length;
     // A client keeps the offset of its previous session until the first event.
     const { offset } = socket.handshake.auth;
     const start = before?.start ?? { key: keyOf(typeof offset === 'string' ? offset : '') };
@@ -77,8 +88,22 @@ export class OwnSession {
   /** Whether `socket.data` or the failure differs from the last report. No event announces these changes. */
   get isStale(): boolean {
     if (this.#finalFailure) return false;
-    const data = textOfData(peekAtData(this.socket));
-    return data !== this.#reported?.data || this.#failure(data) !== this.#reported?.failure;
+    const data = snapshotOf(peekAtData(this.socket));
+    return !isSameSnapshot(data, this.#reported?.data) || this.#failure(data) !== this.#reported?.failure;
+  }
+
+  /** See `starts.ts`. */
+  get mayBeStarting(): boolean {
+    return this.starting.mayRun(this.ended?.atMs);
+  }
+
+  /** From now on, the user cannot recover. */
+  refuse(reason: UnrecoveredReason): void {
+    this.#finalFailure = reason;
+  }
+
+  addSibling(sibling: Sibling): void {
+    (this.#newSiblings ??= []).push(sibling);
   }
 
   /** Begins a new interval. */
@@ -114,9 +139,10 @@ export class OwnSession {
   end(): void {
     this.ended = {
       rooms: roomsOf(this.socket),
-      data: textOfData(peekAtData(this.socket)),
+      data: snapshotOf(peekAtData(this.socket)),
       original: peekAtData(this.socket),
       hadFinished: this.starting.state === 'finished',
+      atMs: performance.now(),
     };
     this.advance();
     this.#notePending();
@@ -138,27 +164,28 @@ export class OwnSession {
 
   /** What the keepers lack, if anything. */
   report(): StoredSession | Change | undefined {
-    const data = this.#finalFailure ? undefined : this.ended ? this.ended.data : textOfData(peekAtData(this.socket));
+    const data = this.#finalFailure ? undefined : this.ended ? this.ended.data : snapshotOf(peekAtData(this.socket));
     const failure = this.#failure(data);
-    const toggled = this.#toggled;
+    const [toggled, siblings] = [this.#toggled, this.#newSiblings];
     const last = this.ended ? undefined : this.#reported;
     this.#toggled = [];
-    if (failure) return failure === last?.failure ? undefined : this.#refusal(data, failure);
+    this.#newSiblings = undefined;
+    if (failure) return failure === last?.failure && !Siblings.of(this.socket.conn).areSeveral ? undefined : this.#refusal(data, failure);
     if (!this.ended) this.#notePending();
     this.#reports += 1;
-    const lacksData = data!.includes('{}') && hasCollection(this.ended ? this.ended.original : peekAtData(this.socket));
-    if (last && !last.failure && lacksData === this.#lacksData) {
-      const change = this.#changeSince(last, toggled, data!);
+    // A keeper of 0.4.0 would not take other extras from a change.
+    if (last && !last.failure && data!.extras === last.data?.extras) {
+      const change = this.#changeSince(last, toggled, siblings, data!);
       if (this.#remember(data, undefined, last.bytesLeft - sizeOf(change)).bytesLeft >= 0) return change;
     }
-    this.#lacksData = lacksData;
     const whole = this.#whole(data!);
-    if (this.#remember(data, undefined, sizeOf(whole)).bytesLeft <= SESSION_BYTES_MAX) return whole;
+    const [{ bytesLeft }, extrasBytes] = [this.#remember(data, undefined, sizeOf(whole)), sizeOf(data!.extras)];
+    if (bytesLeft - extrasBytes <= SESSION_BYTES_MAX && extrasBytes <= EXTRAS_BYTES_MAX) return whole;
     this.#finalFailure = 'size';
     return this.#refusal(undefined, 'size');
   }
 
-  #failure(data: string | undefined): UnrecoveredReason | undefined {
+  #failure(data: Snapshot | undefined): UnrecoveredReason | undefined {
     if (this.#finalFailure) return this.#finalFailure;
     if (data === undefined) {
       this.#context.wire.report(
@@ -167,17 +194,32 @@ export class OwnSession {
       );
       return 'data';
     }
+    if (this.localRooms > 0) {
+      this.#context.wire.report(
+        'room',
+        `socket ${this.socket.id} cannot recover, because it is in a room that is no string or number; join String(id)`,
+      );
+      return 'data';
+    }
     if (!(this.ended?.hadFinished ?? this.starting.state === 'finished')) return 'unfinished';
     return this.#context.progress.isValid ? undefined : 'gap';
   }
 
-  #refusal(data: string | undefined, failure: UnrecoveredReason): StoredSession {
+  #refusal(data: Snapshot | undefined, failure: UnrecoveredReason): StoredSession {
     this.#remember(data, failure, 0);
     const stay = { server: this.#context.wire.uid, turn: this.turn, history: '', failure };
-    return { sid: this.socket.id, pid: this.socket.pid!, rooms: [], data: {}, stay };
+    const isListed = Siblings.of(this.socket.conn).areSeveral && (this.ended?.rooms.length ?? this.socket.rooms.size) <= REFUSAL_ROOMS_MAX;
+    const rooms = isListed ? (this.ended?.rooms ?? roomsOf(this.socket)) : [];
+    return this.#stored(sizeOf(rooms) <= REFUSAL_ROOMS_BYTES_MAX ? rooms : [], {}, stay);
   }
 
-  #whole(data: string): StoredSession {
+  #stored(rooms: Room[], data: unknown, stay: StoredSession['stay']): StoredSession {
+    const { id: sid, pid, conn } = this.socket;
+    const [session, siblings] = [{ sid, pid: pid!, rooms, data, stay }, Siblings.of(conn).besides(pid!)];
+    return siblings ? { ...session, [this.ended ? 'siblings' : 'liveSiblings']: siblings } : session;
+  }
+
+  #whole(data: Snapshot): StoredSession {
     const { socket, turn, ended } = this;
     // A join and a leave of one room cancel each other.
     for (const interval of this.#history.past) interval.changed = difference([], interval.changed);
@@ -188,13 +230,14 @@ export class OwnSession {
       report: this.#reports,
       login: this.#login,
       replay: this.#replay,
-      lacksData: this.#lacksData || undefined,
+      extras: data.extras,
+      lacksData: (data.extras !== undefined && hasCollection(ended ? ended.original : peekAtData(socket))) || undefined,
       mayBeUnfinished: (!ended && this.starting.areOpaque) || undefined,
     };
-    return { sid: socket.id, pid: socket.pid!, rooms: ended?.rooms ?? roomsOf(socket), data: dataIn(data), stay };
+    return this.#stored(ended?.rooms ?? roomsOf(socket), jsonIn(data), stay);
   }
 
-  #changeSince(last: Reported, rooms: Room[], data: string): Change {
+  #changeSince(last: Reported, rooms: Room[], siblings: Sibling[] | undefined, data: Snapshot): Change {
     const { start, past, open } = this.#history;
     const kept = past.indexOf(last.interval!) + 1;
     const added = past.slice(kept).map((interval) => ({ ...interval, changed: [...interval.changed] }));
@@ -203,14 +246,15 @@ export class OwnSession {
       turn: this.turn,
       report: this.#reports,
       rooms,
-      data: data === last.data ? undefined : [dataIn(data)],
+      data: data.json === last.data?.json ? undefined : [jsonIn(data)],
+      siblings,
       start,
       past: { kept, changed: past[kept - 1]?.changed.slice(last.changed) ?? [], added },
       open: { ...open },
     };
   }
 
-  #remember(data: string | undefined, failure: UnrecoveredReason | undefined, bytesLeft: number): Reported {
+  #remember(data: Snapshot | undefined, failure: UnrecoveredReason | undefined, bytesLeft: number): Reported {
     const interval = this.#history.past.at(-1);
     return (this.#reported = { data, failure, interval, changed: interval?.changed.length ?? 0, bytesLeft });
   }

@@ -5,25 +5,25 @@ import type { BroadcastOptions, Room, SocketId } from 'socket.io-adapter';
 import { mute } from '../../dismiss.js';
 import { endInGroups } from '../../reconnect.js';
 import { isPortable } from '../room-name.js';
-import { type Connection, type Socket, cutOff } from '../socket-io.js';
+import { type Socket, cutOff } from '../socket-io.js';
 import { ActiveSessions } from './active-sessions.js';
 import { BATCH_ITEMS, Gathering, inBatches } from './batches.js';
 import type { Context } from './context.js';
 import type { Login } from './login.js';
 import { type Continuation, OwnSession, roomsOf } from './own-session.js';
 import type { Change, StoredSession, SessionNews } from './session.js';
+import { Siblings } from './siblings.js';
+import { Starts } from './starts.js';
 
 /** The pause between the messages of a full report, for each server. All report at once, and must not overrun a keeper. */
 const RENEW_PAUSE_MS = 5;
 /** Interval between looks at the handlers of `connection` that are still running. */
 const HANDLERS_MS = 100;
-/** Each report of an end lists them, and a client can choose how many namespaces it opens. */
-const SIBLINGS_MAX = 32;
-const PRIVATE_IDS = Symbol('private ids');
 
 export class OwnSessions {
   readonly #context: Context;
   readonly #report: (news: SessionNews) => void;
+  readonly #starts: Starts;
   readonly #connected = new Map<SocketId, OwnSession>();
   /** Until their last report. */
   readonly #byPid = new Map<string, OwnSession>();
@@ -46,18 +46,20 @@ export class OwnSessions {
   constructor(context: Context, report: (news: SessionNews) => void) {
     this.#context = context;
     this.#report = report;
+    this.#starts = new Starts(context.adapter.nsp.server, report);
     context.adapter.on('join-room', (room: Room, id: SocketId) => this.#change(id, room, true));
     context.adapter.on('leave-room', (room: Room, id: SocketId) => this.#change(id, room, false));
   }
 
-  /** Whether an absent user of this server can still recover. */
-  get hasAbsent(): boolean {
-    return Date.now() - this.#lastEndAt <= this.#context.keptMs;
+  /** Whether an absent user of this server can still recover, or a session would end with this adapter. */
+  get isNeeded(): boolean {
+    return Date.now() - this.#lastEndAt <= this.#context.keptMs || !this.#starts.isEmpty;
   }
 
-  dataOf({ pid, stay, data }: StoredSession): unknown {
+  /** The object of the user's last socket, if that was at this server. */
+  originalOf({ pid, stay }: StoredSession): { data: unknown } | undefined {
     const absent = this.#absent.get(pid);
-    return stay.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent.data : data;
+    return stay.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent : undefined;
   }
 
   /** Called when a user connects; for a recovered one, with what came before. */
@@ -66,8 +68,7 @@ export class OwnSessions {
     this.#connected.set(socket.id, session);
     this.#byPid.set(socket.pid!, session);
     this.#active.watch(session);
-    const pids = privateIdsOf(socket.conn);
-    if (pids.size < SIBLINGS_MAX) pids.set(this.#context.adapter.nsp.name, socket.pid!);
+    this.#addToSiblings(session, before);
     if (this.#context.routes) for (const room of roomsOf(socket)) this.#awaitSubscription(session, room);
     this.#changed.add(session);
     this.#gathering.sendWithOthers();
@@ -104,7 +105,8 @@ export class OwnSessions {
     if (session?.socket !== socket) return;
     this.#connected.delete(socket.id);
     this.#drop(session);
-    privateIdsOf(socket.conn).delete(this.#context.adapter.nsp.name);
+    this.#starts.delete(session);
+    Siblings.of(socket.conn).delete(this.#context.adapter.nsp.name);
     this.#gone.push(socket.pid!);
     this.#gathering.sendSoon();
   }
@@ -148,6 +150,7 @@ export class OwnSessions {
     const sockets = Array.from(this.#connected.values(), ({ socket }) => socket);
     for (const session of this.#connected.values()) {
       this.#drop(session);
+      this.#starts.delete(session);
       this.#goneAtGap.push(session.socket.pid!);
       mute(session.socket.conn);
     }
@@ -170,6 +173,19 @@ export class OwnSessions {
   close(): void {
     for (const session of this.#waiting) if (session.ended) this.#changed.add(session);
     this.#gathering.sendNow();
+    this.#starts.close();
+  }
+
+  #addToSiblings(session: OwnSession, before: Continuation | undefined): void {
+    const { id, pid, conn } = session.socket;
+    const isListed = Siblings.of(conn).add([this.#context.adapter.nsp.name, pid!], (sibling) => {
+      if (this.#connected.get(id) !== session) return;
+      session.addSibling(sibling);
+      this.#note(session);
+    });
+    // A kick in another namespace would not find it.
+    if (!isListed) session.refuse('size');
+    if (before) Siblings.of(conn).expect(before.siblings);
   }
 
   /** The calls of one turn of the event loop share this search. */
@@ -185,7 +201,11 @@ export class OwnSessions {
 
   #change(id: SocketId, room: Room, isJoin: boolean): void {
     const session = this.#connected.get(id);
-    if (!session || !isPortable(room)) return;
+    if (!session) return;
+    if (!isPortable(room)) {
+      session.localRooms += isJoin ? 1 : -1;
+      return this.#note(session);
+    }
     if (isJoin) this.#awaitSubscription(session, room);
     session.toggle(room);
     // The confirmation follows in a moment, with a report of its own.
@@ -213,8 +233,8 @@ export class OwnSessions {
 
   #noteEnd(session: OwnSession): void {
     this.#changed.add(session);
-    // The keepers need its siblings before the next `disconnectSockets(true)`.
-    if (privateIdsOf(session.socket.conn).size > 1) this.#gathering.sendNow();
+    // A keeper of 0.4.0 needs its siblings before the next `disconnectSockets(true)`.
+    if (Siblings.of(session.socket.conn).areSeveral) this.#gathering.sendNow();
     else this.#gathering.sendWithOthers();
   }
 
@@ -226,23 +246,29 @@ export class OwnSessions {
   #reportChanges(): void {
     const sessions = [...this.#changed];
     const news = { live: [] as StoredSession[], changes: [] as Change[], ended: [] as StoredSession[] };
+    const starting = new Set<string>();
     this.#changed.clear();
     for (const session of sessions) {
       const report = session.report();
       if (!report) continue;
+      if ('sid' in report && !report.stay.failure && this.#starts.note(session)) starting.add(report.pid);
       if (!('sid' in report)) {
         news.changes.push(report);
       } else if (session.ended) {
         this.#drop(session);
-        const siblings = [...privateIdsOf(session.socket.conn)].filter(([, pid]) => pid !== report.pid);
-        news.ended.push(siblings.length > 0 ? { ...report, siblings } : report);
+        news.ended.push(report);
       } else {
         news.live.push(report);
         if (report.stay.failure === 'unfinished') void this.#awaitHandlers(session);
       }
     }
     if (this.#gone.length > 0) this.#report({ gone: this.#gone.splice(0) });
-    for (const [kind, reports] of Object.entries(news)) for (const batch of inBatches<object>(reports)) this.#report({ [kind]: batch });
+    for (const [kind, reports] of Object.entries(news)) {
+      for (const batch of inBatches<{ pid: string }>(reports)) {
+        const pids = batch.map(({ pid }) => pid).filter((pid) => starting.has(pid));
+        this.#report({ [kind]: batch, starting: pids.length > 0 ? pids : undefined });
+      }
+    }
   }
 
   #drop(session: OwnSession): void {
@@ -252,9 +278,4 @@ export class OwnSessions {
     this.#active.delete(session);
     if (this.#byPid.get(session.socket.pid!) === session) this.#byPid.delete(session.socket.pid!);
   }
-}
-
-/** By namespace. */
-function privateIdsOf(connection: Connection & { [PRIVATE_IDS]?: Map<string, string> }): Map<string, string> {
-  return (connection[PRIVATE_IDS] ??= new Map());
 }

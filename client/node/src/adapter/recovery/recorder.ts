@@ -4,6 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Hold, replyTo } from '../channels.js';
 import { type Message, Type, isRecoverable } from '../messages.js';
 import { ROOMS } from '../routes.js';
+import { closesConnections } from './closed-connections.js';
 import type { Context } from './context.js';
 import { entryOf } from './entry.js';
 import { COPY_MS_MAX, Keeper } from './keeper.js';
@@ -26,6 +27,7 @@ export class Recorder {
   /** Undefined during the copy. */
   keeper: Keeper | undefined;
   readonly #context: Context;
+  readonly #isAmongFirst: () => boolean;
   /** What has arrived during the copy. */
   readonly #backlog: ((keeper: Keeper) => void)[] = [];
   #backlogBytes = 0;
@@ -38,8 +40,10 @@ export class Recorder {
     this.#apply((keeper) => keeper.archive.coverage.notePosition(position));
   };
 
-  constructor(context: Context) {
+  /** `isAmongFirst`: whether this is one of the two keepers that do what one would be enough for. */
+  constructor(context: Context, isAmongFirst: () => boolean) {
     this.#context = context;
+    this.#isAmongFirst = isAmongFirst;
   }
 
   /** `sources` returns the other keepers. Resolves with whether one had all sessions. Rejects if the broker does not allow a keeper. */
@@ -73,7 +77,7 @@ export class Recorder {
     if (isCopy && message.number === undefined) return;
     const { uid, type, data = {}, frame } = message;
     if (!this.keeper && type !== Type.Result) this.#backlogBytes += frame.length;
-    if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted);
+    if (isRecoverable(message)) this.#add(message, this.#context.progress.stamps, isRouted, isCopy);
     else if (type === Type.Base) this.takeBase(data['id'] as string, data['base'] as Base);
     else if (type === Type.Sessions && uid !== this.#context.wire.uid && hasOnlyReadable(data)) this.takeNews(uid, data);
   }
@@ -81,7 +85,7 @@ export class Recorder {
   /** This server's own messages do not wait for the broker, so its users can return to it during an outage. */
   takeOwn(message: Message): void {
     // Before the subscription, it would never get its stamp.
-    if (this.#isSubscribed) this.#add(message, [], false);
+    if (this.#isSubscribed) this.#add(message, [], false, false);
   }
 
   takeNews(uid: string, news: SessionNews): void {
@@ -101,13 +105,16 @@ export class Recorder {
     this.keeper?.archive.close();
   }
 
-  #add(message: Message, stamps: Stamp[], isRouted: boolean): void {
+  #add(message: Message, stamps: Stamp[], isRouted: boolean, isCopy: boolean): void {
     const { uid, number } = message;
     const at = Date.now();
-    const isEcho = uid === this.#context.wire.uid && stamps.length > 0;
+    const isOwn = uid === this.#context.wire.uid;
+    const isEcho = isOwn && stamps.length > 0;
     if (isEcho && this.keeper?.archive.addCopy({ server: nameOf(uid), number, stamps, at }, isRouted)) return;
     const entry = entryOf(message, stamps, isRouted, at);
     this.#apply(({ archive }) => archive.add(entry));
+    // The first two may have been killed together, but the sender is alive.
+    if (!isCopy && closesConnections(message) && (isOwn || this.#isAmongFirst())) this.#apply((keeper) => keeper.closeConnections(entry));
   }
 
   #apply(change: (keeper: Keeper) => void): void {

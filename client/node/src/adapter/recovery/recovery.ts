@@ -9,7 +9,6 @@ import { ROOMS } from '../routes.js';
 import { Arrivals } from './arrivals.js';
 import { Calls } from './calls.js';
 import type { Context } from './context.js';
-import { AbsentUser, entryOf } from './entry.js';
 import { Keepers } from './keepers.js';
 import { OwnSessions } from './own-sessions.js';
 import { nameOf } from './position.js';
@@ -57,6 +56,7 @@ export class Recovery {
     this.#returns = new Returns(context, this.keepers, this.own, report);
     this.arrivals = new Arrivals(context, this.own, this.#returns, this.#started.promise);
     peers.on('ended', (uid, at) => this.#serverEnded(uid, at));
+    peers.on('absent', (uid) => this.keepers.recorder?.keeper?.sessions.endStartsAt(uid, Date.now()));
     void this.#limitStart();
   }
 
@@ -77,7 +77,7 @@ export class Recovery {
 
   /** Whether the namespace must stay, also without sockets. Events of its parent and local commands reach only one that exists. */
   get isNeeded(): boolean {
-    return this.arrivals.count > 0 || this.own.hasAbsent || this.keepers.isNeeded;
+    return this.arrivals.count > 0 || this.own.isNeeded || this.keepers.isNeeded;
   }
 
   /** Called at the start, and after messages from or to this server were lost. */
@@ -117,18 +117,6 @@ export class Recovery {
   /** Called for each message on the common channel and on this server's channel, including its own messages. */
   keep(message: Message, isCopy: boolean): void {
     this.keepers.recorder?.take(message, false, isCopy);
-    if (!isCopy && message.type === Type.Disconnect && message.data!['close']) this.#closeConnections(message);
-  }
-
-  /** `disconnectSockets(true)` also ends what users who are away had in other namespaces. Two keepers tell those. */
-  #closeConnections(message: Message): void {
-    const { wire } = this.#context;
-    if (!this.keepers.ready().slice(0, 2).includes(wire.uid)) return;
-    const command = entryOf(message, [], false, 0);
-    for (const { rooms, siblings } of this.keepers.recorder!.keeper!.sessions.absentWithSiblings()) {
-      if (!new AbsentUser('', rooms).take(command)) continue;
-      for (const [namespace, pid] of siblings!) wire.sendToNamespace(namespace, { type: Type.Sessions, data: { gone: [pid] } });
-    }
   }
 
   /** Called before a recoverable message of another sender is applied. Returns false for a copy. */

@@ -19,7 +19,7 @@ import { type LongReplay, Resumption, offsetIn } from './long-replay.js';
 import { type OwnSession, roomsOf } from './own-session.js';
 import type { OwnSessions } from './own-sessions.js';
 import { type Missed, type Refusal, isOfOneKeeper } from './protocol.js';
-import type { StoredSession } from './session.js';
+import { type StoredSession, siblingsOf } from './session.js';
 import type { Claim } from './sessions.js';
 import { takeTurn } from './turns.js';
 
@@ -101,7 +101,7 @@ export class Return {
     const at = Date.now();
     const replay = this.#sendMissed(socket, at);
     for (const interval of past) interval.at = at;
-    const begun = own.begin(socket, login, { turn: session.stay.turn + 1, replay, start, past });
+    const begun = own.begin(socket, login, { turn: session.stay.turn + 1, replay, start, past, siblings: siblingsOf(session) });
     for (const room of difference(missed.rooms, [...absent.rooms])) {
       if (absent.rooms.has(room)) socket.join([room]);
       else socket.leave(room);

@@ -6,13 +6,18 @@ import { type History, type PastInterval, difference } from './history.js';
 import type { Login } from './login.js';
 import type { LongReplay } from './long-replay.js';
 
+/** A session of the same connection in another namespace. */
+export type Sibling = [namespace: string, pid: string];
+
 export interface StoredSession {
   sid: SocketId;
   pid: string;
+  /** If the user cannot recover, it is empty unless there are siblings and only few rooms. */
   rooms: Room[];
   data: unknown;
-  /** After the end of the connection: its sessions in other namespaces. */
-  siblings?: [namespace: string, pid: string][];
+  /** After the end of the connection, and before it. A keeper of 0.4.0 takes a session with `siblings` for that of an absent user. */
+  siblings?: Sibling[];
+  liveSiblings?: Sibling[];
   /** About the user's last connection. */
   stay: {
     server: string;
@@ -28,7 +33,9 @@ export interface StoredSession {
     replay?: LongReplay;
     /** A handler of `connection` has returned no promise, so nobody knows when it has finished. */
     mayBeUnfinished?: true;
-    /** The data had a Map or a Set, whose contents JSON drops. Only `server` has them. */
+    /** What `data` lacks: see `snapshot.ts`. */
+    extras?: string;
+    /** Between this release and 0.4.0, which has no `extras`: the data had a Map or a Set. Only `server` has their contents. */
     lacksData?: true;
   };
 }
@@ -41,6 +48,8 @@ export interface Change extends Omit<History, 'past'> {
   rooms: Room[];
   /** Only if it has changed. */
   data?: [unknown];
+  /** The new ones. */
+  siblings?: Sibling[];
   /** How many of the last past intervals remain, what is appended to `changed` of the last one, and the new ones. */
   past: { kept: number; changed: Room[]; added: PastInterval[] };
 }
@@ -52,9 +61,18 @@ export interface SessionNews {
   changes?: Change[];
   /** Sessions of users who are away. */
   ended?: StoredSession[];
+  /** Private ids of the sessions whose handler of `connection` may still be at work at the sender, and of those for which that is over. */
+  starting?: string[];
+  started?: string[];
   /** Private ids of sessions that have ended for good, and why. By default, they were disconnected on purpose. */
   gone?: string[];
   reason?: UnrecoveredReason;
+  /** The client of a server that ends the sockets of `gone` by itself. */
+  closer?: string;
+}
+
+export function siblingsOf({ siblings, liveSiblings }: StoredSession): Sibling[] {
+  return siblings ?? liveSiblings ?? [];
 }
 
 /** False for a session of 0.2.0 or older. */
@@ -66,6 +84,8 @@ export function isReadable({ stay }: Partial<StoredSession>): boolean {
 export function withChanges(session: StoredSession, changes: readonly Change[]): StoredSession {
   const { stay } = session;
   if (stay.history === '') return session;
+  const added = changes.flatMap(({ siblings = [] }) => siblings);
+  if (added.length > 0) session = { ...session, liveSiblings: [...new Map([...siblingsOf(session), ...added])] };
   let history = JSON.parse(stay.history) as History;
   let report = stay.report!;
   let data = session.data;

@@ -1,9 +1,11 @@
 // The sessions of the users of all servers, and which server holds each one. Pure.
 
 import { isDeepStrictEqual } from 'node:util';
+import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
+import { clientOf } from '../wire.js';
 import { difference } from './history.js';
-import { type Change, type StoredSession, type SessionNews, withChanges } from './session.js';
+import { type Change, type StoredSession, type SessionNews, siblingsOf, withChanges } from './session.js';
 
 export interface KnownSession {
   session: StoredSession;
@@ -15,6 +17,8 @@ export interface KnownSession {
   claimer?: string;
   /** Applied only when the session is needed, so that a change costs no more than its size. */
   changes?: Change[];
+  /** Only in the copy for a new keeper: the server at which the handler of `connection` may still be at work. */
+  starter?: string;
 }
 
 export interface Claim {
@@ -38,6 +42,8 @@ export class Sessions {
   /** Sessions as they were taken from a silent server. */
   readonly #taken = new Map<string, KnownSession>();
   readonly #withSiblings = new Set<string>();
+  /** The server at which the handler of `connection` may still be at work, also if the user has moved since. */
+  readonly #starters = new Map<string, string>();
 
   /**
    * `evict` is called for a server that still has a socket of a session that it has lost, and `announceEnd` for an end that
@@ -50,15 +56,35 @@ export class Sessions {
   }
 
   all(): KnownSession[] {
-    return Array.from(this.#all.values(), upToDate);
+    return Array.from(this.#all, ([pid, known]) => ({ ...upToDate(known), starter: this.#starters.get(pid) }));
   }
 
-  owners(): Set<string> {
-    return new Set(Array.from(this.#all.values(), ({ owner }) => owner));
+  /** The servers on which sessions depend. */
+  servers(): Set<string> {
+    return new Set([...Array.from(this.#all.values(), ({ owner }) => owner), ...this.#starters.values()]);
   }
 
-  absentWithSiblings(): StoredSession[] {
-    return [...this.#withSiblings].flatMap((pid) => this.#all.get(pid)?.session ?? []);
+  /** The servers at which a handler may still be at work for a user who has moved. No claim would notice their death. */
+  startersOfMoved(): Set<string> {
+    return new Set([...this.#starters].flatMap(([pid, starter]) => (this.#all.get(pid)?.owner === starter ? [] : starter)));
+  }
+
+  get haveSiblings(): boolean {
+    return this.#withSiblings.size > 0;
+  }
+
+  /** With `rooms`, only those that may be in one of them. */
+  withSiblings(rooms: ReadonlySet<Room> | undefined): KnownSession[] {
+    const isWanted = (room: Room) => rooms!.has(room);
+    const found: KnownSession[] = [];
+    for (const pid of this.#withSiblings) {
+      const known = this.#all.get(pid);
+      if (!known) continue;
+      const own = known.session.rooms;
+      if (!rooms || own.length === 0 || own.some(isWanted) || known.changes?.some((change) => change.rooms.some(isWanted)))
+        found.push(upToDate(known));
+    }
+    return found;
   }
 
   hasAny(now: number): boolean {
@@ -73,14 +99,20 @@ export class Sessions {
 
   update(
     owner: string,
-    { isAll, live = [], changes = [], ended = [], gone = [], reason = 'disconnected' }: SessionNews,
+    { isAll, live = [], changes = [], ended = [], starting = [], started = [], gone = [], reason = 'disconnected', closer }: SessionNews,
     now: number,
   ): void {
     if (isAll) for (const { session } of this.#liveAt(owner)) this.#all.delete(session.pid);
+    for (const pid of isAll ? this.#startingAt(owner) : started) this.#starters.delete(pid);
     for (const session of live) this.set({ session, owner, endedAt: undefined }, now);
     for (const change of changes) this.#change(owner, change, now);
     for (const session of ended) this.set({ session, owner, endedAt: now }, now);
-    for (const pid of gone) this.#end(pid, owner, reason, now);
+    for (const pid of starting) if (this.#all.has(pid)) this.#starters.set(pid, owner);
+    for (const pid of gone) {
+      // An eviction could overtake the command. The browser would then reconnect, as after a broken connection.
+      const holder = this.#all.get(pid)?.owner;
+      this.#end(pid, holder && clientOf(holder) === closer ? holder : owner, reason, now);
+    }
   }
 
   set(next: KnownSession, now: number): void {
@@ -95,7 +127,8 @@ export class Sessions {
     if (this.#hasEnded(session.pid) || (known && isOutdated(next, known))) return this.#evict(next);
     if (known && isSameTurn(known, next)) next.claimer = known.claimer;
     this.#all.set(session.pid, next);
-    this.#withSiblings[session.siblings ? 'add' : 'delete'](session.pid);
+    if (next.starter) this.#starters.set(session.pid, next.starter);
+    this.#withSiblings[siblingsOf(session).length > 0 ? 'add' : 'delete'](session.pid);
     if (known && known.owner !== owner) this.#evict(known);
   }
 
@@ -104,6 +137,12 @@ export class Sessions {
     if (!known) return this.#all.has(pid) ? 'expired' : (this.#gone.get(pid)?.reason ?? 'unknown');
     const { owner, claimer = by } = known;
     if (![by, ...released, ...silent].includes(claimer)) return { holder: claimer };
+    const starter = this.#starters.get(pid) ?? by;
+    if (starter !== by && !released.includes(starter)) {
+      if (!silent.includes(starter)) return { holder: starter };
+      this.#end(pid, starter, 'unfinished', now);
+      return 'unfinished';
+    }
     if (known.endedAt === undefined) {
       if (!silent.includes(owner)) return { holder: owner };
       known.endedAt = now;
@@ -116,6 +155,12 @@ export class Sessions {
   /** The users of a dead server are away. */
   endAllOf(owner: string, now: number): void {
     for (const known of this.#liveAt(owner)) known.endedAt = now;
+    this.endStartsAt(owner, now);
+  }
+
+  /** The handlers of a server that is gone will never finish. */
+  endStartsAt(server: string, now: number): void {
+    for (const pid of this.#startingAt(server)) this.#end(pid, server, 'unfinished', now);
   }
 
   forgetOld(now: number): void {
@@ -130,12 +175,17 @@ export class Sessions {
     return [...this.#all.values()].filter((known) => known.owner === owner && known.endedAt === undefined);
   }
 
+  #startingAt(server: string): string[] {
+    return [...this.#starters].flatMap(([pid, starter]) => (starter === server ? pid : []));
+  }
+
   #change(owner: string, change: Change, now: number): void {
     const isFor = (known: KnownSession | undefined) => known?.owner === owner && known.session.stay.turn === change.turn;
     const known = this.#all.get(change.pid);
     const taken = this.#taken.get(change.pid);
     if (isFor(taken) && (change.rooms.length > 0 || change.data)) this.#endInConflict(change.pid, owner, now);
     else if (isFor(known)) (known!.changes ??= []).push(change);
+    if (change.siblings && isFor(known)) this.#withSiblings.add(change.pid);
   }
 
   #endInConflict(pid: string, by: string, now: number): void {
@@ -151,6 +201,7 @@ export class Sessions {
   #end(pid: string, by: string, reason: UnrecoveredReason, now: number): void {
     const known = this.#all.get(pid);
     this.#all.delete(pid);
+    this.#starters.delete(pid);
     if (!this.#hasEnded(pid)) this.#gone.set(pid, { reason, at: now });
     if (known && known.owner !== by) this.#evict(known);
   }
@@ -161,7 +212,7 @@ function upToDate(known: KnownSession): KnownSession {
 }
 
 function isSameState(a: StoredSession, b: StoredSession): boolean {
-  return difference(a.rooms, b.rooms).length === 0 && isDeepStrictEqual(a.data, b.data);
+  return difference(a.rooms, b.rooms).length === 0 && isDeepStrictEqual(a.data, b.data) && a.stay.extras === b.stay.extras;
 }
 
 function isSameTurn(a: KnownSession, b: KnownSession): boolean {
