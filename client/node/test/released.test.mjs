@@ -1,6 +1,7 @@
 // Servers with the adapter of a release beside the present one.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,9 +10,12 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { synchronize } from '../dist/adapter.js';
 import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
 import { build, hasCommit } from './pods/builds.mjs';
+import { outcomeAt, socketOf } from './pods/pair.mjs';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
+import { until } from './pods/until.mjs';
 
-const LAST_RELEASE = 'e2f00cb';
+const LAST_RELEASE = 'c75c792';
+const RELEASE_BEFORE = 'e2f00cb';
 const OLDER_RELEASES = ['7db205e', '6584c1d'];
 const MODES = ['static', 'dynamic'];
 
@@ -30,6 +34,83 @@ function beside(commit, tests) {
 }
 
 beside(LAST_RELEASE, (dist) => {
+  /** The old server is the first keeper. */
+  async function start(t) {
+    const application = new Application(t, broker.url);
+    const old = await application.add('static', broker.url, { dist: dist() });
+    await until('there is a keeper', () => old.role?.isReady);
+    const servers = [old, await application.add('static'), await application.add('static')];
+    await until('all are keepers', () => servers.every(({ role }) => role?.isReady));
+    return servers;
+  }
+
+  test('an old keeper passes on the values that JSON would change', async (t) => {
+    const [old, first, second] = await start(t);
+    const user = await first.connect();
+    for (const ms of [1, 2]) {
+      user.socket.data.at = new Date(ms);
+      await synchronize(first.io);
+    }
+    await leave(user);
+    assert.ok(await returnTo(second, user));
+    assert.deepEqual(socketOf(second, user).data, { at: new Date(2) });
+    await leave(user);
+    assert.ok(await returnTo(old, user));
+    assert.deepEqual(socketOf(old, user).data, { at: new Date(2).toJSON() });
+  });
+
+  test('a Set that an old server would drop prevents a recovery in both directions', async (t) => {
+    const [old, next] = await start(t);
+    for (const [from, to] of [[old, next], [next, old]]) {
+      const user = await from.connect();
+      user.socket.data.seen = new Set([1]);
+      await leave(user);
+      assert.equal(await outcomeAt(to, user), 'data');
+    }
+  });
+
+  test('a handler without a promise prevents no move in either direction', async (t) => {
+    const [old, next] = await start(t);
+    for (const { io } of [old, next]) io.on('connection', () => {});
+    for (const [from, to] of [[old, next], [next, old]]) {
+      const user = await from.connect('a');
+      await leave(user);
+      assert.ok(await returnTo(to, user));
+    }
+  });
+
+  test('an old keeper ends no other namespace of a user who has left the room of a kick', async (t) => {
+    const servers = await start(t);
+    const [old, next] = servers;
+    for (const { io } of servers) await io.of('/other').adapter.synchronize();
+    const user = await next.connect('a');
+    const client = user.client.io.socket('/other');
+    t.after(() => client.close());
+    await once(client, 'connect');
+    // The whole report, with the room and the other namespace, precedes the leave.
+    user.socket.data.at = new Date();
+    await synchronize(next.io);
+    user.socket.leave('a');
+    await synchronize(next.io);
+    next.io.in('a').disconnectSockets(true);
+    for (const { io } of [next, old]) for (const namespace of ['/', '/other']) await io.of(namespace).adapter.synchronize();
+    await leave(user);
+    user.client.close();
+    assert.equal(await outcomeAt(old, { client }), 'recovered');
+  });
+
+  movesBetweenReleases(dist);
+
+  for (const oldMode of MODES) {
+    test(`users miss nothing while ${oldMode} servers are killed and replaced`, async () => {
+      const after = { address: broker.url, options: { subscriptionMode: oldMode, prefix: `update-${oldMode}` } };
+      const { harm } = await rollingUpdate({ before: { ...after, dist: dist() }, after, signal: 'SIGKILL', userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
+      assert.deepEqual(harm, NO_HARM);
+    });
+  }
+});
+
+beside(RELEASE_BEFORE, (dist) => {
   test('a connection that hangs at an old server is taken over', async (t) => {
     const application = new Application(t, broker.url);
     const [old, next] = [await application.add('static', broker.url, { dist: dist() }), await application.add('static')];
@@ -64,6 +145,10 @@ beside(LAST_RELEASE, (dist) => {
     }
   });
 
+  movesBetweenReleases(dist);
+});
+
+function movesBetweenReleases(dist) {
   for (const oldMode of MODES) {
     for (const mode of MODES) {
       test(`a user moves from ${oldMode} to ${mode}, back, and again`, async (t) => {
@@ -91,14 +176,8 @@ beside(LAST_RELEASE, (dist) => {
         assert.deepEqual(user.news, ['first', 'before the update', 'from the new', 'from the old', 'away', 'last']);
       });
     }
-
-    test(`users miss nothing while ${oldMode} servers are killed and replaced`, async () => {
-      const after = { address: broker.url, options: { subscriptionMode: oldMode, prefix: `update-${oldMode}` } };
-      const { harm } = await rollingUpdate({ before: { ...after, dist: dist() }, after, signal: 'SIGKILL', userCount: 20, rate: 50, client: { reconnectionDelay: 100 } });
-      assert.deepEqual(harm, NO_HARM);
-    });
   }
-});
+}
 
 for (const commit of OLDER_RELEASES) {
   beside(commit, (dist) => {
