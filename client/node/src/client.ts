@@ -86,7 +86,7 @@ export abstract class Client extends EventEmitter {
     this.settings = settings;
     this.requests = new Requests(settings, {
       repeats: () => (this.stats.repeated += 1),
-      failed: (error) => this.#noteFailure(error),
+      failed: (error) => this.noteFailure(error),
       mustWait: () => this.subscriptions.isDue,
     });
     this.subscriptions = new Subscriptions(this.#subscriber());
@@ -289,7 +289,8 @@ export abstract class Client extends EventEmitter {
     };
   }
 
-  #noteFailure({ code, message }: CarillonError): void {
+  /** @internal Failures of one kind are reported together. */
+  noteFailure({ code, message }: CarillonError): void {
     if (code === 'UNANSWERED') this.stats.unanswered += 1;
     else if (code === 'EXPIRED') this.stats.expired += 1;
     else if (code === 'QUEUE_FULL') this.stats.queueFull += 1;

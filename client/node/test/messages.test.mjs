@@ -13,7 +13,7 @@ import { Publications } from '../dist/publications.js';
 /** Clients without a broker. */
 function clientsWith(sent = [], reported = []) {
   const ask = async ([, channel]) => [sent.push(channel)];
-  const client = { position: {}, on: () => client, once() {}, off: () => client, ask, scanStream() {}, subscribeTo() {}, unsubscribe() {}, report: (error) => reported.push(error) };
+  const client = { position: {}, on: () => client, once() {}, off: () => client, ask, scanStream() {}, subscribeTo() {}, unsubscribe() {}, report: (error) => reported.push(error), noteFailure: (error) => reported.push(error) };
   return { pub: client, sub: client };
 }
 
@@ -62,7 +62,7 @@ test('requests wait for a server that is reconnecting to the broker', async (t) 
   await peers.present();
   isConnected = false;
   const asked = questions.ask(7, {});
-  await peers.present();
+  await nextTurn();
   assert.equal(peers.expected.size, 1, 'it counts as a server');
   isConnected = true;
   const answer = { uid: 'other', data: { requestId: sent.at(-1).data.requestId } };
@@ -104,7 +104,7 @@ test('a second adapter on a client greets when it can hear the answers', async (
   }
 });
 
-test('messages that JSON cannot express are reported once', () => {
+test('each dropped message is reported, and foreign ones once', () => {
   const [sent, reported] = [[], []];
   const wire = new Wire(clientsWith(sent, reported), 'app', '/', false);
   const cycle = {};
@@ -113,7 +113,7 @@ test('messages that JSON cannot express are reported once', () => {
   for (let depth = 0; depth < 100_000; depth += 1) deep = [deep];
   for (const data of [{ big: 10n }, { cycle }, { deep }]) assert.equal(wire.send({ type: 9, data }), undefined);
   assert.ok(wire.send({ type: 9, data: { toJSON: () => 'fine', cycle } }, 'two'));
-  assert.deepEqual([sent, reported.length], [['app#/#two'], 1]);
+  assert.deepEqual([sent, reported.length], [['app#/#two'], 3]);
   for (const payload of ['x', 'null', '{"uid":1}', '{"uid":"a","type":3,"data":null}']) assert.equal(wire.read(Buffer.from(payload)), undefined);
-  assert.equal(reported.length, 2);
+  assert.equal(reported.length, 4);
 });

@@ -82,7 +82,7 @@ test('emitters reach the servers themselves, and do not count as one', async (t)
     assert.deepEqual(await once(second.io, 'job'), [1]);
   }
   assert.equal(await second.io.sockets.adapter.serverCount(), 2);
-  assert.match(second.errors.join(), /default parser/);
+  await until('the unreadable message is reported', () => /default parser/.test(second.errors.join()));
 });
 
 test('a namespace works for the handlers of its last user', async (t) => {
@@ -108,9 +108,60 @@ test('an adapter can be set twice', async (t) => {
 
 test('data that is no JSON is missing only for its own user', async (t) => {
   const { first, second } = await start(t, 'static', {}, false);
-  for (const id of [1n, 2]) (await first.connect()).socket.data = { id };
+  for (const id of [1n, 2]) (await first.connect()).socket.data = { id, name: 'ann' };
   const sockets = await second.io.fetchSockets();
-  assert.deepEqual(sockets.map(({ data, handshake }) => [data, handshake.address]), [[{}, '127.0.0.1'], [{ id: 2 }, '127.0.0.1']]);
+  assert.deepEqual(sockets.map(({ data, handshake }) => [data, handshake.address]), [[{ name: 'ann' }, '127.0.0.1'], [{ id: 2, name: 'ann' }, '127.0.0.1']]);
+  assert.throws(() => sockets[0].data.id, /data\.id of the socket \S+ is at another server, and JSON cannot express it/);
+});
+
+test('an acknowledgement that is no JSON does not arrive as undefined', async (t) => {
+  const { first, second } = await start(t, 'static', {}, false);
+  const { socket } = await first.connect();
+  const { acks } = socket;
+  // Parsers such as msgpack give the server values that JSON lacks.
+  socket.acks = { set: (_id, answer) => answer(1n), delete: (id) => acks.delete(id), clear() {} };
+  await assert.rejects(second.io.timeout(300).emitWithAck('question'), /timed out/);
+});
+
+test('each event that cannot be sent is reported', async (t) => {
+  const { first } = await start(t, 'static', {}, false);
+  for (const [index, events] of [1, 2].entries()) {
+    for (let event = 0; event < events; event += 1) first.io.to('elsewhere').emit('news', 1n);
+    await until('the loss is reported', () => first.errors.length > index);
+    assert.match(first.errors[index], new RegExp(`^${events} commands? failed: a message cannot be sent to other servers: .*BigInt`));
+  }
+});
+
+test('requests of a new server wait for one that is slow to introduce itself', async (t) => {
+  const [application, proxy] = [new Application(t, broker.url, false), await Proxy.start(t, broker.port)];
+  const slow = await application.add('static', proxy.address);
+  const { client } = await slow.connect();
+  client.on('question', (answer) => answer('yes'));
+  await synchronize(slow.io);
+  proxy.holdReplies();
+  const { io } = await application.add('static');
+  const answers = Promise.all([io.fetchSockets().then(({ length }) => length), io.timeout(20_000).emitWithAck('question')]);
+  // Each check of the other servers greets four times.
+  let greetings = 0;
+  application.servers[1].carillon.sub.on('message', (_channel, text) => (greetings += text.startsWith('{"type":1,')));
+  await Promise.race([answers, until('it has asked again', () => greetings > 5)]);
+  proxy.heal();
+  assert.deepEqual(await answers, [1, ['yes']]);
+});
+
+test('the first request of a server finds the users of the others', async (t) => {
+  const [application, proxy] = [new Application(t, broker.url, false), await Proxy.start(t, broker.port)];
+  await synchronize((await (await application.add('static')).connect()).socket.nsp);
+  // Its publisher is connected before its subscriber.
+  proxy.stall();
+  const [fast, late] = [connect(broker.url), connect(proxy.address)];
+  t.after(() => Promise.all([fast.close(), late.close()]));
+  const io = new Server().adapter(createAdapter({ pub: fast.pub, sub: late.sub }, application));
+  t.after(() => io.sockets.adapter.close());
+  const sockets = io.fetchSockets();
+  await fast.pub.ping();
+  proxy.heal();
+  assert.equal((await sockets).length, 1);
 });
 
 test('allRooms has the rooms of all servers', async (t) => {

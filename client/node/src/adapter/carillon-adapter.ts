@@ -14,7 +14,7 @@ import { Channels, type Hold, replyTo } from './channels.js';
 import type { Clients } from './clients.js';
 import { CountWatches } from './count-watches.js';
 import { Counts } from './counts.js';
-import { tryToEncode } from './frames.js';
+import { type Fetched, encodablePartOf, withErrors } from './fetched.js';
 import { type Broadcast, type Content, type Message, type Packet, Type, audienceOf, isRecoverable } from './messages.js';
 import { Peers, VERSION } from './peers.js';
 import { type Answer, LateError, Questions } from './questions.js';
@@ -57,7 +57,6 @@ export class CarillonAdapter extends ClusterAdapter {
   /** Only in the main namespace, with `connectionStateRecovery`. */
   readonly #standbys: Standbys | undefined;
   readonly #holds: Hold[];
-  readonly #greeted: Promise<unknown>;
   readonly #endCleanup: () => void;
   #closed: Promise<void> | undefined;
 
@@ -103,7 +102,7 @@ export class CarillonAdapter extends ClusterAdapter {
     // Before the greeting, which would end the servers that it looks for.
     if (nsp.name === '/') this.#holds.at(-1)!.onReply(() => void wire.checkPrefix());
     // Another adapter on this client may have the common channel already, but the answers to a greeting need this server's own.
-    this.#greeted = Promise.all(this.#holds.map(replyTo)).then((errors) => errors.at(-1) || this.#begin());
+    wire.subscribed = Promise.all(this.#holds.map(replyTo)).then((errors) => errors.at(-1) || this.#begin());
     clients.sub.on('resumed', this.#greet).on('missed', this.#afterGap);
     if (!isStandby) Channels.of(clients.sub).gapCovers.add(this.#coversGap);
     wire.onLoss = this.#restart;
@@ -205,7 +204,9 @@ export class CarillonAdapter extends ClusterAdapter {
   }
 
   protected override doPublishResponse(uid: string, response: object): Promise<void> {
-    if (!this.#wire.send(response as Answer, uid)) this.#wire.send(encodablePartOf(response as Answer), uid);
+    const answer = response as Answer;
+    // Any other request times out, because an empty answer would pass for the real one.
+    if (!this.#wire.send(answer, uid) && answer.type === Type.Fetched) this.#wire.send(encodablePartOf(answer), uid);
     return Promise.resolve();
   }
 
@@ -213,13 +214,14 @@ export class CarillonAdapter extends ClusterAdapter {
 
   override async serverCount(): Promise<number> {
     // Socket.IO does not handle rejections.
-    await this.#peers.present().catch(() => {});
-    return 1 + this.#peers.expected.size;
+    await this.#peers.meet().catch(() => {});
+    // Acknowledgements then time out, instead of succeeding without the stranger's users.
+    return 1 + this.#peers.expected.size + Number(this.#peers.hasStrangers);
   }
 
   override async fetchSockets(opts: BroadcastOptions): Promise<unknown[]> {
     const own = (await Adapter.prototype.fetchSockets.call(this, opts)) as unknown[];
-    return opts.flags?.local ? own : [...own, ...(await this.#fetch({ opts: audienceOf(opts) }, opts.flags?.timeout))];
+    return opts.flags?.local ? own : [...own, ...(await this.#fetch({ opts: audienceOf(opts) }, opts.flags?.timeout)).map(withErrors)];
   }
 
   /** The rooms of all servers, as in the classic adapter. */
@@ -230,15 +232,15 @@ export class CarillonAdapter extends ClusterAdapter {
 
   /** A server answers after it has applied all earlier messages of this one. */
   async synchronize(): Promise<void> {
-    await this.#greeted;
+    await this.#wire.subscribed;
     this.#recovery?.arrivals.lateChanges.check();
     await this.#recovery?.own.synchronize();
     await (this.#closed ? this.#wire.sent : this.#fetch({ opts: { rooms: [this.uid], except: [] } }));
   }
 
-  async #fetch(question: object, timeoutMs?: number): Promise<{ rooms: Room[] }[]> {
+  async #fetch(question: object, timeoutMs?: number): Promise<Fetched[]> {
     const answers = await this.#questions.ask(Type.Fetch, question, timeoutMs);
-    return answers.flatMap(({ data }) => data['sockets'] as { rooms: Room[] }[]);
+    return answers.flatMap(({ data }) => data['sockets'] as Fetched[]);
   }
 
   #sendRooms(uid: string, requestId: unknown): void {
@@ -325,16 +327,4 @@ export class CarillonAdapter extends ClusterAdapter {
     // Socket.IO expects null if there is no session, but its type does not allow it.
     return (await this.#recovery?.arrivals.restore(pid, offset)) ?? (null as unknown as Session);
   }
-}
-
-/** For a response with something that JSON cannot express. Each socket loses only the field that contains it. */
-function encodablePartOf({ type, data }: Answer): Content {
-  const orEmpty = (value: unknown) => (tryToEncode([value]) ? value : {});
-  const sockets = (data['sockets'] as { id: string; rooms: Room[]; handshake: unknown; data: unknown }[] | undefined)?.map((socket) => ({
-    id: socket.id,
-    rooms: socket.rooms.filter(isPortable),
-    handshake: orEmpty(socket.handshake),
-    data: orEmpty(socket.data),
-  }));
-  return { type, data: { requestId: data['requestId'], sockets } };
 }

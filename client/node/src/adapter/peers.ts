@@ -14,6 +14,9 @@ const GONE_MS = 30_000;
 /** Number of requests for an introduction while servers are unknown, and the pause between them. */
 const GREETINGS_MAX = 5;
 const GREETING_MS = 20;
+/** How long requests wait for a server that subscribes to the namespace and has not introduced itself, and the pause between checks. */
+const STRANGER_MS_MAX = 5_000;
+const STRANGER_CHECK_MS = 100;
 
 /** The part that a server has in recovery. */
 export interface Role {
@@ -53,12 +56,15 @@ interface Events {
 export class Peers extends EventEmitter<Events> {
   /** The servers for which questions wait: those of the last check, and those that may just be reconnecting to the broker. */
   expected: ReadonlySet<string> = new Set();
+  /** At the last check, a server was connected to the broker that has not introduced itself. Any count of answers would be too low. */
+  hasStrangers = false;
   /** A static server needs every event on the common channel. */
   hasStatic = false;
   readonly #wire: Wire;
   readonly #all = new Map<string, Peer>();
   readonly #cleaning: NodeJS.Timeout;
   #checking: Promise<Set<string>> | undefined;
+  #meeting: Promise<void> | undefined;
 
   /** The users of a dead server can recover for `keptMs`, so its death must be noticed sooner. */
   constructor(wire: Wire, keptMs = Infinity) {
@@ -74,7 +80,7 @@ export class Peers extends EventEmitter<Events> {
   }
 
   get isChecking(): boolean {
-    return this.#checking !== undefined;
+    return this.#checking !== undefined || this.#meeting !== undefined;
   }
 
   all(): Peer[] {
@@ -148,6 +154,18 @@ export class Peers extends EventEmitter<Events> {
     return this.#checking;
   }
 
+  /** As `present`, but it waits for strangers, such as a server whose event loop is blocked. */
+  meet(): Promise<void> {
+    return (this.#meeting ??= this.#meet().finally(() => (this.#meeting = undefined)));
+  }
+
+  async #meet(): Promise<void> {
+    // Before its own subscription, this server would take another subscriber for itself.
+    await this.#wire.subscribed;
+    const endMs = performance.now() + STRANGER_MS_MAX;
+    for (await this.present(); this.hasStrangers && performance.now() < endMs; await this.present()) await pause(STRANGER_CHECK_MS);
+  }
+
   close(): void {
     clearInterval(this.#cleaning);
   }
@@ -159,6 +177,7 @@ export class Peers extends EventEmitter<Events> {
       // A new server may not have introduced itself yet.
       if (areAll || attempt === GREETINGS_MAX) {
         const uids = peers.filter(({ introduction }) => !introduction?.keeper?.isStandby).map(({ uid }) => uid);
+        this.hasStrangers = !areAll;
         this.expected = new Set(uids.filter((uid) => this.has(uid) && this.absentMs(uid) < RECONNECT_MS));
         return present;
       }

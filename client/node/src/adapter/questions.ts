@@ -1,6 +1,7 @@
 // Requests to all other servers of a namespace, such as `fetchSockets`. They do not wait for dead servers.
 
 import { randomBytes } from 'node:crypto';
+import { resultWithin } from '../deadline.js';
 import { type Message, Type } from './messages.js';
 import { type Peers, RECONNECT_MS } from './peers.js';
 import type { Wire } from './wire.js';
@@ -11,6 +12,9 @@ const ANSWER_MS_MAX = 5_000;
 const CHECK_MS = 250;
 /** A server counts as dead after this many checks without a connection. */
 const CHECKS_MAX = RECONNECT_MS / CHECK_MS;
+
+const STRANGER =
+  'timeout reached: a subscriber of the namespace has not introduced itself; look for a server that hangs, or for another program that subscribes';
 
 export type Answer = Message & { data: Record<string, unknown> };
 
@@ -50,7 +54,11 @@ export class Questions {
 
   /** Asks all other servers. Resolves when each one has responded or died. */
   async ask(type: Type, question: object, timeoutMs = ANSWER_MS_MAX): Promise<Answer[]> {
-    await this.#peers.present();
+    const met = this.#peers.meet();
+    await resultWithin(timeoutMs, met);
+    // The first check can be late, too, because the broker is away.
+    if (!this.#peers.hasStrangers) await met;
+    if (this.#peers.hasStrangers) throw new LateError(STRANGER, []);
     const missing = new Map([...this.#peers.expected].map((uid) => [uid, 0]));
     const expected = missing.size;
     const answers: Answer[] = [];
@@ -106,7 +114,7 @@ export class Questions {
       for (const uid of expected) if (!heard.has(uid)) missing.set(uid, 0);
       early.forEach(take);
     };
-    this.#peers.present().then(begin, () => {}); // the caller's own request fails as well
+    this.#peers.meet().then(begin, () => {}); // the caller's own request fails as well
     this.#wire.send({ type: Type.Event, data: { ...question, requestId } });
   }
 

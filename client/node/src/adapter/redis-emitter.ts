@@ -36,7 +36,7 @@ export class RedisEmitter {
           const header = { uid: Math.abs(publisher ?? 0).toString(16), nsp, emitter: true as const };
           message = content && encodeMessage({ ...content, number: publisher && publication + 1 }, header);
         } catch (error) {
-          wire.report('emitter', `a message to ${pattern} cannot be read (${textOf(error)}); use the emitter's default parser`);
+          wire.reportLoss(`a message to ${pattern} cannot be read (${textOf(error)}); use the emitter's default parser`);
         }
         if (message) receive(message, isCopy);
       });

@@ -27,6 +27,8 @@ export class Wire {
   number = 0;
   /** Resolves when the broker has all messages that were sent so far, or the client has given up. */
   sent: Promise<unknown> = Promise.resolve();
+  /** Resolves when the broker has replied to the subscriptions of this server. */
+  subscribed: Promise<unknown> = Promise.resolve();
   /** Called after the client has given up messages. */
   onLoss = () => {};
   /** Reports of sessions are large, and only the keepers of other servers need them. */
@@ -72,7 +74,7 @@ export class Wire {
     try {
       message = encodeMessage(content, this.#header);
     } catch (error) {
-      this.report('unencodable', `a message cannot be sent to other servers: ${textOf(error)}`);
+      this.reportLoss(`a message cannot be sent to other servers: ${textOf(error)}; send only what JSON can express`);
       return undefined;
     }
     const { pub } = this.clients;
@@ -158,6 +160,11 @@ export class Wire {
     if (this.#reported.has(kind)) return;
     this.#reported.add(kind);
     this.clients.sub.report(new CarillonError('PROTOCOL', problem));
+  }
+
+  /** Reports each message that is dropped. The client combines them into one error a second. */
+  reportLoss(problem: string): void {
+    this.clients.sub.noteFailure(new CarillonError('PROTOCOL', problem));
   }
 
   /** The application can still emit to a namespace that Socket.IO has removed, for instance that its last user has left. */
