@@ -1,7 +1,7 @@
 // The commands about keys, as methods of clients and transactions.
 
 import type { Reply } from './resp.js';
-import type { Argument } from './words.js';
+import { type Argument, withoutOmitted } from './words.js';
 
 /** Commands with the same arguments and replies in ioredis and node-redis, by their result, in the spelling of node-redis. */
 const PLAIN = {
@@ -87,14 +87,7 @@ export function defineMethods<Target>(
     const command = name.toUpperCase();
     const flatten = command.startsWith('MSET') ? keysAndValues : (argument: unknown) => argument;
     function value(this: Target, ...args: unknown[]): unknown {
-      return run(
-        this,
-        command,
-        args
-          .filter((argument) => argument !== undefined)
-          .map(flatten)
-          .flat(2) as Argument[],
-      );
+      return run(this, command, withoutOmitted(args).map(flatten).flat(2) as Argument[]);
     }
     Object.defineProperty(prototype, name, { value, writable: true, configurable: true });
   }

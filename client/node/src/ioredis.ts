@@ -5,7 +5,7 @@ import { handled } from './error.js';
 import type { Reply } from './resp.js';
 import type { Kind, Settled } from './subscriptions.js';
 import { Transaction } from './transaction.js';
-import { type Argument, inPairs, named, toText, toWord } from './words.js';
+import { type Argument, inPairs, named, toText, toWord, withoutOmitted } from './words.js';
 
 type Callback = (error: Error | null, reply?: Reply) => void;
 /** Names as separate arguments or as lists. A function as the last argument is a callback. */
@@ -66,7 +66,7 @@ export class IoredisClient extends Client {
   /** Sends any command that has one reply. Arguments can be lists. A function as the last argument is a callback. */
   call(command: string, ...args: (Argument | readonly Argument[] | Callback | undefined)[]): Promise<Reply> {
     const callback = typeof args.at(-1) === 'function' ? (args.pop() as Callback) : undefined;
-    const words = args.flat().filter((word) => word !== undefined) as Argument[];
+    const words = withoutOmitted(args.flat()) as Argument[];
     return settle(this.command([command, ...words.map(toWord)]).then(toText), callback);
   }
 

@@ -4,7 +4,7 @@ import { handled } from './error.js';
 import type { Reply } from './resp.js';
 import type { Kind, Settled } from './subscriptions.js';
 import { Transaction } from './transaction.js';
-import { type Argument, inPairs, named, toText, toWord } from './words.js';
+import { type Argument, inPairs, keyOf, named, toText, toWord } from './words.js';
 
 /** Both arguments are Buffers if the last argument of `subscribe` is `true`. */
 type Listener<IsBuffer extends boolean> = (
@@ -84,6 +84,7 @@ export interface NodeRedisClient extends Methods {}
  * Events: `connect`, `ready`, `reconnecting`, `end`, `error`; and `gap` and `resumed`.
  */
 export class NodeRedisClient extends Client {
+  /** By `keyOf` of the name. */
   readonly #listeners = {
     channel: new Map<string, Subscription[]>(),
     pattern: new Map<string, Subscription[]>(),
@@ -140,6 +141,9 @@ export class NodeRedisClient extends Client {
 
   /** Sends any command that has one reply. */
   sendCommand(words: readonly Argument[]): Promise<Reply> {
+    const at = words.findIndex((word) => word === undefined || word === null);
+    if (at >= 0)
+      return handled(Promise.reject(new TypeError(`argument ${at} of ${String(words[0])} is ${words[at]}; use a string or a Buffer`)));
     return handled(this.command(words.map(toWord)).then(toText));
   }
 
@@ -262,26 +266,26 @@ export class NodeRedisClient extends Client {
   }
 
   protected deliver(kind: Kind, pattern: Buffer | null, channel: Buffer, payload: Buffer): void {
-    for (const { listener, isBuffer } of this.#listeners[kind].get((pattern ?? channel).toString()) ?? []) {
+    for (const { listener, isBuffer } of this.#listeners[kind].get(keyOf(pattern ?? channel)) ?? []) {
       if (isBuffer) listener(payload, channel);
       else listener(payload.toString(), channel.toString());
     }
   }
 
   #add(kind: Kind, names: Names, listener: AnyListener, isBuffer = false): Promise<void> {
-    const all = textsOf(names);
+    const all = keysOf(names);
     for (const name of all) {
       const subscription = { listener: listener as Subscription['listener'], isBuffer };
       // A copy, because a listener may subscribe during this loop.
       this.#listeners[kind].set(name, [...this.#others(kind, name, subscription), subscription]);
     }
-    return this.#settled((settled) => this.subscribeTo(kind, all, settled));
+    return this.#settled((settled) => this.subscribeTo(kind, all.map(nameOfKey), settled));
   }
 
   #remove(kind: Kind, names: Names | undefined, listener?: AnyListener, isBuffer = false): Promise<void> {
     const listeners = this.#listeners[kind];
     const last = new Set<Subscription>();
-    const unused = textsOf(names ?? [...listeners.keys()]).filter((name) => {
+    const unused = (names === undefined || names === null ? [...listeners.keys()] : keysOf(names)).filter((name) => {
       const others = listener ? this.#others(kind, name, { listener, isBuffer }) : [];
       if (others.length > 0) listeners.set(name, others);
       // Messages still arrive until the server confirms, so the listeners stay until then.
@@ -289,7 +293,7 @@ export class NodeRedisClient extends Client {
       return others.length === 0;
     });
     return this.#settled((settled) =>
-      this.unsubscribeFrom(kind, unused, (error) => {
+      this.unsubscribeFrom(kind, unused.map(nameOfKey), (error) => {
         for (const name of unused) {
           // New listeners may have been added meanwhile.
           const left = (listeners.get(name) ?? []).filter((subscription) => !last.has(subscription));
@@ -313,12 +317,16 @@ export class NodeRedisClient extends Client {
 defineMethods(NodeRedisClient.prototype, NODE_REDIS_METHODS, (client, command, args) => client.sendCommand([command, ...args]));
 
 /** Throws if a name is invalid, for instance because a setting of the application is missing. It would prevent all later subscriptions. */
-function textsOf(names: Names): string[] {
+function keysOf(names: Names): string[] {
   return ([names].flat() as unknown[]).map((name) => {
     if (typeof name !== 'string' && !Buffer.isBuffer(name))
       throw new TypeError(`the name of a channel must be a string or a Buffer, not ${String(name)}`);
-    return name.toString();
+    return keyOf(name);
   });
+}
+
+function nameOfKey(key: string): Buffer {
+  return Buffer.from(key, 'latin1');
 }
 
 function expiryWords({ type, value, EX, PX, EXAT, PXAT, KEEPTTL, PERSIST }: Expiry): Argument[] {

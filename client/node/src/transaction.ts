@@ -26,9 +26,9 @@ export class Transaction<Result> {
     this.#convert = convert;
   }
 
-  /** Adds any command. */
-  call(command: string, ...args: readonly Argument[]): this {
-    this.#commands.push([command, ...args.map(toWord)]);
+  /** Adds any command. Arguments can be lists. */
+  call(command: string, ...args: readonly (Argument | readonly Argument[])[]): this {
+    this.#commands.push([command, ...args.flat().map(toWord)]);
     return this;
   }
 
@@ -40,7 +40,7 @@ export class Transaction<Result> {
     return this.call('SET', key, value, ...options);
   }
 
-  del(...keys: readonly Argument[]): this {
+  del(...keys: readonly (Argument | readonly Argument[])[]): this {
     return this.call('DEL', ...keys);
   }
 

@@ -3,9 +3,16 @@ import { type Reply, type Word } from './resp.js';
 /** The types that ioredis and node-redis accept as channel, payload and argument. */
 export type Argument = string | Buffer | Uint8Array | number;
 
+/** As in ioredis, undefined and null are empty. */
 export function toWord(argument: Argument): Word {
   if (typeof argument === 'string' || Buffer.isBuffer(argument)) return argument;
+  if (argument === undefined || argument === null) return '';
   return argument instanceof Uint8Array ? Buffer.from(argument.buffer, argument.byteOffset, argument.byteLength) : String(argument);
+}
+
+/** Without the optional arguments at the end. Removing any other would move the next one into its place. */
+export function withoutOmitted<Item>(args: readonly Item[]): Item[] {
+  return args.slice(0, args.findLastIndex((argument) => argument !== undefined) + 1);
 }
 
 /** A string with one character for each byte. As UTF-8, different binary names could become the same string. */

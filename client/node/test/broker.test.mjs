@@ -25,6 +25,16 @@ describe('with one node', () => {
   before(async () => (broker = await Broker.start(['--client-unix', socket])));
   after(() => broker?.stop());
 
+  test('the methods of node-redis keep a binary name of a channel', async (t) => {
+    const { pub, sub } = open(t, `127.0.0.1:${broker.port}`, { api: 'node-redis' });
+    const [names, heard] = [[Buffer.from([0xfe]), Buffer.from([0xff]), 'ä'], []];
+    for (const [index, name] of names.entries()) await sub.subscribe(name, (text) => heard.push([index, text]));
+    await sub.unsubscribe(names[0]);
+    assert.deepEqual(await Promise.all(names.map((name) => pub.publish(name, 'x'))), [0, 1, 1]);
+    await sub.ping();
+    assert.deepEqual(heard, [[1, 'x'], [2, 'x']]);
+  });
+
   test('the methods and events of ioredis', async (t) => {
     const { pub, sub } = open(t, `127.0.0.1:${broker.port}`);
     const received = [];

@@ -29,6 +29,24 @@ test('pub has a method for each command of the broker about keys', async (t) => 
   assert.deepEqual(withKeys.filter((name) => name !== 'watch' && !pub[name]), []);
 });
 
+test('a missing argument does not move the next one into its place', async (t) => {
+  const original = new Redis({ host: '127.0.0.1', port: redis.clientPort });
+  t.after(() => original.disconnect());
+  for (const client of [original, open(t, broker.port, 'ioredis')]) {
+    await client.set('empty', undefined, 'NX');
+    await client.mset({ first: undefined, second: null, third: 'x' });
+    assert.deepEqual(await client.mget('empty', 'first', 'second', 'third'), ['', '', '', 'x']);
+  }
+  await assert.rejects(open(t, broker.port, 'node-redis').set('empty', undefined), /argument 2 of SET is undefined/);
+});
+
+test('a transaction deletes each key of a list', async (t) => {
+  const pub = open(t, broker.port, 'ioredis');
+  await pub.mset('one', 1, 'two', 2, 'one,two', 3);
+  await pub.multi().del(['one', 'two']).exec();
+  assert.deepEqual(await pub.mget('one', 'two', 'one,two'), [null, null, '3']);
+});
+
 test('Redlock shares pub', async (t) => {
   const redlock = new Redlock([open(t, broker.port, 'ioredis')], { retryCount: 0 });
   const lock = await redlock.acquire(['lock'], 10_000);
