@@ -61,9 +61,11 @@ test('a count is right while it changes, and notices are limited', async (t) => 
 
 test('counts return after a restart of the broker', async (t) => {
   const server = await start(t);
-  await server.connect('lobby');
+  // Without a connection, which the gap would close.
+  server.io.sockets.adapter.addAll('resident', new Set(['lobby']));
   assert.equal(await countUsers(server.io, 'lobby'), 1, 'a join of this server counts at once');
   await broker.restart();
+  await until('the server is back', () => server.carillon.stats.gaps > 0);
   await server.connect('lobby');
   await until('both are counted', async () => (await countUsers(server.io, 'lobby')) === 2);
 });

@@ -123,7 +123,8 @@ test('clients close with their broker, or move to another one', async (t) => {
   const [own, moving] = [broker.client(), broker.client({ others: remote.clientAddr })];
   t.after(() => moving.close());
   await Promise.all([own, moving].map(({ pub }) => pub.ping()));
-  await moving.sub.subscribe('news');
+  // The other broker lacks the messages of the first one.
+  await moving.on('gap', () => {}).sub.subscribe('news');
   const ended = once(own.pub, 'end');
   await broker.close();
   await ended;

@@ -37,7 +37,7 @@ test('a violation of the protocol closes the connection, and the client reconnec
 
 const VICTIM = `
   import { connect } from ${JSON.stringify(new URL('../dist/index.js', import.meta.url).href)};
-  const { pub, sub } = connect(process.argv[1], { replyBytesMax: 8 << 20, queueBytesMax: 8 << 20, backoffMsMax: 20 }).on('error', () => {});
+  const { pub, sub } = connect(process.argv[1], { replyBytesMax: 8 << 20, queueBytesMax: 8 << 20, backoffMsMax: 20 }).on('error', () => {}).on('gap', () => {});
   sub.subscribe('a');
   const publish = setInterval(() => { for (let count = 0; count < 100; count += 1) pub.publish('a', 'x'.repeat(10_000)); }, 10);
   let [last, blockedMs] = [performance.now(), 0];

@@ -27,7 +27,7 @@ test('only commands with the same effect and reply are repeatable', () => {
 
 const CLIENTS = {
   client: (address, options) => {
-    const { pub, sub } = connect(address, options).on('error', () => {});
+    const { pub, sub } = connect(address, options).on('error', () => {}).on('gap', () => {});
     sub.disconnect();
     return pub;
   },

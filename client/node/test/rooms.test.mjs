@@ -17,7 +17,7 @@ import { FakeServer } from './lib/fake-server.mjs';
 import { SEED, randomFrom } from './lib/random.mjs';
 
 function open(t, address) {
-  const carillon = connect(address, { backoffMsMin: 1, backoffMsMax: 10 }).on('error', () => {});
+  const carillon = connect(address, { backoffMsMin: 1, backoffMsMax: 10 }).on('error', () => {}).on('gap', () => {});
   t.after(() => [carillon.pub, carillon.sub].map((client) => client.disconnect()));
   return carillon;
 }

@@ -32,7 +32,8 @@ const io = new Server(http, {
 const serverSideEvents = [];
 const app = { io, publisher, serverSideEvents, connectionErrors };
 for (const namespace of ['/', '/chat']) {
-  io.of(namespace).on('connection', (socket) => {
+  // Without a promise, Carillon's adapter would end the sessions of the last 10 s at a kill.
+  io.of(namespace).on('connection', async (socket) => {
     socket.data.name = socket.handshake.auth.name;
   });
   for (const event of ['note', 'question']) {

@@ -32,6 +32,8 @@ export class Application {
   async add(subscriptionMode = 'dynamic', address = this.#address, { adapter, ...more } = {}) {
     const server = await LocalServer.start(address, { prefix: this.prefix, subscriptionMode, ...adapter }, this.#recovery, more);
     server.channels = [];
+    // The listener of messages below needs one for gaps.
+    server.carillon.on('gap', () => {});
     server.carillon.sub.on('message', (channel, text) => {
       const { data } = text.startsWith('{') ? JSON.parse(text) : {};
       if (data?.packet) server.channels.push(channel.split('#/#')[1]);
