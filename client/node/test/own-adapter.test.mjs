@@ -149,6 +149,20 @@ test('requests of a new server wait for one that is slow to introduce itself', a
   assert.deepEqual(await answers, [1, ['yes']]);
 });
 
+test('requests do not wait for a closed server that the broker still counts', async (t) => {
+  const [application, proxy] = [new Application(t, broker.url, false), await Proxy.start(t, broker.port)];
+  const staying = await application.add('static');
+  const [fast, late] = [connect(broker.url), connect(proxy.address)];
+  t.after(() => [fast, late].forEach(({ pub, sub }) => [pub.disconnect(), sub.disconnect()]));
+  const io = new Server().adapter(createAdapter({ pub: fast.pub, sub: late.sub }, application));
+  await synchronize(io);
+  proxy.stall();
+  await io.sockets.adapter.close();
+  await fast.pub.ping();
+  await staying.carillon.sub.ping();
+  assert.deepEqual(await staying.io.fetchSockets(), []);
+});
+
 test('the first request of a server finds the users of the others', async (t) => {
   const [application, proxy] = [new Application(t, broker.url, false), await Proxy.start(t, broker.port)];
   await synchronize((await (await application.add('static')).connect()).socket.nsp);

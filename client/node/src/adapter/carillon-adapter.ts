@@ -176,7 +176,7 @@ export class CarillonAdapter extends ClusterAdapter {
     }
     if (ANSWERS.has(type)) this.#questions.take(message as Answer);
     else if (type === Type.Greeting) this.#wire.send({ type: Type.Introduction, data: this.#introduction() }, uid);
-    else if (type === Type.Close) this.#peers.forget(uid);
+    else if (type === Type.Close) this.#peers.noteClose(uid);
     else if (type === Type.Standby) this.#standbys?.open(data!['namespace'] as string);
     else if (type === Type.Fetch && data?.['onlyRooms']) this.#sendRooms(uid, data['requestId']);
     else this.#apply(message);

@@ -11,6 +11,8 @@ export const VERSION = 3;
 export const RECONNECT_MS = 1_000;
 /** A server is removed from the list after this time without a connection. When it returns, it introduces itself again. */
 const GONE_MS = 30_000;
+/** The broker counts an absent subscriber for 50 s. */
+const COUNTED_MS_MAX = 60_000;
 /** Number of requests for an introduction while servers are unknown, and the pause between them. */
 const GREETINGS_MAX = 5;
 const GREETING_MS = 20;
@@ -62,6 +64,8 @@ export class Peers extends EventEmitter<Events> {
   hasStatic = false;
   readonly #wire: Wire;
   readonly #all = new Map<string, Peer>();
+  /** Servers that have closed, and when. One that had no connection at that moment still counts at the broker, and is no stranger. */
+  readonly #closed = new Map<string, number>();
   readonly #cleaning: NodeJS.Timeout;
   #checking: Promise<Set<string>> | undefined;
   #meeting: Promise<void> | undefined;
@@ -123,7 +127,14 @@ export class Peers extends EventEmitter<Events> {
     return { keeper: null };
   }
 
-  forget(uid: string): void {
+  noteClose(uid: string): void {
+    const now = Date.now();
+    for (const [other, at] of this.#closed) if (now - at > COUNTED_MS_MAX) this.#closed.delete(other);
+    this.#closed.set(uid, now);
+    this.#forget(uid);
+  }
+
+  #forget(uid: string): void {
     const at = Date.now() - this.absentMs(uid);
     this.#all.delete(uid);
     this.#summarize();
@@ -138,10 +149,12 @@ export class Peers extends EventEmitter<Events> {
 
   /** Checks which of these servers are connected to the broker, and whether there are no further ones. */
   async look(peers: readonly Peer[]): ReturnType<Wire['look']> {
-    const found = await this.#wire.look(peers.map(({ uid }) => uid));
+    const closed = [...this.#closed.keys()];
+    const found = await this.#wire.look([...peers.map(({ uid }) => uid), ...closed]);
+    for (const uid of closed) if (!found.present.delete(uid)) this.#closed.delete(uid);
     for (const peer of peers) {
       peer.absentSince = found.present.has(peer.uid) ? undefined : (peer.absentSince ?? Date.now());
-      if (this.absentMs(peer.uid) > GONE_MS) this.forget(peer.uid);
+      if (this.absentMs(peer.uid) > GONE_MS) this.#forget(peer.uid);
       else if (peer.absentSince !== undefined) this.emit('absent', peer.uid);
     }
     this.emit('changed');
