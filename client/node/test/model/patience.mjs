@@ -3,6 +3,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Fault } from './fault.mjs';
 
+/** A server that is killed while it changes its broker node counts for 50 s, and requests wait for it. */
+export const PATIENCE_MS = 70_000;
 const POLL_MS = 2;
 
 export class Patience {

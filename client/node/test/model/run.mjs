@@ -2,13 +2,13 @@
 
 import { parseArgs } from 'node:util';
 import { SEED } from '../lib/random.mjs';
-import { WAIT_MS_MAX } from '../pods/until.mjs';
 import { BROKERS } from './brokers.mjs';
 import { FEATURES, generate } from './generate.mjs';
+import { PATIENCE_MS } from './patience.mjs';
 import { describe, describeShrunk } from './report.mjs';
 import { World } from './world.mjs';
 
-const DEFAULTS = { minutes: '1', mode: 'dynamic', broker: 'node', together: '4', without: '', program: '', times: '', 'patience-ms': `${WAIT_MS_MAX}` };
+const DEFAULTS = { minutes: '1', mode: 'dynamic', broker: 'node', together: '4', without: '', program: '', times: '', 'patience-ms': `${PATIENCE_MS}` };
 const options = Object.fromEntries(Object.entries(DEFAULTS).map(([name, value]) => [name, { type: 'string', default: value }]));
 const { values } = parseArgs({ options: { ...options, shrink: { type: 'boolean' } } });
 const given = values.program && JSON.parse(values.program);

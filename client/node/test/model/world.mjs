@@ -2,7 +2,6 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { WAIT_MS_MAX } from '../pods/until.mjs';
 import { countUsers } from './build.mjs';
 import { dataOf } from './data.mjs';
 import { Fault } from './fault.mjs';
@@ -11,7 +10,7 @@ import { ROOMS } from './generate.mjs';
 import { Handler } from './handler.mjs';
 import { storeUser } from './login.mjs';
 import { Model } from './model.mjs';
-import { Patience } from './patience.mjs';
+import { PATIENCE_MS, Patience } from './patience.mjs';
 import { checkSides } from './side.mjs';
 import { STEPS } from './steps.mjs';
 import { User } from './user.mjs';
@@ -28,7 +27,7 @@ export class World {
   actions = 0;
   counts = { programs: 1, steps: 0, events: 0, recoveries: 0 };
 
-  constructor(program, broker, patienceMs = WAIT_MS_MAX) {
+  constructor(program, broker, patienceMs = PATIENCE_MS) {
     [this.program, this.broker, this.patience] = [program, broker, new Patience(patienceMs)];
     this.fleet = new Fleet(program, broker, this.patience, (namespace) => this.#serve(namespace));
   }
