@@ -179,7 +179,7 @@ async fn a_change_of_keys_raises_the_format_of_the_folder() {
         tokio::net::TcpStream::connect(broker.client_addr().expect("a port")).await.expect("it serves");
     client.write_all(b"set a b\r\n").await.expect("is taken");
     assert_eq!(client.read_u8().await.expect("a reply"), b'+');
-    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "7\n");
+    assert_eq!(std::fs::read_to_string(folder.path().join("data/format")).expect("a file"), "8\n");
 }
 
 #[tokio::test]
