@@ -84,7 +84,7 @@ test('all clients use the database of the URL, also after a reconnect', async (t
 });
 
 test('the database of `others` applies to the node in this process', async (t) => {
-  const node = await Embedded.start();
+  const node = await Embedded.start({ ephemeral: true });
   await node.ready();
   const { pub } = closing(t, node.client({ others: 'unix:///no/such/socket?db=3' }));
   t.after(() => node.close());

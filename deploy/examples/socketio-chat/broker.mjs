@@ -23,7 +23,8 @@ export async function connectBroker(env, instance) {
   }
   const { Broker } = await import("carillon");
   const settings = { name: instance, peerAddr: env.PEER_ADDR, peers: env.PEERS, clusterSecretFile: Buffer.from(env.SECRET) };
-  const node = await Broker.start(settings);
+  // The history of the chat may vanish with its servers.
+  const node = await Broker.start({ ...settings, ephemeral: true });
   await node.ready();
   const { pub, sub } = node.client();
   return { pubClient: pub, subClient: sub, address: "in this process", node };
