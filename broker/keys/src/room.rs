@@ -5,7 +5,7 @@
 use carillon_proto::resp::{Encoder, Request};
 
 use crate::{
-    KeyError, Keyspace, Rules,
+    KeyError, Keyspace, Rules, WhenFull,
     item::{Item, KEY_BYTES},
     stream::ENTRY_BYTES,
 };
@@ -55,15 +55,20 @@ impl Keyspace {
             && self.sizes.stream_bytes + bytes() <= self.limits_within_capacity().stream_bytes_max
     }
 
-    /// Removes what exceeds the limits and may go. The rest stays, and cannot grow.
+    /// Evicts the strings above their limit, if the policy asks for that. All other keys stay, and cannot grow.
     pub(crate) fn shrink_to_limits(&mut self) {
         // Otherwise the next entry would sort all keys, perhaps on the thread that extends leases.
         self.orders();
         if self.rules < Rules::Fifth {
             return self.keep_limits();
         }
-        let nothing = Before { string_bytes: 0, stream_bytes: 0, revision: self.revision };
-        let _ = (self.make_room_for_strings(nothing), self.make_room_for_streams(nothing));
+        if self.when_full() != WhenFull::Refuse {
+            let _ = self.make_room_for_strings(Before {
+                string_bytes: 0,
+                stream_bytes: 0,
+                revision: self.revision,
+            });
+        }
     }
 
     fn make_room_for_strings(&mut self, before: Before) -> Result<(), KeyError> {
@@ -179,11 +184,21 @@ mod tests {
     fn a_lower_limit_removes_nothing() {
         let keys = &mut keys_that(WhenFull::Refuse);
         assert_eq!(repeat(keys, "set k# V", 50) + repeat(keys, "xadd s * f V", 50), 100);
+        assert_eq!(
+            repeat(keys, "set sio:session:# V px 9000", 9) + repeat(keys, "xadd t maxlen 99 * f V", 9),
+            18
+        );
         let (before, bytes) = (contents(keys), Some(1000));
         let lower =
             ChosenLimits { string_bytes_max: bytes, stream_bytes_max: bytes, ..ChosenLimits::default() };
         keys.change_limits(lower).unwrap();
-        assert_eq!(repeat(keys, "set new 1", 1) + repeat(keys, "xadd s * f v", 1), 0);
+        assert_eq!(contents(keys), before);
+        let too_long = "V".repeat(11);
+        assert_eq!(
+            repeat(keys, &format!("set new {too_long}"), 1)
+                + repeat(keys, &format!("xadd s * f {too_long}"), 1),
+            0
+        );
         assert_eq!(contents(keys), before);
         assert_eq!(keys.ask("del k0"), ":1\\r\\n");
     }
