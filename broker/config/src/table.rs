@@ -270,24 +270,26 @@ settings! {
         redis: Some("maxmemory-clients"),
     }
     /// Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps
-    /// its last value. A new cluster has a sixth of a node's memory, between 32 MiB and 1 GiB.
+    /// its last value. 0, as in a new cluster, means a sixth of a node's memory, between 32 MiB and 1 GiB.
     strings_bytes_max: Option<u64> = None, {
         group: Group::Limits,
-        kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
+        kind: Kind::Bytes { min: 0, max: 1024 * MIB },
+        working_min: MIB,
         redis: Some("maxmemory"),
     }
     /// Above `--strings-bytes-max`, `refuse` answers a change with an error, `evict` removes the strings that did not change for the
-    /// longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster, and a new cluster has `refuse`.
+    /// longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster until another one is set, and a new cluster has `refuse`.
     strings_when_full: Option<StringsWhenFull> = None, {
         group: Group::Limits,
         kind: Kind::Choice(&["refuse", "evict", "evict-expiring"]),
         redis: Some("maxmemory-policy"),
     }
     /// Memory for all streams, in bytes. Above it, streams with MAXLEN lose their oldest entries sooner, and XADD to another one gets an error.
-    /// The value applies to the whole cluster, and a new cluster has a twelfth of a node's memory, between 32 MiB and 1 GiB.
+    /// The value applies to the whole cluster. 0, as in a new cluster, means a twelfth of a node's memory, between 32 MiB and 1 GiB.
     streams_bytes_max: Option<u64> = None, {
         group: Group::Limits,
-        kind: Kind::Bytes { min: MIB, max: 1024 * MIB },
+        kind: Kind::Bytes { min: 0, max: 1024 * MIB },
+        working_min: MIB,
         redis: Some("maxmemory-streams"),
     }
     /// Bytes of commands that one client may queue after MULTI.

@@ -34,7 +34,7 @@ pub enum WhenFull {
     EvictExpiring = 2,
 }
 
-/// What an operator has chosen. Missing values stay as they are.
+/// What an operator has chosen. Missing values stay as they are. From the fifth rules on, a size of 0 ends an earlier choice.
 #[derive(Clone, Copy, Eq, PartialEq, prost::Message)]
 pub struct ChosenLimits {
     /// Bytes of all strings.
@@ -63,11 +63,17 @@ impl ChosenLimits {
     #[must_use]
     pub fn or(self, earlier: Self) -> Self {
         Self {
-            string_bytes_max: self.string_bytes_max.or(earlier.string_bytes_max),
-            stream_bytes_max: self.stream_bytes_max.or(earlier.stream_bytes_max),
+            string_bytes_max: self.string_bytes_max.or(earlier.string_bytes_max).filter(|bytes| *bytes > 0),
+            stream_bytes_max: self.stream_bytes_max.or(earlier.stream_bytes_max).filter(|bytes| *bytes > 0),
             refuses_strings: self.refuses_strings.or(earlier.refuses_strings),
             when_full: self.when_full.or(earlier.when_full),
         }
+    }
+
+    /// Without sizes of 0.
+    #[must_use]
+    pub fn without_resets(self) -> Self {
+        self.or(Self::default())
     }
 
     /// Without what these rules lack. Older nodes drop it, so no other may store it.
@@ -125,7 +131,7 @@ impl Keyspace {
         (self.sizes.string_bytes, self.sizes.stream_bytes)
     }
 
-    /// Changes the limits, and removes what exceeds them and may go.
+    /// Changes the limits. Only a policy that evicts then removes keys.
     pub(crate) fn change_limits(&mut self, change: ChosenLimits) -> Result<(), KeyError> {
         if self.rules < Rules::Third {
             return Err(KeyError::NeedsUpgrade("another limit for keys"));

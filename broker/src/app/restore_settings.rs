@@ -57,7 +57,8 @@ fn changes_of_logins(backup: &BackupHead, node: &Node, configured: &ConfiguredUs
 
 /// Gives the backup limits that hold its keys, agree with the settings, and fit this node.
 fn fit_limits(backup: &mut BackupHead, node: &Node, settings: &Settings) -> Result<Vec<String>, String> {
-    let (of_backup, set, mut notes) = (chosen_in(backup), key_limits::chosen_by(settings), Vec::new());
+    let (of_backup, set, mut notes) =
+        (chosen_in(backup), key_limits::chosen_by(settings).without_resets(), Vec::new());
     let (present, when_full) = node.keys.limits();
     // A setting replaces the backup's limit, because the node's next start would do that anyway.
     let mut limits = set.or(of_backup);

@@ -246,7 +246,7 @@ impl Trouble {
             Self::ReaderOvertaken =>
                 words("full_keys", Warning,
                     "a reader was closed in the last minutes, because the limit for streams had removed entries before it read them".to_owned())
-                    .advice("look for a blocked event loop there, or raise --streams-bytes-max")
+                    .advice("raise --streams-bytes-max to hold your bursts, or look for a blocked event loop there")
                     .see("docs/RUNBOOKS.md#the-keys-are-full"),
             Self::MessageTooLong { bytes } =>
                 words("too_long", Warning, format!("a message of {bytes} bytes was too long in the last minutes, and has reached nobody"))

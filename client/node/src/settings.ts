@@ -72,11 +72,11 @@ export interface BrokerSettings {
   unauthenticatedOutputBytesMax?: number | string;
   /** Memory budget for all clients together, in bytes: unread replies and messages, incomplete requests, queued transactions, subscriptions. Above it the node disconnects the client with the most unread or incomplete data. When incomplete requests fill an eighth of the budget, the node reads large ones one after the other. 0 means half of the memory of the machine or container. Default: `0`. */
   clientsBytesMax?: number | string;
-  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value. A new cluster has a sixth of a node's memory, between 32 MiB and 1 GiB. */
+  /** Memory for all strings, in bytes. A node that starts with this setting sets it for the whole cluster. Without it, the cluster keeps its last value. 0, as in a new cluster, means a sixth of a node's memory, between 32 MiB and 1 GiB. */
   stringsBytesMax?: number | string;
-  /** Above `stringsBytesMax`, `refuse` answers a change with an error, `evict` removes the strings that did not change for the longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster, and a new cluster has `refuse`. */
+  /** Above `stringsBytesMax`, `refuse` answers a change with an error, `evict` removes the strings that did not change for the longest time, and `evict-expiring` only those with a deadline. The value applies to the whole cluster until another one is set, and a new cluster has `refuse`. */
   stringsWhenFull?: 'refuse' | 'evict' | 'evict-expiring';
-  /** Memory for all streams, in bytes. Above it, streams with MAXLEN lose their oldest entries sooner, and XADD to another one gets an error. The value applies to the whole cluster, and a new cluster has a twelfth of a node's memory, between 32 MiB and 1 GiB. */
+  /** Memory for all streams, in bytes. Above it, streams with MAXLEN lose their oldest entries sooner, and XADD to another one gets an error. The value applies to the whole cluster. 0, as in a new cluster, means a twelfth of a node's memory, between 32 MiB and 1 GiB. */
   streamsBytesMax?: number | string;
   /** Bytes of commands that one client may queue after MULTI. Default: `33MiB`. */
   transactionBytesMax?: number | string;

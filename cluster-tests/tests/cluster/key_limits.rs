@@ -107,7 +107,7 @@ fn a_full_store_refuses_and_a_lower_limit_removes_nothing() {
 fn a_policy_holds_on_all_nodes_and_evictions_are_a_trouble() {
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let mut wire = Wire::connect(cluster.nodes[0].client);
-    for unsupported in ["maxmemory 0", "maxmemory 2gb", "maxmemory-policy volatile-ttl"] {
+    for unsupported in ["maxmemory 1kb", "maxmemory 2gb", "maxmemory-policy volatile-ttl"] {
         assert!(wire.say(&format!("config set {unsupported}")).starts_with("ERR CONFIG SET failed"));
     }
     write(&mut wire, "set s#", 0..20);
@@ -126,6 +126,9 @@ fn a_policy_holds_on_all_nodes_and_evictions_are_a_trouble() {
     }
     let again = cluster.nodes[2].metric("carillon_keys_evicted_total{what=\"strings\"}");
     assert_eq!(again, Some(0.0), "the replay of its log raises no alert");
+    assert_eq!(wire.say("config set maxmemory 0"), "OK");
+    write(&mut wire, "set more#", 0..20);
+    assert_eq!(wire.say("exists more0 s1999"), "2", "the default limit holds again");
 }
 
 #[test]

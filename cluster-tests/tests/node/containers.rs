@@ -131,6 +131,26 @@ fn maxmemory_keeps_the_keys_that_redis_keeps() {
     }
 }
 
+/// The data folder remembered them, and keys were evicted although nothing asked for it.
+#[test]
+fn a_start_without_maxmemory_ends_the_limit_and_the_evictions() {
+    let (folder, value) = (tempfile::tempdir().expect("a folder"), "x".repeat(10_000));
+    for (arguments, policy, keeps_all) in [
+        ("--maxmemory 4mb --maxmemory-policy allkeys-lru", "allkeys-lrm", false),
+        ("", "noeviction", true),
+        ("--maxmemory 4mb", "noeviction", false),
+        ("--maxmemory 0", "noeviction", true),
+    ] {
+        let (mut node, addr) = in_place_of_redis(folder.path(), arguments);
+        node.errors_until(&["ready for clients"]);
+        let mut wire = Wire::connect(addr);
+        assert_eq!(wire.say("flushall;config get maxmemory-policy"), format!("OK;maxmemory-policy {policy}"));
+        (0..600).for_each(|number| drop(wire.say(&format!("set k{number} {value}"))));
+        assert_eq!(wire.say("dbsize") == "600", keeps_all, "{arguments}");
+        assert_eq!(wire.say("config set maxmemory 2mb maxmemory-policy allkeys-lrm"), "OK");
+    }
+}
+
 /// It started empty, and a counter of 1,000 answered 1.
 #[test]
 fn the_first_start_beside_the_files_of_a_redis_is_refused() {

@@ -41,6 +41,9 @@ impl RedisSettings {
         is_open: bool,
     ) -> Result<Self, ConfigError> {
         let mut translation = Translation::default();
+        // The data folder remembers the limits of an earlier start, and Redis does not.
+        translation.set("strings-bytes-max", "0", PROGRAM);
+        translation.set("strings-when-full", "refuse", PROGRAM);
         if is_open {
             translation.listen(PROGRAM);
         }

@@ -69,7 +69,7 @@ const DIRECTIVES: &[(&str, Effect)] = &[
         ),
     ),
     ("maxmemory-policy", Policy),
-    ("maxmemory", Unless(&["0"], &Setting("strings-bytes-max"))),
+    ("maxmemory", Setting("strings-bytes-max")),
     ("log-format", Unless(&["legacy", "logfmt"], &Setting("log-format"))),
     (
         "acl-pubsub-default",

@@ -80,6 +80,8 @@ pub fn check_upgraded(node: &Node, what: &'static str) -> Result<(), String> {
 
 /// Changes the limits of all nodes. The proposal precedes all that follow this call.
 pub(crate) fn change(node: &Node, limits: ChosenLimits) -> impl Future<Output = Result<(), String>> + use<> {
+    // An older node would take 0 as the limit.
+    let limits = if node.keys.rules() < Rules::Fifth { limits.without_resets() } else { limits };
     let proposal = Proposal { limits: Some(limits), ..Proposal::default() };
     let applied = node.keys.run(node.gate.fences(), proposal);
     async move { applied.await.ok_or("this node does not serve; try again")?.into_result() }

@@ -155,6 +155,11 @@ pub(super) fn set(call: &Call<'_>) -> Flow {
     {
         return fail(call, "maxmemory-policy", &reason);
     }
+    if limits != limits.without_resets()
+        && let Err(reason) = key_limits::check_upgraded(node, "a limit of 0")
+    {
+        return fail(call, "maxmemory", &reason);
+    }
     if password.is_none() && limits == ChosenLimits::default() {
         wanted.apply_and_tell(node, client, &addr);
         return call.ok();
@@ -219,6 +224,8 @@ struct NewSettings {
     rows: Vec<&'static Row>,
     /// Has only the new limits for keys.
     of_cluster: Settings,
+    /// The start of any other node would undo a limit that differs from its settings.
+    is_member: bool,
     /// Index in `OUTBOX_CLASSES`, hard limit, soft limit, seconds.
     outbox_limits: Vec<(usize, [u64; 3])>,
     /// Settings without effect.
@@ -231,6 +238,7 @@ impl NewSettings {
             settings: node.settings.live.current(),
             rows: Vec::new(),
             of_cluster: Settings::default(),
+            is_member: node.is_member,
             outbox_limits: Vec::new(),
             without_effect: Vec::new(),
         }
@@ -252,7 +260,7 @@ impl NewSettings {
         }
         if let Some(row) = TABLE.iter().find(|row| row.redis == Some(name) && OF_CLUSTER.contains(&name)) {
             let (value, configured) = (parse(row, value)?, row.get(&self.settings));
-            if configured != Value::Unset && configured != value {
+            if self.is_member && configured != Value::Unset && configured != value {
                 return Err(format!("the next start of a node would undo it; change --{} instead", row.name));
             }
             return Ok(row.set(&mut self.of_cluster, value));
