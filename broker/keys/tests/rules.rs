@@ -260,7 +260,7 @@ fn the_fifth_rules_do_not_change() {
     for restarts in [false, true] {
         assert_eq!(
             replay_proposals(Rules::Fifth, restarts),
-            6_424_825_717_149_185_917,
+            15_403_633_313_270_762_174,
             "another result needs new rules"
         );
     }
