@@ -238,11 +238,13 @@ impl Space {
         mut write: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         loop {
+            // Also for the first attempt, which would otherwise take the space that another thread has just released for itself.
+            let mut reserve = lock(&self.0.reserve);
             let result = write().or_else(|error| {
-                let may_spend =
-                    is_lack_of_space(&error) && lock(&self.0.reserve).available() >= bytes + START_BYTES;
-                if may_spend { self.spend(bytes, &mut write) } else { Err(error) }
+                let may_spend = is_lack_of_space(&error) && reserve.available() >= bytes + START_BYTES;
+                if may_spend { reserve.spend(bytes, &mut write) } else { Err(error) }
             });
+            drop(reserve);
             match result {
                 Err(error) if is_lack_of_space(&error) && !self.0.is_closing.load(Relaxed) => {
                     if !self.delete_aside() {
