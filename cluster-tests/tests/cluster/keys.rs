@@ -410,13 +410,13 @@ fn a_node_that_is_cut_off_closes_clients_that_wait_for_a_reply() {
     }
 }
 
-/// Every node replies like this, without waiting.
 /// Every 6,000 new sessions, all nodes sorted all others. Threads that read a key waited for that, with all their subscribers.
 #[test]
 fn sessions_that_fill_the_memory_delay_no_messages() {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let (node, value) = (&cluster.nodes[0], "x".repeat(150));
     let mut writer = Wire::connect(node.client);
+    assert_eq!(writer.say("config set maxmemory 32mb maxmemory-policy allkeys-lrm"), "OK");
     let mut write = |hundreds: std::ops::Range<u32>| {
         for hundred in hundreds {
             let set =
@@ -444,6 +444,7 @@ fn sessions_that_fill_the_memory_delay_no_messages() {
     assert!(cluster.nodes.iter().all(|node| node.metric("carillon_fences_total") == Some(0.0)));
 }
 
+/// Every node replies like this, without waiting.
 fn wire_is(addrs: &[SocketAddr], request: &[&str], expected: &Value) {
     for addr in addrs {
         assert_eq!(Wire::connect(*addr).ask(request), *expected, "{request:?}");

@@ -70,6 +70,8 @@ fn slow_down(
     // The subscriber never sends anything, so only the node itself can notice that its lease has expired.
     let mut subscriber = Wire::connect(cluster.nodes[slow].client);
     subscriber.ask(&["subscribe", "news"]);
+    // The bounds are about the log, so the stream must not grow with the memory of this machine.
+    assert_eq!(Wire::connect(addrs[0]).say("config set maxmemory-streams 32mb"), "OK");
     let load = EntryLoad::start(&addrs, BYTES_PER_S);
     cluster.wait("the load runs", || (load.take().count > 0).then_some(()));
     slow_down(&mut cluster, slow);
