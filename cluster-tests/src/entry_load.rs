@@ -83,7 +83,9 @@ fn write(
         if wire.is_none() {
             wire = Wire::try_connect(addrs[at % addrs.len()]).ok();
         }
-        let reply = wire.as_mut().and_then(|wire| wire.try_ask(&["xadd", "load", "*", "f", &text]).ok());
+        let reply = wire
+            .as_mut()
+            .and_then(|wire| wire.try_ask(&["xadd", "load", "maxlen", "~", "10000", "*", "f", &text]).ok());
         if matches!(reply, Some(Value::Bulk(_))) {
             let mut replies = replies.lock().unwrap_or_else(PoisonError::into_inner);
             replies.count += 1;
