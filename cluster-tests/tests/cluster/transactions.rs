@@ -1,6 +1,6 @@
 //! Transactions and scripts that change keys and publish. Each test also runs at a Redis, unless it kills a node.
 
-use std::{net::SocketAddr, thread};
+use std::{net::SocketAddr, thread, time::Duration};
 
 use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Server, Wire, command};
 
@@ -138,13 +138,17 @@ fn a_script_that_computes_with_the_receivers_does_nothing() {
 
 #[test]
 fn a_transaction_keeps_its_messages_when_its_node_dies() {
-    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    // On a busy machine too, the link must outlast the cut until the proposal has left.
+    let link_idle = Duration::from_secs(2);
+    let mut cluster = Cluster::form(ClusterSettings { link_idle, ..ClusterSettings::with_default_times(3) });
     let leader = cluster.wait_for_leader(&[0, 1, 2]);
     let (dying, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let [mut client, mut subscriber, mut reader] =
         [dying, other, leader].map(|index| Wire::connect(cluster.nodes[index].client));
     subscriber.say("subscribe c");
-    client.say("set n 0");
+    // Not through the dying node: it can answer before the leader has, and would then wait behind the cut with its next proposal.
+    reader.say("set n 0");
+    assert_eq!(client.say("get n"), "0");
     // The node can propose the transaction, but never applies it.
     cluster.network.set(leader, dying, Path::CUT);
     client.tell("multi;publish c before;incr n;publish c after;exec");
