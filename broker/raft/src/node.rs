@@ -17,8 +17,8 @@ use futures_util::future::BoxFuture;
 use openraft::{
     ChangeMembers, Config, EntryPayload, Membership, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::watch::WatchReceiver as _,
-    errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError},
-    raft::Precondition,
+    errors::{ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, RaftError},
+    raft::{ClientWriteResponse, Precondition},
 };
 use tokio::{sync::watch, task::AbortHandle};
 
@@ -37,6 +37,7 @@ use super::{
 };
 
 type Raft = openraft::Raft<TypeConfig, StateMachine>;
+type RaftWriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 /// Why a change failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -244,7 +245,7 @@ impl RaftNode {
                 _ => None,
             };
             let streams = self.keys.revision_of_streams();
-            let written = self.raft.client_write(command).await.map_err(write_error).inspect_err(|_| {
+            let written = self.append(command).await.map_err(write_error).inspect_err(|_| {
                 if self.role().is_leader {
                     lock(&self.commit_wait).refused(Instant::now());
                 }
@@ -255,6 +256,21 @@ impl RaftNode {
             }
             written.data.into_result()
         })
+    }
+
+    /// openraft takes no entry while its last heartbeat is old. On a starved machine, copying a long batch takes that long, and so would
+    /// each repetition by its sender. A batch therefore waits here for one new heartbeat.
+    async fn append(&self, command: Command) -> Result<ClientWriteResponse<TypeConfig>, RaftWriteError> {
+        let batch = matches!(command, Command::Keys(_)).then(|| command.clone());
+        let written = self.raft.client_write(command).await;
+        if let Some(batch) = batch
+            && let Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal))) = &written
+            && refusal.reason == ForwardReason::LeaseExpired
+            && self.read_index().await.is_ok()
+        {
+            return self.raft.client_write(batch).await;
+        }
+        written
     }
 
     /// Only on the leader: a node that has applied the log up to this index knows everything that was acknowledged before this call.
@@ -490,7 +506,7 @@ impl RaftNode {
     }
 }
 
-fn write_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> WriteError {
+fn write_error(error: RaftWriteError) -> WriteError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             WriteError::NotLeader(forward.leader_id)

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use carillon_keys::NodeKeys;
 use carillon_proto::peer::RaftRequest;
 use carillon_raft::{
-    Command, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Role, Unanswered, WriteError,
-    serve_rpc, store::Disk,
+    Command, EncodedBatch, LeaseBudget, Member, Network, Peers, RaftNode, RaftTimes, Role, Unanswered,
+    WriteError, serve_rpc, store::Disk,
 };
 use carillon_system::Tasks;
 use futures_util::future::BoxFuture;
@@ -66,11 +66,14 @@ async fn repeat<'a>(change: impl Fn() -> BoxFuture<'a, Result<(), WriteError>>) 
     tokio::time::timeout(TIME_MAX, changed).await.expect("it leads");
 }
 
-/// Starts three voters, of which the first one leads, and a fourth node without a vote.
+/// Elections take seconds, unless a leader is replaced.
 async fn start(nodes: &Arc<Nodes>) -> (Vec<RaftNode>, Vec<TempDir>) {
-    // Elections take seconds, unless a leader is replaced.
     let budget = LeaseBudget { lease_ms: 60_000, renewal_ms: 3_000 };
-    let times = RaftTimes::fitting(5_000, Duration::ZERO, Duration::ZERO, budget);
+    start_with(nodes, RaftTimes::fitting(5_000, Duration::ZERO, Duration::ZERO, budget)).await
+}
+
+/// Starts three voters, of which the first one leads, and a fourth node without a vote.
+async fn start_with(nodes: &Arc<Nodes>, times: RaftTimes) -> (Vec<RaftNode>, Vec<TempDir>) {
     let (mut all, mut folders) = (Vec::new(), Vec::new());
     for id in 1..=4 {
         let folder = tempfile::tempdir().expect("a folder");
@@ -156,6 +159,19 @@ async fn a_node_without_a_vote_succeeds_no_leader() {
     tokio::time::timeout(Duration::from_secs(4), elected).await.expect("a voter succeeds it");
     assert!(all[2].role().is_leader, "the leader is {:?}", all[2].role().leader);
     for node in &all[1..] {
+        node.stop().await;
+    }
+}
+
+/// On a starved machine, copying a long batch takes this long. It was refused, and so was each repetition.
+#[tokio::test]
+async fn a_leader_that_has_stalled_writes_its_batch() {
+    let budget = LeaseBudget { lease_ms: 10_000, renewal_ms: 600 };
+    let times = RaftTimes::fitting(2_000, Duration::ZERO, Duration::ZERO, budget);
+    let (all, _folders) = start_with(&Arc::default(), times).await;
+    std::thread::sleep(Duration::from_millis(times.election_max_ms));
+    all[0].write(Command::Keys(EncodedBatch::default())).await.expect("it still leads");
+    for node in &all {
         node.stop().await;
     }
 }
