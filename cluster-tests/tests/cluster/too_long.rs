@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Server, Signal, Wire, command, run};
+use carillon_cluster_tests::{Cluster, ClusterSettings, PATIENCE, Server, Signal, Wire, command, run};
 use carillon_proto::resp::Value;
 
 use crate::key_limits::wait_for_trouble;
@@ -16,7 +16,8 @@ fn subscribed(addr: SocketAddr, request: &str) -> Wire {
 /// It vanished, and all connections stayed open.
 #[test]
 fn a_message_of_33_mib_closes_its_subscribers_as_at_a_redis() {
-    let (cluster, redis) = (Cluster::form(ClusterSettings::with_default_times(3)), Server::redis());
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3).for_exact_counts());
+    let redis = Server::redis();
     let (nodes, sidecar) = (cluster.client_addrs(), Server::sidecar(&cluster.client_addrs(), &[]));
     let long = command(&["publish", "news", &"x".repeat(33 << 20)]);
     for (from, to) in [
@@ -75,6 +76,8 @@ fn a_long_value_is_stored_or_the_old_one_stays() {
     let too_long = "x".repeat(33 << 20);
     for (addr, bytes) in [(cluster.nodes[0].client, 17 << 20), (sidecar.addr, 32 << 20)] {
         let mut client = Wire::connect(addr);
+        // The value crosses the proxy of this test, which has little processor time beside other tests.
+        client.socket.set_read_timeout(Some(PATIENCE)).expect("a socket takes a timeout");
         assert_eq!(client.ask(&["set", "k", &too_long[..bytes]]), Value::Simple("OK".into()));
         for request in [&["set", "k", &too_long][..], &["xadd", "s", "maxlen", "9", "*", "f", &too_long]] {
             assert!(matches!(client.ask(request), Value::Error(text) if text.contains("payload-bytes-max")));

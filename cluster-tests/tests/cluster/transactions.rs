@@ -5,8 +5,8 @@ use std::{net::SocketAddr, thread, time::Duration};
 use carillon_cluster_tests::{Cluster, ClusterSettings, Path, Server, Wire, command};
 
 /// Three nodes with several shards, so that subscribers and publishers are on different threads.
-fn with_shards() -> Cluster {
-    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+fn with_shards(settings: ClusterSettings) -> Cluster {
+    let mut cluster = Cluster::prepare(settings);
     cluster.nodes.iter_mut().for_each(|node| node.add_flag("--shards", "2"));
     cluster.start();
     cluster
@@ -14,7 +14,8 @@ fn with_shards() -> Cluster {
 
 /// Runs a test with three addresses each of a Redis, of a single node, of a cluster, and of a sidecar.
 fn at_each_server(test: fn([SocketAddr; 3])) {
-    let (cluster, redis, single) = (with_shards(), Server::redis(), Server::carillon(&["--shards", "2"]));
+    let cluster = with_shards(ClusterSettings::with_default_times(3).for_exact_counts());
+    let (redis, single) = (Server::redis(), Server::carillon(&["--shards", "2"]));
     let (nodes, sidecar) = (cluster.client_addrs(), Server::sidecar(&cluster.client_addrs(), &[]));
     for addrs in [[redis.addr; 3], [single.addr; 3], [nodes[0], nodes[1], nodes[2]], [sidecar.addr; 3]] {
         assert_eq!(Wire::connect(addrs[0]).say("flushall"), "OK");
@@ -159,7 +160,7 @@ fn a_transaction_keeps_its_messages_when_its_node_dies() {
 
 #[test]
 fn transactions_run_once_while_the_nodes_of_a_sidecar_are_killed() {
-    let mut cluster = with_shards();
+    let mut cluster = with_shards(ClusterSettings::with_default_times(3));
     let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
     let [mut client, mut subscriber] = [sidecar.addr; 2].map(Wire::connect);
     subscriber.say("subscribe c");
