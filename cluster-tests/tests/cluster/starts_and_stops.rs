@@ -27,7 +27,7 @@ fn sigterm_ends_a_node_whose_disk_hangs_during_its_join() {
     cluster.start();
     cluster.network.part(&[3]);
     cluster.nodes[3].start();
-    cluster.wait("it looks for its cluster", || cluster.status(3)?.reason);
+    cluster.wait("it looks for its cluster", || cluster.nodes[3].log().find("not in a cluster yet"));
     cluster.nodes[3].set_sync_delay(SlowDisk::HUNG);
     cluster.network.heal();
     cluster.wait("it is admitted", || cluster.status(0).filter(|status| status.members.len() == 4));
