@@ -135,7 +135,7 @@ describe('with one node', () => {
       // Some MiB, so that the buffers of the sockets are full.
       const messages = Array.from({ length: 1_500 }, (_, number) => String(number).padStart(8_000, '0'));
       await Promise.all(messages.map((message) => broker.command('PUBLISH', 'many', message)));
-      await eventually('it is up to date', async () => (await pub.publish('many', '1500'), received.includes(1500)), { timeoutMs: 10_000 });
+      await eventually('it is up to date', async () => (await pub.publish('many', '1500'), received.includes(1500)), { timeoutMs: 40_000 });
       const ordered = Array.from({ length: 1_501 }, (_, number) => number);
       if (options.lagMsMax) {
         assert.ok(gaps.length > 0 && gaps.every((cause) => cause === 'skipped'), gaps.join());

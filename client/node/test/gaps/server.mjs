@@ -7,8 +7,10 @@ import { Server, load } from '../pods/builds.mjs';
 
 const [way, address, listener] = process.argv.slice(2);
 const { Broker, connect, createAdapter, reconnectUsers } = await load();
-const classic = async ({ pub, sub }) => ({ adapter: (await import('@socket.io/redis-adapter')).createAdapter(pub, sub) });
-const own = (carillon) => ({ adapter: createAdapter(carillon) });
+// The servers share a broker, and a classic adapter crashes at the messages of the others.
+const key = `app-${process.pid}`;
+const classic = async ({ pub, sub }) => ({ adapter: (await import('@socket.io/redis-adapter')).createAdapter(pub, sub, { key }) });
+const own = (carillon) => ({ adapter: createAdapter(carillon, { prefix: key }) });
 const recovering = (carillon) => ({ ...own(carillon), connectionStateRecovery: {} });
 
 /** Each returns the options of Socket.IO. */
@@ -20,7 +22,7 @@ const WAYS = {
   classic,
   'node-redis': classic,
   embedded: classic,
-  streams: async ({ pub }) => ({ adapter: (await import('@socket.io/redis-streams-adapter')).createAdapter(pub) }),
+  streams: async ({ pub }) => ({ adapter: (await import('@socket.io/redis-streams-adapter')).createAdapter(pub, { streamName: key, channelPrefix: key }) }),
   own,
   recovering,
   'own subscription': async (carillon) => ({ ...(await WAYS.plain(carillon)), ...recovering(carillon) }),
