@@ -4,12 +4,16 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{ChildStderr, Command, Stdio},
+    time::Duration,
 };
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use crate::{Ports, Process, START_TIME_MAX, Signal, eventually, http};
+
+/// How long a server may take to close connections, and to count them.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A running server; killed when dropped.
 #[derive(Debug)]
@@ -183,6 +187,13 @@ impl Server {
     /// How many connections were closed or refused for a reason.
     pub fn closed(&self, reason: &str) -> f64 {
         eventually(START_TIME_MAX, || http::closed(self.admin, reason)).expect("the admin port answers")
+    }
+
+    /// Waits until at least `count` connections were closed for `reason`. A node counts one only after its client has seen the close.
+    #[track_caller]
+    pub fn wait_for_closed(&self, reason: &str, count: f64) {
+        let found = eventually(CLOSE_TIME_MAX, || (self.closed(reason) >= count).then_some(()));
+        assert!(found.is_some(), "{} closed for {reason}, not {count}", self.closed(reason));
     }
 
     /// The server's peak memory usage in bytes.

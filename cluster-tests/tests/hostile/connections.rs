@@ -68,7 +68,7 @@ fn hundreds_of_clients_that_never_read_are_closed_at_the_limit() {
             let _ = socket.write(&ping);
         }
     }
-    siege.wait_for_closed("memory_budget", 1.0);
+    siege.server.wait_for_closed("memory_budget", 1.0);
     siege.end(64 + 160);
 }
 
@@ -105,7 +105,7 @@ fn one_address_cannot_use_all_connections() {
     let first = connect(&siege, 8);
     let refused = TcpStream::connect(siege.server.addr).expect("the kernel accepts");
     assert_eq!(crate::last_words(&refused), "-ERR max number of clients reached\r\n");
-    siege.wait_for_closed("address_limit", 1.0);
+    siege.server.wait_for_closed("address_limit", 1.0);
     drop(first);
     siege.wait_until_alone();
     assert_eq!(Wire::connect(siege.server.addr).ask(&["ping"]), Value::Simple("PONG".into()));
@@ -145,7 +145,7 @@ fn at_the_memory_limit_the_largest_client_is_closed() {
     middle.send(b"*3\r\n$7\r\nPUBLISH\r\n$1\r\nc\r\n$12582912\r\n");
     middle.send(&vec![b'x'; 12 * MIB as usize]);
     assert_eq!(crate::last_words(&large), "");
-    siege.wait_for_closed("memory_budget", 1.0);
+    siege.server.wait_for_closed("memory_budget", 1.0);
     middle.send(b"\r\n");
     assert_eq!(middle.receive(), Value::Integer(0));
     drop(small);

@@ -38,7 +38,7 @@ fn without_file_descriptors_clients_are_refused_and_later_accepted() {
     assert!((5..=12).contains(&taken.len()), "{} of 30 were taken", taken.len());
     drop(taken);
     siege.wait_until_alone();
-    siege.wait_for_closed("no_descriptors", 10.0);
+    siege.server.wait_for_closed("no_descriptors", 10.0);
     let mut wire = Wire::connect(siege.server.addr);
     assert_eq!(wire.ask(&["ping"]), Value::Simple("PONG".into()));
     siege.end(100);

@@ -55,12 +55,6 @@ impl Siege {
         (0..20).map(subscribe).collect()
     }
 
-    /// Waits until at least `count` connections were closed for `reason`.
-    fn wait_for_closed(&self, reason: &str, count: f64) {
-        let found = eventually(PATIENCE, || (self.server.closed(reason) >= count).then_some(()));
-        assert!(found.is_some(), "{} closed for {reason}, not {count}", self.server.closed(reason));
-    }
-
     /// Waits until only the well-behaved clients are connected.
     fn wait_until_alone(&self) {
         self.wait_until_alone_but(0);

@@ -166,7 +166,7 @@ fn the_budget_keeps_room_for_the_copy_of_a_request() {
     let request = command(&["publish", "nobody", &payload[..8 * MIB as usize]]);
     let (most, end) = request.split_at(request.len() - 10);
     publisher.send(most);
-    siege.wait_for_closed("memory_budget", 1.0);
+    siege.server.wait_for_closed("memory_budget", 1.0);
     publisher.send(end);
     assert_eq!(publisher.receive(), Value::Integer(0), "a subscriber was disconnected, not the publisher");
     drop(deaf);
@@ -194,7 +194,7 @@ fn the_memory_limit_spares_a_quiet_subscriber_with_many_rooms() {
             socket
         })
         .collect();
-    siege.wait_for_closed("memory_budget", 5.0);
+    siege.server.wait_for_closed("memory_budget", 5.0);
     let answer = Wire::connect(siege.server.addr).ask(&["publish", "socket.io#/#a-room-000007#", "x"]);
     assert_eq!(answer, Value::Integer(1), "the subscriber is still there");
     drop(attackers);
@@ -223,7 +223,7 @@ fn long_replies_to_hundreds_of_clients_are_sent_in_turn() {
     let count = stats.lines().find_map(|line| line.strip_prefix("total_commands_processed:"));
     let before_it: usize = count.and_then(|count| count.parse().ok()).expect("INFO counts the commands");
     assert!(before_it < CLIENTS * REQUESTS / 4, "the last client has waited for {before_it} commands");
-    siege.wait_for_closed("memory_budget", 100.0);
+    siege.server.wait_for_closed("memory_budget", 100.0);
     drop(sockets);
     siege.end(180);
 }
@@ -241,7 +241,7 @@ fn clients_that_stop_in_a_request_do_not_push_out_those_with_large_messages() {
             socket
         })
         .collect();
-    siege.wait_for_closed("memory_budget", 1.0);
+    siege.server.wait_for_closed("memory_budget", 1.0);
     let payload = "x".repeat(3_000_000);
     // The node notices within two or three seconds that they have stopped.
     let mut served = 0;

@@ -24,7 +24,7 @@ fn an_endless_inline_command_is_rejected() {
     let mut socket = TcpStream::connect(siege.server.addr).expect("the node accepts");
     let line = vec![b'a'; 64 * 1024];
     while socket.write_all(&line).is_ok() {}
-    siege.wait_for_closed("protocol_error", 1.0);
+    siege.server.wait_for_closed("protocol_error", 1.0);
     siege.end(100);
 }
 
@@ -131,7 +131,7 @@ fn oversized_requests_close_the_connection_with_an_error() {
         let words = last_words(&socket);
         assert!(words.starts_with("-ERR Protocol error: "), "{words:?}");
     }
-    siege.wait_for_closed("protocol_error", 5.0);
+    siege.server.wait_for_closed("protocol_error", 5.0);
     siege.end(100);
 }
 
@@ -144,7 +144,7 @@ fn a_browser_request_executes_nothing() {
         let _ = write!(socket, "{head}\r\nPUBLISH canary forged\r\n");
         assert_eq!(last_words(&socket), "");
     }
-    siege.wait_for_closed("http_request", 3.0);
+    siege.server.wait_for_closed("http_request", 3.0);
     siege.end(100);
 }
 

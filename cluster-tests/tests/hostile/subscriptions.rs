@@ -162,7 +162,7 @@ fn subscribers_that_stop_reading_are_closed_at_the_hard_limit() {
         _ => None,
     });
     assert!(receivers.is_some(), "some are still subscribed");
-    siege.wait_for_closed("outbox_hard_limit", 20.0);
+    siege.server.wait_for_closed("outbox_hard_limit", 20.0);
     drop(deaf);
     siege.end(20 * 5 + 120);
 }

@@ -89,8 +89,8 @@ fn the_next_bridge_closes_the_subscribers_of_both_brokers() {
     drop(first);
     let mut second = Bridge::between(&from, &to);
     [old, new].into_iter().for_each(expect_close);
-    let closed = eventually(PATIENCE, || Some(node.closed("bridge_lost")).filter(|closed| *closed > 0.0));
-    assert_eq!(closed, Some(1.0));
+    node.wait_for_closed("bridge_lost", 1.0);
+    assert_eq!(node.closed("bridge_lost"), 1.0);
 
     expect_crossing(node.addr, &mut subscriber(redis.addr, "subscribe news"));
     second.process.signal(Signal::TERM);

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{PATIENCE, Server, Wire, command, eventually, numsub, run};
+use carillon_cluster_tests::{Server, Wire, command, numsub, run};
 use carillon_proto::resp::Value;
 
 /// Messages that are published while a subscriber does not read, and bytes of each.
@@ -64,7 +64,7 @@ fn a_message_above_the_limit_closes_only_its_subscribers() {
     assert_eq!(subscriber.hear(1), "message a before");
     assert_eq!(subscriber.bytes_until_end(), b"");
     drop(subscriber);
-    eventually(PATIENCE, || (server.closed("message_too_long") > 0.0).then_some(())).expect("it is counted");
+    server.wait_for_closed("message_too_long", 1.0);
     let Value::Error(text) = publisher.ask(&["echo", &long]) else { panic!("it is no message") };
     assert_eq!(text, "ERR argument of 3145728 bytes, above the limit of 1048576 (payload-bytes-max)");
     publisher.ask(&["multi"]);
