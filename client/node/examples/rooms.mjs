@@ -15,9 +15,9 @@ const ROOMS = ['lobby', 'help', 'games'];
 const carillon = connect(process.env.CARILLON ?? 'localhost:6379');
 const http = createServer();
 const io = new Server(http, {
-  // All users are guests here. With a login, return the user's id.
-  adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true, identify: () => 'guest' }),
-  connectionStateRecovery: { skipMiddlewares: false }, // or recovered users would skip the login that you add later
+  // With a login, `identify` is a function that returns the user's id.
+  adapter: createAdapter(carillon, { subscriptionMode: 'dynamic', counts: true, identify: 'no-logins' }),
+  connectionStateRecovery: {},
 });
 
 for (const room of ROOMS) watchUsers(io, room, (users) => io.local.to(room).emit('users', users));

@@ -6,7 +6,7 @@ import type { Adapter } from 'socket.io-adapter';
 import { CarillonAdapter } from './adapter/carillon-adapter.js';
 import { type Clients, checkClients } from './adapter/clients.js';
 import { Budget } from './adapter/recovery/budget.js';
-import type { Identify } from './adapter/recovery/identification.js';
+import { type Identify, NO_LOGINS } from './adapter/recovery/login.js';
 import { RedisEmitter } from './adapter/redis-emitter.js';
 import { CarillonError } from './error.js';
 
@@ -23,16 +23,19 @@ declare module 'socket.io-adapter' {
   }
 }
 
-/** Undefined or null for a guest. */
+/** Undefined, null or an empty string if nobody is logged in. Such a session cannot be recovered. */
 export type UserId = string | number | bigint | undefined | null;
+
+/** A method, so that an application can give the socket its own types. */
+type IdentifyUser = { identify(socket: Socket): UserId | PromiseLike<UserId> }['identify'];
 
 export interface AdapterOptions {
   /**
-   * Says who the user of a socket is. A session continues only for the same id, whatever has become of the token. It is called after the
-   * middleware and before your handler of `connection`, and `socket.data` then has only what the middleware has just stored.
-   * Default: the fields `user`, `userId` and `username`, in `socket.data` or on the socket.
+   * Says who the user of a socket is, and is required with `connectionStateRecovery`. A session continues only for the same id. The adapter
+   * calls it after the middleware and before your handler of `connection`, and `socket.data` then has only what the middleware has just
+   * stored. An application without logins sets `"no-logins"`.
    */
-  identify?(socket: Socket): UserId | PromiseLike<UserId>;
+  identify?: IdentifyUser | 'no-logins';
   /** Prefix of all channel names. It separates applications that share a broker, and must differ from the `key` of a classic adapter. Default: `carillon`. */
   prefix?: string;
   /** The rooms for `countUsers` and `watchUsers`: all, or those that a function of the name accepts. Default: none. */
@@ -52,8 +55,11 @@ export interface AdapterOptions {
 export function createAdapter(clients: Clients, options: AdapterOptions = {}): (namespace: Adapter['nsp']) => Adapter {
   checkClients('createAdapter', clients);
   const { prefix = 'carillon', counts = false, subscriptionMode = 'static', redisEmitter = false, identify } = options;
-  if (identify !== undefined && typeof identify !== 'function')
-    throw new CarillonError('INVALID', `identify is ${inspect(identify)}; use a function, such as (socket) => socket.data.user.id`);
+  if (identify !== undefined && identify !== NO_LOGINS && typeof identify !== 'function')
+    throw new CarillonError(
+      'INVALID',
+      `identify is ${inspect(identify)}; use a function, such as (socket) => socket.data.user?.id, or "no-logins"`,
+    );
   if (!['static', 'dynamic'].includes(subscriptionMode))
     throw new CarillonError('INVALID', `subscriptionMode is ${subscriptionMode}; use "static" or "dynamic"`);
   if (typeof counts !== 'boolean' && typeof counts !== 'function')

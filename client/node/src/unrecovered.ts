@@ -3,7 +3,7 @@
 export const REASONS = [
   'disconnected', // the client or the application has ended the session on purpose
   'rejected', // the middleware has rejected the user
-  'auth', // the client is, or may be, another person
+  'auth', // the client is another person, or the session has no owner
   'expired', // the user was away for `maxDisconnectionDuration`
   'unknown', // no keeper has the session
   'unfinished', // the handler of `connection` may not have finished

@@ -7,7 +7,7 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { synchronize } from '../dist/adapter.js';
 import { drain } from '../dist/index.js';
 import { Application, leave, returnTo, tell } from './pods/application.mjs';
-import { outcomeAt, recordWarnings, socketOf, startPair } from './pods/pair.mjs';
+import { outcomeAt, refusalAt, recordWarnings, socketOf, startPair } from './pods/pair.mjs';
 import { until } from './pods/until.mjs';
 import { VALUES, startVictim } from './pods/victim.mjs';
 
@@ -145,7 +145,7 @@ describe('sessions', { concurrency: true }, () => {
       const user = await first.connect();
       user.socket.data.held = { value };
       await leave(user);
-      assert.equal(await outcomeAt(second, user), 'data');
+      assert.equal(await refusalAt(second, user), 'data');
       assert.deepEqual([socketOf(second, user).data, second.io.sockets.adapter.sids.size], [{}, 1]);
       assert.match(second.errors.join(), /socket\.data\.held has an instance of a class/);
     });
@@ -162,7 +162,7 @@ describe('sessions', { concurrency: true }, () => {
       await leave(user);
       assert.deepEqual([await outcomeAt(second, user), runs], ['recovered', 1]);
       await leave(user);
-      assert.equal(await outcomeAt(first, user), 'data');
+      assert.equal(await refusalAt(first, user), 'data');
     });
   }
 

@@ -96,7 +96,7 @@ describe('dynamic servers', { concurrency: 3 }, () => {
   });
 
   test('events during the middleware arrive once and in order', async (t) => {
-    const [first, second] = (await Application.start(t, broker.url, 2, { skipMiddlewares: false })).servers;
+    const [first, second] = (await Application.start(t, broker.url, 2)).servers;
     const [user, witness] = [await first.connect('a'), await second.connect()];
     await tell(first, 'first', user);
     await leave(user);

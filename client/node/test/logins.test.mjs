@@ -5,10 +5,11 @@ import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
-import { createAdapter } from '../dist/adapter.js';
+import { createAdapter, synchronize } from '../dist/adapter.js';
 import { drain } from '../dist/index.js';
 import { hang, leave, tell } from './pods/application.mjs';
-import { outcomeAt, recordWarnings, socketOf, startPair } from './pods/pair.mjs';
+import { Server } from './pods/builds.mjs';
+import { outcomeAt, refusalAt, socketOf, startPair } from './pods/pair.mjs';
 
 let broker;
 before(async () => (broker = await Broker.start()));
@@ -33,31 +34,41 @@ function verify({ handshake: { auth } }) {
 
 const cookieOf = ({ handshake }) => /name=(\w+)/.exec(handshake.headers.cookie)?.[1];
 
-async function start(t, { middleware, identify, skipMiddlewares = false }) {
-  const pair = await startPair(t, broker.url, 'static', { adapter: { identify } }, { skipMiddlewares });
+const userInData = (socket) => socket.data.user;
+
+/** With Socket.IO's default for `skipMiddlewares`, which is true. */
+async function start(t, { middleware, identify }) {
+  const pair = await startPair(t, broker.url, 'static', { adapter: { identify } });
   for (const { io } of middleware ? [pair.first, pair.second] : []) io.use((socket, next) => next(void middleware(socket)));
   return pair;
 }
 
-/** Returns with each of the credentials. The user's private room must come back exactly with a recovery. */
-async function outcomesOf(server, [start, ...logins]) {
+/**
+ * Returns with each of the credentials, and expects these outcomes. `refused` is `auth` after the middleware, which costs a connection.
+ * The user's private room and data must come back exactly with a recovery.
+ */
+async function assertOutcomes(server, [start, ...logins], outcomes) {
   const optionsOf = ({ cookie, ...auth }) => ({ auth, extraHeaders: cookie ? { cookie } : {} });
-  const [user, outcomes] = [await server.connectWith(optionsOf(start)), []];
-  for (const { auth, extraHeaders } of logins.map(optionsOf)) {
-    socketOf(server, user).join('private');
+  const user = await server.connectWith(optionsOf(start));
+  assert.equal(logins.length, outcomes.length);
+  for (const [index, { auth, extraHeaders }] of logins.map(optionsOf).entries()) {
+    const [old, expected] = [socketOf(server, user), outcomes[index]];
+    old.join('private');
+    if (Object.isExtensible(old.data)) old.data.secret = true;
     await leave(user);
     server.io.to('private').emit('news', 'secret');
     [user.client.auth, user.client.io.opts.extraHeaders, user.news.length] = [auth, extraHeaders, 0];
-    outcomes.push(await outcomeAt(server, user));
+    if (expected === 'refused') assert.equal(await refusalAt(server, user), 'auth');
+    else assert.equal(await outcomeAt(server, user), expected);
     await tell(server, 'public', user);
-    const { rooms, handshake } = socketOf(server, user);
+    const { id, rooms, data, handshake } = socketOf(server, user);
     const { offset: _, ...presented } = handshake.auth;
-    const isRecovered = outcomes.at(-1) === 'recovered';
-    assert.deepEqual([rooms.has('private'), user.news.includes('secret'), presented], [isRecovered, isRecovered, auth]);
+    const isRecovered = expected === 'recovered';
+    assert.deepEqual([id === old.id, rooms.has('private'), user.news.includes('secret'), presented], [isRecovered, isRecovered, isRecovered, auth]);
+    assert.equal(data.secret, isRecovered ? old.data.secret : undefined);
   }
-  // A socket that was only asked for its user leaves nothing behind.
+  // A refused socket leaves nothing behind.
   assert.equal(server.io.sockets.adapter.sids.size, 1);
-  return outcomes;
 }
 
 const STYLES = {
@@ -65,11 +76,9 @@ const STYLES = {
   'an instance of a class': { middleware: (socket) => (socket.user = new Account(verify(socket).sub)), identify: (socket) => socket.user.name },
   'a check in the handler': { identify: (socket) => nextTurn().then(() => verify(socket).sub) },
   'frozen data': { middleware: (socket) => (socket.data = Object.freeze(verify(socket))), identify: (socket) => socket.data.sub },
-  'skipped middleware': { middleware: (socket) => (socket.data.user = verify(socket)), identify: (socket) => socket.data.user.sub, skipMiddlewares: true },
-  'a middleware that trusts old data': { middleware: (socket) => (socket.data.user ??= verify(socket).sub) },
+  'a middleware that trusts old data': { middleware: (socket) => (socket.data.user ??= verify(socket).sub), identify: userInData },
   'a middleware that writes old data back': { middleware: (socket) => (socket.data.user = socket.data.user ?? verify(socket)), identify: (socket) => socket.data.user.sub },
-  'a copy of the old user': { middleware: (socket) => (socket.user = structuredClone(socket.data).user ?? (socket.data.user = verify(socket).sub)) },
-  'a constant for guests': { middleware: (socket) => (socket.data.user = verify(socket)), identify: (socket) => socket.data.user?.sub ?? 'guest', skipMiddlewares: true },
+  'a copy of the old user': { middleware: (socket) => (socket.user = structuredClone(socket.data).user ?? (socket.data.user = verify(socket).sub)), identify: (socket) => socket.user },
 };
 
 const FAULTS = {
@@ -97,94 +106,117 @@ for (const [name, style] of Object.entries(STYLES)) {
 
     test('another person gets a new session', async (t) => {
       const logins = [{ name: 'ann', iat: 1 }, { name: 'bob', iat: 1 }, { name: 'bob', iat: 2 }];
-      assert.deepEqual(await outcomesOf((await start(t, style)).first, logins), ['auth', 'recovered']);
+      await assertOutcomes((await start(t, style)).first, logins, ['refused', 'recovered']);
     });
   });
 }
 
 const BY_COOKIE = {
   'sets data': (socket) => (socket.data.user = cookieOf(socket)),
-  'sets a property': (socket) => (socket.userId = cookieOf(socket)),
   'stores nothing for a guest': (socket) => cookieOf(socket) && (socket.data.user = cookieOf(socket)),
-  'keeps a stored user': (socket) => (socket.data.username ??= cookieOf(socket)),
-  'skips recovered sockets': (socket) => socket.recovered || (socket.data.user = cookieOf(socket)),
+  'stores null for a guest': (socket) => (socket.data.user = cookieOf(socket) ?? null),
+  'stores an empty name for a guest': (socket) => (socket.data.user = cookieOf(socket) ?? ''),
+  'keeps a stored user': (socket) => (socket.data.user ??= cookieOf(socket)),
   'copies the data': (socket) => (socket.data = { ...socket.data, ...(cookieOf(socket) && { user: cookieOf(socket) }) }),
-  'stores an instance': (socket) => (socket.user = cookieOf(socket) && Object.assign(new Account(), { id: cookieOf(socket) })),
 };
 for (const [what, middleware] of Object.entries(BY_COOKIE)) {
   test(`another cookie gets a new session if the middleware ${what}`, async (t) => {
-    const logins = ['name=ann', 'name=ann; seen=1', 'name=bob', 'seen=2', 'seen=3', 'name=eve'].map((cookie) => ({ cookie }));
-    assert.deepEqual(await outcomesOf((await start(t, { middleware })).first, logins), ['recovered', 'auth', 'auth', 'recovered', 'auth']);
+    const { first } = await start(t, { middleware, identify: userInData });
+    const logins = ['name=ann', 'name=ann; seen=1', 'name=bob', 'seen=2', 'seen=2', 'name=eve'].map((cookie) => ({ cookie }));
+    await assertOutcomes(first, logins, ['recovered', 'refused', 'refused', 'auth', 'auth']);
+    assert.deepEqual(first.errors, []);
   });
 }
 
-test('the middleware runs once, and sees the recovered socket', async (t) => {
+test('a middleware that skips recovered sockets lets nobody in that way', async (t) => {
+  const { first } = await start(t, { middleware: (socket) => socket.recovered || (socket.data.user = verify(socket).sub), identify: userInData });
+  await assertOutcomes(first, [{ name: 'ann' }, { name: 'bob' }, { name: 'bob' }], ['refused', 'refused']);
+});
+
+test('the middleware runs once, without the old rooms and data', async (t) => {
   const seen = [];
   function middleware(socket) {
-    seen.push(socket.recovered);
+    seen.push([socket.id, socket.recovered, [...socket.rooms], Object.keys(socket.data)]);
     socket.data.user = verify(socket);
     if (!socket.recovered) socket.data.isMuted = false;
   }
   const { first, second } = await start(t, { middleware, identify: (socket) => socket.data.user.sub });
-  const user = await first.connectWith({ auth: { name: 'ann', iat: 1 } });
+  const user = await first.connectWith({ auth: { name: 'ann', iat: 1 } }, '/', ['a']);
+  const { id } = user.socket;
   Object.assign(user.socket.data, { isMuted: true, username: 'Annie' });
-  await leave(user);
-  user.client.auth.iat = 2;
-  assert.equal(await outcomeAt(second, user), 'recovered');
-  assert.deepEqual(socketOf(second, user).data, { user: { sub: 'ann', iat: 2 }, isMuted: true, username: 'Annie' });
-  assert.deepEqual(seen, [false, true]);
+  // The second return is one to the same server, which still has the old data.
+  for (const iat of [2, 3]) {
+    await leave(user);
+    user.client.auth.iat = iat;
+    assert.equal(await outcomeAt(second, user), 'recovered');
+    const { data, rooms } = socketOf(second, user);
+    assert.deepEqual([data, rooms], [{ user: { sub: 'ann', iat }, isMuted: true, username: 'Annie' }, new Set([id, 'a'])]);
+  }
+  assert.deepEqual(seen, [[id, false, [], []], [id, true, [], []], [id, true, [], []]]);
 });
 
-test('the middleware of the next person leaves the old socket as it is', async (t) => {
+test('the middleware can take a room and a field from a recovered socket', async (t) => {
+  function middleware(socket) {
+    socket.data = verify(socket);
+    socket.leave('admins');
+  }
+  const { first, second } = await start(t, { middleware, identify: (socket) => socket.data.sub });
+  const user = await first.connectWith({ auth: { name: 'ann', iat: 1 } }, '/', ['a', 'admins']);
+  user.socket.data.isAdmin = true;
+  await leave(user);
+  assert.equal(await outcomeAt(second, user), 'recovered');
+  const { id, data, rooms } = socketOf(second, user);
+  assert.deepEqual([data, rooms], [{ sub: 'ann', iat: 1 }, new Set([id, 'a'])]);
+});
+
+test('the next person is never in an old room, and leaves the old data as it is', async (t) => {
   const { first } = await start(t, STYLES['claims in socket.data']);
-  const user = await first.connectWith({ auth: { name: 'ann' } });
-  const { data } = user.socket;
+  const user = await first.connectWith({ auth: { name: 'ann' } }, '/', ['private']);
+  const [{ data }, joined] = [user.socket, []];
   await leave(user);
+  first.io.sockets.adapter.on('join-room', (room) => joined.push(room));
   user.client.auth.name = 'bob';
-  assert.equal(await outcomeAt(first, user), 'auth');
-  assert.equal(data.user.sub, 'ann');
+  assert.equal(await refusalAt(first, user), 'auth');
+  assert.deepEqual([data.user.sub, joined, first.reasons], ['ann', [user.client.id], ['auth']]);
 });
 
-test('the default tells the same name at two tenants apart', async (t) => {
-  const { first } = await start(t, { middleware: (socket) => Object.assign(socket.data, { userId: 1, tenant: verify(socket).sub }) });
-  assert.deepEqual(await outcomesOf(first, [{ name: 'a', iat: 1 }, { name: 'a', iat: 2 }, { name: 'b' }]), ['recovered', 'auth']);
-});
-
-test('a middleware can spare a recovered socket the check of its token', async (t) => {
-  const [{ first }, used] = [await start(t, {}), new Set()];
-  first.io.use((socket, next) => {
-    if (socket.recovered) return next();
-    if (used.has(socket.handshake.auth.iat)) return next(new Error('expired'));
-    used.add(socket.handshake.auth.iat);
-    socket.data.user = verify(socket).sub;
-    return next();
+for (const [fault, cause] of Object.entries(FAULTS)) {
+  test(`the next person gets a new session at another server after a ${fault}`, async (t) => {
+    const pair = await start(t, STYLES['claims in socket.data']);
+    const user = await pair.first.connectWith({ auth: { name: 'ann' } }, '/', ['a']);
+    await tell(pair.first, 'first', user);
+    await cause(pair, user);
+    pair.second.io.to('a').emit('news', 'away');
+    user.client.auth.name = 'bob';
+    assert.equal(await refusalAt(pair.second, user), 'auth');
+    pair.second.io.to('a').emit('news', 'later');
+    await tell(pair.second, 'last', user);
+    assert.deepEqual(user.news, ['first', 'last']);
   });
-  const logins = [['ann', 1], ['ann', 1], ['ann', 2], ['ann', 2], ['bob', 3]].map(([name, iat]) => ({ name, iat }));
-  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'recovered', 'recovered', 'auth']);
-});
+}
 
-test('a spent token and a new cookie recover if no user is known', async (t) => {
-  const [{ first }, tickets] = [await start(t, {}), new Set([1])];
-  first.io.use((socket, next) => next(socket.recovered || tickets.delete(socket.handshake.auth.ticket) ? undefined : new Error('spent')));
-  const logins = ['seen=1', 'seen=2', 'seen=3'].map((cookie) => ({ ticket: 1, cookie }));
-  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'recovered']);
-});
-
-test('a name that a handler has stored is no login', async (t) => {
-  const { first, second } = await start(t, { middleware: () => {} });
-  const user = await first.connect();
-  user.socket.data.username = 'Annie';
+test('another person ends the sessions of all namespaces of the connection', async (t) => {
+  const { first, second } = await start(t, { identify: (socket) => verify(socket).sub });
+  const seen = [];
+  for (const { io } of [first, second]) io.of(/^\/tenant/).use((socket, next) => next(void seen.push(socket.recovered)));
+  const user = await first.connectWith({ auth: { name: 'ann' } });
+  const child = { client: user.client.io.socket('/tenant', { auth: { name: 'ann' } }) };
+  t.after(() => child.client.close());
+  await once(child.client, 'connect');
   await leave(user);
-  assert.equal(await outcomeAt(second, user), 'recovered');
-  assert.deepEqual(socketOf(second, user).data, { username: 'Annie' });
+  user.client.close();
+  assert.equal(await outcomeAt(second, child), 'recovered');
+  await leave(child);
+  child.client.auth.name = user.client.auth.name = 'bob';
+  assert.equal(await refusalAt(second, child), 'auth');
+  await synchronize(second.io);
+  assert.equal(await outcomeAt(second, user), 'auth');
+  assert.deepEqual(seen, [false, true, true, false], 'the middleware of a child namespace runs for each connection');
 });
 
-test('a rejection of the second socket ends the session', async (t) => {
-  const { first } = await start(t, { identify: (socket) => socket.data.user, skipMiddlewares: true });
-  first.io.use((socket, next) => {
-    socket.data.user = socket.handshake.auth.name;
-    next(socket.data.user ? undefined : new Error('please log in'));
-  });
+test('a rejection ends the session, also if identify would name the same person', async (t) => {
+  const { first } = await start(t, { identify: () => 'ann' });
+  first.io.use((socket, next) => next(socket.handshake.auth.name ? undefined : new Error('please log in')));
   const user = await first.connectWith({ auth: { name: 'ann' } });
   await leave(user);
   user.client.auth = {};
@@ -194,53 +226,53 @@ test('a rejection of the second socket ends the session', async (t) => {
   assert.equal(await outcomeAt(first, user), 'rejected');
 });
 
-const TOKENS = [1, 2, 3].map((iat) => ({ name: 'ann', iat }));
-const COOKIES = ['name=ann', 'name=bob', 'name=eve'].map((cookie) => ({ cookie }));
-const SAME_COOKIE = COOKIES.map(() => ({ cookie: 'sid=1' }));
-const DOUBTS = {
-  'claims without identify': [{ middleware: STYLES['claims in socket.data'].middleware }, TOKENS, 'auth', /identify: \(socket\)/],
-  'an instance without identify': [{ middleware: STYLES['an instance of a class'].middleware }, TOKENS, 'auth', /identify: \(socket\)/],
-  'a middleware that stores no user': [{ middleware: (socket) => (socket.data.language = 'en') }, TOKENS, 'auth', /identify: \(socket\)/],
-  'other cookies without any user': [{}, COOKIES, 'recovered', /cookies.*another person.*identify: \(socket\)/],
-  'the same cookie without any user': [{}, SAME_COOKIE, 'recovered', /cookies.*another person.*identify: \(socket\)/],
-  'the same cookie of a guest': [{ identify: () => undefined }, SAME_COOKIE, 'recovered', /cookies.*another person.*return a constant/],
-  'other cookies of a guest': [{ identify: () => undefined }, COOKIES, 'auth', /no id for them.*return a constant/],
-  'an identify that needs the handler': [{ identify: (socket) => socket.data.user.id }, SAME_COOKIE, 'auth', /failed with "Cannot read.*before your handler/],
-  'an identify that returns NaN': [{ identify: (socket) => Number(cookieOf(socket)) }, COOKIES, 'auth', /is NaN; return a string or a number/],
-  'an identify that returns the claims': [{ identify: verify }, TOKENS, 'auth', /of the type object; return a string or a number/],
+const ANN = [1, 2, 3].map(() => ({ name: 'ann' }));
+const FAILURES = {
+  'needs the handler': [(socket) => socket.data.user.id, /Cannot read/],
+  rejects: [() => Promise.reject(new Error('no database')), /no database/],
+  'returns NaN': [(socket) => Number(verify(socket).sub), /no safe integer/],
+  'returns a rounded number': [() => 2 ** 60, /no safe integer/],
+  'returns the claims': [verify, /of the type object/],
+  'returns a boolean': [() => true, /of the type boolean/],
 };
-for (const [what, [style, logins, outcome, text]] of Object.entries(DOUBTS)) {
-  test(`one warning for ${what}`, async (t) => {
-    const warnings = recordWarnings(t);
-    assert.deepEqual(await outcomesOf((await start(t, style)).first, logins), [outcome, outcome]);
-    assert.deepEqual(warnings('CARILLON_UNKNOWN_USER').map((warning) => text.test(warning)), [true]);
+for (const [what, [identify, cause]] of Object.entries(FAILURES)) {
+  test(`nobody recovers if identify ${what}, and one error says why`, async (t) => {
+    const { first } = await start(t, { identify });
+    await assertOutcomes(first, ANN, ['auth', 'auth']);
+    assert.deepEqual(first.errors.map((error) => cause.test(error) && /identify has failed.*return a string or an integer/.test(error)), [true]);
   });
 }
 
-test('no warning if identify names another user, or refuses a token', async (t) => {
-  const warnings = recordWarnings(t);
+test('a token for which identify throws gets a new session', async (t) => {
   const { first } = await start(t, STYLES['a check in the handler']);
-  assert.deepEqual(await outcomesOf(first, [{ name: 'ann' }, { name: 'bob' }, {}]), ['auth', 'auth']);
-  assert.deepEqual(warnings('CARILLON_UNKNOWN_USER'), []);
+  await assertOutcomes(first, [{ name: 'ann' }, {}, {}], ['refused', 'auth']);
 });
 
-test('an id can be an object whose JSON is a string', async (t) => {
-  const { first } = await start(t, { identify: (socket) => new URL(`user:${cookieOf(socket)}`) });
-  const logins = ['name=ann', 'name=ann; seen=1', 'name=bob'].map((cookie) => ({ cookie }));
-  assert.deepEqual(await outcomesOf(first, logins), ['recovered', 'auth']);
+const IDS = { 'a number': Number, 'a BigInt': BigInt, 'an object whose JSON is a string': (name) => new URL(`user:${name}`) };
+for (const [what, idOf] of Object.entries(IDS)) {
+  test(`an id can be ${what}`, async (t) => {
+    const { first } = await start(t, { identify: (socket) => idOf(cookieOf(socket)) });
+    await assertOutcomes(first, ['name=0', 'name=0; seen=1', 'name=1'].map((cookie) => ({ cookie })), ['recovered', 'refused']);
+  });
+}
+
+test('without logins, a session continues for the same auth', async (t) => {
+  const { first } = await start(t, { identify: 'no-logins' });
+  await assertOutcomes(first, [{ room: 'a' }, { room: 'a', cookie: 'seen=1' }, { room: 'b' }], ['recovered', 'auth']);
 });
 
-test('middleware that recovered users skip gets one warning', async (t) => {
-  const warnings = recordWarnings(t);
-  for (const [skipMiddlewares, count] of [[false, 0], [true, 1]]) {
-    const { first } = await start(t, { middleware: () => {}, skipMiddlewares });
-    await first.connect();
-    await first.connect();
-    assert.equal(warnings('CARILLON_SKIPPED_MIDDLEWARE').length, count);
+test('sessions do not move between servers with and without logins', async (t) => {
+  const { application, first } = await start(t, { identify: () => 'ann' });
+  const open = await application.add('static');
+  for (const [from, to] of [[first, open], [open, first]]) {
+    const user = await from.connect();
+    await leave(user);
+    assert.equal(await outcomeAt(to, user), 'auth');
   }
 });
 
-test('identify must be a function', async (t) => {
-  const { first } = await start(t, {});
-  assert.throws(() => createAdapter(first.carillon, { identify: 'userId' }), { code: 'INVALID', message: /^identify is 'userId'; use a function/ });
+test('recovery needs identify, which is a function or "no-logins"', async (t) => {
+  const { carillon } = (await start(t, { identify: 'no-logins' })).first;
+  assert.throws(() => createAdapter(carillon, { identify: 'userId' }), { code: 'INVALID', message: /^identify is 'userId'; use a function/ });
+  assert.throws(() => new Server({ connectionStateRecovery: {} }).adapter(createAdapter(carillon)), { code: 'INVALID', message: /needs the option identify/ });
 });

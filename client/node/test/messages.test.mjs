@@ -75,7 +75,7 @@ test('requests wait for a server that is reconnecting to the broker', async (t) 
 test('a change applies before the next event of the same server', () => {
   const [sockets, received] = [new Map(), []];
   const namespace = { name: '/chat', sockets, server: { opts: { connectionStateRecovery: {} }, encoder: { encode: (packet) => [packet.data[0]] } }, on() {} };
-  const create = createAdapter(clientsWith());
+  const create = createAdapter(clientsWith(), { identify: 'no-logins' });
   const adapter = new create(namespace);
   const opts = (room, flags) => ({ rooms: new Set([room]), except: new Set(), flags });
   const event = (name) => ({ type: 2, data: [name] });

@@ -204,7 +204,7 @@ for (const mode of ['static', 'dynamic']) {
     });
 
     test('a middleware that ends late does not harm the next socket', async (t) => {
-      const { first } = await start(t, { skipMiddlewares: false });
+      const { first } = await start(t);
       const [user, waiting] = [await first.connect('a'), []];
       first.io.use((_socket, next) => waiting.push(next) > 1 && next());
       await leave(user);

@@ -10,7 +10,7 @@ import { Broker } from '../../../cluster-tests/compat/lib/broker.mjs';
 import { synchronize } from '../dist/adapter.js';
 import { Application, hang, leave, returnTo, tell } from './pods/application.mjs';
 import { build, hasCommit } from './pods/builds.mjs';
-import { outcomeAt, socketOf } from './pods/pair.mjs';
+import { outcomeAt, refusalAt, socketOf } from './pods/pair.mjs';
 import { NO_HARM, rollingUpdate } from './pods/rolling-update.mjs';
 import { until } from './pods/until.mjs';
 
@@ -30,6 +30,28 @@ function beside(commit, tests) {
     before(() => (dist = build(commit, (folder = mkdtempSync(join(tmpdir(), 'carillon-release-'))))));
     after(() => rmSync(folder, { recursive: true }));
     tests(() => dist);
+  });
+}
+
+const nameInAuth = (socket) => socket.handshake.auth.name;
+
+/** An old server with these options, and a present one with `identify`. A middleware of both stores the name in `field`. */
+async function startWithLogins(t, dist, { identify, skipMiddlewares, field }) {
+  const application = new Application(t, broker.url, { skipMiddlewares });
+  const servers = [await application.add('static', broker.url, { dist, adapter: { identify } }), await application.add('static', broker.url, { adapter: { identify: nameInAuth } })];
+  for (const { io } of servers) io.use((socket, next) => next(void (socket.data[field] = nameInAuth(socket))));
+  return servers;
+}
+
+/** Neither server can check the owner of a session of the other. */
+function ownersAreUnknown(dist, skipMiddlewares, field) {
+  test(`no session moves without identify (skipMiddlewares: ${skipMiddlewares}, field: ${field})`, async (t) => {
+    const [old, next] = await startWithLogins(t, dist(), { skipMiddlewares, field });
+    for (const [from, to] of [[old, next], [next, old]]) {
+      const user = await from.connectWith({ auth: { name: 'ann' } });
+      await leave(user);
+      assert.equal(await outcomeAt(to, user), 'auth');
+    }
   });
 }
 
@@ -99,6 +121,41 @@ beside(LAST_RELEASE, (dist) => {
     assert.equal(await outcomeAt(old, { client }), 'recovered');
   });
 
+  for (const skipMiddlewares of [false, true]) {
+    test(`only the owner moves in both directions (skipMiddlewares: ${skipMiddlewares})`, async (t) => {
+      const [old, next] = await startWithLogins(t, dist(), { identify: (socket) => socket.data.user, skipMiddlewares, field: 'user' });
+      const user = await old.connectWith({ auth: { name: 'ann', iat: 0 } });
+      const moves = [[next, 'ann', outcomeAt, 'recovered'], [old, 'ann', outcomeAt, 'recovered'], [next, 'bob', refusalAt, 'auth'], [old, 'eve', outcomeAt, 'auth']];
+      for (const [server, name, move, outcome] of moves) {
+        await leave(user);
+        user.client.auth = { name, iat: user.client.auth.iat + 1 };
+        assert.equal(await move(server, user), outcome, name);
+      }
+    });
+
+    ownersAreUnknown(dist, skipMiddlewares, 'nickname');
+  }
+
+  test('a session of an old server without identify continues for the id that it has found', async (t) => {
+    const [old, next] = await startWithLogins(t, dist(), { skipMiddlewares: true, field: 'userId' });
+    for (const [name, move, outcome] of [['ann', outcomeAt, 'recovered'], ['bob', refusalAt, 'auth']]) {
+      const user = await old.connectWith({ auth: { name: 'ann' } });
+      await leave(user);
+      user.client.auth = { name };
+      assert.equal(await move(next, user), outcome);
+    }
+  });
+
+  test('a server without logins continues no session that has had an owner', async (t) => {
+    const [old, next] = await start(t);
+    old.io.use((socket, done) => done(void (socket.user = socket.handshake.auth.isInstance ? new Map() : 'ann')));
+    for (const isInstance of [false, true]) {
+      const user = await old.connectWith({ auth: { isInstance } });
+      await leave(user);
+      assert.equal(await outcomeAt(next, user), 'auth');
+    }
+  });
+
   movesBetweenReleases(dist);
 
   for (const oldMode of MODES) {
@@ -120,31 +177,8 @@ beside(RELEASE_BEFORE, (dist) => {
     assert.ok(await returnTo(next, user));
   });
 
-  test('a refreshed token recovers in both directions, and another person does not', async (t) => {
-    const application = new Application(t, broker.url, { skipMiddlewares: false });
-    const old = await application.add('static', broker.url, { dist: dist() });
-    const next = await application.add('static', broker.url, { adapter: { identify: (socket) => socket.data.user } });
-    for (const { io } of [old, next]) io.use((socket, done) => done(void Object.assign(socket, { role: 'member' }, { data: { ...socket.data, user: socket.handshake.auth.name } })));
-    const user = await old.connectWith({ auth: { name: 'ann', iat: 0 } });
-    for (const [server, name, isRecovered] of [[next, 'ann', true], [old, 'ann', true], [next, 'bob', false], [old, 'eve', false]]) {
-      await leave(user);
-      user.client.auth = { name, iat: user.client.auth.iat + 1 };
-      assert.equal(await returnTo(server, user), isRecovered, name);
-    }
-  });
-
-  test('the cookie of another person does not get the session of an old server', async (t) => {
-    const application = new Application(t, broker.url, { skipMiddlewares: false });
-    const [old, next] = [await application.add('static', broker.url, { dist: dist() }), await application.add('static')];
-    for (const { io } of [old, next]) io.use((socket, done) => done(void (socket.data.user = socket.handshake.headers.cookie)));
-    for (const cookie of ['ann', 'bob']) {
-      const user = await old.connectWith({ extraHeaders: { cookie: 'ann' } });
-      await leave(user);
-      user.client.io.opts.extraHeaders = { cookie };
-      assert.equal(await returnTo(next, user), cookie === 'ann');
-    }
-  });
-
+  ownersAreUnknown(dist, false, 'user');
+  ownersAreUnknown(dist, true, 'user');
   movesBetweenReleases(dist);
 });
 

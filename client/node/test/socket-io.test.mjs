@@ -25,7 +25,7 @@ async function errorAtStart(t, prepare) {
   prepare(join(folder, 'node_modules'));
   const program = `
     const carillon = require('./dist').connect('unix://' + process.cwd() + '/no-broker').on('error', () => {});
-    new (require('socket.io').Server)({ adapter: require('./dist/adapter').createAdapter(carillon), connectionStateRecovery: {} });
+    new (require('socket.io').Server)({ adapter: require('./dist/adapter').createAdapter(carillon, { identify: 'no-logins' }), connectionStateRecovery: {} });
     setImmediate(process.exit);`;
   const { stderr } = await node(['--eval', program], { cwd: folder, env: { ...process.env, NODE_PATH: MODULES } }).catch((error) => error);
   return /^\w*Error: (.*)/m.exec(stderr)?.[1];

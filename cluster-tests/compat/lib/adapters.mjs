@@ -44,7 +44,7 @@ export const streamsAdapters = {
 /** Carillon's own adapter, for its own client. */
 export const ownAdapter = {
   carillon: {
-    create: (pub, sub, prefix) => createRequire(import.meta.url)('../../../client/node/dist/adapter.js').createAdapter({ pub, sub }, { prefix }),
+    create: (pub, sub, prefix) => createRequire(import.meta.url)('../../../client/node/dist/adapter.js').createAdapter({ pub, sub }, { prefix, identify: 'no-logins' }),
   },
 };
 

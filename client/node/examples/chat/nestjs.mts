@@ -29,8 +29,7 @@ class Login {
 @WebSocketGateway({
   // A session continues for the same name, also with a fresh token.
   adapter: createAdapter(carillon, { identify: (socket) => socket.data.user.name }),
-  // By default, a recovered user would skip the middleware, even with an expired token.
-  connectionStateRecovery: { skipMiddlewares: false },
+  connectionStateRecovery: {},
 })
 class Chat implements OnGatewayInit, OnModuleDestroy, OnApplicationShutdown {
   @WebSocketServer()

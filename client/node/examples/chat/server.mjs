@@ -23,8 +23,7 @@ const http = createServer(app);
 const io = new Server(http, {
   // A session continues for the same name, also with a fresh token.
   adapter: createAdapter(carillon, { identify: (socket) => socket.data.user.name }),
-  // By default, a recovered user would skip the middleware, even with an expired token.
-  connectionStateRecovery: { skipMiddlewares: false },
+  connectionStateRecovery: {},
 });
 
 io.use((socket, next) => {

@@ -9,6 +9,7 @@ import {
   type Session,
   type SocketId,
 } from 'socket.io-adapter';
+import { CarillonError } from '../error.js';
 import { reconnect } from '../reconnect.js';
 import { Channels, type Hold, replyTo } from './channels.js';
 import type { Clients } from './clients.js';
@@ -19,7 +20,7 @@ import { type Broadcast, type Content, type Message, type Packet, Type, audience
 import { Peers, VERSION } from './peers.js';
 import { type Answer, LateError, Questions } from './questions.js';
 import type { Budget } from './recovery/budget.js';
-import type { Identify } from './recovery/identification.js';
+import type { Identify } from './recovery/login.js';
 import { Recovery } from './recovery/recovery.js';
 import { Standbys } from './recovery/standbys.js';
 import type { RedisEmitter } from './redis-emitter.js';
@@ -32,6 +33,11 @@ const ANSWERS = new Set([Type.Fetched, Type.ServerAck, Type.ClientCount, Type.Cl
 
 /** Socket.IO's default for `maxDisconnectionDuration`. An explicit `undefined` overwrites it there. */
 const KEPT_MS_DEFAULT = 120_000;
+
+const IDENTIFY_MISSING = `connectionStateRecovery needs the option identify, so that no session continues for another person. Add one of these lines to the options of createAdapter:
+  identify: (socket) => socket.data.user?.id,     // if your middleware stores the user there
+  identify: (socket) => socket.request.user?.id,  // with Passport
+  identify: "no-logins",                          // if your application has no logins`;
 
 export interface Settings {
   clients: Clients;
@@ -83,13 +89,14 @@ export class CarillonAdapter extends ClusterAdapter {
   constructor(nsp: Namespace, settings: Settings, isStandby = false) {
     super(nsp);
     const { clients, prefix, isDynamic, isCounted, redisEmitter, budget, identify } = settings;
+    const recovery = nsp.server.opts.connectionStateRecovery;
+    if (recovery && !identify) throw new CarillonError('INVALID', IDENTIFY_MISSING);
     if (nsp.name === '/') {
       checkNames(nsp);
       closeWithServer(this);
     }
     // Socket.IO does not close an adapter that it replaces, which would still count as a server.
     if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
-    const recovery = nsp.server.opts.connectionStateRecovery;
     const keptMs = recovery ? (recovery.maxDisconnectionDuration ?? KEPT_MS_DEFAULT) : undefined;
     const wire = (this.#wire = new Wire(clients, prefix, nsp.name, isDynamic));
     this.uid = wire.uid;
@@ -108,7 +115,7 @@ export class CarillonAdapter extends ClusterAdapter {
     wire.onLoss = this.#restart;
 
     if (isDynamic) this.#routes = new Routes(this, wire, peers, (message) => message.uid === this.uid || this.#apply(message));
-    if (keptMs !== undefined)
+    if (keptMs !== undefined && identify)
       this.#recovery = new Recovery({ adapter: this, wire, peers, routes: this.#routes, budget, identify, keptMs, isStandby });
     if (this.#recovery && nsp.name === '/')
       this.#standbys = new Standbys(nsp, wire, peers, (other) => new CarillonAdapter(other, settings, true));

@@ -20,8 +20,8 @@ const PRIVATE_ID = /^[\w-]{20}$/;
 /** As in `peerDependencies`. */
 const SUPPORTED = 'socket.io ^4.6.0 and socket.io-adapter ^2.5.5';
 /** What is no part of Socket.IO's documented interface, so that any release can rename it. */
-const NAMES_OF_NAMESPACE = ['_add', '_createSocket', '_doConnect', '_fns', '_ids', '_onServerSideEmit', '_remove', 'emitReserved'];
-const NAMES_OF_SOCKET = ['_cleanup', '_error', '_onclose', 'leaveAll', 'ondisconnect', 'packet', 'pid'];
+const NAMES_OF_NAMESPACE = ['_createSocket', '_doConnect', '_ids', '_onServerSideEmit', '_remove', 'emitReserved'];
+const NAMES_OF_SOCKET = ['_cleanup', '_onclose', 'leaveAll', 'ondisconnect', 'packet', 'pid'];
 
 // The adapter's class extends it, so this cannot wait for `createAdapter`.
 if (!ClusterAdapter) throw unsupported('ClusterAdapter in socket.io-adapter');
@@ -37,9 +37,7 @@ export interface Connection {
 
 export type Auth = { pid?: unknown; offset?: unknown };
 
-type Client = { conn: Connection; request?: { headers: Headers } };
-type Connected = ((socket: Socket) => void) | undefined;
-type Headers = { cookie?: string };
+type Client = { conn: Connection };
 
 /** Socket.IO emits its own events, such as `connection`, through `emitReserved`. */
 export interface Emitter extends Pick<EventEmitter, 'rawListeners' | 'eventNames'> {
@@ -53,9 +51,8 @@ export interface Socket {
   recovered: boolean;
   rooms: Set<Room>;
   data: unknown;
-  client: Client;
   conn: Connection;
-  handshake: { auth: Auth; headers: Headers };
+  handshake: { auth: Auth };
   use(middleware: (event: unknown, next: () => void) => void): unknown;
   join(rooms: Room | Room[]): unknown;
   leave(room: Room): unknown;
@@ -64,7 +61,6 @@ export interface Socket {
   /** The client has called `disconnect()`. */
   ondisconnect(): void;
   packet(packet: { type: number; data: unknown }): void;
-  _error(error: unknown): void;
   _onclose(reason: string, description?: unknown): void;
   _cleanup(): void;
 }
@@ -83,31 +79,16 @@ export interface Namespace extends Emitter {
     close(done?: (error?: Error) => void): unknown;
     engine?: { clients: Record<string, Connection> };
   };
-  _fns: unknown[];
-  _add(client: Client, auth: Auth, connected?: (socket: Socket) => void): unknown;
   _createSocket(client: Client, auth: Auth): Promise<Socket>;
   _doConnect(socket: Socket, connected?: (socket: Socket) => void): void;
   _remove(socket: { id: SocketId }): void;
 }
 
-/** The socket to connect. After `repeat`, the client arrives again, without its private id. */
-export type Entrance = Socket | 'repeat';
-
 export interface SocketHooks {
-  /**
-   * Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. `first` is the socket
-   * that has led to a `repeat`.
-   */
-  arrive(
-    connection: Connection,
-    credentials: Socket['handshake'],
-    first: Socket | undefined,
-    create: () => Promise<Socket>,
-  ): Promise<Socket>;
-  /** Called when the middleware has accepted a socket. */
-  accept(socket: Socket): Promise<Entrance>;
-  /** Called when the middleware has rejected the socket of a `repeat`. Whether the first one may connect all the same. */
-  isWaiting(first: Socket): boolean;
+  /** Called for each client that connects. `create` calls `restoreSession` at once if the client has a private id. */
+  arrive(connection: Connection, auth: Auth, create: () => Promise<Socket>): Promise<Socket>;
+  /** Called when the middleware has accepted a socket. It connects afterwards, unless its connection is closed. */
+  accept(socket: Socket): Promise<void>;
   /** Called when a socket has ended or was rejected, before it leaves its rooms. */
   end(socket: Socket): void;
   /** Called for the end of a connected socket. `close` runs the listeners of `disconnecting`, `end`, and those of `disconnect`. */
@@ -158,7 +139,8 @@ export function closeWithServer(adapter: Adapter): void {
 export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   const nsp = adapter.nsp as Namespace;
   const { _createSocket: create, _doConnect: connect } = nsp;
-  const repeated = new WeakMap<Auth, { first: Socket; connected: Connected }>();
+  // Otherwise a user who has logged out would recover. Socket.IO fills in `true` before an adapter sees the options, so that is no error.
+  nsp.server.opts.connectionStateRecovery!.skipMiddlewares = false;
   // `io.adapter(…)` can replace an adapter.
   const isActive = () => nsp.adapter === adapter;
 
@@ -167,9 +149,7 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
     // Applications show and log the handshake, and the private id is a credential.
     const { pid, ...rest } = given;
     const auth = typeof pid === 'string' && PRIVATE_ID.test(pid) ? rest : given;
-    const { first, connected } = repeated.get(given) ?? {};
-    repeated.delete(given);
-    return hooks.arrive(client.conn, { auth, headers: client.request?.headers ?? {} }, first, async () => {
+    return hooks.arrive(client.conn, auth, async () => {
       // Without an offset, Socket.IO would not look for the session of a user who has had no event yet.
       const socket = await create.call(nsp, client, { pid, offset: auth.offset ?? '' });
       const { _cleanup: cleanUp, _onclose: close } = socket;
@@ -180,7 +160,6 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
       };
       socket._onclose = (reason, description) =>
         socket.connected && hooks.disconnect(socket, reason === KICKED, () => close.call(socket, reason, description));
-      if (first) overrideRejection(socket, first, connected);
       return socket;
     });
   };
@@ -188,29 +167,15 @@ export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   nsp._doConnect = (socket, connected) => {
     if (!isActive()) return connect.call(nsp, socket, connected);
     // Outside of the promise, because an exception in a listener of `connection` must stay an uncaught one.
-    void hooks.accept(socket).then((entrance) => queueMicrotask(() => enter(socket, entrance, connected)));
+    void hooks.accept(socket).then(() => queueMicrotask(() => enter(socket, connected)));
   };
 
-  function overrideRejection(second: Socket, first: Socket, connected: Connected): void {
-    const reject = second._error;
-    second._error = (error) => {
-      if (hooks.isWaiting(first)) enter(first, first, connected);
-      // The middleware has just accepted the same token, which may be valid only once. The client reconnects with a new one.
-      else if (middlewareOf(nsp) === 'runs') second.conn.close();
-      else reject.call(second, error);
-    };
-  }
-
-  function enter(accepted: Socket, entrance: Entrance, connected: Connected): void {
-    if (!isOpen(accepted.conn)) return accepted._cleanup();
-    if (entrance === 'repeat') {
-      repeated.set(accepted.handshake.auth, { first: accepted, connected });
-      return void nsp._add(accepted.client, accepted.handshake.auth, connected);
-    }
-    const write = entrance.recovered ? holdWrites(entrance.conn) : undefined;
-    connect.call(nsp, entrance, () => {
+  function enter(socket: Socket, connected?: (socket: Socket) => void): void {
+    if (!isOpen(socket.conn)) return socket._cleanup();
+    const write = socket.recovered ? holdWrites(socket.conn) : undefined;
+    connect.call(nsp, socket, () => {
       write?.();
-      connected?.(entrance);
+      connected?.(socket);
     });
   }
 }
@@ -227,12 +192,6 @@ function holdWrites(connection: Connection): () => void {
     connection.flush();
     tcp?.uncork();
   };
-}
-
-/** What the middleware of a namespace does for a recovered socket. */
-export function middlewareOf({ _fns, server }: Namespace): 'none' | 'skipped' | 'runs' {
-  if (_fns.length === 0) return 'none';
-  return server.opts.connectionStateRecovery?.skipMiddlewares ? 'skipped' : 'runs';
 }
 
 /** Whether the application listens to `serverSideEmit` of other servers. */

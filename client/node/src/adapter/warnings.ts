@@ -2,7 +2,7 @@
 
 import type { Namespace } from './socket-io.js';
 
-type Code = 'CARILLON_SKIPPED_MIDDLEWARE' | 'CARILLON_UNKNOWN_USER' | 'CARILLON_LATE_CHANGE';
+type Code = 'CARILLON_LATE_CHANGE';
 
 const warned = new WeakMap<object, Set<Code>>();
 

@@ -10,7 +10,7 @@ const { Broker, connect, createAdapter, reconnectUsers } = await load();
 // The servers share a broker, and a classic adapter crashes at the messages of the others.
 const key = `app-${process.pid}`;
 const classic = async ({ pub, sub }) => ({ adapter: (await import('@socket.io/redis-adapter')).createAdapter(pub, sub, { key }) });
-const own = (carillon) => ({ adapter: createAdapter(carillon, { prefix: key }) });
+const own = (carillon) => ({ adapter: createAdapter(carillon, { prefix: key, identify: 'no-logins' }) });
 const recovering = (carillon) => ({ ...own(carillon), connectionStateRecovery: {} });
 
 /** Each returns the options of Socket.IO. */

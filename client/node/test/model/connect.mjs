@@ -13,8 +13,8 @@ export async function connect(world, step) {
   if (user.client.connected) user[step.hang ? 'hang' : 'break']();
   world.readInbox(user);
   if (step.lower !== undefined) user.lowerOffset(step.lower);
-  const isSamePerson = !step.login || user.credentials.change(step.login, world.program);
-  const attempt = prepare(world, user, step, isSamePerson);
+  if (step.login) user.credentials.change(step.login);
+  const attempt = prepare(world, user, step, user.credentials.ownerIn(world.program));
   if (user.session) user.session.link = 'moving';
   user.socket = undefined;
   user.connect(server.url, attempt);
@@ -37,13 +37,14 @@ export async function connect(world, step) {
   }
   await flowing;
   await fleet.barrier(server);
+  if (attempt.isRefused) await connect(world, { user: step.user, server: step.server, awaits: step.awaits });
 }
 
 /** The session of another person ends only when the middleware has named them. Until then, a kick of it closes the connection. */
-function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks, awaits }, isSamePerson) {
+function prepare({ attempts }, { session, ledger, isLowered, socket }, { reject, slow, breaks, awaits }, owner) {
   const hasSession = session && !session.isEnded;
-  const isAlive = hasSession && isSamePerson;
-  const attempt = { number: attempts.length, oldSocket: socket, hasSession, isAlive, isLowered, reject, awaits, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
+  const isAlive = hasSession && owner !== undefined && owner === session.owner;
+  const attempt = { number: attempts.length, oldSocket: socket, owner, hasSession, isAlive, isLowered, reject, awaits, isSlow: slow, breaks: isAlive && breaks, missed: ledger?.missing ?? [] };
   attempt.released = new Promise((resolve) => (attempt.release = resolve));
   attempts.push(attempt);
   return attempt;
@@ -55,7 +56,7 @@ function judge(world, user, server) {
   const isKickedMeanwhile = attempt.hasSession && session.isEnded;
   if (outcome === 'recovered') {
     if (!attempt.isAlive) throw new Fault('ended session recovered', name);
-    if (attempt.reject && !world.program.skipMiddlewares) throw new Fault('middleware skipped', name);
+    if (attempt.reject) throw new Fault('middleware skipped', name);
     if (session.handler?.isVisible) throw new Fault('recovered before the handler has finished', name);
     checkData(user, world.program);
     world.counts.recoveries += 1;
@@ -64,7 +65,11 @@ function judge(world, user, server) {
     return;
   }
   if (outcome !== 'new' && outcome !== 'rejected') {
-    if (isKickedMeanwhile) return user.break();
+    // The server has closed the connection of another person, whose browser then connects again.
+    attempt.isRefused = attempt.hasSession && !attempt.isAlive && socket?.recovered && !isKickedMeanwhile;
+    if (attempt.isRefused && user.inbox.length > 0) throw new Fault('event for another person', name);
+    if (attempt.isRefused) session.isEnded = true;
+    if (isKickedMeanwhile || attempt.isRefused) return user.break();
     throw new Fault('connection failed', `${name}: ${outcome}`);
   }
   const reason = world.fleet.reasons.get(socket.id);
@@ -76,7 +81,7 @@ function judge(world, user, server) {
   }
   if (session) session.isEnded = true;
   if (outcome === 'rejected') return;
-  user.session = Object.assign(world.model.open(attempt.id, server), { version: 0, firstServer: server, handler: attempt.handler });
+  user.session = Object.assign(world.model.open(attempt.id, server), { owner: attempt.owner, version: 0, firstServer: server, handler: attempt.handler });
   if (attempt.handler && !attempt.handler.result) user.session.callback = attempt.handler;
   user.ledger = new Ledger(name, user.session);
   user.socket = socket;

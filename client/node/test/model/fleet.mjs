@@ -172,12 +172,12 @@ export class Fleet {
   }
 
   async #server(name) {
-    const { mode, child, twins, skipMiddlewares = false } = this.#program;
+    const { mode, child, twins, noLogins, skipMiddlewares = false } = this.#program;
     const twin = twins && name !== 'worker' ? this.find(name ^ 1) : undefined;
     const carillon = twin?.carillon ?? this.#connect();
     const subscriptionMode = mode === 'mixed' ? (name % 3 === 1 ? 'static' : 'dynamic') : mode;
     const redisEmitter = this.hasRedisEmitter ? `redis-${this.#prefix}` : undefined;
-    const options = { prefix: this.#prefix, subscriptionMode, redisEmitter, counts: true, identify: this.#program.identify && identify };
+    const options = { prefix: this.#prefix, subscriptionMode, redisEmitter, counts: true, identify: noLogins ? 'no-logins' : identify };
     const adapter = twin && name < 2 ? twin.io.adapter() : createAdapter(carillon, options);
     const http = createServer();
     const io = new Server(http, {

@@ -7,7 +7,7 @@ const USERS = ['ann', 'bob', 'eve'];
 const WORKERS = ['worker', 'emitter', 'redisEmitter'];
 export const FEATURES = [
   ...WORKERS,
-  ...['child', 'twins', 'skipMiddlewares', 'polling', 'identify', 'lazy'],
+  ...['child', 'twins', 'skipMiddlewares', 'polling', 'noLogins', 'lazy'],
   ...['hang', 'quit', 'remount', 'drain', 'close', 'kill', 'killNode', 'gap'],
   ...['awaits', 'finish', 'leaveAll', 'login', 'edit', 'side', 'values'],
   ...['reject', 'slow', 'lower', 'breaks', 'during', 'burst', 'commands', 'kick', 'data'],
@@ -66,5 +66,5 @@ export function generate(seed, mode, without = []) {
   }
 
   const arrivals = users.map((user) => ({ do: 'connect', user, server: random(servers), ...handler() }));
-  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares', 'identify', 'values'), ...flags(2, 'polling', 'lazy'), steps: [...arrivals, ...some(50, step)] };
+  return { mode, ...flags(1, 'child', 'twins', 'skipMiddlewares', 'values'), ...flags(2, 'polling', 'noLogins', 'lazy'), steps: [...arrivals, ...some(50, step)] };
 }

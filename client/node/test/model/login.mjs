@@ -12,16 +12,15 @@ export class Credentials {
     return { auth: { ...this.auth }, headers: { cookie: this.#isGuest ? 'guest' : `${this.#cookie}` } };
   }
 
-  /** Applies a `login` of a step. Returns whether the session can continue. */
-  change(login, { identify, skipMiddlewares }) {
-    const before = personIn(this.handshake);
-    const isOfAuth = login in this.auth;
-    if (isOfAuth) this.auth[login] += 1;
+  /** Applies a `login` of a step. */
+  change(login) {
+    if (login in this.auth) this.auth[login] += 1;
     else [this.#cookie, this.#isGuest] = [this.#cookie + 1, login === 'logout'];
-    const after = personIn(this.handshake);
-    const isSame = before === after && !(isOfAuth && after === undefined);
-    // Without the middleware and `identify`, the adapter has only `auth`.
-    return skipMiddlewares && !identify ? !isOfAuth : isSame;
+  }
+
+  /** A session continues only for the same owner. A guest is none. */
+  ownerIn({ noLogins }) {
+    return noLogins ? JSON.stringify(this.auth) : personIn(this.handshake);
   }
 }
 
@@ -30,10 +29,10 @@ function personIn({ auth, headers }) {
 }
 
 /** The work of the middleware. It stores nothing for a guest. */
-export function storeUser(socket, { identify, lazy }) {
+export function storeUser(socket, { lazy }) {
   const name = personIn(socket.handshake);
-  if (name === undefined || (lazy && socket.recovered)) return;
-  socket.data.user = identify ? { name, token: socket.handshake.auth.token } : name;
+  if (name === undefined || (lazy && socket.data.user)) return;
+  socket.data.user = { name, token: socket.handshake.auth.token };
 }
 
 export const identify = async (socket) => (socket.nsp.name === SIDE ? 'anybody' : socket.data.user?.name);

@@ -30,6 +30,8 @@ export const REGRESSIONS = {
   'another cookie gets a new session': { steps: [connect(1), connect(0, { login: 'cookie' })] },
   'a guest does not get the session of a user': { steps: [connect(1), connect(0, { login: 'logout' })] },
   'a user does not get the session of a guest': { lazy: true, steps: [connect(1, { login: 'logout' }), connect(1, { login: 'cookie' })] },
+  'a guest does not get the session of a guest': { steps: [connect(1, { login: 'logout' }), connect(0)] },
+  'a rejection applies in spite of skipMiddlewares': { skipMiddlewares: true, steps: [connect(1), connect(0, { reject: true })] },
   'a guest connects after a kick of the previous user': {
     steps: [connect(1), send(1, join), connect(0, { login: 'logout', slow: true, during: { from: 1, actions: [{ do: 'kick', to: ['red'] }] } }), connect(0)],
   },

@@ -60,7 +60,7 @@ async function finish(world, step) {
 async function edit(world, { user: name, waits = false }) {
   const { client, session } = world.user(name);
   // The data of a session that cannot be recovered is not stored.
-  if (!client.connected || session.handler || session.server.hadGap) return;
+  if (!client.connected || session.handler || session.server.hadGap || session.owner === undefined) return;
   const version = (session.version += 1);
   await world.patience.within('an edit', client.emitWithAck('edit', version, waits));
   await world.patience.until('data not stored', name, () => world.fleet.storedVersions.get(session.id) === version);

@@ -79,6 +79,8 @@ export class World {
   #serve(namespace) {
     const attemptOf = (socket) => Object.assign(this.attempts[socket.handshake.query.attempt], { socket });
     namespace.use((socket, next) => {
+      if (this.attempts[socket.handshake.query.attempt].socket) this.patience.fail(new Fault('middleware ran twice', socket.id));
+      if (socket.rooms.size + Object.keys(socket.data).length > 0) this.patience.fail(new Fault('rooms or data before the login', socket.id));
       const { released, reject } = attemptOf(socket);
       storeUser(socket, this.program);
       void released.then(() => next(reject ? new Error('rejected') : undefined));

@@ -16,6 +16,9 @@ export async function load(dist = process.env.CARILLON_DIST ?? join(PACKAGE, 'di
   return Object.assign({}, ...(await Promise.all(files.map((file) => import(file)))));
 }
 
+/** The options of the adapter for an application without logins. The releases, which `dist` names, need none. */
+export const withoutLogins = (dist) => (dist ? {} : { identify: 'no-logins' });
+
 export function hasCommit(commit) {
   return spawnSync('git', ['cat-file', '-e', commit], { cwd: PACKAGE }).status === 0;
 }

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { io as connectUser } from 'socket.io-client';
-import { Server, load } from './builds.mjs';
+import { Server, load, withoutLogins } from './builds.mjs';
 
 export class LocalServer {
   errors = [];
@@ -19,7 +19,7 @@ export class LocalServer {
     const [server, http] = [new LocalServer(), createServer()];
     server.carillon = carillon ?? connect(address).on('error', ({ message }) => server.errors.push(message));
     server.carillon.on('unrecovered', ({ reason }) => server.reasons.push(reason));
-    server.io = new Server(http, { adapter: createAdapter(server.carillon, options), serveClient: false, connectionStateRecovery, ...more });
+    server.io = new Server(http, { adapter: createAdapter(server.carillon, { ...withoutLogins(dist), ...options }), serveClient: false, connectionStateRecovery, ...more });
     await once(http.listen(0, '127.0.0.1'), 'listening');
     server.url = `http://127.0.0.1:${http.address().port}`;
     return server;

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
-import { Server, load } from './builds.mjs';
+import { Server, load, withoutLogins } from './builds.mjs';
 import { roleIn } from './role.mjs';
 
 const { address, adapter = 'carillon', options, recovery = true, servers = 1, draining, dist, notesRole } = JSON.parse(process.argv[2]);
@@ -15,7 +15,7 @@ let role;
 async function openAdapter() {
   if (adapter === 'carillon') {
     const carillon = own.connect(address);
-    return { adapter: own.createAdapter(carillon, options), sub: carillon.sub, close: () => carillon.close() };
+    return { adapter: own.createAdapter(carillon, { ...withoutLogins(dist), ...options }), sub: carillon.sub, close: () => carillon.close() };
   }
   const { Redis } = await import('ioredis');
   const pub = new Redis(address);

@@ -51,7 +51,7 @@ export async function startVictim(t, address, prefix, handler) {
 async function serve([address, prefix, handler]) {
   const { connect, createAdapter, synchronize } = await load();
   const http = createServer();
-  const io = new Server(http, { adapter: createAdapter(connect(address), { prefix }), connectionStateRecovery: {}, serveClient: false });
+  const io = new Server(http, { adapter: createAdapter(connect(address), { prefix, identify: 'no-logins' }), connectionStateRecovery: {}, serveClient: false });
   const database = Promise.withResolvers();
   const handlers = {
     async: async (socket) => socket.join('a'),

@@ -48,6 +48,7 @@ const reason: string | null = broker.whyNotReady;
 const io = new Server({ adapter: createOwnAdapter(carillon, { subscriptionMode: 'dynamic', counts: (room) => room.startsWith('chat:') }) });
 createOwnAdapter(carillon, { identify: async (socket) => socket.handshake.headers.cookie });
 createOwnAdapter(carillon, { identify: (socket: Socket<ToClients, ToClients, ToClients, { id: number }>) => socket.data.id });
+createOwnAdapter(carillon, { identify: 'no-logins' });
 (await countUsers(io, 'chat:1')) satisfies number;
 watchUsers(io.of('/chat'), 'chat:1', (users) => users.toFixed())();
 await synchronize(io);
@@ -65,6 +66,8 @@ await typed.serverSideEmit('reload');
 
 // @ts-expect-error: an object is no id
 createOwnAdapter(carillon, { identify: (socket) => socket.handshake });
+// @ts-expect-error: the name of a field is no function
+createOwnAdapter(carillon, { identify: 'userId' });
 // @ts-expect-error: a price is a number
 await typed.to('a').emit('price', '1');
 // @ts-expect-error: that event is for servers

@@ -6,7 +6,7 @@ import type { Routes } from '../routes.js';
 import type { Wire } from '../wire.js';
 import type { Budget } from './budget.js';
 import type { Calls } from './calls.js';
-import type { Identify } from './identification.js';
+import type { Identify } from './login.js';
 import type { Progress } from './progress.js';
 
 export interface Context {
@@ -16,7 +16,7 @@ export interface Context {
   /** Only in the dynamic mode. */
   routes: Routes | undefined;
   budget: Budget;
-  identify: Identify | undefined;
+  identify: Identify;
   /** Socket.IO's `maxDisconnectionDuration`. */
   keptMs: number;
   /** See `standbys.ts`. */

@@ -60,7 +60,7 @@ export class OwnSession {
   /** The number of rooms that no other server can name. */
   localRooms: number;
   readonly #context: Context;
-  readonly #login: Login;
+  readonly #login: Login | undefined;
   #history: History;
   #replay: LongReplay | undefined;
   #reports = 0;
@@ -71,10 +71,11 @@ export class OwnSession {
   /** `size` is final, so that a user at the limit does not cause a large report with each change. */
   #finalFailure: UnrecoveredReason | undefined;
 
-  constructor(context: Context, socket: Socket, login: Login, before: Continuation | undefined) {
+  constructor(context: Context, socket: Socket, login: Login | undefined, before: Continuation | undefined) {
     this.#context = context;
     this.socket = socket;
     this.#login = login;
+    if (!login) this.refuse('auth');
     this.turn = before?.turn ?? 1;
     this.#replay = before?.replay;
     this.localRooms = socket.rooms.size - roomsOf(socket).length;

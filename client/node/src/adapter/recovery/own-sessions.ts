@@ -27,7 +27,7 @@ export class OwnSessions {
   readonly #connected = new Map<SocketId, OwnSession>();
   /** Until their last report. */
   readonly #byPid = new Map<string, OwnSession>();
-  /** The data of users who are away. As with Socket.IO's own adapter, they get the same object if they return to this server. */
+  /** The data of users who are away. As with Socket.IO's own adapter, they get the same values if they return to this server. */
   readonly #absent = new Map<string, { turn: number; data: unknown; at: number }>();
   readonly #changed = new Set<OwnSession>();
   readonly #gone: string[] = [];
@@ -62,8 +62,8 @@ export class OwnSessions {
     return stay.server === this.#context.wire.uid && absent?.turn === stay.turn ? absent : undefined;
   }
 
-  /** Called when a user connects; for a recovered one, with what came before. */
-  begin(socket: Socket, login: Login, before?: Continuation): OwnSession {
+  /** Called when a user connects; for a recovered one, with what came before. Without a login, the session cannot be recovered. */
+  begin(socket: Socket, login: Login | undefined, before?: Continuation): OwnSession {
     const session = new OwnSession(this.#context, socket, login, before);
     this.#connected.set(socket.id, session);
     this.#byPid.set(socket.pid!, session);

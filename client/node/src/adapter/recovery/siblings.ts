@@ -1,5 +1,6 @@
 // The sessions of one connection in its namespaces. `disconnectSockets(true)` in one of them closes the connection, and so ends them all.
 
+import type { UnrecoveredReason } from '../../unrecovered.js';
 import { Type } from '../messages.js';
 import type { Connection } from '../socket-io.js';
 import type { Wire } from '../wire.js';
@@ -54,8 +55,8 @@ export class Siblings {
 }
 
 /** Tells the keepers of the other namespaces. `closer` is the client of a server that gets the command, too, and closes the connection. */
-export function endSiblings(wire: Wire, siblings: readonly Sibling[], closer?: string): void {
+export function endSiblings(wire: Wire, siblings: readonly Sibling[], closer?: string, reason?: UnrecoveredReason): void {
   for (const [namespace, ofNamespace] of Map.groupBy(siblings, ([name]) => name))
     for (const gone of inBatches(ofNamespace.map(([, pid]) => pid)))
-      wire.sendToNamespace(namespace, { type: Type.Sessions, data: { gone, closer } });
+      wire.sendToNamespace(namespace, { type: Type.Sessions, data: { gone, closer, reason } });
 }

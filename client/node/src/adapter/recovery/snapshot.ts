@@ -78,7 +78,7 @@ function extrasOf(data: unknown): Extras {
   return { cloned: clone && serialize(Object.fromEntries(clone)).toString('base64'), lost: none.map(([name]) => name) };
 }
 
-function hasFields(data: unknown): data is Fields {
+export function hasFields(data: unknown): data is Fields {
   return typeof data === 'object' && data !== null && !Array.isArray(data) && isPlain(data);
 }
 
