@@ -33,7 +33,7 @@ class Browser {
   /** Ann has logged in, her tab has lost its connection, and she has missed an event. */
   static async ofAbsentAnn(t, settings) {
     const browser = new Browser();
-    [browser.#url] = await within('the server listens', once(spawn(t, { hasIdentify: true, ...settings }), 'message'), WAIT_MS_MAX);
+    [browser.#url] = await within('the server listens', once(spawn(t, { userIn: 'request', ...settings }), 'message'), WAIT_MS_MAX);
     await browser.logIn('ann');
     browser.client = io(browser.#url, { transports: ['websocket'], forceNew: true, autoConnect: false, reconnectionDelay: 10, extraHeaders: browser.#headers });
     t.after(() => browser.client.close());
@@ -80,7 +80,7 @@ class Browser {
 
 describe('Passport and express-session', { concurrency: 2 }, () => {
   test('a server without identify stops at its start, with the line to add', async (t) => {
-    const child = spawn(t, { hasIdentify: false }, { silent: true });
+    const child = spawn(t, {}, { silent: true });
     const stderr = text(child.stderr);
     const [outcome] = await within('the server ends', Promise.race([once(child, 'exit'), once(child, 'message')]), WAIT_MS_MAX);
     assert.equal(outcome, 1);
@@ -104,9 +104,9 @@ describe('Passport and express-session', { concurrency: 2 }, () => {
     assert.deepEqual(await browser.state(), { rooms: ['user:bob'], data: { name: 'bob' }, news: ['for bob'] });
   });
 
-  test('the middleware rejects a tab that has logged out', async (t) => {
-    const browser = await Browser.ofAbsentAnn(t);
-    await browser.post('/logout');
+  test('the middleware rejects a tab that has logged out, and still has its cookie', async (t) => {
+    const browser = await Browser.ofAbsentAnn(t, { userIn: 'data' });
+    await browser.post('/destroy');
     assert.deepEqual([await browser.connect(), browser.news], ['please log in', []]);
   });
 

@@ -8,7 +8,7 @@ import passport from 'passport';
 import { Strategy } from 'passport-local';
 import { Server, load } from './builds.mjs';
 
-const { address, prefix, hasIdentify, admitsGuests } = JSON.parse(process.argv[2]);
+const { address, prefix, userIn, admitsGuests } = JSON.parse(process.argv[2]);
 const { connect, createAdapter, synchronize } = await load();
 
 passport.use(new Strategy((name, _password, done) => done(null, { id: name })));
@@ -20,13 +20,14 @@ const blocked = new Set();
 const app = express().use(express.json(), login);
 const http = createServer(app);
 const io = new Server(http, {
-  adapter: createAdapter(connect(address), { prefix, identify: hasIdentify ? (socket) => socket.request.user?.id : undefined }),
+  adapter: createAdapter(connect(address), { prefix, identify: userIn && ((socket) => socket[userIn].user?.id) }),
   connectionStateRecovery: {},
   serveClient: false,
 });
 
 app.post('/login', passport.authenticate('local'), (_request, response) => response.end());
 app.post('/logout', (request, response) => request.logout(() => response.end()));
+app.post('/destroy', (request, response) => request.session.destroy(() => response.end()));
 app.post('/block', (request, response) => response.end(void blocked.add(request.user.id)));
 app.post('/tell', async ({ body: { room, text } }, response) => {
   io.to(room).emit('news', text);
@@ -36,6 +37,7 @@ app.post('/tell', async ({ body: { room, text } }, response) => {
 
 for (const middleware of login) io.engine.use(middleware);
 io.use(({ request: { user } }, next) => next((user ? !blocked.has(user.id) : admitsGuests) ? undefined : new Error('please log in')));
+if (userIn === 'data') io.use((socket, next) => next(void (socket.data.user = socket.request.user)));
 io.on('connection', async (socket) => {
   socket.on('state', (answer) => answer({ rooms: [...socket.rooms].filter((room) => room !== socket.id), data: socket.data }));
   if (socket.recovered) return;
