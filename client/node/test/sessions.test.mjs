@@ -12,7 +12,7 @@ import { drain } from '../dist/index.js';
 import { REASONS } from '../dist/unrecovered.js';
 import { hang, leave, returnTo, tell } from './pods/application.mjs';
 import { LocalServer } from './pods/local-server.mjs';
-import { outcomeAt, recordWarnings, socketOf, startPair } from './pods/pair.mjs';
+import { outcomeAt, recordWarnings, refusalAt, socketOf, startPair } from './pods/pair.mjs';
 import { until } from './pods/until.mjs';
 
 let broker;
@@ -126,7 +126,8 @@ for (const mode of ['static', 'dynamic']) {
       users[1].socket.data.id = 1n;
       await tell(second, 'still connected', ...users);
       await Promise.all(users.map(leave));
-      for (const [index, outcome] of ['size', 'data', 'data', 'recovered'].entries()) assert.equal(await outcomeAt(second, users[index]), outcome);
+      const outcomes = [await outcomeAt(second, users[0]), await outcomeAt(second, users[1]), await refusalAt(second, users[2]), await outcomeAt(second, users[3])];
+      assert.deepEqual(outcomes, ['size', 'data', 'data', 'recovered']);
     });
 
     test('archiveBytesMax limits the events, and stats count the rest', async (t) => {

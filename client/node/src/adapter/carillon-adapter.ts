@@ -89,12 +89,10 @@ export class CarillonAdapter extends ClusterAdapter {
   constructor(nsp: Namespace, settings: Settings, isStandby = false) {
     super(nsp);
     const { clients, prefix, isDynamic, isCounted, redisEmitter, budget, identify } = settings;
+    if (nsp.name === '/') checkNames(nsp);
     const recovery = nsp.server.opts.connectionStateRecovery;
     if (recovery && !identify) throw new CarillonError('INVALID', IDENTIFY_MISSING);
-    if (nsp.name === '/') {
-      checkNames(nsp);
-      closeWithServer(this);
-    }
+    if (nsp.name === '/') closeWithServer(this);
     // Socket.IO does not close an adapter that it replaces, which would still count as a server.
     if (nsp.adapter instanceof CarillonAdapter && nsp.sockets.size === 0) void nsp.adapter.close();
     const keptMs = recovery ? (recovery.maxDisconnectionDuration ?? KEPT_MS_DEFAULT) : undefined;
