@@ -3,6 +3,7 @@
 const connect = (server, options) => ({ do: 'connect', user: 'ann', server, ...options });
 const start = (server) => ({ do: 'start', server });
 const send = (from, ...actions) => ({ do: 'send', from, actions });
+const gap = (server, from, ...actions) => ({ do: 'gap', server, from, actions });
 const [away, remount] = ['break', 'remount'].map((name) => ({ do: name, user: 'ann' }));
 const [join, leave] = ['join', 'leave'].map((name) => ({ do: name, room: 'red' }));
 const emit = { do: 'emit' };
@@ -25,7 +26,7 @@ export const REGRESSIONS = {
   'an unfinished handler prevents a recovery': { steps: [connect(1, { awaits: 'promise' }), connect(0)] },
   'a late join ends the session at another server': { steps: [connect(1, { awaits: 'callback' }), connect(0)] },
   'leaveAll disconnects nobody': { steps: [connect(1), send('ann', { do: 'leaveAll', socket: 'ann', room: 'red' }), connect(0)] },
-  'a gap ends the sessions of its server': { steps: [connect(1), send(0, join), { do: 'gap', server: 1, from: 0, actions: [emit, leave] }] },
+  'a gap ends the sessions of its server': { steps: [connect(1), send(0, join), gap(1, 0, emit, leave)] },
   'another account gets a new session': { steps: [connect(1), connect(0, { login: 'token' }), connect(1, { login: 'account' })] },
   'another cookie gets a new session': { steps: [connect(1), connect(0, { login: 'cookie' })] },
   'a guest does not get the session of a user': { steps: [connect(1), connect(0, { login: 'logout' })] },
@@ -40,6 +41,17 @@ export const REGRESSIONS = {
     steps: [connect(1, { awaits: 'callback' }), send(1, join, emit), { do: 'kill', server: 1, moveTo: 0 }],
   },
   'a close ends such a session at another server': { steps: [connect(1, { awaits: 'callback' }), connect(0), { do: 'close', server: 1 }] },
+  'a close after a gap ends such a session of a user who is away': {
+    steps: [connect(2, { awaits: 'callback' }), connect(0, { breaks: 'request' }), gap(2, 'ann', leave), { do: 'close', server: 2 }],
+  },
+  'a kill after a gap ends such a session at another server': {
+    steps: [connect(1, { awaits: 'callback' }), connect(0), gap(1, 0), { do: 'kill', server: 1 }],
+  },
+  // The first gap lets 2 and 3 become the keepers before the others start.
+  'a close ends such a session after a gap of all keepers': {
+    twins: true,
+    steps: [start(2), start(3), gap(2, 'emitter'), connect(0, { awaits: 'callback' }), connect(1), gap(2, 1), { do: 'close', server: 0 }],
+  },
   'a kick after a kill ends the second namespace': {
     steps: [start(0), connect(1), { do: 'side', user: 'ann' }, { do: 'kill', server: 1 }, send(0, join, { do: 'kick', to: ['red'], close: true })],
   },

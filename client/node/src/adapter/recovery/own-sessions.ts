@@ -128,6 +128,7 @@ export class OwnSessions {
 
   /** Reports all sessions whole. */
   async renew(): Promise<void> {
+    this.#starts.renew();
     for (const session of this.#connected.values()) {
       session.renew();
       this.#due.add(session);

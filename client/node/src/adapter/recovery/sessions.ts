@@ -107,7 +107,8 @@ export class Sessions {
     for (const session of live) this.set({ session, owner, endedAt: undefined }, now);
     for (const change of changes) this.#change(owner, change, now);
     for (const session of ended) this.set({ session, owner, endedAt: now }, now);
-    for (const pid of starting) if (this.#all.has(pid)) this.#starters.set(pid, owner);
+    // The session itself may follow later, from the server to which its user has moved.
+    for (const pid of starting) if (!this.#hasEnded(pid)) this.#starters.set(pid, owner);
     for (const pid of gone) {
       // An eviction could overtake the command. The browser would then reconnect, as after a broken connection.
       const holder = this.#all.get(pid)?.owner;

@@ -31,6 +31,11 @@ export class Starts {
     return true;
   }
 
+  /** For keepers that have lost the past. No whole report names a session whose user is away or has moved. */
+  renew(): void {
+    if (!this.isEmpty) this.#report({ starting: Array.from(this.#sessions, ({ socket }) => socket.pid!) });
+  }
+
   /** Called when a session has ended for good. */
   delete(session: OwnSession): void {
     this.#sessions.delete(session);
