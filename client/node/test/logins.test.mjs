@@ -226,6 +226,22 @@ test('a rejection ends the session, also if identify would name the same person'
   assert.equal(await outcomeAt(first, user), 'rejected');
 });
 
+test('disconnectSockets at a logout ends open and absent tabs', async (t) => {
+  const { first, second } = await start(t, STYLES['claims in socket.data']);
+  const openTab = () => first.connectWith({ auth: { name: 'ann' } }, '/', ['login']);
+  const [open, absent] = [await openTab(), await openTab()];
+  await leave(absent);
+  const closed = once(open.client, 'disconnect');
+  second.io.in('login').disconnectSockets(true);
+  second.io.to('login').emit('news', 'secret');
+  await closed;
+  for (const tab of [open, absent]) {
+    assert.equal(await outcomeAt(second, tab), 'disconnected');
+    await tell(second, 'public', tab);
+    assert.equal(tab.news.includes('secret'), false);
+  }
+});
+
 const ANN = [1, 2, 3].map(() => ({ name: 'ann' }));
 const FAILURES = {
   'needs the handler': [(socket) => socket.data.user.id, /Cannot read/],
