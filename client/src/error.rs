@@ -86,8 +86,8 @@ pub enum ConnectError {
         /// The server's reply.
         reply: String,
     },
-    /// The server rejects the credentials.
-    #[error("{endpoint} rejects the password of user '{username}': {reply}")]
+    /// The server rejects the credentials. The text omits the user's name: in `redis://PASSWORD@host`, that is the password.
+    #[error("{endpoint} rejects the login; in a URL, a password without a user follows a colon: {reply}")]
     WrongPassword {
         /// The server.
         endpoint: Endpoint,

@@ -33,11 +33,11 @@ impl Hints {
         [unknown, streams, bridge, lock(&self.denial).clone()].into_iter().flatten()
     }
 
-    /// A command that the nodes lack, at a sidecar without a Redis. Those of modules have a dot.
+    /// A command that the nodes lack, at a sidecar without a Redis.
     pub(crate) fn note_unknown(&self, name: &[u8]) {
-        let (command, mut known) = (shown(name).to_ascii_lowercase(), lock(&self.commands));
-        let is_of_redis = command::is_absent(command.as_bytes()) || command.contains('.');
-        if is_of_redis && known.len() < COMMANDS_MAX && known.insert(command.clone()) {
+        let Some(command) = command::name_in_redis(name) else { return };
+        let mut known = lock(&self.commands);
+        if known.len() < COMMANDS_MAX && known.insert(command.clone()) {
             log!(Trouble::UnknownCommands { commands: vec![command] });
         }
     }

@@ -147,8 +147,20 @@ fn passwords_are_used_and_a_wrong_one_is_reported_in_one_line() {
             assert_eq!((ended.code, ended.output.as_str()), (Some(0), "0\n"), "{flags:?}: {}", ended.errors);
         }
         for (command, password, says) in [
-            ("pub", "wrong", format!("{addr} rejects the password of user 'default': WRONGPASS")),
-            ("sub", "wrong", format!("{addr} rejects the password of user 'default': WRONGPASS")),
+            (
+                "pub",
+                "wrong",
+                format!(
+                    "{addr} rejects the login; in a URL, a password without a user follows a colon: WRONGPASS"
+                ),
+            ),
+            (
+                "sub",
+                "wrong",
+                format!(
+                    "{addr} rejects the login; in a URL, a password without a user follows a colon: WRONGPASS"
+                ),
+            ),
             ("pub", "", format!("{addr} requires a password: NOAUTH")),
         ] {
             let args = [command, "--server", &addr, "a", "b"];

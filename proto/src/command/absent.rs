@@ -194,6 +194,21 @@ const ABSENT: &[&str] = &[
     "zunionstore",
 ];
 
+/// How the commands of well-known modules begin.
+const MODULES: [&str; 10] =
+    ["bf.", "cf.", "cl.", "cms.", "ft.", "graph.", "json.", "tdigest.", "topk.", "ts."];
+
+/// The name in lower case, if it is that of a command, a subcommand or a module's command of Redis.
+///
+/// Logs and metrics show only such names. Another word in that place can be a password that somebody has typed too early.
+pub fn name_in_redis(name: &[u8]) -> Option<String> {
+    let name = str::from_utf8(name).ok()?.to_ascii_lowercase();
+    let is_word = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_of_module = MODULES.iter().any(|start| name.strip_prefix(start).is_some_and(is_word));
+    let is_listed = ABSENT.binary_search(&&*name).is_ok() || super::find_full(name.as_bytes()).is_some();
+    (is_of_module || is_listed).then_some(name)
+}
+
 /// Whether this is the name of a Redis command or subcommand that a broker does not have, in any case.
 pub fn is_absent(name: &[u8]) -> bool {
     let name = name.to_ascii_lowercase();
@@ -205,6 +220,16 @@ pub fn is_absent(name: &[u8]) -> bool {
 mod tests {
     use super::*;
     use crate::command::find_full;
+
+    #[test]
+    fn only_the_names_of_redis_are_shown() {
+        for name in ["HGET", "publish", "config|rewrite", "client|list", "JSON.SET"] {
+            assert_eq!(name_in_redis(name.as_bytes()), Some(name.to_lowercase()));
+        }
+        for name in ["hunter2", "my.password", "json.s3cret", "client|hunter2", "xgroup|hunter2", ""] {
+            assert_eq!(name_in_redis(name.as_bytes()), None);
+        }
+    }
 
     #[test]
     fn absent_commands_are_sorted_and_not_in_the_table() {

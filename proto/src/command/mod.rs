@@ -11,7 +11,7 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub use absent::is_absent;
+pub use absent::{is_absent, name_in_redis};
 pub use flags::{Categories, Flags};
 pub use keys::{KeyAccess, Keys};
 pub use spec::{Channels, CommandSpec, Fixed};

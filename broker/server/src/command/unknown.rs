@@ -5,7 +5,10 @@ use std::{
     sync::Mutex,
 };
 
-use carillon_proto::{command::is_absent, incident::Incident};
+use carillon_proto::{
+    command::{is_absent, name_in_redis},
+    incident::Incident,
+};
 use carillon_system::lock::lock;
 
 use crate::{
@@ -17,8 +20,8 @@ use crate::{
 /// Limit for separately counted names, because clients choose them. All others are counted together.
 const NAMES_MAX: usize = 64;
 
-/// The name for all others.
-const OTHERS: &str = "(others)";
+/// The name for all others, and for words that Redis does not know either.
+pub(crate) const OTHERS: &str = "(others)";
 
 /// Stored characters of a name. Redis's longest name is shorter.
 const NAME_LEN_MAX: usize = 32;
@@ -62,9 +65,6 @@ impl LoggedClients {
 impl UnknownCommands {
     /// Counts a command. Returns its name in the counters if this client has not sent it before.
     pub(crate) fn add(&self, name: &str, client: &str) -> Option<String> {
-        if EXPECTED.contains(&name) {
-            return None;
-        }
         let name: String = name.escape_default().take(NAME_LEN_MAX).collect();
         let mut all = lock(&self.sent);
         let name = if all.len() < NAMES_MAX || all.contains_key(&name) { name } else { OTHERS.to_owned() };
@@ -84,12 +84,14 @@ impl UnknownCommands {
 
 /// Counts a command or subcommand that the table does not contain.
 pub(crate) fn note_asked_for(call: &Received<'_>) {
-    let text = |at| String::from_utf8_lossy(call.arg(at)).to_ascii_lowercase();
     let is_container = call.spec.is_some();
-    note(call, &if is_container { format!("{}|{}", text(0), text(1)) } else { text(0) });
+    let name = if is_container { [call.arg(0), call.arg(1)].join(&b'|') } else { call.arg(0).to_vec() };
+    if !EXPECTED.iter().any(|expected| name.eq_ignore_ascii_case(expected.as_bytes())) {
+        note(call, name_in_redis(&name).as_deref().unwrap_or(OTHERS));
+    }
 }
 
-/// Counts an unsupported command, and logs the first one of each client.
+/// Counts an unsupported command, and logs the first one of each client. `command` may only contain [names of Redis](name_in_redis).
 pub(crate) fn note<S>(call: &Call<'_, S>, command: &str) {
     let (connection, state) = (call.connection, call.connection.state.borrow());
     let name = String::from_utf8_lossy(&state.name);
@@ -145,7 +147,6 @@ mod tests {
         assert_eq!(unknown.add("xread", "10.0.0.1 chat"), None);
         assert!(unknown.add("xread", "10.0.0.2 chat").is_some());
         assert!(unknown.add("get", "10.0.0.1 chat").is_some());
-        assert_eq!(unknown.add("client|maint_notifications", "10.0.0.1 chat"), None);
         assert_eq!(unknown.counts(), [("get".into(), 1), ("xread".into(), 3)]);
     }
 

@@ -76,8 +76,9 @@ pub(super) fn script_flush(call: &Call<'_>) -> Flow {
 /// The script at `at`, or its error. A command that scripts may not call counts as an unknown command.
 fn load(call: &Call<'_>, at: usize) -> Result<Arc<Script>, String> {
     call.shard.node.scripts.load(call.arg(at)).map_err(|error| {
-        let wanted = error.command.as_deref().unwrap_or("other");
-        unknown::note(call, &format!("eval|{}", wanted.to_ascii_lowercase()));
+        let wanted =
+            error.command.as_ref().and_then(|name| carillon_proto::command::name_in_redis(name.as_bytes()));
+        unknown::note(call, &format!("eval|{}", wanted.as_deref().unwrap_or("other")));
         format!("ERR {error}")
     })
 }

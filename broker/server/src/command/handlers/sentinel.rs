@@ -67,7 +67,8 @@ pub(crate) fn run(call: &Received<'_>) -> Option<Flow> {
             reply.bulk(&call.shard.node.settings.discovery.master);
         }),
         _ => {
-            unknown::note(call, &format!("{} (Sentinel port)", String::from_utf8_lossy(&name)));
+            let name = carillon_proto::command::name_in_redis(&name);
+            unknown::note(call, &format!("{} (Sentinel port)", name.as_deref().unwrap_or(unknown::OTHERS)));
             call.error(dispatch::unknown_command(call.request))
         }
     })
