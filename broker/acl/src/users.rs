@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Selector, User};
+use super::{APP, Selector, User};
 
 /// The initial user of a connection.
 pub const DEFAULT: &[u8] = b"default";
@@ -60,7 +60,13 @@ impl Users {
     }
 
     /// The user with this name, if the password is correct.
+    ///
+    /// Libraries that have only a password send it for the default user. If it is that of the user for applications, they get that user.
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<&Arc<User>> {
-        self.get(name).filter(|user| user.accepts(password))
+        let named = self.get(name).filter(|user| user.accepts(password));
+        if name != DEFAULT || named.is_some_and(|default| !default.is_nopass()) {
+            return named;
+        }
+        self.get(APP).filter(|app| !app.is_nopass() && app.accepts(password)).or(named)
     }
 }

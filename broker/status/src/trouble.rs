@@ -328,7 +328,7 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
         Incident::UnknownCommand => ("clients send commands that Carillon lacks",
             "keep a Redis for them: name it in the sidecar's --keys-at", Some("docs/KEYS_AT.md")),
         Incident::Login => ("clients cannot log in",
-            "give them the password of the nodes. A sidecar passes on the login of its application", None),
+            "give them the password for applications, which the chart calls app-password. A sidecar passes on the login of its application", Some("SECURITY.md#users")),
         Incident::Denied => ("clients lack the right to a command or to its channel",
             "ACL LOG names the user and the channel; allow them", Some("SECURITY.md#users")),
         Incident::Refused => ("nodes or sidecars refuse connections",

@@ -54,6 +54,40 @@ fn the_app_user_does_an_applications_work_and_no_more() {
     }
 }
 
+/// Many applications and charts have no setting for a user name.
+#[test]
+fn the_app_password_alone_logs_in_as_the_app_user() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, "hush\n").expect("writes");
+    let mut node = Server::carillon(&["--app-password-file", &file.path().display().to_string()]);
+    let sidecar = Server::sidecar(&[node.addr], &[]);
+    assert_eq!(
+        Wire::connect(node.addr).say("auth hush;acl whoami"),
+        "OK;carillon-app",
+        "beside an open default user"
+    );
+    Wire::connect(node.addr).say("config set requirepass operator");
+    for server in [&node, &sidecar] {
+        for (login, user) in [
+            ("auth hush", "carillon-app"),
+            ("auth default hush", "carillon-app"),
+            ("hello 3 auth default hush", "carillon-app"),
+            ("auth operator", "default"),
+            ("auth carillon-app operator", "NOAUTH Authentication required."),
+            ("auth other", "NOAUTH Authentication required."),
+        ] {
+            let mut wire = Wire::connect(server.addr);
+            wire.say(login);
+            assert_eq!(wire.say("acl whoami"), user, "{login}");
+        }
+    }
+    let mut moving = Wire::connect(sidecar.addr);
+    moving.say("auth hush");
+    assert!(node.stop());
+    node.start_again();
+    assert_eq!(moving.say("acl whoami"), "carillon-app");
+}
+
 #[test]
 fn acl_commands_cannot_detach_the_app_user_from_its_file() {
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -45,8 +45,6 @@ spec:
             # The only change when Carillon replaces Redis. With this name, ioredis skips the node of a dead host.
             - name: REDIS_HOST
               value: carillon-ready
-            - name: REDIS_USERNAME
-              value: carillon-app
             - name: REDIS_PASSWORD
               valueFrom:
                 secretKeyRef:

@@ -125,10 +125,11 @@ pub(super) fn hello(call: &Call<'_>) -> Flow {
 }
 
 /// [AUTH](https://redis.io/docs/latest/commands/auth/): a password without a user belongs to the default
-/// user.
+/// user, or to the user for applications.
 pub(super) fn auth(call: &Call<'_>) -> Flow {
+    let users = Arc::clone(&call.shard.users.borrow());
     let (user, password) = match call.len() {
-        2 if call.shard.users.borrow().default_user().is_nopass() => {
+        2 if users.authenticate(DEFAULT, call.arg(1)).unwrap_or(users.default_user()).is_nopass() => {
             return call.error(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
