@@ -19,6 +19,6 @@ pub use self::{
     own_addr::own_addr,
     shell::{
         ClientPort, ClusterNode, ClusterSettings, Counted, Counters, Delays, LocalNode, PeerChecks,
-        StartError, Subscriptions, UsersError, number_of, status_of_keys,
+        StartError, Subscriptions, Unconfirmed, UsersError, number_of, status_of_keys,
     },
 };

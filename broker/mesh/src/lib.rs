@@ -17,7 +17,7 @@ use crate::retention::Age;
 pub use crate::retention::RecentBounds;
 pub use exchange::{
     Ask, AskFor, CompletionStep, Exchange, ExchangeSettings, Held, Holdings, Installed, LossReason, NO_NODE,
-    NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, SavedHistory, epoch_of, origin,
+    NodeIncarnation, PlaneEvent, PlaneProgress, PublishOptions, SavedHistory, Staying, epoch_of, origin,
 };
 pub use inbound::{Arrival, Inbound};
 pub use links::Links;

@@ -26,7 +26,7 @@ use crate::{
     observe::shown::Shown,
 };
 
-/// The store of users. A change is complete when it is durable and this node's connections have applied it.
+/// The store of users. A change is complete when it is durable, and the connections of every serving node have applied it.
 pub trait UserStore: fmt::Debug + Send + Sync {
     /// Applies a change.
     fn change(&self, change: Change) -> FutureAnswer<Result<Changed, StoreError>>;
@@ -57,6 +57,12 @@ pub enum StoreError {
     /// The ACL file could not be written. The log has the reason.
     #[error("There was an error trying to save the ACLs. Please check the server logs for more information")]
     NotSaved,
+    /// Each member of a cluster reads its own ACL file.
+    #[error(
+        "the users of this cluster come from --acl-file, and a change would reach only this node; \
+         change that file at each node, or start the nodes without it"
+    )]
+    FileOfMember,
     /// The node has not read its users yet.
     #[error("the node is starting")]
     Starting,
@@ -235,6 +241,9 @@ pub(crate) fn make_owner(connection: &Connection) {
     connection.is_unchecked.set(true);
 }
 
+/// Stands for a name that no user has, in the log and in ACL LOG.
+const UNKNOWN_USER: &[u8] = b"(unknown)";
+
 /// Logs in, if the password is correct. Returns whether it is.
 pub(crate) fn log_in(call: &Call<'_>, user: &[u8], password: &[u8]) -> bool {
     let (shard, connection) = (call.shard, call.connection);
@@ -247,6 +256,8 @@ pub(crate) fn log_in(call: &Call<'_>, user: &[u8], password: &[u8]) -> bool {
         check_rights_again(shard, connection);
         return true;
     }
+    // With `redis://PASSWORD@host`, libraries send the password as the user's name.
+    let user = if shard.users.borrow().get(user).is_some() { user } else { UNKNOWN_USER };
     let is_in_transaction = connection.state.borrow().transaction.is_some();
     let count = shard.node.access.wrong_passwords.fetch_add(1, Ordering::Relaxed) + 1;
     if count.is_power_of_two() {

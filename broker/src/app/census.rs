@@ -1,4 +1,4 @@
-//! Asks the other nodes about their clients, for PUBSUB and EVALSHA.
+//! Asks the other nodes about their clients, for PUBSUB, EVALSHA and CLIENT KILL.
 
 use std::{
     sync::{
@@ -166,6 +166,14 @@ impl Census for ClusterCensus {
         let asked: FuturesUnordered<_> =
             links.into_iter().map(|link| ask_for_script(link, digest.clone(), self.grace)).collect();
         Box::pin(async move { asked.filter_map(std::future::ready).next().await })
+    }
+
+    fn kill(&self, filters: Vec<Bytes>) -> FutureAnswer<Result<u64, String>> {
+        let cluster = lock(&self.cluster).clone();
+        Box::pin(async move {
+            let cluster = cluster.ok_or("this node is in no cluster")?;
+            cluster.kill_elsewhere(filters).await.map_err(|error| error.to_string())
+        })
     }
 
     fn is_settled(&self) -> FutureAnswer<bool> {

@@ -132,6 +132,17 @@ impl LocalNode for NodeClients {
         self.node.trace(request)
     }
 
+    fn wait_for_users(&self, revision: u64) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Some(users) = &self.users else { return true };
+            users.wait_until_installed(revision).await
+        })
+    }
+
+    fn kill(&self, filters: &[Bytes]) -> FutureAnswer<u64> {
+        Box::pin(self.node.kill_clients(filters))
+    }
+
     fn overview(&self) -> FutureAnswer<Value> {
         let recorder = Arc::clone(&self.recorder);
         Box::pin(async move { recorder.overview().await })

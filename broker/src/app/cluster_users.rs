@@ -6,7 +6,7 @@ use std::{
 };
 
 use carillon_acl::{Change, Changed, UserTable};
-use carillon_cluster::ClusterNode;
+use carillon_cluster::{ClusterNode, Unconfirmed};
 use carillon_keys::{KeysCopy, NodeKeys};
 use carillon_raft::{ClusterState, store::StateWatch};
 use carillon_server::{FutureAnswer, Node, StoreError, UserStore};
@@ -113,14 +113,29 @@ impl ClusterUsers {
         (keys, state.and_then(|state| state.users.clone()).unwrap_or_default())
     }
 
-    pub(super) async fn wait_until_installed(&self, revision: u64) {
+    /// Returns whether the connections of this node have got a revision in time.
+    pub(super) async fn wait_until_installed(&self, revision: u64) -> bool {
         let mut installed = self.installed.subscribe();
         let is_installed = installed.wait_for(|installed| *installed >= revision);
-        if !matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_installed).await, Ok(Ok(_))) {
-            tracing::warn!(revision, "this node has not applied the latest change of users yet");
+        matches!(tokio::time::timeout(NOTICED_TIME_MAX, is_installed).await, Ok(Ok(_)))
+    }
+
+    /// Ends when the connections of every serving node have a revision.
+    pub(super) async fn wait_until_everywhere(&self, revision: u64) -> Result<(), NotEverywhere> {
+        let cluster = lock(&self.cluster).clone();
+        match cluster {
+            Some(cluster) if self.wait_until_installed(revision).await => {
+                Ok(cluster.wait_for_users_everywhere(revision).await?)
+            }
+            _ => Err(Unconfirmed::Silent("this node".to_owned()).into()),
         }
     }
 }
+
+/// A node may still serve with the users from before a change.
+#[derive(Debug, thiserror::Error)]
+#[error("the change of users is stored, but {0}")]
+pub(super) struct NotEverywhere(#[from] Unconfirmed);
 
 fn revision(state: &ClusterState) -> u64 {
     state.users.as_ref().map_or(0, |users| users.revision)
@@ -140,7 +155,10 @@ impl UserStore for ClusterUserStore {
             };
             let changed =
                 cluster.change_users(&change).await.map_err(|error| StoreError::Store(Arc::new(error)))?;
-            users.wait_until_installed(changed.revision).await;
+            users
+                .wait_until_everywhere(changed.revision)
+                .await
+                .map_err(|error| StoreError::Store(Arc::new(error)))?;
             Ok(changed)
         })
     }

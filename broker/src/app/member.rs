@@ -12,8 +12,8 @@ use std::{
 use carillon_cluster::{ClusterNode, ClusterSettings, Ended, Identity, LeaseTimes, endpoint_keys, own_addr};
 use carillon_config::Settings;
 use carillon_mesh::{
-    ExchangeSettings, Links, PlaneCommand, PlaneInlet, PlaneOutlet, RecentBounds,
-    quic::{Credentials, EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint},
+    ExchangeSettings, Links, PlaneCommand, PlaneInlet, PlaneOutlet, RecentBounds, Staying,
+    quic::{Credentials, EndpointError, EndpointKeys, EndpointSettings, FileCipher, PeerEndpoint},
 };
 use carillon_raft::{
     LeaseBudget, RaftTimes,
@@ -46,7 +46,9 @@ pub(super) struct MemberNode {
     pub(super) port: watch::Sender<bool>,
     credentials: Mutex<Arc<Credentials>>,
     /// The place for the history of the present data plane.
-    pub(super) history_file: Mutex<Option<HistoryFile>>,
+    history_file: Mutex<Option<HistoryFile>>,
+    /// Set when the node has left its cluster.
+    staying: Mutex<Staying>,
     /// The peer port was this node's before, so it may be in use for a moment longer.
     has_bound: AtomicBool,
     /// Set if the membership ends for a rescue. It gets the next identity.
@@ -80,6 +82,7 @@ impl MemberNode {
             port,
             credentials: Mutex::new(Arc::new(credentials)),
             history_file: Mutex::default(),
+            staying: Mutex::default(),
             has_bound: AtomicBool::new(false),
             rescue: Mutex::default(),
         }
@@ -173,7 +176,7 @@ impl MemberNode {
     /// Runs as the member that has this data folder.
     async fn run_once(&self, settings: &Settings, disk: &Disk) -> Result<Ended, RunError> {
         let (cluster, commands, inlet) = self.new_cluster_node(settings, endpoint_keys(disk).await?).await?;
-        if let Some((identity, history)) = Identity::load(disk)?.zip(history::load(disk)) {
+        if let Some((identity, history)) = Identity::load(disk)?.zip(history::load(disk, &self.cipher())) {
             let _ = commands.send(PlaneCommand::Restore { node: identity.node, history: Box::new(history) });
         }
         *lock(&self.history_file) = Some(disk.history_file());
@@ -348,7 +351,20 @@ impl MemberNode {
         }
         if let Some(cluster) = cluster {
             cluster.leave().await;
+            *lock(&self.staying) = cluster.staying().await;
         }
+    }
+
+    /// Writes the history of a node that has left.
+    pub(super) async fn save_history(&self) {
+        let (file, staying) = (lock(&self.history_file).take(), std::mem::take(&mut *lock(&self.staying)));
+        if let Some(file) = file {
+            history::save(&self.node, file, staying, self.cipher()).await;
+        }
+    }
+
+    fn cipher(&self) -> FileCipher {
+        lock(&self.credentials).cipher.clone()
     }
 }
 

@@ -11,12 +11,14 @@ use std::{
 use ahash::RandomState;
 use carillon_cluster::{Identity, joined_name};
 use carillon_config::Settings;
-use carillon_mesh::quic::Credentials;
+use carillon_mesh::{
+    Staying,
+    quic::{Credentials, FileCipher},
+};
 use carillon_raft::store::{Disk, DiskError, KeyLog};
 use carillon_server::{
     ClientAddrs, Listeners, LiveSettings, Log, Node, NodeSettings, ReservedPorts, room_for_keys,
 };
-use carillon_system::lock::lock;
 use futures_util::future::{BoxFuture, OptionFuture};
 #[cfg(feature = "admin")]
 use tokio::sync::Semaphore;
@@ -122,10 +124,12 @@ impl Prepared {
             let key_log = own_disk.map(|disk| open_keys(&settings, disk, &node)).transpose()?;
             let shards = node.start()?;
             let stop_on_drop = StopOnDrop(Arc::clone(&node));
-            if let Some(history) = own_disk.and_then(history::load) {
+            if let Some(history) = own_disk.and_then(|disk| history::load(disk, &FileCipher::default())) {
                 node.continue_history(history).await;
             }
-            users.follow_restore(&node.keys).await;
+            if !is_member {
+                users.follow_restore(&node.keys).await;
+            }
             tracing::info!(
                 name = settings.name,
                 client_addr = %client_addrs.plain_text(),
@@ -250,9 +254,11 @@ impl Prepared {
             );
             node.stop();
             node.close_clients(Duration::ZERO).await;
-            let history_file = history_file.or_else(|| lock(&member?.history_file).take());
-            if let Some(file) = history_file.filter(|_| result.is_ok()) {
-                history::save(&node, file).await;
+            match (history_file, member) {
+                _ if result.is_err() => {}
+                (Some(file), _) => history::save(&node, file, Staying::new(), FileCipher::default()).await,
+                (None, Some(member)) => member.save_history().await,
+                (None, None) => {}
             }
             node.end();
             let joined = join(shards).await;

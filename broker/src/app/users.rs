@@ -57,6 +57,12 @@ pub enum AccessError {
          to its environment, or CARILLON_ALLOW_ANONYMOUS=true if you trust its network"
     )]
     Open(SocketAddr),
+    /// Other accounts of the machine would get around the passwords.
+    #[error(
+        "this system does not tell which account calls the admin port, so a node with passwords needs a token; \
+         set --admin-token-file (openssl rand -hex 32 makes a token)"
+    )]
+    NoAdminToken,
 }
 
 /// A change of users is not in the data folder, and was not made.
@@ -136,7 +142,7 @@ impl NodeUsers {
         (keys, table)
     }
 
-    /// Returns when the connections of this node have the users of the last restore.
+    /// Returns when all connections have the users of the last restore.
     pub(super) async fn follow_restore(&self, keys: &NodeKeys) {
         match self {
             Self::OwnUsers(local) if matches!(local.storage, UserStorage::Folder(_)) => {
@@ -150,7 +156,9 @@ impl NodeUsers {
             Self::OwnUsers(_) => {}
             Self::Cluster(users) => {
                 let (_, table) = self.with_keys(keys).await;
-                users.wait_until_installed(table.unwrap_or_default().revision).await;
+                if let Err(error) = users.wait_until_everywhere(table.unwrap_or_default().revision).await {
+                    tracing::warn!(%error, "a node may still have the users from before the restore");
+                }
             }
         }
     }
@@ -307,6 +315,9 @@ impl UserStore for LocalUsers {
     fn change(&self, change: Change) -> FutureAnswer<Result<Changed, StoreError>> {
         let local = Arc::clone(&self.0);
         Box::pin(async move {
+            if local.node.upgrade().is_some_and(|node| node.is_member) {
+                return Err(StoreError::FileOfMember);
+            }
             let mut table = local.table.lock().await;
             let mut next = table.clone();
             let changed = next.apply(&change)?;

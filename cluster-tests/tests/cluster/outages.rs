@@ -392,6 +392,34 @@ fn without_resuming_clients_no_payload_reaches_the_disk() {
     }
 }
 
+/// Whether the history that a stopped node has left shows this payload, and whether it is long enough to contain it.
+fn shown_and_contained(node: &Node, payload: &str) -> (bool, bool) {
+    let file = fs::read(node.data.join("history")).expect("the node has left its records");
+    (String::from_utf8_lossy(&file).contains(&payload[..32]), file.len() > payload.len())
+}
+
+/// The payloads lay in `history` in clear text, for ever if the node was removed.
+#[test]
+fn payloads_reach_a_disk_only_without_a_majority_and_encrypted() {
+    let mut cluster =
+        Cluster::form(ClusterSettings { has_secret: true, ..default_times() }.for_exact_counts());
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe a");
+    sidecar.signal(Signal::STOP);
+    let payload = "private".repeat(2000);
+    Wire::connect(cluster.nodes[0].client).say(&format!("publish a {payload}"));
+    // The first node returns without the message, so the others are no longer a majority for it.
+    for (index, is_saved) in [(0, false), (1, true), (2, true)] {
+        assert_eq!(cluster.nodes[index].terminate(), Some(0));
+        assert_eq!(shown_and_contained(&cluster.nodes[index], &payload), (false, is_saved), "node {index}");
+        cluster.nodes[index].start();
+        cluster.wait_until_serving(&ALL);
+    }
+    sidecar.signal(Signal::CONT);
+    assert_eq!(subscriber.hear(1), format!("message a {payload}"));
+}
+
 #[test]
 fn a_hung_write_of_the_history_does_not_block_the_stop() {
     let mut single = Single::start();

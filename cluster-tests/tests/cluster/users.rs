@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use carillon_cluster_tests::{Cluster, ClusterSettings, Wire};
+use carillon_cluster_tests::{Cluster, ClusterSettings, Server, Wire};
 use carillon_proto::resp::Value;
 
 fn ask(addr: SocketAddr, requests: &[&str]) -> Value {
@@ -15,12 +15,10 @@ fn ok() -> Value {
     Value::Simple("OK".into())
 }
 
-/// Waits until every node replies like this: a majority has a change first, the other nodes a moment later.
+#[track_caller]
 fn everywhere(cluster: &Cluster, requests: &[&str], expected: &Value) {
     for addr in cluster.client_addrs() {
-        cluster.wait(&format!("{requests:?} is answered with {expected:?}"), || {
-            (ask(addr, requests) == *expected).then_some(())
-        });
+        assert_eq!(ask(addr, requests), *expected, "{requests:?}");
     }
 }
 
@@ -29,7 +27,6 @@ fn users_are_the_same_on_all_nodes_and_survive_a_crash_of_all() {
     let mut cluster = Cluster::form(ClusterSettings::of(3));
     let addrs = cluster.client_addrs();
     assert_eq!(ask(addrs[0], &["acl setuser bob on >pw &news* +@all"]), ok());
-    assert_eq!(ask(addrs[0], &["auth bob pw"]), ok(), "it holds on the own node once it is answered");
     everywhere(&cluster, &["auth bob pw"], &ok());
     // Every node accepts changes, not only the leader; when a change is answered, it is on the disks of a
     // majority.
@@ -106,4 +103,72 @@ fn the_first_user_and_the_first_key_need_only_a_majority() {
     cluster.wait_until_serving(&[0, 1, 2]);
     assert_eq!(ask(addrs[away], &["get key"]), Value::Bulk("value".into()));
     everywhere(&cluster, &["auth bob pw"], &ok());
+}
+
+/// 3 of 120 deleted users got in, and 9 of 120 new ones did not.
+#[test]
+fn the_reply_to_a_change_means_that_every_node_has_it() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut wires: Vec<Wire> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    let mut others: Vec<Wire> = cluster.client_addrs().into_iter().map(Wire::connect).collect();
+    let mut expect_logins = |reply: &str| {
+        others.iter_mut().for_each(|wire| wire.tell("auth bob pw;reset"));
+        others.iter_mut().for_each(|wire| assert!(wire.hear(2).starts_with(reply), "no {reply}"));
+    };
+    for round in 0..60 {
+        assert_eq!(wires[round % 3].say("acl setuser bob on >pw +@all"), "OK");
+        expect_logins("OK");
+        assert_eq!(wires[round % 3].say("acl deluser bob"), "1");
+        expect_logins("WRONGPASS");
+    }
+
+    // The reply waits until a hung node has lost its lease, so that it serves nobody when it continues.
+    wires[0].say("acl setuser bob on >pw +@all");
+    cluster.stop(2);
+    others[2].tell("auth bob pw");
+    assert_eq!(wires[0].say("acl deluser bob"), "1");
+    cluster.go_on(2);
+    assert_eq!(others[2].bytes_until_end(), b"");
+}
+
+/// Two of three subscribers kept reading.
+#[test]
+fn a_disabled_and_killed_user_ends_on_every_node() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let mut addrs = cluster.client_addrs();
+    let sidecar = Server::sidecar(&addrs[1..2], &[]);
+    addrs.push(sidecar.addr);
+    let mut operator = Wire::connect(addrs[0]);
+    operator.say("acl setuser bob on >pw &* +@all");
+    let subscribe = |addr: &SocketAddr, login: &str| {
+        let mut wire = Wire::connect(*addr);
+        assert_eq!(wire.say(&format!("auth {login};subscribe a")), "OK;subscribe a 1");
+        wire
+    };
+    let mut killed: Vec<_> = addrs.iter().map(|addr| subscribe(addr, "bob pw")).collect();
+    let mut spared = subscribe(&addrs[1], "default any");
+    assert_eq!(
+        operator.say("client kill user bob type normal;acl setuser bob off;client kill user bob"),
+        "0;OK;4"
+    );
+    operator.say("publish a later");
+    assert_eq!(spared.hear(1), "message a later");
+    killed.iter_mut().for_each(|wire| assert_eq!(wire.bytes_until_end(), b""));
+
+    cluster.nodes[2].kill();
+    assert_eq!(operator.say("client kill user default type pubsub"), "1", "a dead node has no clients");
+}
+
+/// The change reached one node, and the reply was OK.
+#[test]
+fn a_member_with_an_acl_file_refuses_changes_of_users() {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(1));
+    let file = cluster.folder().join("users.acl");
+    std::fs::write(&file, "user default on nopass ~* &* +@all\nuser bob on >pw +@all\n").expect("writes");
+    cluster.nodes[0].add_flag("--acl-file", file.to_str().expect("UTF-8"));
+    cluster.start();
+    for request in ["acl setuser bob off", "acl deluser bob", "config set requirepass x"] {
+        let reply = Wire::connect(cluster.nodes[0].client).say(request);
+        assert!(reply.contains("change that file at each node"), "{request}: {reply}");
+    }
 }

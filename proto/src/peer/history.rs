@@ -10,6 +10,9 @@ pub struct HistoryRequest {
     /// The node answers when it has installed this view or a later one. It then acknowledges nothing more of earlier origins.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
+    /// The asking node stops, and leaves the messages in the answer to this one. A node that stops refuses.
+    #[prost(bool, tag = "2")]
+    pub is_for_stop: bool,
 }
 
 /// What a node's history contains, without the messages. An empty one proves nothing.
@@ -59,6 +62,9 @@ pub struct OriginRecord {
     /// Each configuration of voters under which a message after `acked` can have got its reply.
     #[prost(message, repeated, tag = "9")]
     pub voters: Vec<Nodes>,
+    /// The messages before this one are beyond the limits of the node's history.
+    #[prost(uint64, tag = "10")]
+    pub dropped_before: u64,
 }
 
 /// Consecutive messages of an origin.

@@ -471,7 +471,7 @@ pub struct QueryRequest {
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The question.
-    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 14")]
+    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 14, 15, 16")]
     pub what: Option<query_request::What>,
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
@@ -511,6 +511,12 @@ pub mod query_request {
         /// The next records of a shard.
         #[prost(message, tag = "7")]
         Trace(crate::peer::TraceRequest),
+        /// Asks for an answer when all connections have this revision of the users.
+        #[prost(uint64, tag = "15")]
+        Users(u64),
+        /// Closes the clients that match these filters of CLIENT KILL. The answer has their number.
+        #[prost(message, tag = "16")]
+        Kill(super::Names),
     }
 }
 

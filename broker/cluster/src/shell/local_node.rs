@@ -69,6 +69,10 @@ pub trait LocalNode: ClientPort + Subscriptions + 'static {
     fn script(&self, digest: &str) -> Option<Bytes>;
     /// The next records of a shard; `None` if it does not run.
     fn trace(&self, request: TraceRequest) -> BoxFuture<'static, Option<TracePage>>;
+    /// Ends when all connections have this revision of the users. Returns false if that takes too long.
+    fn wait_for_users(&self, revision: u64) -> BoxFuture<'_, bool>;
+    /// Closes the clients that match these filters of CLIENT KILL. Returns their number.
+    fn kill(&self, filters: &[Bytes]) -> BoxFuture<'static, u64>;
     /// The console's data about this node, as JSON.
     fn overview(&self) -> BoxFuture<'static, Value>;
 }

@@ -7,13 +7,17 @@ use std::{
 };
 
 use carillon_mesh::{
-    PlaneCommand, PlaneEvent,
+    PlaneCommand, PlaneEvent, Staying,
     quic::{Link, PeerError},
 };
-use carillon_proto::peer::{reply, request};
+use carillon_proto::peer::{HistoryRequest, reply, request};
 use carillon_raft::{Outcome, RaftNode, WriteError};
 use carillon_system::{clock, lock::lock};
-use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{ClusterNode, Membership};
@@ -21,6 +25,9 @@ use crate::core::{Condition, Ended, Facts, Input, LogChange, LogPositions, Outpu
 
 /// Timeout for a transfer of leadership.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// How long a stopping node waits to hear which messages another one keeps. Without an answer, it saves them itself.
+const STAYING_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Without a deadline, an input wakes the core.
 const FAR: Duration = Duration::from_secs(3600);
@@ -252,6 +259,18 @@ impl ClusterNode {
             () = self.left.notified() => {}
             () = self.inputs.closed() => {}
         }
+    }
+
+    /// Asks the other voters which messages they keep after this node's stop. Call it after [`drain`](Self::drain).
+    pub async fn staying(&self) -> Staying {
+        let ask = async |voter: u64| {
+            let request = request::Kind::History(HistoryRequest { epoch: 0, is_for_stop: true });
+            match self.links.get(voter)?.call(request, STAYING_TIME_MAX).await {
+                Ok(reply::Kind::History(history)) => Some((voter, history)),
+                _ => None,
+            }
+        };
+        join_all(self.role().voters.all().iter().copied().map(ask)).await.into_iter().flatten().collect()
     }
 }
 

@@ -9,6 +9,7 @@ mod connections;
 mod consent;
 mod counts;
 mod delays;
+mod everywhere;
 mod foreign_clusters;
 mod hosts;
 mod local_node;
@@ -49,6 +50,7 @@ use tokio::sync::{Notify, mpsc, watch};
 pub use self::{
     census::number_of,
     delays::Delays,
+    everywhere::Unconfirmed,
     local_node::{ClientPort, LocalNode, Subscriptions},
     peer_checks::PeerChecks,
     start::StartError,

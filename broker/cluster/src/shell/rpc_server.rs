@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use carillon_mesh::{PlaneCommand, epoch_of, quic::PeerIdentity};
 use carillon_proto::peer::{
-    Counts, DoneReply, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal, WhoReply,
-    query_request, reply, request,
+    Counts, DoneReply, HistoryRequest, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal,
+    WhoReply, query_request, reply, request,
 };
 use carillon_raft::serve_rpc;
 use carillon_system::{
@@ -70,6 +70,11 @@ impl ClusterNode {
                 }
             }
             request::Kind::Query(query) => self.answer_query(query).await,
+            request::Kind::History(HistoryRequest { is_for_stop: true, .. })
+                if self.condition() == Condition::Draining =>
+            {
+                refuse(Refusal::lasting("this node stops, too"))
+            }
             request::Kind::CompletionQuery(_)
             | request::Kind::CompletionFetch(_)
             | request::Kind::History(_)
@@ -156,6 +161,17 @@ impl ClusterNode {
                 Some(page) => reply::Kind::Trace(Box::new(page)),
                 None => refuse(Refusal::temporary("that shard does not run")),
             },
+            Some(query_request::What::Users(revision)) => {
+                if self.clients.wait_for_users(revision).await {
+                    reply::Kind::Done(DoneReply::default())
+                } else {
+                    refuse(Refusal::temporary("this node has not applied the change yet"))
+                }
+            }
+            Some(query_request::What::Kill(Names { names })) => reply::Kind::Counts(Counts {
+                counts: vec![self.clients.kill(&names).await],
+                ..Counts::default()
+            }),
             None => refuse(Refusal::lasting("this version does not know the request")),
         }
     }

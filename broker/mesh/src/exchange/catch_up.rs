@@ -73,7 +73,7 @@ impl CatchUp {
     }
 }
 
-fn record_of(history: &HistoryReply, origin: Origin) -> Option<&OriginRecord> {
+pub(super) fn record_of(history: &HistoryReply, origin: Origin) -> Option<&OriginRecord> {
     history.origins.iter().find(|record| record.origin == to_wire(origin))
 }
 
@@ -413,8 +413,12 @@ mod tests {
         cluster.nodes.remove(&3);
         for (node, exchange) in &mut cluster.nodes {
             exchange.keep_recent(0);
-            let file: Vec<u8> =
-                exchange.save(0).expect("a client may resume").into_parts().flatten().collect();
+            let file: Vec<u8> = exchange
+                .save(&BTreeMap::new(), 0)
+                .expect("a client may resume")
+                .into_parts()
+                .flatten()
+                .collect();
             *exchange = Exchange::new(SETTINGS);
             exchange.restore(*node, SavedHistory::from_bytes(file.into()).expect("it is whole"), 0);
         }

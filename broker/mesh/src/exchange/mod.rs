@@ -34,7 +34,7 @@ use history::History;
 pub use holdings::Holdings;
 pub use recent::{NO_NODE, origin};
 use repeats::Repeats;
-pub use saved::SavedHistory;
+pub use saved::{SavedHistory, Staying};
 pub use streams::{PublishOptions, epoch_of};
 
 /// An incarnation of a node: the node's id and the number of the incarnation.

@@ -1,17 +1,26 @@
 //! The history of a node that stops in order, for its next start.
+//!
+//! The node always saves its records, because they prove where an origin ends. It saves a message only if no majority of the voters
+//! stays to hold it. Each of those voters applies the same rule at its own stop, so a majority always has the message.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use carillon_proto::peer::{HistoryReply, MessageRange, StoredMessages};
+use carillon_proto::peer::{HistoryReply, MessageRange, OriginRecord, StoredMessages};
 use prost::Message as _;
 
 use super::{
     Exchange, FromLog,
+    catch_up::record_of,
     stored::{from_wire, voters_from_wire},
 };
-use crate::{Nanos, RecentBounds};
+use crate::{Nanos, RecentBounds, Voters};
 
 /// Size of the messages that are encoded together.
 const PART_BYTES: usize = 1024 * 1024;
+
+/// The histories of the other nodes, if those had not begun to stop when this one had.
+pub type Staying = BTreeMap<u64, HistoryReply>;
 
 /// All that a node needs to continue as if it had only been fenced.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -59,7 +68,7 @@ impl SavedHistory {
 
 impl<T> Exchange<T> {
     /// Ends this incarnation, and returns the history; `None` if no client may want it. All streams must end first, and no other incarnation may follow.
-    pub fn save(&mut self, now: Nanos) -> Option<SavedHistory> {
+    pub fn save(&mut self, staying: &Staying, now: Nanos) -> Option<SavedHistory> {
         self.begin(self.node, 0, now);
         let RecentBounds { bytes_max, time } = self.settings.recent;
         if now >= self.clients_until || bytes_max == 0 || time == 0 {
@@ -67,7 +76,7 @@ impl<T> Exchange<T> {
         }
         let (records, mut messages) = (self.answer_history(), Vec::new());
         for record in &records.origins {
-            for MessageRange { mut first, last } in record.stored.iter().copied() {
+            for MessageRange { mut first, last } in unheld(record, staying, &self.voters) {
                 while first <= last {
                     let part =
                         self.messages(from_wire(record.origin), MessageRange { first, last }, PART_BYTES);
@@ -105,5 +114,62 @@ impl<T> Exchange<T> {
         }
         messages.into_iter().for_each(|messages| self.add_messages(messages));
         self.keep_recent(now);
+    }
+}
+
+/// The stored messages of an origin that no majority of the voters holds. A voter that has dropped a message for its limits counts, too.
+fn unheld(own: &OriginRecord, staying: &Staying, voters: &Voters) -> Vec<MessageRange> {
+    let of_voter = |voter: u64| record_of(staying.get(&voter)?, from_wire(own.origin));
+    let has = |record: &OriginRecord, number| {
+        record.stored.iter().any(|range| (range.first..=range.last).contains(&number))
+    };
+    let is_held = |number| {
+        voters.have_majority(|voter| {
+            of_voter(voter).is_some_and(|record| number < record.dropped_before || has(record, number))
+        })
+    };
+    // Between two edges, each node has all messages or none.
+    let records = staying.keys().filter_map(|voter| of_voter(*voter)).chain([own]);
+    let edges: BTreeSet<u64> = records
+        .flat_map(|record| {
+            record
+                .stored
+                .iter()
+                .flat_map(|range| [range.first, range.last + 1])
+                .chain([record.dropped_before])
+        })
+        .collect();
+    let parts = edges
+        .iter()
+        .zip(edges.iter().skip(1))
+        .map(|(first, next)| MessageRange { first: *first, last: next - 1 });
+    parts.filter(|part| has(own, part.first) && !is_held(part.first)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(dropped_before: u64, stored: &[(u64, u64)]) -> OriginRecord {
+        let stored = stored.iter().map(|&(first, last)| MessageRange { first, last }).collect();
+        OriginRecord { stored, dropped_before, ..OriginRecord::default() }
+    }
+
+    /// What the first of three voters saves of the messages 1 to 9.
+    fn saved(others: &[OriginRecord]) -> Vec<u64> {
+        let history =
+            |record: &OriginRecord| HistoryReply { origins: vec![record.clone()], ..HistoryReply::default() };
+        let staying = (2..).zip(others.iter().map(history)).collect();
+        let parts = unheld(&record(0, &[(1, 9)]), &staying, &Voters::new([[1, 2, 3].into()]));
+        parts.into_iter().flat_map(|part| part.first..=part.last).collect()
+    }
+
+    #[test]
+    fn only_messages_without_a_staying_majority_are_saved() {
+        let all = record(0, &[(1, 12)]);
+        assert_eq!(saved(&[all.clone(), all.clone()]), []);
+        assert_eq!(saved(std::slice::from_ref(&all)), Vec::from_iter(1..=9), "one voter stays");
+        assert_eq!(saved(&[all.clone(), record(0, &[(3, 4), (6, 8)])]), [1, 2, 5, 9], "one has restarted");
+        assert_eq!(saved(&[all, record(3, &[(3, 9)])]), [], "one has reached its limit");
     }
 }

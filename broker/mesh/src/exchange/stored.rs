@@ -123,7 +123,7 @@ impl<T> Exchange<T> {
     }
 
     /// What the history contains. The view of the question must be installed.
-    pub(super) fn answer_history(&self) -> HistoryReply {
+    pub fn answer_history(&self) -> HistoryReply {
         let origins = self.history.records.iter().map(|(origin, record)| OriginRecord {
             origin: to_wire(*origin),
             since: record.since,
@@ -133,6 +133,7 @@ impl<T> Exchange<T> {
             acked_by_others: record.acked_by_others,
             end: record.end,
             stored: self.stored(*origin).map_or_default(|stored| stored.ranges()),
+            dropped_before: self.stored(*origin).map_or(0, |stored| stored.dropped_before),
             voters: voters_to_wire(&self.voters_of(*origin).unwrap_or_else(|| record.voters.clone())),
         });
         HistoryReply {

@@ -298,7 +298,7 @@ impl<T> Exchange<T> {
 pub fn epoch_of(request: &request::Kind) -> u64 {
     match request {
         request::Kind::CompletionQuery(CompletionQueryRequest { epoch, .. })
-        | request::Kind::History(HistoryRequest { epoch }) => *epoch,
+        | request::Kind::History(HistoryRequest { epoch, .. }) => *epoch,
         _ => 0,
     }
 }
@@ -316,7 +316,9 @@ impl Ask {
             AskFor::Messages(first) => {
                 request::Kind::CompletionFetch(CompletionFetchRequest { origin, incarnation, first })
             }
-            AskFor::History => request::Kind::History(HistoryRequest { epoch: self.epoch }),
+            AskFor::History => {
+                request::Kind::History(HistoryRequest { epoch: self.epoch, is_for_stop: false })
+            }
             AskFor::Stored(range) => request::Kind::HistoryFetch(HistoryFetchRequest {
                 origin: Incarnation { node: origin, incarnation },
                 range,

@@ -33,7 +33,8 @@ use tokio::sync::{Notify, mpsc};
 pub use self::command::{PlaneCommand, PlaneInlet, PlaneOutlet, PlaneReport};
 use self::streams::Streams;
 use super::{
-    Answered, Exchange, ExchangeSettings, Links, Nanos, NodeIncarnation, PublishOptions, SavedHistory, origin,
+    Answered, Exchange, ExchangeSettings, Links, Nanos, NodeIncarnation, PublishOptions, SavedHistory,
+    Staying, origin,
 };
 
 /// The shard on whose thread the data plane runs. It reaches all clients of the node. A delivery must not call the data plane.
@@ -316,13 +317,13 @@ impl<S: FirstShard> Plane<S> {
     }
 
     /// Ends the data plane. See [`Exchange::save`].
-    pub fn save(self: &Rc<Self>) -> Option<SavedHistory> {
+    pub fn save(self: &Rc<Self>, staying: &Staying) -> Option<SavedHistory> {
         self.fence();
         let exchange = &mut self.state.borrow_mut().exchange;
         if self.shard.take_demand_for_recent() {
             exchange.keep_recent(clock::now_ns());
         }
-        exchange.save(clock::now_ns())
+        exchange.save(staying, clock::now_ns())
     }
 
     /// Sends a changed position to the clients that want message numbers.

@@ -11,6 +11,7 @@ use carillon_system::Contents;
 use rustls::{RootCertStore, crypto::CryptoProvider, server::WebPkiClientVerifier, sign::SingleCertAndKey};
 
 use super::{
+    FileCipher,
     credentials_error::{CredentialsError, SECRET_BYTES_MIN},
     peer_name::{NodesOnly, check_name},
     secret::{Minted, NAME},
@@ -33,6 +34,8 @@ pub struct Credentials {
     pub(super) name: String,
     /// Equal on nodes with the same secret. Testing a guess against it is as slow as against a certificate; 0 with certificates from files.
     pub fingerprint: u64,
+    /// For the file with the recent messages.
+    pub cipher: FileCipher,
 }
 
 impl Credentials {
@@ -47,12 +50,18 @@ impl Credentials {
     }
 
     pub(super) fn from_secrets(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
-        let Minted { authorities, own, fingerprint } = Minted::new(secret, previous)?;
+        let Minted { authorities, own, fingerprint, cipher } = Minted::new(secret, previous)?;
         let mut roots = RootCertStore::empty();
         for authority in authorities {
             roots.add(authority).map_err(|error| CredentialsError::Tls(error.to_string()))?;
         }
-        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name: NAME.to_owned(), fingerprint })
+        Ok(Self {
+            roots: Arc::new(roots),
+            own: Arc::new(own.into()),
+            name: NAME.to_owned(),
+            fingerprint,
+            cipher,
+        })
     }
 
     /// Reads an authority, its certificate for `name`, and the key of the certificate.
@@ -72,7 +81,13 @@ impl Credentials {
             certificate::with_key(chain, &private, &format!("--peer-key-file {key}")).map_err(wrong_cert)?;
         // Checks now what other nodes would otherwise reject later.
         check_name(&own.cert, &name).map_err(wrong_cert)?;
-        Ok(Self { roots: Arc::new(roots), own: Arc::new(own.into()), name, fingerprint: 0 })
+        Ok(Self {
+            roots: Arc::new(roots),
+            own: Arc::new(own.into()),
+            name,
+            fingerprint: 0,
+            cipher: FileCipher::default(),
+        })
     }
 
     /// The configuration for incoming connections from peers whose certificate contains `name`.

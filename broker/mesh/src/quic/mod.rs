@@ -5,6 +5,7 @@ mod congestion;
 mod credentials_error;
 mod endpoint;
 mod error;
+mod file_cipher;
 mod handshakes;
 mod peer_name;
 mod runtime;
@@ -18,6 +19,7 @@ pub use certificates::Credentials;
 pub use credentials_error::CredentialsError;
 pub use endpoint::{EndpointError, EndpointKeys, EndpointSettings, PeerEndpoint};
 pub use error::{PeerError, StreamEnd, Violation};
+pub use file_cipher::FileCipher;
 pub use stream::{Channel, Incoming, Link, PeerIdentity, PeerPort, Receiver};
 
 /// The sending direction of a stream.

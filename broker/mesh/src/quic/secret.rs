@@ -13,7 +13,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::{CredentialsError, certificates::provider};
+use super::{CredentialsError, FileCipher, certificates::provider};
 
 /// The name in the nodes' certificates.
 pub(super) const NAME: &str = "carillon";
@@ -39,12 +39,14 @@ pub(super) struct Minted {
     pub(super) own: CertifiedKey,
     /// The start of the public key of the present authority.
     pub(super) fingerprint: u64,
+    pub(super) cipher: FileCipher,
 }
 
 impl Minted {
     /// From the authority of a secret, and that of the previous one.
     pub(super) fn new(secret: &[u8], previous: Option<&[u8]>) -> Result<Self, CredentialsError> {
-        let (authority_key, previous_key) = (derive(secret)?, previous.map(derive).transpose()?);
+        let (seed, previous_seed) = (derive(secret)?, previous.map(derive).transpose()?);
+        let (authority_key, previous_key) = (key_pair(seed)?, previous_seed.map(key_pair).transpose()?);
         let tls = |error: rcgen::Error| CredentialsError::Tls(error.to_string());
         let mut params = CertificateParams::new(Vec::new()).map_err(tls)?;
         params.distinguished_name.push(rcgen::DnType::CommonName, AUTHORITY_NAME);
@@ -69,11 +71,16 @@ impl Minted {
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let own = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| CredentialsError::Tls(error.to_string()))?;
-        Ok(Self { authorities, own, fingerprint })
+        Ok(Self {
+            authorities,
+            own,
+            fingerprint,
+            cipher: FileCipher([seed].into_iter().chain(previous_seed).collect()),
+        })
     }
 }
 
-fn derive(secret: &[u8]) -> Result<KeyPair, CredentialsError> {
+fn derive(secret: &[u8]) -> Result<[u8; 32], CredentialsError> {
     let (memory, rounds, lanes) = COST;
     let mut seed = [0; 32];
     Params::new(memory, rounds, lanes, Some(seed.len()))
@@ -82,6 +89,10 @@ fn derive(secret: &[u8]) -> Result<KeyPair, CredentialsError> {
                 .hash_password_into(secret, SALT, &mut seed)
         })
         .map_err(|error| CredentialsError::Tls(format!("the secret gives no key: {error}")))?;
+    Ok(seed)
+}
+
+fn key_pair(seed: [u8; 32]) -> Result<KeyPair, CredentialsError> {
     let der = [&PKCS8_ED25519[..], &seed].concat();
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(der), &rcgen::PKCS_ED25519)
         .map_err(|error| CredentialsError::Tls(error.to_string()))
@@ -95,7 +106,7 @@ mod tests {
 
     #[test]
     fn each_secret_results_in_its_own_authority() {
-        let key = |secret: &[u8]| derive(secret).unwrap().public_key_raw().to_vec();
+        let key = |secret: &[u8]| key_pair(derive(secret).unwrap()).unwrap().public_key_raw().to_vec();
         assert_eq!(key(b"one secret of enough length"), key(b"one secret of enough length"));
         assert_ne!(key(b"one secret of enough length"), key(b"another secret of enough length"));
     }

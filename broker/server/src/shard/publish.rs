@@ -9,6 +9,7 @@ use std::{
 use carillon_hub::{Message, OwnedMessage, Seat};
 use carillon_mesh::{
     ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions, SavedHistory,
+    Staying,
 };
 use carillon_proto::{
     notice::Notice,
@@ -34,11 +35,11 @@ impl Node {
     }
 
     /// Ends the data plane. Returns its history, if a client may want it.
-    pub async fn end_plane(&self) -> Option<SavedHistory> {
+    pub async fn end_plane(&self, staying: Staying) -> Option<SavedHistory> {
         let (done, saved) = oneshot::channel();
         self.on_shard(0, move |first| {
             let plane = first.plane.borrow().clone();
-            let _ = done.send(plane.and_then(|plane| plane.save()));
+            let _ = done.send(plane.and_then(|plane| plane.save(&staying)));
         });
         saved.await.ok()?
     }

@@ -1,4 +1,4 @@
-//! Questions about the subscriptions on other nodes.
+//! Questions about the clients of other nodes.
 
 use std::{future::Future, pin::Pin};
 
@@ -30,6 +30,9 @@ pub trait Census: std::fmt::Debug + Send + Sync {
 
     /// Digests of the patterns with subscribers on other nodes. The result may contain duplicates.
     fn patterns(&self) -> FutureAnswer<Result<Vec<u64>, String>>;
+
+    /// Closes the clients of other nodes that match these filters of CLIENT KILL. Returns their number.
+    fn kill(&self, filters: Vec<Bytes>) -> FutureAnswer<Result<u64, String>>;
 
     /// The text of the script with this digest, if another node has it.
     fn script(&self, digest: String) -> FutureAnswer<Option<Bytes>>;

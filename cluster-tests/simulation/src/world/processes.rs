@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use carillon_cluster::{Input, is_removed};
+use carillon_mesh::Staying;
 use carillon_proto::peer::{JoinRequest, VERSION, reply, request};
 use carillon_raft::RaftTimes;
 
@@ -104,7 +105,8 @@ impl World {
     pub(super) fn stop(&mut self, host: usize, is_confirmed: bool) {
         let is_final = self.hosts[host].running().leaves_for_good == Some(true);
         let local = self.local(host);
-        self.hosts[host].saved = self.hosts[host].running().exchange.save(local);
+        let staying = self.staying(host);
+        self.hosts[host].saved = self.hosts[host].running().exchange.save(&staying, local);
         if self.settings.exchange.recent.bytes_max == 0 {
             // The operator has turned the history off, so a stop loses as much as a crash.
             self.judge.crashed(self.hosts[host].id);
@@ -139,6 +141,15 @@ impl World {
             self.raft.crash(self.now, id);
         }
         self.network.set_alive(self.now, host, false, &mut self.net);
+    }
+
+    /// The histories of the nodes that answer a stopping one, and do not stop themselves.
+    fn staying(&self, host: usize) -> Staying {
+        let linked = self.linked(host);
+        let peers = self.hosts.iter().filter(|peer| linked.contains(&peer.id));
+        let running = peers.filter_map(|peer| Some((peer.id, peer.process.as_ref()?)));
+        let staying = running.filter(|(_, process)| process.leaves_for_good.is_none());
+        staying.map(|(id, process)| (id, process.exchange.answer_history())).collect()
     }
 
     /// Erases the disk of a dead process.

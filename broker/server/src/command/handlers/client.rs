@@ -2,10 +2,12 @@
 
 use std::{rc::Rc, time::Duration};
 
+use bytes::Bytes;
 use carillon_proto::resp::{Encoder, Protocol, parse_integer};
+use futures_util::future::{OptionFuture, join_all};
 
 use crate::{
-    CloseReason, Shard,
+    CloseReason, Node, Shard,
     command::dispatch::{Call, Flow},
     connection::{Connection, entries::Unblock, state::Replies},
     shard::pause::Paused,
@@ -166,33 +168,41 @@ pub(super) fn list(call: &Call<'_>) -> Flow {
 }
 
 /// CLIENT KILL: the old form has an address, the new one has filters that must all match.
+///
+/// A user's connections are at all nodes, so the filter USER applies there, too. An id belongs to this node.
 pub(super) fn kill(call: &Call<'_>) -> Flow {
-    let (mut filter, is_old_form) = match parse_kill_filter(call) {
-        Ok(parsed) => parsed,
+    let words: Vec<Bytes> = call.request.args(2).map(Bytes::copy_from_slice).collect();
+    let is_old_form = words.len() == 1;
+    let filter = match parse_kill_filter(&words, Some(call.connection.id)) {
+        Ok(filter) => filter,
         Err(text) => return call.error(text),
     };
-    if is_old_form {
-        filter.skip = None;
+    if let Some(user) = filter.user.as_deref().filter(|user| call.shard.users.borrow().get(user).is_none()) {
+        return call.error([b"ERR No such user '", user, b"'"].concat());
     }
-    let protocol = call.connection.state.borrow().protocol;
-    let killed = on_every_shard(call.shard, move |shard| {
-        let matching: Vec<_> = shard
-            .connections
-            .all()
-            .into_iter()
-            .filter(|connection| filter.accepts(shard, connection))
-            .collect();
-        matching.iter().for_each(|connection| connection.close(CloseReason::Killed));
-        matching.len()
-    });
+    let census = call.shard.node.census.get().filter(|_| filter.user.is_some() && filter.ids.is_none());
+    let elsewhere = census.map(|census| census.kill(words));
+    let (protocol, shard) = (call.connection.state.borrow().protocol, Rc::clone(call.shard));
     Flow::defer(async move {
-        let killed: usize = killed.await.into_iter().sum();
-        encoded(protocol, |reply| match (is_old_form, killed) {
-            (true, 0) => reply.error("ERR No such client"),
-            (true, _) => reply.simple("OK"),
-            (false, killed) => reply.integer(killed),
+        // This node comes last, because the command can close its own connection.
+        let elsewhere = OptionFuture::from(elsewhere).await.unwrap_or(Ok(0));
+        let here: u64 = on_every_shard(&shard, move |shard| filter.kill(shard)).await.into_iter().sum();
+        encoded(protocol, |reply| match elsewhere.map(|killed| killed + here) {
+            Err(why) => reply.error(format!("ERR some clients may still be connected: {why}")),
+            Ok(0) if is_old_form => reply.error("ERR No such client"),
+            Ok(_) if is_old_form => reply.simple("OK"),
+            Ok(killed) => reply.integer(killed),
         })
     })
+}
+
+impl Node {
+    /// Closes the clients that match the filters of another node's CLIENT KILL. Returns their number.
+    pub fn kill_clients(&self, filters: &[Bytes]) -> impl Future<Output = u64> + Send + use<> {
+        let asked = parse_kill_filter(filters, None)
+            .map_or_default(|filter| self.ask_shards(None, move |shard| filter.kill(shard)));
+        async move { join_all(asked).await.into_iter().flatten().sum() }
+    }
 }
 
 /// Selects connections for LIST and KILL.
@@ -221,6 +231,14 @@ impl Filter {
             && self.laddr.as_ref().is_none_or(|laddr| laddr == connection.local.as_bytes())
             && self.user.as_ref().is_none_or(|user| **user == *connection.state.borrow().user.name)
             && self.skip != Some(connection.id)
+    }
+
+    /// Closes the matching connections. Returns their number.
+    fn kill(&self, shard: &Shard) -> u64 {
+        let mut matching = shard.connections.all();
+        matching.retain(|connection| self.accepts(shard, connection));
+        matching.iter().for_each(|connection| connection.close(CloseReason::Killed));
+        matching.len() as u64
     }
 
     fn set_type(&mut self, word: &[u8]) -> Result<(), Vec<u8>> {
@@ -252,39 +270,30 @@ fn parse_list_filter(call: &Call<'_>) -> Result<Filter, Vec<u8>> {
     Ok(filter)
 }
 
-fn parse_kill_filter(call: &Call<'_>) -> Result<(Filter, bool), Vec<u8>> {
-    let mut filter = Filter { skip: Some(call.connection.id), ..Filter::default() };
-    if call.len() == 3 {
-        filter.addr = Some(call.arg(2).to_vec());
-        return Ok((filter, true));
+/// `sender` is the id of the connection that has sent the command, if it is one of this node.
+fn parse_kill_filter(words: &[Bytes], sender: Option<u64>) -> Result<Filter, Vec<u8>> {
+    if let [addr] = words {
+        return Ok(Filter { addr: Some(addr.to_vec()), ..Filter::default() });
     }
-    for at in (2..call.len()).step_by(2) {
-        let Some(value) = call.request.get(at + 1) else { return Err(SYNTAX_ERROR.to_vec()) };
-        if call.is(at, "ID") {
-            let id = parse_integer(value).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0);
-            filter.ids = Some(vec![id.ok_or_else(|| b"ERR client-id should be greater than 0".to_vec())?]);
-        } else if call.is(at, "TYPE") {
-            filter.set_type(value)?;
-        } else if call.is(at, "ADDR") {
-            filter.addr = Some(value.to_vec());
-        } else if call.is(at, "LADDR") {
-            filter.laddr = Some(value.to_vec());
-        } else if call.is(at, "USER") {
-            if call.shard.users.borrow().get(value).is_none() {
-                return Err([b"ERR No such user '", value, b"'"].concat());
+    let mut filter = Filter { skip: sender, ..Filter::default() };
+    for pair in words.chunks(2) {
+        let [name, value] = pair else { return Err(SYNTAX_ERROR.to_vec()) };
+        match &*name.to_ascii_lowercase() {
+            b"id" => {
+                let id = parse_integer(value).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0);
+                filter.ids =
+                    Some(vec![id.ok_or_else(|| b"ERR client-id should be greater than 0".to_vec())?]);
             }
-            filter.user = Some(value.to_vec());
-        } else if call.is(at, "SKIPME") {
-            filter.skip = match value.to_ascii_lowercase().as_slice() {
-                b"yes" => Some(call.connection.id),
-                b"no" => None,
-                _ => return Err(SYNTAX_ERROR.to_vec()),
-            };
-        } else {
-            return Err(SYNTAX_ERROR.to_vec());
+            b"type" => filter.set_type(value)?,
+            b"addr" => filter.addr = Some(value.to_vec()),
+            b"laddr" => filter.laddr = Some(value.to_vec()),
+            b"user" => filter.user = Some(value.to_vec()),
+            b"skipme" if value.eq_ignore_ascii_case(b"yes") => filter.skip = sender,
+            b"skipme" if value.eq_ignore_ascii_case(b"no") => filter.skip = None,
+            _ => return Err(SYNTAX_ERROR.to_vec()),
         }
     }
-    Ok((filter, false))
+    Ok(filter)
 }
 
 /// Asks every shard, including this one, and collects the answers.
