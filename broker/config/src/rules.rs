@@ -169,12 +169,13 @@ impl Settings {
     fn check_admin(&self) -> Result<(), SettingsError> {
         let addr = self.admin_addr;
         let is_open = !addr.ip().to_canonical().is_loopback() && self.admin_token_file.is_none();
-        if !is_open || self.admin_allow_anonymous {
+        if !is_open || self.admin_allow_anonymous || self.metrics_allow_anonymous {
             return Ok(());
         }
         let text = format!(
             "--admin-addr {addr} listens beyond loopback without a token; set \
-             --admin-token-file (openssl rand -hex 32 makes a token) or --admin-allow-anonymous"
+             --admin-token-file (openssl rand -hex 32 makes a token), --metrics-allow-anonymous \
+             for probes and metrics only, or --admin-allow-anonymous"
         );
         wrong(&["admin-addr", "admin-token-file"], text)
     }
@@ -313,6 +314,7 @@ mod tests {
         let allowed = [
             |settings: Settings| settings.admin_token_file("token"),
             |settings: Settings| settings.admin_allow_anonymous(true),
+            |settings: Settings| settings.metrics_allow_anonymous(true),
             |settings: Settings| settings.admin_addr(([127, 0, 0, 2], 9379)),
         ];
         for change in allowed {

@@ -479,14 +479,14 @@ settings! {
         kind: Kind::Addr,
         why: Some("loopback only, since operators can stop the node"),
     }
-    /// File with the token for operators (`Authorization: Bearer TOKEN`). `/livez` and `/readyz` need none. A node reloads
-    /// the file when it changes.
+    /// File with the token for operators (`Authorization: Bearer TOKEN`). `/livez` and `/readyz` need none. Without a token, only
+    /// root and the node's own user are operators. A node reloads the file when it changes.
     admin_token_file: Option<Contents> = None, {
         group: Group::Operators,
         used_by: UsedBy::Both,
         kind: Kind::Path,
     }
-    /// Accept operators from other machines without a token.
+    /// Accept operators of other accounts and machines without a token.
     admin_allow_anonymous: bool = false, {
         group: Group::Operators,
         used_by: UsedBy::Both,

@@ -1,10 +1,6 @@
-//! Authentication of operators.
+//! Who may call each route of the admin port.
 
-use std::{
-    fmt, io,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::Arc;
 
 use axum::{
     extract::{ConnectInfo, Request, State},
@@ -12,85 +8,111 @@ use axum::{
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
-use carillon_system::{Contents, lock::lock};
-use ring::digest::{Digest, SHA256, digest};
 
-use super::{METRICS, connections::Caller};
+use super::{Token, browsers, connections::Caller};
 
-/// Timeout for reading the file.
-const READ_TIME_MAX: Duration = Duration::from_secs(1);
-
-/// The token that requests must contain: `Authorization: Bearer TOKEN`
-/// ([RFC 6750](https://www.rfc-editor.org/rfc/rfc6750#section-2.1)).
-///
-/// The file is read for each request, so that the token can change. Operators send few requests.
-pub(crate) struct Token {
-    file: Contents,
-    /// The last readable content of the file.
-    last: Mutex<Digest>,
-    /// Metrics need no token, so that their collector has no other right.
-    exempts_metrics: bool,
+/// The callers of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Everybody who reaches the port. Probes contain no data.
+    Anybody,
+    /// The same, unless the node has a token and no `--metrics-allow-anonymous`.
+    Collectors,
+    /// Operators. With a token, also those who want to enter it: the files of the console contain no data.
+    Visitors,
+    /// The holders of the token. Without one, the node's own user, or everybody after `--admin-allow-anonymous`.
+    Operators,
+    /// The same, but never anonymous callers. They would get around the passwords of clients.
+    Owners,
 }
 
-impl Token {
-    /// Reads the token from a file, without surrounding white space.
-    pub(crate) fn read(file: &Contents, exempts_metrics: bool) -> io::Result<Self> {
-        Ok(Self { file: file.clone(), last: Mutex::new(load(file)?), exempts_metrics })
-    }
+/// Every route of a node or a sidecar. The port rejects a request for a path that is missing here.
+pub(super) const ROUTES: [(&str, Access); 21] = [
+    ("/livez", Access::Anybody),
+    ("/readyz", Access::Anybody),
+    ("/startupz", Access::Anybody),
+    ("/metrics", Access::Collectors),
+    ("/", Access::Visitors),
+    ("/console", Access::Visitors),
+    ("/console/page.css", Access::Visitors),
+    ("/console/page.js", Access::Visitors),
+    ("/console/messages.js", Access::Visitors),
+    ("/console/stream", Access::Operators),
+    ("/status", Access::Operators),
+    ("/nodes", Access::Operators),
+    ("/clients", Access::Operators),
+    ("/subscribers", Access::Operators),
+    ("/log-level", Access::Operators),
+    ("/drain", Access::Operators),
+    ("/trace", Access::Owners),
+    ("/doctor", Access::Owners),
+    ("/backup", Access::Owners),
+    ("/restore", Access::Owners),
+    ("/rescue", Access::Owners),
+];
 
-    /// Compares hashes, so that the time reveals nothing about the token.
-    async fn is(&self, shown: &str) -> bool {
-        let file = self.file.clone();
-        // The file may be on a disk that does not answer.
-        let read = tokio::task::spawn_blocking(move || load(&file));
-        let now = tokio::time::timeout(READ_TIME_MAX, read).await;
-        let mut last = lock(&self.last);
-        if let Ok(Ok(Ok(now))) = now {
-            *last = now;
-        }
-        digest(&SHA256, shown.as_bytes()).as_ref() == last.as_ref()
+impl Access {
+    pub(super) fn of(path: &str) -> Option<Self> {
+        ROUTES.iter().find(|(known, _)| *known == path).map(|(_, access)| *access)
     }
 }
 
-fn load(file: &Contents) -> io::Result<Digest> {
-    let token = file.text()?;
-    if token.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty"));
-    }
-    Ok(digest(&SHA256, &token))
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("Token(..)")
-    }
+/// What the settings say about the callers of the admin port.
+#[derive(Debug)]
+pub(crate) struct Guard {
+    pub(crate) token: Option<Token>,
+    /// `--admin-allow-anonymous`.
+    pub(crate) allows_anonymous_operators: bool,
+    /// `--metrics-allow-anonymous`.
+    pub(crate) allows_anonymous_collectors: bool,
 }
 
 pub(super) async fn check(
-    State(token): State<Option<Arc<Token>>>,
+    State(guard): State<Arc<Guard>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_allowed = match (&token, shown(&request)) {
-        (None, _) => true,
-        (Some(token), _) if token.exempts_metrics && request.uri().path() == METRICS => true,
-        (Some(token), Some(shown)) if token.is(shown).await => true,
-        (Some(_), Some(_)) => {
+    let (path, headers) = (request.uri().path(), request.headers());
+    let Some(access) = Access::of(path) else { return StatusCode::NOT_FOUND.into_response() };
+    let has_token = guard.token.is_some();
+    // A link on another site may lead to the console, and Prometheus finds nodes by name.
+    if !matches!(access, Access::Anybody | Access::Visitors)
+        && let Some(text) = browsers::objection(headers, has_token, has_token || access == Access::Collectors)
+    {
+        return (StatusCode::FORBIDDEN, format!("{text}\n")).into_response();
+    }
+    let shown =
+        headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    match (access, &guard.token, shown) {
+        (Access::Anybody, ..) | (Access::Collectors, None, _) | (Access::Visitors, Some(_), _) => {}
+        (Access::Collectors, ..) if guard.allows_anonymous_collectors => {}
+        (Access::Visitors | Access::Operators, None, _) if guard.allows_anonymous_operators => {}
+        (_, None, _) if caller.is_own_user() => {}
+        (_, None, _) => return reject_stranger(&caller, path),
+        (_, Some(token), Some(shown)) if token.is(shown).await => {}
+        (_, Some(_), Some(_)) => {
             // The log limits repeated lines.
-            tracing::warn!(%caller, path = request.uri().path(), "rejected a wrong admin token");
-            false
+            tracing::warn!(%caller, path, "rejected a wrong admin token");
+            return ask_for_token();
         }
         // The console asks without a token first, to learn whether it needs one.
-        (Some(_), None) => false,
-    };
-    if is_allowed {
-        return next.run(request).await;
+        (_, Some(_), None) => return ask_for_token(),
     }
-    let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
-    (StatusCode::UNAUTHORIZED, challenge, "send the token of --admin-token-file\n").into_response()
+    if access == Access::Owners {
+        caller.begin_transfer();
+    }
+    next.run(request).await
 }
 
-fn shown(request: &Request) -> Option<&str> {
-    request.headers().get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
+fn reject_stranger(caller: &Caller, path: &str) -> Response {
+    tracing::warn!(%caller, path, "rejected a request: without an admin token, only the node's own user may send it");
+    let text = "the node has no --admin-token-file, so only root and its own user may do this, on its machine; \
+                use sudo, or give the node a token\n";
+    (StatusCode::FORBIDDEN, text).into_response()
+}
+
+fn ask_for_token() -> Response {
+    let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+    (StatusCode::UNAUTHORIZED, challenge, "send the token of --admin-token-file\n").into_response()
 }

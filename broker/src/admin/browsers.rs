@@ -5,33 +5,18 @@
 //! rebinding). A token prevents both, because no page knows it. Without a token, the node checks headers that
 //! browsers set and pages cannot change.
 
-use axum::{
-    extract::{Request, State},
-    http::{
-        HeaderMap, HeaderName, HeaderValue, StatusCode,
-        header::{HOST, ORIGIN},
-        uri::Authority,
-    },
-    middleware::Next,
-    response::{IntoResponse as _, Response},
+use axum::http::{
+    HeaderMap, HeaderName, HeaderValue,
+    header::{HOST, ORIGIN},
+    uri::Authority,
 };
-
-use super::METRICS;
 
 /// The browser's statement about the page that sends a request
 /// ([Fetch Metadata](https://www.w3.org/TR/fetch-metadata/)).
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-pub(super) async fn check(State(has_token): State<bool>, request: Request, next: Next) -> Response {
-    // Prometheus finds nodes by name.
-    let is_for_any_name = has_token || request.uri().path() == METRICS;
-    match objection(request.headers(), has_token, is_for_any_name) {
-        None => next.run(request).await,
-        Some(text) => (StatusCode::FORBIDDEN, format!("{text}\n")).into_response(),
-    }
-}
-
-fn objection(headers: &HeaderMap, has_token: bool, is_for_any_name: bool) -> Option<&'static str> {
+/// Why a request is rejected, if it is.
+pub(super) fn objection(headers: &HeaderMap, has_token: bool, is_for_any_name: bool) -> Option<&'static str> {
     let values = |name: &HeaderName| headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
     if !values(&SEC_FETCH_SITE).all(|site| matches!(site, b"none" | b"same-origin")) {
         return Some("rejected: the request comes from a page of another site");

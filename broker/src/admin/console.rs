@@ -1,19 +1,16 @@
 //! The console: a page that shows the cluster, and its stream of data.
 //!
-//! The page is part of the binary and loads nothing from other sites. It needs no token, because it contains
-//! no data. The stream needs the token.
+//! The page is part of the binary and loads nothing from other sites. Only the stream contains data.
 
 use std::{sync::Arc, time::Duration};
 
 use axum::{
-    Router,
     extract::State,
     http::{StatusCode, header},
     response::{
         Html, IntoResponse, Redirect, Response,
         sse::{Event, Sse},
     },
-    routing::get,
 };
 use futures_util::{StreamExt as _, stream};
 use tokio::{
@@ -21,7 +18,7 @@ use tokio::{
     time::MissedTickBehavior,
 };
 
-use super::Source;
+use super::{Source, route::Route};
 
 /// Interval of the events.
 const EVERY: Duration = Duration::from_secs(1);
@@ -36,37 +33,39 @@ const VIEWERS_MAX: usize = 8;
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The page and its files.
-pub(super) fn page<S: Source>() -> Router<Arc<S>> {
+/// The page, its files, and the stream of events.
+pub(super) fn routes<S: Source>() -> [Route<S>; 6] {
     let policy = [(header::CONTENT_SECURITY_POLICY, POLICY), (header::CACHE_CONTROL, "no-cache")];
-    let text = |kind: &'static str, text: &'static str| async move { ([(header::CONTENT_TYPE, kind)], text) };
-    Router::new()
-        .route("/", get(|| async { Redirect::temporary("/console") }))
-        .route("/console", get(move || async move { (policy, Html(include_str!("console/index.html"))) }))
-        .route("/console/page.css", get(move || text("text/css", include_str!("console/page.css"))))
-        .route(
-            "/console/messages.js",
-            get(move || text("text/javascript", include_str!("console/messages.js"))),
+    let file = |path, kind: &'static str, text: &'static str| {
+        Route::get(
+            path,
+            move || async move { ([(header::CONTENT_TYPE, kind)], text) },
+            "a file of the console",
         )
-        .route("/console/page.js", get(move || text("text/javascript", include_str!("console/page.js"))))
-}
-
-/// The stream of events.
-pub(super) fn stream<S: Source>() -> Router<Arc<S>> {
+    };
     let places = Arc::new(Semaphore::new(VIEWERS_MAX));
-    Router::new().route(
-        "/console/stream",
-        get(move |State(source): State<Arc<S>>| {
-            let place = Arc::clone(&places).try_acquire_owned();
-            async move {
-                let Ok(place) = place else {
-                    let text = format!("the limit of {VIEWERS_MAX} open consoles is reached; close one\n");
-                    return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
-                };
-                events(source, place)
-            }
-        }),
-    )
+    let stream = move |State(source): State<Arc<S>>| {
+        let place = Arc::clone(&places).try_acquire_owned();
+        async move {
+            let Ok(place) = place else {
+                let text = format!("the limit of {VIEWERS_MAX} open consoles is reached; close one\n");
+                return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+            };
+            events(source, place)
+        }
+    };
+    [
+        Route::get("/", async || Redirect::temporary("/console"), "leads to the console"),
+        Route::get(
+            "/console",
+            move || async move { (policy, Html(include_str!("console/index.html"))) },
+            "the console",
+        ),
+        file("/console/page.css", "text/css", include_str!("console/page.css")),
+        file("/console/messages.js", "text/javascript", include_str!("console/messages.js")),
+        file("/console/page.js", "text/javascript", include_str!("console/page.js")),
+        Route::get("/console/stream", stream, "the console's data, once a second"),
+    ]
 }
 
 /// The place is free when the connection ends.

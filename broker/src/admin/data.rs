@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use axum::{
-    Json, Router,
+    Json,
     body::{Body, BodyDataStream, Bytes},
-    extract::{ConnectInfo, Query, Request, State},
+    extract::{ConnectInfo, Query, State},
     http::{StatusCode, header::CONTENT_TYPE},
-    middleware::{self, Next},
     response::{IntoResponse, Response},
 };
 use carillon_trace::{Wanted, doctor::Report};
@@ -71,10 +70,6 @@ pub(crate) trait Data: Send + Sync + 'static {
     fn rescue(&self) -> impl Future<Output = Result<Value, DataError>> + Send;
 }
 
-pub(super) fn router<S: Data>(has_token: bool) -> Router<Arc<S>> {
-    Route::router(routes()).route_layer(middleware::from_fn_with_state(has_token, admit))
-}
-
 pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
     [
         // Not GET: an application beside the node may fetch URLs for strangers.
@@ -106,23 +101,6 @@ pub(super) fn routes<S: Data>() -> [Route<S>; 7] {
         ),
         Route::post("/rescue", rescue::<S>, "forms a new cluster with the data of this node"),
     ]
-}
-
-/// A port without a token must not be a way around the passwords of clients.
-async fn admit(
-    State(has_token): State<bool>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if !has_token && !caller.is_own_user() {
-        tracing::warn!(%caller, path = request.uri().path(), "rejected a request: without an admin token, only the node's own user may send it");
-        let text =
-            "the node has no --admin-token-file, so only root and its own user may do this, on its machine\n";
-        return (StatusCode::FORBIDDEN, text).into_response();
-    }
-    caller.begin_transfer();
-    next.run(request).await
 }
 
 async fn restore<S: Data>(

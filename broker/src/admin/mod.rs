@@ -7,6 +7,7 @@ mod console;
 mod data;
 mod metrics;
 mod route;
+mod token;
 
 use std::{
     io,
@@ -15,7 +16,7 @@ use std::{
 };
 
 use axum::{
-    Json, Router,
+    Json,
     extract::{ConnectInfo, Query, State},
     http::{
         HeaderMap, StatusCode,
@@ -33,11 +34,10 @@ use connections::{Caller, Connections, one_request};
 use route::Route;
 
 pub(crate) use crate::observed::Observed;
-pub(crate) use access::Token;
+pub(crate) use access::Guard;
 pub(crate) use data::{Data, DataError};
 pub(crate) use metrics::{Kind, Metric};
-
-const METRICS: &str = "/metrics";
+pub(crate) use token::Token;
 
 /// Provides the other answers of a node.
 pub(crate) trait Source: Observed + Data {
@@ -93,14 +93,9 @@ impl Admin {
         bound.await.map_err(|source| AdminError { addr, source })
     }
 
-    /// Serves requests as long as the future is polled.
-    ///
-    /// With a token, requests must contain it, except for `/livez` and `/readyz`, which contain no data.
-    /// Requests from pages of other sites are always rejected.
-    pub(crate) async fn serve<S: Source>(self, source: Arc<S>, token: Option<Token>) -> io::Result<()> {
-        let closed =
-            Route::router(node_routes()).merge(console::stream()).merge(data::router(token.is_some()));
-        self.serve_routes(closed, console::page(), source, token).await
+    /// Serves requests as long as the future is polled. [A table](access::ROUTES) says who may send each.
+    pub(crate) async fn serve<S: Source>(self, source: Arc<S>, guard: Guard) -> io::Result<()> {
+        self.serve_routes(of_node().chain(console::routes()), source, guard).await
     }
 
     /// The same with only probes, status and metrics. `/startupz` passes when there is no `start_problem`.
@@ -108,33 +103,39 @@ impl Admin {
     pub(crate) async fn serve_read_only<S: Observed>(
         self,
         source: Arc<S>,
-        token: Option<Token>,
+        guard: Guard,
         start_problem: fn(&S) -> Option<String>,
     ) -> io::Result<()> {
-        let started =
-            async move |State(source): State<Arc<S>>| verdict(start_problem(&source).map_or(Ok(()), Err));
-        let started = Route::get("/startupz", started, "200 if the application beside it may start");
-        let nodes = Route::get("/nodes", status::<S>, "the status, because `carillon status` asks there");
-        self.serve_routes(Route::router([nodes]), Route::router([started]), source, token).await
+        self.serve_routes(of_sidecar(start_problem), source, guard).await
     }
 
     async fn serve_routes<S: Observed>(
         self,
-        closed: Router<Arc<S>>,
-        open: Router<Arc<S>>,
+        routes: impl Iterator<Item = Route<S>>,
         source: Arc<S>,
-        token: Option<Token>,
+        guard: Guard,
     ) -> io::Result<()> {
-        let has_token = token.is_some();
-        let closed = closed
-            .merge(Route::router(reports()))
-            .layer(middleware::from_fn_with_state(token.map(Arc::new), access::check))
-            .layer(middleware::from_fn_with_state(has_token, browsers::check));
-        let open = open.merge(Route::router(probes()));
+        let all = Route::router(routes)
+            .route_layer(middleware::from_fn_with_state(Arc::new(guard), access::check))
+            .layer(middleware::map_response(one_request));
         let connections = Connections::new(self.listener, open_files::operators_max());
-        let all = closed.merge(open).layer(middleware::map_response(one_request));
         axum::serve(connections, all.with_state(source).into_make_service_with_connect_info::<Caller>()).await
     }
+}
+
+/// The routes of a node, except those of its console.
+fn of_node<S: Source>() -> impl Iterator<Item = Route<S>> {
+    probes().into_iter().chain(reports()).chain(node_routes()).chain(data::routes())
+}
+
+#[cfg(any(feature = "service", test))]
+fn of_sidecar<S: Observed>(start_problem: fn(&S) -> Option<String>) -> impl Iterator<Item = Route<S>> {
+    let started =
+        async move |State(source): State<Arc<S>>| verdict(start_problem(&source).map_or(Ok(()), Err));
+    probes().into_iter().chain(reports()).chain([
+        Route::get("/startupz", started, "200 if the application beside it may start"),
+        Route::get("/nodes", status::<S>, "the status, because `carillon status` asks there"),
+    ])
 }
 
 fn probes<S: Observed>() -> [Route<S>; 2] {
@@ -151,7 +152,7 @@ fn reports<S: Observed>() -> [Route<S>; 2] {
             status::<S>,
             "[verdict](#health-as-json), condition, view, lease, role and keys of this node",
         ),
-        Route::get(METRICS, scrape::<S>, "the metrics, for Prometheus"),
+        Route::get("/metrics", scrape::<S>, "the metrics, for Prometheus"),
     ]
 }
 
@@ -176,11 +177,18 @@ fn node_routes<S: Source>() -> [Route<S>; 5] {
 /// The routes of a node, as a table for the manual.
 #[cfg(test)]
 pub(crate) fn routes_table<S: Source>() -> String {
-    let routes = probes::<S>().into_iter().chain(reports()).chain(node_routes()).chain(data::routes());
-    let rows: Vec<_> = routes
-        .map(|Route { method, path, about, .. }| format!("| `{method} {path}` | {about} |\n"))
-        .collect();
-    format!("| route | meaning |\n|---|---|\n{}", rows.concat())
+    let row = |Route { method, path, about, .. }: Route<S>| {
+        let callers = access::Access::of(path).map(|access| format!("{access:?}").to_lowercase());
+        format!("| `{method} {path}` | {} | {about} |\n", callers.unwrap_or_default())
+    };
+    format!("| route | for | meaning |\n|---|---|---|\n{}", of_node().map(row).collect::<String>())
+}
+
+/// The paths of all routes, and those in the table of callers.
+#[cfg(test)]
+pub(crate) fn served_and_guarded_paths<S: Source>() -> [std::collections::BTreeSet<&'static str>; 2] {
+    let routes = of_node::<S>().chain(console::routes()).chain(of_sidecar(|_| None));
+    [routes.map(|route| route.path).collect(), access::ROUTES.map(|(path, _)| path).into()]
 }
 
 async fn readyz<S: Observed>(State(source): State<Arc<S>>) -> impl IntoResponse {

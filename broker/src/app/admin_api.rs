@@ -151,6 +151,12 @@ impl Source for AdminApi {
 #[cfg(test)]
 mod tests {
     #[test]
+    fn each_route_has_an_entry_in_the_table_of_callers() {
+        let [served, guarded] = crate::admin::served_and_guarded_paths::<super::AdminApi>();
+        assert_eq!(served, guarded, "say in admin/access.rs who may call a new route");
+    }
+
+    #[test]
     fn what_is_written_about_routes_matches_the_admin_port() {
         let table = crate::admin::routes_table::<super::AdminApi>();
         carillon_pages::assert_section_is("docs/REFERENCE.md", "routes", &table);

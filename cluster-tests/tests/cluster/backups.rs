@@ -185,25 +185,6 @@ fn a_failed_backup_leaves_the_earlier_file() {
     assert_eq!((fs::read(&path).unwrap(), fs::read_dir(folder.path()).unwrap().count()), (before, 2));
 }
 
-#[test]
-fn without_a_token_other_users_of_the_machine_get_no_data() {
-    use std::os::unix::process::CommandExt as _;
-    let node = Server::carillon(&[]);
-    for (request, status) in
-        [("GET /status", "200"), ("POST /backup", "403"), ("POST /restore", "403"), ("POST /rescue", "403")]
-    {
-        let script = format!(
-            "exec 3<>/dev/tcp/{}/{}; printf '{request} HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n' >&3; head -1 <&3",
-            node.admin.ip(),
-            node.admin.port()
-        );
-        let Ok(answer) = std::process::Command::new("bash").args(["-c", &script]).uid(65533).output() else {
-            return carillon_cluster_tests::not_checked("other-user", "a process of another user needs root");
-        };
-        assert!(String::from_utf8_lossy(&answer.stdout).contains(status), "{request}: {answer:?}");
-    }
-}
-
 /// Clients change a hundred keys together all the time. The backup has one moment of them, and delays no message.
 fn back_up_under_load(megabytes: u32, delay_ms_max: u64) {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));

@@ -41,10 +41,7 @@ pub(crate) fn add_python(stage: &Stage, pod: &Pod, options: &str) -> Program {
         .args(["--net", "--target", &pod.pid().to_string()])
         .args(["cluster-tests/compat/.venv/bin/python", "cluster-tests/tests/kube/unchanged.py"].map(ours))
         .env("LOCALDOMAIN", format!("{}.svc.cluster.local", stage.kube.name))
-        .env(
-            "REDIS_URL",
-            format!("redis://carillon-app:{}@carillon-local:6379{options}", stage.secret("app-password")),
-        );
+        .env("REDIS_URL", format!("redis://:{}@carillon-local:6379{options}", stage.secret("app-password")));
     Program::start(&mut command)
 }
 
@@ -59,7 +56,20 @@ pub(crate) fn sidecars_on(stage: &Stage, host: &str) -> Vec<Pod> {
 }
 
 pub(crate) fn status_of(sidecar: &Pod) -> Value {
-    serde_json::from_str(&http::get(sidecar.addr(9379), "/status").expect("it answers").1).expect("JSON")
+    assert_eq!(
+        http::get(sidecar.addr(9379), "/status").expect("it answers").0,
+        403,
+        "from outside of the pod"
+    );
+    let mut kubectl = std::process::Command::new("kubectl");
+    kubectl.args([
+        "exec",
+        "--namespace",
+        crate::namespace::text(&sidecar.0["metadata"]["namespace"]),
+        sidecar.name(),
+    ]);
+    let status = crate::program::run(kubectl.args(["--", "sh", "-c", "carillon status --json; true"]), "");
+    serde_json::from_str(&status.expect("it answers")).expect("JSON")
 }
 
 fn doctor(stage: &Stage, args: &str) -> String {

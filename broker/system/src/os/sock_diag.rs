@@ -96,11 +96,14 @@ impl SockDiag {
     }
 }
 
-/// Whether the client of a connection is a process of this machine, of root or of this process's user. Only Linux reports the user;
-/// elsewhere, any client on loopback counts.
+/// Whether the system reports the user at the other end of a connection. Only Linux does.
+pub const TELLS_USERS: bool = super::REPORTS_SILENT_HOSTS;
+
+/// Whether the client of a connection is a process of this machine, of root or of this process's user. Unless the system
+/// [tells that](TELLS_USERS), any client on loopback counts.
 pub fn is_own_user(local: SocketAddr, client: SocketAddr) -> bool {
     let [local, client] = [local, client].map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()));
-    if !super::REPORTS_SILENT_HOSTS {
+    if !TELLS_USERS {
         return client.ip().is_loopback();
     }
     let owner = || {

@@ -22,7 +22,7 @@
     {{- end }}
     - name: CARILLON_ADMIN_ADDR
       value: "{{ .Values.admin.listen }}:{{ .Values.admin.port }}"
-    - name: CARILLON_ADMIN_ALLOW_ANONYMOUS
+    - name: CARILLON_METRICS_ALLOW_ANONYMOUS
       value: "true"
     - name: CARILLON_LOG_FORMAT
       value: {{ .Values.logFormat }}

@@ -60,7 +60,7 @@ spec:
               value: "true"
             - name: CARILLON_ADMIN_ADDR
               value: "[::]:9379"
-            - name: CARILLON_ADMIN_ALLOW_ANONYMOUS
+            - name: CARILLON_METRICS_ALLOW_ANONYMOUS
               value: "true"
             - name: CARILLON_LOG_FORMAT
               value: json

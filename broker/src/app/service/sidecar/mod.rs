@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::servers::Servers;
 use crate::{
     admin::Admin,
-    app::{RunError, admin_port::admin_token, ports},
+    app::{RunError, admin_port, ports},
 };
 
 /// Open files besides those of clients: listeners, the runtime, operators, and attempts to connect.
@@ -35,7 +35,7 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
     let (files, hangup) = (Servers::files(settings), signal(SignalKind::hangup())?);
     let servers = Servers::read(settings).map_err(RunError::Sidecar)?;
     let sidecar = Sidecar::new(servers.sidecar_settings(settings));
-    let token = admin_token(settings)?;
+    let guard = admin_port::guard(settings)?;
     let stopped = stopped(&sidecar)?;
     let door = Door { sidecar: Arc::clone(&sidecar), clients_max: clients_max(settings) };
     let plain = settings.client_addr.clone();
@@ -53,11 +53,11 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
     if settings.for_host.is_none()
         && let Some(addr) = settings.client_addr.iter().find(|addr| !addr.ip().to_canonical().is_loopback())
     {
-        tracing::warn!(%addr, "listening beyond loopback: only a password at the nodes protects them, and the Redis of --keys-at");
+        tracing::warn!(%addr, "listening beyond loopback: only a password at the nodes protects them");
     }
     super::tell_systemd(sd_notify::NotifyState::Ready);
     let start_problem = |sidecar: &Sidecar| sidecar.health().start_problem().map(ToString::to_string);
-    let observed = async { Some(admin?.serve_read_only(Arc::clone(&sidecar), token, start_problem).await) };
+    let observed = async { Some(admin?.serve_read_only(Arc::clone(&sidecar), guard, start_problem).await) };
     tokio::select! {
         served = listeners.pass_to(&door, stopped) => Ok(served?),
         Some(served) = observed => Ok(served?),

@@ -24,7 +24,7 @@ spec:
             # For probes and metrics. The port is read-only. The address stands for IPv4 and IPv6.
             - name: CARILLON_ADMIN_ADDR
               value: "[::]:9379"
-            - name: CARILLON_ADMIN_ALLOW_ANONYMOUS
+            - name: CARILLON_METRICS_ALLOW_ANONYMOUS
               value: "true"
             - name: CARILLON_LOG_FORMAT
               value: json
