@@ -15,6 +15,9 @@ pub const MOVE_TIME_MAX: Duration = Duration::from_millis(1500);
 /// The user for applications, which the settings of the nodes provide.
 pub const APP_USER: &[u8] = b"carillon-app";
 
+/// Its rights. Libraries check a server with INFO and ROLE, and SCAN shows as much as KEYS.
+pub const APP_RULES: &str = "~* &* +@all -@dangerous +info +role +keys";
+
 /// The error for a repeated command whose reply the cluster does not have. A library may send the command again after a disconnect.
 pub const UNKNOWN_OUTCOME: &str =
     "ERR the node failed before it replied; the command may or may not have run";

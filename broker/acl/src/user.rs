@@ -156,7 +156,13 @@ impl User {
     pub fn describe(&self) -> Vec<u8> {
         let mut words: Vec<Vec<u8>> = self.flags().iter().map(|flag| flag.as_bytes().to_vec()).collect();
         words.extend(self.passwords.iter().map(|hash| format!("#{hash}").into_bytes()));
-        words.push(self.selectors[0].describe());
+        words.push(self.describe_rights());
+        words.join(&b' ')
+    }
+
+    /// The part of these rules that is about commands, keys and channels.
+    pub fn describe_rights(&self) -> Vec<u8> {
+        let mut words = vec![self.selectors[0].describe()];
         let more = self.more_selectors().iter();
         words.extend(more.map(|selector| [b"(", &*selector.describe(), b")"].concat()));
         words.join(&b' ')

@@ -4,13 +4,10 @@ use std::io;
 
 use carillon_acl::{APP, DEFAULT, Known, User, UserTable, Users};
 use carillon_config::Settings;
-use carillon_proto::text;
+use carillon_proto::{session::APP_RULES, text};
 use carillon_system::Contents;
 
 use super::users::AccessError;
-
-/// The rights of the user for applications. Libraries check a server with INFO and ROLE, and SCAN shows as much as KEYS.
-const APP_RULES: &str = "on ~* &* +@all -@dangerous +info +role +keys";
 
 /// The users of the settings. A stored user with the same name replaces each.
 #[derive(Clone, Debug)]
@@ -54,7 +51,7 @@ fn app_user(settings: &Settings) -> Result<Option<User>, AccessError> {
     let previous =
         previous_passwords("--previous-app-password-file", settings.previous_app_password_file.as_ref())?;
     let mut app = User::new(APP);
-    for rule in APP_RULES.split(' ') {
+    for rule in APP_RULES.split(' ').chain(["on"]) {
         app.apply(rule.as_bytes(), Known::Table).expect("the rules are constant and valid");
     }
     Ok(Some(with_passwords(app, &[current, previous].concat())))

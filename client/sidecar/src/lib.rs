@@ -78,6 +78,8 @@ pub struct SidecarSettings {
     pub network: Network,
     /// The same for the Redis and its Sentinels.
     pub keys_network: Network,
+    /// That has a certificate which only serves to log in there.
+    pub has_keys_certificate: bool,
     /// How long a client waits for a node.
     pub patience: Duration,
     /// Limit for an argument of a request, in bytes.
@@ -97,10 +99,10 @@ impl SidecarSettings {
     }
 }
 
-/// The server of `--keys-at` is a node or a sidecar.
+/// A mistake in `--keys-at` with which the sidecar must not run.
 #[derive(Debug, thiserror::Error)]
 #[error("--keys-at {0}")]
-pub struct KeysAtCarillon(String);
+pub struct WrongKeysAt(String);
 
 /// What the connections of a sidecar share.
 #[derive(Debug)]
@@ -178,11 +180,16 @@ impl Sidecar {
     }
 
     /// Checks the servers, and keeps [`health`](Self::health) up to date. Clients reach the Redis only while this runs.
-    pub async fn watch(&self) -> KeysAtCarillon {
+    pub async fn watch(&self) -> WrongKeysAt {
+        let has_login = self.redis.as_ref().is_some_and(|redis| redis.has_own_login())
+            || self.settings.has_keys_certificate;
         let of_redis = async { Some(redis::watch(self.redis.as_ref()?, &self.clients).await) };
         tokio::select! {
             Some(error) = of_redis => error,
-            never = self.survey.repeat(&self.nodes, &self.stats.unreachable) => never,
+            node = self.survey.repeat(&self.nodes, &self.stats.unreachable, has_login) => WrongKeysAt(format!(
+                "has a login for the Redis, but the node {node} has no password, so everybody who reaches this sidecar could use that login; \
+                 start the nodes with --password-file and --app-password-file, and give your application the second password"
+            )),
             never = self.reports.repeat(self) => never,
             never = silent_pods::watch(&self.clients) => never,
             never = self.nodes.watch() => never,

@@ -122,14 +122,14 @@ pub(crate) fn tell_leaving(shard: &Shard, connection: &Connection) {
     });
 }
 
-/// Names the channels to which the user may publish. The node does not see the transactions that a relay sends to a Redis.
+/// Names the channels to which the user may publish, the user, and its rules. The node does not see what a relay sends to a Redis.
 pub(crate) fn tell_rights(shard: &Shard, connection: &Connection, user: &User) {
     if !connection.relay.get().is_some_and(|relay| relay.wants_rights) {
         return;
     }
     let commands = [&b"publish"[..], b"spublish"].map(command::find);
     notify(shard, connection, |push| {
-        push.push(1 + 2 * commands.len());
+        push.push(3 + 2 * commands.len());
         push.bulk("carillon-rights");
         for spec in commands.into_iter().flatten() {
             // The check of any channel shows whether the user lacks the command itself.
@@ -139,6 +139,8 @@ pub(crate) fn tell_rights(shard: &Shard, connection: &Connection, user: &User) {
             push.array(patterns.len());
             patterns.iter().for_each(|pattern| push.bulk(pattern));
         }
+        push.bulk(&user.name);
+        push.bulk(if user.is_unrestricted() { Vec::new() } else { user.describe_rights() });
     });
 }
 

@@ -3,10 +3,11 @@
 use std::{collections::VecDeque, io, sync::Arc, task::Poll, time::Duration};
 
 use carillon_proto::{incident::Incident, resp::Protocol};
-use carillon_session::{Setup, encode, shown};
+use carillon_session::{Buffer, Setup, encode, shown};
 use tokio::time::Instant;
 
 use super::{
+    account::Account,
     outage::{Outage, PAUSE},
     redis_link::RedisLink,
     requests::encoded,
@@ -16,7 +17,7 @@ use super::{
 use crate::{
     CloseReason,
     attempt::{Failure, rejects_connection},
-    redis::{Condition, HANDSHAKE_TIME, IS_CLUSTER, Redis, rejected_client, rejected_login},
+    redis::{Condition, HANDSHAKE_TIME, IS_CLUSTER, LoginOwner, Redis, rejected_client, rejected_login},
 };
 
 /// The Redis does not see a client's pub/sub, and its setting `timeout` would close the connection as idle.
@@ -33,6 +34,9 @@ pub(super) struct Keys {
     needs_setup: bool,
     /// The sidecar's own commands without a reply.
     setup: VecDeque<Step>,
+    account: Account,
+    /// The rules of the client's user at the last setup.
+    rules: Option<Vec<u8>>,
     /// Since when commands wait without a word from the Redis.
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
@@ -57,8 +61,12 @@ enum Stage {
 
 #[derive(Clone, Copy)]
 enum Step {
-    /// The login of the sidecar, or that of the client. It must succeed.
-    Login,
+    Login {
+        owner: LoginOwner,
+        is_required: bool,
+    },
+    /// A command of the [`Account`].
+    Account,
     Required,
     Optional,
 }
@@ -185,7 +193,7 @@ impl Keys {
         let stage = if is_rejected {
             // A library answers a close by sending its commands again, for ever.
             note_rejection(turn);
-            Stage::Failing(rejected_client(&turn.session.identity, error), turn.now + PAUSE)
+            Stage::Failing(rejected_client(sockets::user_name(turn), error), turn.now + PAUSE)
         } else {
             Stage::Retrying { failures, checks }
         };
@@ -197,9 +205,10 @@ impl Keys {
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let failures = if let Stage::Retrying { failures, .. } = self.stage { failures } else { 0 };
         self.needs_setup |= self.link.connect(redis, failures, turn)?;
-        let Some(link) = &mut self.link.open else { return Ok(()) };
+        // An error ends the link.
+        let Some(mut link) = self.link.open.take() else { return Ok(()) };
         let is_used = matches!(self.stage, Stage::Used);
-        if !turn.is_client_slow() && sockets::read(turn, link)? {
+        if !turn.is_client_slow() && sockets::read(turn, &mut link)? {
             self.waiting_since = None;
             while let Some(value) = link.frame()? {
                 // A replica answers ROLE with five values.
@@ -208,7 +217,7 @@ impl Keys {
                 {
                     return Err(io::Error::other(shown(value)));
                 }
-                let len = take(value, &mut self.setup, redis, turn)?;
+                let len = take(value, &mut self.setup, &mut self.account, redis, turn)?;
                 link.consume(len);
             }
         }
@@ -220,38 +229,73 @@ impl Keys {
             link.output.push(&encode(&["PING"]));
             self.setup.push_back(Step::Optional);
         }
-        let router = &mut *turn.io.router;
-        if router.waits_for(Place::Redis) || router.waits_for(Place::Either) {
-            if std::mem::take(&mut self.needs_setup) {
-                let mut send = |setup: Setup, if_required| {
-                    link.output.push(&setup.request);
-                    self.setup.push_back(if setup.is_required { if_required } else { Step::Optional });
-                };
-                let (identity, database) = (&turn.session.identity, router.database(redis));
-                redis.login(identity).into_iter().for_each(|login| send(login, Step::Login));
-                let has_hello = redis.hello_error() == Poll::Ready(None);
-                identity.after_login(database, has_hello).for_each(|setup| send(setup, Step::Required));
-                if !is_used {
-                    // A Redis accepts connections while it loads its data, a proxy without its server, and a former primary as a replica.
-                    send(Setup::new(&[b"PING"], false), Step::Optional);
-                    if redis.has_sentinels() {
-                        send(Setup::new(&[b"ROLE"], false), Step::Optional);
-                    }
-                }
+        let is_waiting = turn.io.router.waits_for(Place::Redis) || turn.io.router.waits_for(Place::Either);
+        if is_waiting && self.prepare(redis, &mut link.output, turn)? {
+            if turn.io.router.uses_redis() {
+                self.stage = Stage::Used;
             }
-            if self.setup.is_empty() {
-                if router.uses_redis() {
-                    self.stage = Stage::Used;
-                }
-                router.send_to_redis(&mut link.output);
-                if turn.is_last {
-                    // A blocking command must not take an element for a client that has left.
-                    link.finish();
-                }
+            turn.io.router.send_to_redis(&mut link.output);
+            if turn.is_last {
+                // A blocking command must not take an element for a client that has left.
+                link.finish();
             }
         }
         link.write(turn.io.context);
+        self.link.open = Some(link);
         Ok(())
+    }
+
+    /// Gives the link the client's identity and rights. Returns whether it is ready for the client's commands.
+    fn prepare(&mut self, redis: &Redis, to_redis: &mut Buffer, turn: &Turn<'_, '_>) -> io::Result<bool> {
+        let (router, identity) = (&*turn.io.router, &turn.session.identity);
+        let Some(user) = router.rights().map(|rights| rights.user(identity)) else { return Ok(false) };
+        if self.needs_setup || self.rules.as_deref() != user.rules {
+            if router.at_redis().awaited().is_some() || !self.setup.is_empty() {
+                return Ok(false);
+            }
+            if router.at_redis().is_in_transaction() {
+                // The Redis would only queue a login.
+                return Err(io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    "has a transaction from before a change of the user",
+                ));
+            }
+            (self.needs_setup, self.rules) = (false, user.rules.map(<[u8]>::to_vec));
+            self.send_setup(redis, to_redis, turn);
+        }
+        if self.setup.is_empty() {
+            let password = identity.login.as_ref().map(|(_, password)| &password[..]);
+            let commands = self.account.proceed(user, password, redis.has_accounts(), to_redis)?;
+            self.setup.extend(std::iter::repeat_n(Step::Account, commands));
+        }
+        Ok(self.setup.is_empty())
+    }
+
+    fn send_setup(&mut self, redis: &Redis, to_redis: &mut Buffer, turn: &Turn<'_, '_>) {
+        let (router, identity) = (&*turn.io.router, &turn.session.identity);
+        let mut send = |setup: Setup, step| {
+            to_redis.push(&setup.request);
+            self.setup.push_back(step);
+        };
+        if matches!(std::mem::take(&mut self.account), Account::Created) && !redis.has_own_login() {
+            // At a Redis without a password, no other login leaves that account.
+            send(Setup::new(&[b"AUTH", b"default", b""], false), Step::Optional);
+        }
+        if let Some((login, owner)) = redis.login(identity, router.is_checked()) {
+            let is_required = login.is_required;
+            send(login, Step::Login { owner, is_required });
+        }
+        for setup in identity.after_login(router.database(redis), redis.hello_error() == Poll::Ready(None)) {
+            let step = if setup.is_required { Step::Required } else { Step::Optional };
+            send(setup, step);
+        }
+        if !matches!(self.stage, Stage::Used) {
+            // A Redis accepts connections while it loads its data, a proxy without its server, and a former primary as a replica.
+            send(Setup::new(&[b"PING"], false), Step::Optional);
+            if redis.has_sentinels() {
+                send(Setup::new(&[b"ROLE"], false), Step::Optional);
+            }
+        }
     }
 
     pub(super) fn is_retrying(&self) -> bool {
@@ -271,6 +315,7 @@ fn note_rejection(turn: &Turn<'_, '_>) {
 fn take(
     value: &[u8],
     setup: &mut VecDeque<Step>,
+    account: &mut Account,
     redis: &Redis,
     turn: &mut Turn<'_, '_>,
 ) -> io::Result<usize> {
@@ -288,16 +333,21 @@ fn take(
     let is_error = value.starts_with(b"-");
     let is_wanted = router.waits_for(Place::Redis) || router.waits_for(Place::Either) && !is_outage(value);
     let done = match setup.pop_front() {
+        Some(Step::Account) => account.take(value).map(|()| Some(value.len()))?,
         // The client's commands get the same error, and its next login repeats the setup.
         Some(_) if value.starts_with(b"-NOAUTH") => {
             redis.note_client_without_login();
             Some(value.len())
         }
+        Some(Step::Login { owner, .. }) if !is_error => {
+            *account = Account::of(owner);
+            Some(value.len())
+        }
         // The next check finds this refusal, and gives all clients its error.
-        Some(Step::Login) if is_error && redis.has_own_login() => {
+        Some(Step::Login { owner: LoginOwner::Sidecar, .. }) => {
             return Err(io::Error::other(rejected_login(value)));
         }
-        Some(Step::Login) if is_error => {
+        Some(Step::Login { is_required: true, .. }) => {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, rejected_login(value)));
         }
         Some(Step::Required) if is_error => {

@@ -1,5 +1,6 @@
 //! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
 
+mod account;
 mod audience;
 mod commit;
 mod keys;

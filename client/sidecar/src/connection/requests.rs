@@ -12,7 +12,6 @@ use carillon_session::{CloseReason, Command, Kind, Session, Subscriptions, encod
 use tokio::time::Instant;
 
 use super::{
-    rights::denial,
     route::{Route, objection},
     router::{Place, Router},
     tap::Tap,
@@ -185,7 +184,7 @@ impl Requests {
             let name =
                 begun.get(1).filter(|_| spec.is_some_and(|spec| spec.publishes() || spec.changes_keys()));
             tracing::warn!(
-                command = begun.get(0).map(shown),
+                command = begun.get(0).and_then(command::name_in_redis),
                 name = name.map(shown),
                 bytes,
                 bytes_max,
@@ -272,7 +271,7 @@ impl Requests {
                     self.next = Some((command, route));
                     return false;
                 };
-                if let Some(error) = denial(rights, &command) {
+                if let Some(error) = rights.denial(&command) {
                     command = refused(encoded(&String::from_utf8_lossy(error)), true);
                 }
             }

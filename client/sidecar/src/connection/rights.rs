@@ -1,20 +1,55 @@
-//! Applies the nodes' rights to a PUBLISH in a transaction at the Redis. The node itself sees the message only after the commit.
+//! What the nodes say about the rights of a client, in the push `carillon-rights`.
 
 use carillon_hub::Glob;
-use carillon_proto::resp::Fields;
-use carillon_session::Command;
+use carillon_proto::{
+    resp::Fields,
+    session::{APP_RULES, APP_USER},
+};
+use carillon_session::{Command, Identity};
 
-/// The node's error for this PUBLISH or SPUBLISH. For each of them, `rights` has that error and the patterns of the allowed channels.
-pub(super) fn denial<'a>(rights: &'a [u8], command: &Command) -> Option<&'a [u8]> {
-    let (mut fields, channel) = (Fields(rights), command.args().nth(1)?);
-    let mut of_next_command = || {
-        let (error, count) = (fields.bulk()?, fields.aggregate()?);
-        let patterns: Vec<_> = (0..count).filter_map(|_| fields.bulk()).collect();
-        Some((error, patterns))
-    };
-    let of_publish = of_next_command()?;
-    let (error, patterns) = if command.is("PUBLISH") { of_publish } else { of_next_command()? };
-    // As a glob, `*` would not match the empty name.
-    let allows = |pattern: &[u8]| pattern == b"*" || Glob::new(pattern).matches(channel);
-    (!patterns.into_iter().any(allows)).then_some(error)
+/// The values of the push; none if the node has not sent it.
+#[derive(Debug, Default)]
+pub(super) struct Rights(pub(super) Vec<u8>);
+
+/// The user of a client at the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct NodeUser<'a> {
+    pub(super) name: &'a [u8],
+    /// Empty for a user that may do everything; `None` if they are unknown.
+    pub(super) rules: Option<&'a [u8]>,
+}
+
+impl Rights {
+    /// The node's error for a PUBLISH or SPUBLISH in a transaction at the Redis. The node itself sees the message only after the commit.
+    pub(super) fn denial(&self, command: &Command) -> Option<&[u8]> {
+        let (mut fields, channel) = (Fields(&self.0), command.args().nth(1)?);
+        let of_publish = of_next_command(&mut fields)?;
+        let (error, patterns) =
+            if command.is("PUBLISH") { of_publish } else { of_next_command(&mut fields)? };
+        // As a glob, `*` would not match the empty name.
+        let allows = |pattern: &[u8]| pattern == b"*" || Glob::new(pattern).matches(channel);
+        (!patterns.into_iter().any(allows)).then_some(error)
+    }
+
+    pub(super) fn user<'a>(&'a self, client: &'a Identity) -> NodeUser<'a> {
+        let mut fields = Fields(&self.0);
+        let told = of_next_command(&mut fields).and(of_next_command(&mut fields)).and(fields.bulk());
+        if let Some(name) = told {
+            return NodeUser { name, rules: fields.bulk() };
+        }
+        // A node that is not upgraded yet tells no rules. Those of the two users of its settings are known.
+        let name = client.login.as_ref().map_or(&b"default"[..], |(user, _)| user);
+        let rules = match name {
+            b"default" => Some(""),
+            APP_USER => Some(APP_RULES),
+            _ => None,
+        };
+        NodeUser { name, rules: rules.map(str::as_bytes) }
+    }
+}
+
+/// The error for a denied channel, and the patterns of the allowed ones.
+fn of_next_command<'a>(fields: &mut Fields<'a>) -> Option<(&'a [u8], Vec<&'a [u8]>)> {
+    let (error, count) = (fields.bulk()?, fields.aggregate()?);
+    Some((error, (0..count).filter_map(|_| fields.bulk()).collect()))
 }

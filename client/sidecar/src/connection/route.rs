@@ -80,6 +80,8 @@ pub(super) fn objection(
         {
             Some(MIXED)
         }
+        // Redis compares names only up to a zero byte, so the command could be a login that the sidecar has not seen.
+        _ if request.arg(0).contains(&0) => Some("ERR unknown command: its name contains a zero byte"),
         // Their replies would lead the client past the sidecar. Libraries know the first words from a single Redis.
         _ if request.is(0, "SENTINEL") => Some(
             "ERR unknown command 'sentinel': connect to the sidecar as to a single Redis, and name the Sentinels in --keys-at",

@@ -9,6 +9,7 @@ use carillon_session::{Buffer, Command, Dialogue, Event, Kind, Session};
 
 use super::{
     commit::{Commit, take_value},
+    rights::Rights,
     route::Route,
 };
 use crate::redis::Redis;
@@ -51,8 +52,8 @@ pub(super) struct Router {
     node_database: NodeDatabase,
     /// Whether the nodes ask for a password; `None` before one has answered.
     needs_login: Option<bool>,
-    /// The values of the last push `carillon-rights`: empty if the node has sent none, and `None` before one has restored the session.
-    rights: Option<Vec<u8>>,
+    /// `None` before a node has restored the session.
+    rights: Option<Rights>,
 }
 
 impl Router {
@@ -176,7 +177,7 @@ impl Router {
             Event::HiddenReply(count) => self.commit.count(count, output),
             Event::Arrived { needs_login } => self.needs_login = Some(needs_login),
             Event::Restored => _ = self.rights.get_or_insert_default(),
-            Event::Rights(rights) => self.rights = Some(rights),
+            Event::Rights(rights) => self.rights = Some(Rights(rights)),
             Event::NotSelected(error) => self.node_database = NodeDatabase::Rejected(error),
             Event::Reset => {
                 debug_assert!(
@@ -217,8 +218,13 @@ impl Router {
         &self.at_redis
     }
 
-    pub(super) fn rights(&self) -> Option<&[u8]> {
-        self.rights.as_deref()
+    pub(super) fn rights(&self) -> Option<&Rights> {
+        self.rights.as_ref()
+    }
+
+    /// Whether the nodes have asked the client for a password. Only then may it use the sidecar's login at the Redis.
+    pub(super) fn is_checked(&self) -> bool {
+        self.needs_login == Some(true)
     }
 
     /// The client's database at the Redis, unless it is the server's default.
@@ -345,7 +351,9 @@ impl Router {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.at_redis.held_bytes() + self.commit.held_bytes() + self.rights.as_ref().map_or(0, Vec::len)
+        self.at_redis.held_bytes()
+            + self.commit.held_bytes()
+            + self.rights.as_ref().map_or(0, |rights| rights.0.len())
     }
 }
 

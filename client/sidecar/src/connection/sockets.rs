@@ -132,6 +132,11 @@ pub(super) fn read(turn: &mut Turn<'_, '_>, link: &mut Link) -> io::Result<bool>
     Ok(read?.is_ready())
 }
 
+/// The client's user at the nodes, for an error.
+pub(super) fn user_name<'a>(turn: &'a Turn<'_, '_>) -> &'a [u8] {
+    turn.io.router.rights().map_or_default(|rights| rights.user(&turn.session.identity).name)
+}
+
 /// Starts or continues an attempt to connect.
 pub(super) fn poll_dial<T>(
     dial: &mut Option<Dial<T>>,

@@ -229,8 +229,10 @@ impl Tap {
             turn.io.sidecar.stats.redis_interruptions.add(1);
         }
         self.disconnect(self.failures.saturating_add(1));
-        if error.kind() == io::ErrorKind::PermissionDenied && !redis.has_own_login() {
-            self.stage = Stage::Rejected(rejected_client(&turn.session.identity, error));
+        if error.kind() == io::ErrorKind::PermissionDenied
+            && !(redis.has_own_login() && turn.io.router.is_checked())
+        {
+            self.stage = Stage::Rejected(rejected_client(sockets::user_name(turn), error));
         }
         redis.check_soon();
         turn.has_progress = true;
@@ -253,7 +255,8 @@ impl Tap {
         }
         match self.stage {
             Stage::Connecting => {
-                let login = redis.login(&turn.session.identity);
+                let login =
+                    redis.login(&turn.session.identity, turn.io.router.is_checked()).map(|(login, _)| login);
                 login.iter().for_each(|login| link.output.push(&login.request));
                 ask_for_bridge(&mut link);
                 self.stage = login.map_or(Stage::Asking { had_bridge: false }, |login| Stage::LoggingIn {

@@ -47,6 +47,7 @@ pub(crate) struct Survey {
 struct Sighting {
     node: NodeSocket,
     cluster: String,
+    needs_login: bool,
 }
 
 impl Survey {
@@ -65,8 +66,8 @@ impl Survey {
         lock(&self.of_addresses).clone()
     }
 
-    /// Greets every address now and then.
-    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count) -> ! {
+    /// Greets every address now and then. With `needs_password`, it ends if the first nodes that answer have none, and names one.
+    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count, needs_password: bool) -> Endpoint {
         let (mut known, mut rounds, mut was_alone) = (Finding::Nothing, 0_u32, false);
         let mut had_choice: Option<Instant> = None;
         loop {
@@ -75,6 +76,9 @@ impl Survey {
             let doubts_protocol = is_new || nodes.silence().is_some();
             let (living, mut failures) =
                 visit(nodes, addresses.into_iter().map(|one| one.endpoint), doubts_protocol).await;
+            if let Some(open) = living.iter().find(|one| needs_password && is_new && !one.needs_login) {
+                return open.node.endpoint.clone();
+            }
             failures.extend(unresolved.map(Failure::from));
             unreachable.set(if living.len() + failures.len() > 1 { failures.len() as u64 } else { 0 });
             let lone_node = match &living[..] {
@@ -142,7 +146,10 @@ async fn visit(
     for endpoint in endpoints {
         let (resolver, rescues) = (Arc::clone(&nodes.resolver), Arc::clone(&nodes.rescues));
         visits.spawn(async move {
-            let sighting = async { sight(greet(&*resolver, &rescues, endpoint.clone()).await?.link).await };
+            let sighting = async {
+                let greeted = greet(&*resolver, &rescues, endpoint.clone()).await?;
+                sight(greeted.link, greeted.needs_login).await
+            };
             match within(CONNECT_TIME_MAX, &endpoint, sighting).await.map_err(Failure::from) {
                 Err(failure) if doubts_protocol => Err(failure.or_wrong_protocol(&endpoint).await),
                 result => result,
@@ -156,10 +163,10 @@ async fn visit(
     (living, failures)
 }
 
-async fn sight(mut node: NodeSocket) -> Result<Sighting, ConnectError> {
+async fn sight(mut node: NodeSocket, needs_login: bool) -> Result<Sighting, ConnectError> {
     let reply = ask(&mut node.link, &node.endpoint, &encode(&["CARILLON", "CLUSTER"])).await?;
     match Fields(&reply).bulk() {
-        Some(id) => Ok(Sighting { node, cluster: shown(id) }),
+        Some(id) => Ok(Sighting { node, cluster: shown(id), needs_login }),
         None => Err(ConnectError::Refused { endpoint: node.endpoint, reply: shown(&reply) }),
     }
 }
@@ -177,7 +184,7 @@ async fn compare(nodes: &Nodes, mut living: Vec<Sighting>, known: &Finding) -> F
     }
     if living.iter().any(|one| one.cluster != living[0].cluster) {
         // All were open together. The nodes that answer again have served at that moment.
-        let again: JoinSet<_> = living.into_iter().map(|one| sight(one.node)).collect();
+        let again: JoinSet<_> = living.into_iter().map(|one| sight(one.node, one.needs_login)).collect();
         living = again.join_all().await.into_iter().flatten().collect();
     }
     // Some have answered before their successor did.

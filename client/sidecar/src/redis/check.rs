@@ -7,7 +7,7 @@ use carillon_client::{
     relay::{BRIDGE_CHANNEL, Link},
 };
 use carillon_proto::resp::Fields;
-use carillon_session::{Identity, Setup, encode, shown};
+use carillon_session::{Setup, encode, shown};
 
 use crate::{
     attempt::{CONNECT_TIME_MAX, Failure, ask, open, rejects_connection, within},
@@ -47,6 +47,8 @@ pub(super) struct Traits {
     /// The server's error for HELLO 3.
     pub(super) hello_error: Option<Vec<u8>>,
     pub(super) has_pubsub: bool,
+    /// It knows the command ACL.
+    pub(super) has_accounts: bool,
     pub(super) is_replica: bool,
 }
 
@@ -107,6 +109,9 @@ impl Check<'_> {
             }
         }
         if known.is_none() {
+            let acl = self.try_command(&mut link, &["ACL"]).await?;
+            traits.has_accounts =
+                acl.is_some_and(|reply| !is_lacking(&reply) || reply.starts_with(b"-ERR wrong number"));
             traits.hello_error = self.hello_error(&mut link).await?;
             // The Redis may have room for only one more connection.
             link.close().await;
@@ -181,17 +186,22 @@ impl Check<'_> {
     }
 }
 
-/// The text for an error of AUTH. A server that does not know that command repeats its arguments.
+/// The text for an error of AUTH.
 pub(crate) fn rejected_login(reply: &[u8]) -> String {
-    let own_words = reply.split(|byte| b"'`\"".contains(byte)).next().unwrap_or_default();
-    format!("rejects the login ({}); correct the user or the password", shown(own_words))
+    format!("rejects the login ({}); correct the user or the password", own_words(reply))
+}
+
+/// The start of an error. A server that does not know a command repeats its arguments, which can have a password.
+pub(crate) fn own_words(reply: &[u8]) -> String {
+    shown(reply.split(|byte| b"'`\"".contains(byte)).next().unwrap_or_default())
 }
 
 /// The error for the commands of a client whose own login or database the Redis has rejected.
-pub(crate) fn rejected_client(client: &Identity, error: &io::Error) -> Vec<u8> {
-    let user = shown(client.login.as_ref().map_or(b"default", |(user, _)| user));
+pub(crate) fn rejected_client(user: &[u8], error: &io::Error) -> Vec<u8> {
+    let user = shown(user);
     encoded(&format!(
-        "NOPERM for the user '{user}', the Redis of --keys-at {error}. Create that user there, or give the sidecar a login of its own"
+        "NOPERM for the user '{user}', the Redis of --keys-at {error}. Give that user an account of its own there, with the same password, \
+         or give the sidecar a login that may run ACL SETUSER"
     ))
 }
 

@@ -33,7 +33,7 @@ use crate::{
 
 pub use self::address::{KeysAt, Logins};
 pub(crate) use self::{
-    check::{IS_CLUSTER, is_lacking, rejected_client, rejected_login},
+    check::{IS_CLUSTER, is_lacking, own_words, rejected_client, rejected_login},
     watch::watch,
 };
 
@@ -61,6 +61,14 @@ impl Condition {
     pub(crate) fn endpoint(self) -> Option<Endpoint> {
         if let Self::Answers(endpoint) = self { Some(endpoint) } else { None }
     }
+}
+
+/// Whose password a login has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LoginOwner {
+    Sidecar,
+    ClientAsDefault,
+    ClientByName,
 }
 
 #[derive(Debug)]
@@ -149,6 +157,10 @@ impl Redis {
         lock(&self.state).traits.as_ref().is_none_or(|traits| traits.has_pubsub)
     }
 
+    pub(crate) fn has_accounts(&self) -> bool {
+        lock(&self.state).traits.as_ref().is_none_or(|traits| traits.has_accounts)
+    }
+
     /// The server's error for HELLO 3, once the first check has ended or is late.
     pub(crate) fn hello_error(&self) -> Poll<Option<Vec<u8>>> {
         match &*lock(&self.state) {
@@ -181,19 +193,22 @@ impl Redis {
         })
     }
 
-    /// The sidecar's login, otherwise the client's own. A Redis without a password rejects the two users that the settings of the nodes
-    /// provide, and then serves them as it serves anybody. Any other user may have fewer rights than its default user.
-    pub(crate) fn login(&self, client: &Identity) -> Option<Setup> {
+    /// The sidecar's login if the nodes have checked the client's password, otherwise the client's own.
+    ///
+    /// A Redis without a password rejects the two users that the settings of the nodes provide, and then serves them as it serves anybody.
+    /// Any other user may have fewer rights there than its default user.
+    pub(crate) fn login(&self, client: &Identity, is_checked: bool) -> Option<(Setup, LoginOwner)> {
         let mut state = lock(&self.state);
-        if let Some(own) = &state.logins.redis {
-            return Some(own_login(own));
+        if let Some(own) = state.logins.redis.as_ref().filter(|_| is_checked) {
+            return Some((own_login(own), LoginOwner::Sidecar));
         }
         let (user, password) = client.login.as_ref()?;
         if state.traits.as_ref().is_some_and(|traits| traits.needs_login) {
             state.borrowed = Some(client.clone());
             self.check_soon();
         }
-        Some(auth(user, password, user != b"default" && user != APP_USER))
+        let owner = if user == b"default" { LoginOwner::ClientAsDefault } else { LoginOwner::ClientByName };
+        Some((auth(user, password, user != b"default" && user != APP_USER), owner))
     }
 
     pub(crate) fn note_client_without_login(&self) {
@@ -235,7 +250,7 @@ impl Redis {
             .map(own_login)
             .or(borrowed.map(|(user, password)| auth(user, password, false)));
         let is_doubted = |traits: &Traits| {
-            (!traits.has_pubsub || traits.hello_error.is_some())
+            (!traits.has_pubsub || !traits.has_accounts || traits.hello_error.is_some())
                 && state.passed_checks.is_multiple_of(CHECKS_PER_RETRY)
         };
         (
@@ -326,7 +341,7 @@ fn own_login(login: &Credentials) -> Setup {
     auth(login.username.as_deref().unwrap_or("default").as_bytes(), login.password.as_bytes(), true)
 }
 
-fn auth(user: &[u8], password: &[u8], is_required: bool) -> Setup {
+pub(crate) fn auth(user: &[u8], password: &[u8], is_required: bool) -> Setup {
     // Redis 5 has no users.
     let words: &[&[u8]] = if user == b"default" { &[b"AUTH", password] } else { &[b"AUTH", user, password] };
     Setup::new(words, is_required)

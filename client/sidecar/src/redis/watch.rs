@@ -11,7 +11,7 @@ use super::{
     check::{Check, Traits},
     sentinels::Sentinels,
 };
-use crate::{KeysAtCarillon, attempt::Failure, clients::Clients};
+use crate::{WrongKeysAt, attempt::Failure, clients::Clients};
 
 /// The shortest time between two checks, and the interval while the Redis is silent. Clients make no attempts of their own meanwhile.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Returns only if the first check finds Carillon.
-pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> KeysAtCarillon {
+pub(crate) async fn watch(redis: &Arc<Redis>, clients: &Clients) -> WrongKeysAt {
     let checks = async {
         match &redis.address.location {
             Location::Server(endpoint) => watch_server(redis, endpoint, clients).await,
@@ -65,11 +65,11 @@ async fn watch_primary(redis: &Arc<Redis>, endpoints: &[Endpoint], name: &str, c
     }
 }
 
-async fn watch_server(redis: &Redis, endpoint: &Endpoint, clients: &Clients) -> KeysAtCarillon {
+async fn watch_server(redis: &Redis, endpoint: &Endpoint, clients: &Clients) -> WrongKeysAt {
     loop {
         match (check(redis, endpoint).await, redis.condition()) {
             (Err(failure @ Failure::Carillon(_)), Condition::Checking) => {
-                return KeysAtCarillon(failure.to_string());
+                return WrongKeysAt(failure.to_string());
             }
             (result, _) => redis.note(result, clients),
         }

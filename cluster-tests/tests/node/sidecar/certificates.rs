@@ -4,7 +4,9 @@ use std::{fs, process::Command};
 
 use carillon_cluster_tests::{Authority, Cable, Running, Server, Wire, run};
 
-use super::{beside, expect_close, logging, mistakes::expect_refusal, wait_for, wait_for_page};
+use super::{
+    beside, expect_close, guarded_node, logged_in, logging, mistakes::expect_refusal, wait_for, wait_for_page,
+};
 
 /// An authority with the certificate `own` for localhost.
 fn authority() -> Authority {
@@ -119,7 +121,7 @@ fn tls_on_only_one_side_is_a_refusal() {
 
 #[test]
 fn sentinels_with_tls_can_announce_an_ip_address() {
-    let (authority, node) = (authority(), Server::carillon(&[]));
+    let (authority, node) = (authority(), guarded_node());
     let (redis, [ca, cert, key]) = (redis_of(&authority, ""), files(&authority));
     let sentinel = redis_of(
         &authority,
@@ -142,7 +144,7 @@ fn sentinels_with_tls_can_announce_an_ip_address() {
         &key,
     ];
     let (_sidecar, addr, _) = logging(&flags, &[("CARILLON_KEYS_SENTINEL_PASSWORD", "watch")]);
-    assert_eq!(Wire::connect(addr).say("incr n"), "1");
+    assert_eq!(logged_in(addr).say("incr n"), "1");
 }
 
 /// Replaces the authority and all that it has signed, and restarts the servers with that.

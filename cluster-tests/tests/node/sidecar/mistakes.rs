@@ -4,7 +4,7 @@ use carillon_cluster_tests::{
     Cable, Cluster, ClusterSettings, NameServer, Server, Signal, Wire, free_addr, run,
 };
 
-use super::{ROOM, beside, logging, wait_for, wait_for_page, wait_for_readiness};
+use super::{ROOM, beside, guarded_node, logged_in, logging, wait_for, wait_for_page, wait_for_readiness};
 
 /// Readiness, status and the metric name the mistake.
 #[track_caller]
@@ -29,17 +29,17 @@ pub(super) fn expect_refusal(node: &Server, keys_at: &str, flags: &[&str], words
 
 #[track_caller]
 fn expect_only_pubsub(sidecar: &Server, channel: &str, words: &str) {
-    let mut client = Wire::connect(sidecar.addr);
+    let mut client = logged_in(sidecar.addr);
     assert!(client.say(&format!("hello 3;info;subscribe {channel}")).contains("loading:0"));
     let error = client.say("get k");
     assert!(error.contains(words) && !error.contains("hush"), "{error}");
-    Wire::connect(sidecar.addr).say(&format!("publish {channel} x"));
+    logged_in(sidecar.addr).say(&format!("publish {channel} x"));
     assert_eq!(client.hear(1), format!("message {channel} x"));
 }
 
 #[test]
 fn a_refusal_of_the_redis_stops_a_start_and_no_pubsub() {
-    let (node, redis) = (Server::carillon(&[]), Server::redis_with(&["--requirepass", "right"]));
+    let (node, redis) = (guarded_node(), Server::redis_with(&["--requirepass", "right"]));
     let without_auth = Server::redis_with(&["--rename-command", "AUTH", ""]);
     let sentinel =
         Server::redis_of_file(&format!("sentinel monitor shop 127.0.0.1 {} 1", redis.addr.port()), false);
@@ -94,7 +94,7 @@ fn a_password_that_no_client_has_is_reported() {
 
 #[test]
 fn a_changed_password_is_reported_until_its_file_follows() {
-    let (node, redis) = (Server::carillon(&[]), Server::redis());
+    let (node, redis) = (guarded_node(), Server::redis());
     let (mut admin, file) = (Wire::connect(redis.addr), tempfile::NamedTempFile::new().expect("a file"));
     admin.say("acl setuser app on >hush ~* &* +@all");
     std::fs::write(&file, "hush\r\n").expect("writes");
@@ -103,7 +103,7 @@ fn a_changed_password_is_reported_until_its_file_follows() {
         &format!("redis://app:@{}", redis.addr),
         &["--keys-password-file", file.path().to_str().expect("UTF-8")],
     );
-    let [mut old, mut new] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    let [mut old, mut new] = [(); 2].map(|()| logged_in(sidecar.addr));
     assert_eq!(old.say("acl whoami"), "app");
     admin.say("acl setuser app resetpass >next");
     assert!(new.say("incr n").contains("rejects the login"));

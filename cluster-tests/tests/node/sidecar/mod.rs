@@ -10,6 +10,7 @@ mod moves;
 mod node_streams;
 mod operation;
 mod outages;
+mod rights;
 mod sentinels;
 mod shared;
 mod transactions;
@@ -20,6 +21,21 @@ use carillon_cluster_tests::{PATIENCE, Running, Server, Wire, eventually, free_a
 
 /// A channel that only an adapter of Socket.IO has. Its subscribers do not need the Redis.
 const ROOM: &str = "io-request#/#";
+
+/// A node with a password. A sidecar with a login for its Redis needs one.
+fn guarded_node() -> Server {
+    let node = Server::carillon(&[]);
+    assert_eq!(Wire::connect(node.addr).say("config set requirepass nodes"), "OK");
+    node
+}
+
+/// A client with that password.
+#[track_caller]
+fn logged_in(addr: SocketAddr) -> Wire {
+    let mut wire = Wire::connect(addr);
+    assert_eq!(wire.say("auth default nodes"), "OK");
+    wire
+}
 
 /// A sidecar that has reached this node and this Redis.
 #[track_caller]

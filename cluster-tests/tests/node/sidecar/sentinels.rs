@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
 use carillon_proto::resp::Value;
 
-use super::{ROOM, beside, expect_close, mistakes::expect_refusal, wait_for_page};
+use super::{ROOM, beside, expect_close, guarded_node, logged_in, mistakes::expect_refusal, wait_for_page};
 
 /// Sentinels repeat an election that has failed, and pause for 30 s when their machine stalls.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(90);
@@ -41,21 +41,21 @@ fn sentinel_of(primary: &Server, password: &str) -> Server {
 /// Runs a command as a plain client does: it connects again when its connection ends. Any error is a failure.
 fn plainly(sidecar: &Server, request: &[&str]) -> Value {
     let reply =
-        eventually(FAILOVER_TIME_MAX, || Wire::connect(sidecar.addr).try_ask(request).ok()).expect("a reply");
+        eventually(FAILOVER_TIME_MAX, || logged_in(sidecar.addr).try_ask(request).ok()).expect("a reply");
     assert!(!matches!(reply, Value::Error(_)), "{request:?}: {reply:?}");
     reply
 }
 
 /// The primary is killed, hangs, or is replaced while it works, in turn.
 fn fail_over(count: i64) {
-    let (node, first) = (Server::carillon(&[]), Server::redis_of_file(SERVER, false));
+    let (node, first) = (guarded_node(), Server::redis_of_file(SERVER, false));
     let second =
         Server::redis_of_file(&format!("{SERVER}\nreplicaof 127.0.0.1 {}", first.addr.port()), false);
     let sentinels = [(); 3].map(|()| sentinel_of(&first, "watch"));
     let hosts = sentinels.each_ref().map(|sentinel| sentinel.addr.to_string()).join(",");
     let sidecar =
         beside(&node, &format!("redis+sentinel://:keys@{hosts}/shop/2?sentinel_password=watch"), &[]);
-    let [mut subscriber, mut publisher] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| logged_in(sidecar.addr));
     subscriber.say(&format!("subscribe {ROOM}"));
 
     let (mut primary, mut replica) = (first, second);
@@ -73,7 +73,7 @@ fn fail_over(count: i64) {
         };
         eventually(FAILOVER_TIME_MAX, || sentinels.iter().all(is_settled).then_some(()))
             .expect("the Sentinels agree");
-        let [mut user, mut waiting] = [(); 2].map(|()| Wire::connect(sidecar.addr));
+        let [mut user, mut waiting] = [(); 2].map(|()| logged_in(sidecar.addr));
         waiting.say("subscribe task");
         assert_eq!(user.say("incr n;wait 1 0"), format!("{};1", 2 * round - 1));
 
@@ -96,7 +96,7 @@ fn fail_over(count: i64) {
         // After a message from the Redis, the next failover would close the subscriber.
         let has_tap = || ask(&replica, "keys", &format!("pubsub numsub {ROOM}")) == format!("{ROOM} 1");
         eventually(FAILOVER_TIME_MAX, || has_tap().then_some(())).expect("the tap follows");
-        waiting = Wire::connect(sidecar.addr);
+        waiting = logged_in(sidecar.addr);
         waiting.say("subscribe task");
         assert_eq!(ask(&replica, "keys", "publish task after"), "1");
         assert_eq!(waiting.hear(1), "message task after");
@@ -125,7 +125,7 @@ fn plain_clients_follow_twenty_failovers() {
 
 #[test]
 fn the_primary_serves_while_sentinels_hang_or_are_gone() {
-    let (node, primary) = (Server::carillon(&[]), Server::redis_of_file(SERVER, false));
+    let (node, primary) = (guarded_node(), Server::redis_of_file(SERVER, false));
     let sentinels = [(); 2].map(|()| sentinel_of(&primary, "keys"));
     sentinels[0].signal(Signal::STOP);
     // The Sentinels have the password of the Redis.
@@ -137,7 +137,7 @@ fn the_primary_serves_while_sentinels_hang_or_are_gone() {
     expect_refusal(&node, &format!("redis+sentinel://{}/shop", sentinels[1].addr), &[], "sentinel_password");
     drop(sentinels);
     wait_for_page(sidecar.admin, "/status", 200, "answers, but no Sentinel names it");
-    assert_eq!(Wire::connect(sidecar.addr).say("incr n"), "1");
+    assert_eq!(logged_in(sidecar.addr).say("incr n"), "1");
 }
 
 /// A Sentinel that names this server, and hears of no other Sentinel.

@@ -73,6 +73,7 @@ impl Servers {
             node_streams: settings.node_streams.clone(),
             network: network(&self.tls),
             keys_network: network(&self.keys_tls),
+            has_keys_certificate: settings.keys_cert_file.is_some(),
             patience: Duration::from_secs(settings.patience_s),
             argument_bytes_max: settings.payload_bytes_max as usize,
             clients_bytes_max: clients_bytes_max(settings) as usize,
