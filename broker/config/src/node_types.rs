@@ -39,6 +39,9 @@ fn types() -> String {
             help.replace(&format!("`--{}`", other.name), &format!("`{}`", name(other)))
         });
         let default = match row.show(&Settings::default()) {
+            _ if matches!(row.name, "client-addr" | "admin-addr") => {
+                " Without it, there is no such port.".to_owned()
+            }
             default if default.is_empty() => String::new(),
             default => format!(" Default: `{default}`."),
         };

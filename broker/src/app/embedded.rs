@@ -120,7 +120,7 @@ impl Broker {
     ///
     /// Those of [`start`](Self::start), and its panics.
     pub async fn start_with(settings: Settings, log: Log) -> Result<Self, RunError> {
-        Prepared::new(settings, None, true, log).await.map(Self::run)
+        Self::start_with_ports(settings, true, log).await
     }
 
     /// Starts a node that opens no admin port, whatever [`admin_addr`](Settings::admin_addr) says. [`status`](Self::status) and
@@ -130,7 +130,17 @@ impl Broker {
     ///
     /// Those of [`start`](Self::start), and its panics.
     pub async fn start_without_admin_port(settings: Settings) -> Result<Self, RunError> {
-        Prepared::new(settings, None, false, Log::new(|_| {})).await.map(Self::run)
+        Self::start_with_ports(settings, false, Log::new(|_| {})).await
+    }
+
+    /// Both together, for our package for Node.js.
+    #[doc(hidden)]
+    pub async fn start_with_ports(
+        settings: Settings,
+        has_admin_port: bool,
+        log: Log,
+    ) -> Result<Self, RunError> {
+        Prepared::new(settings, None, has_admin_port, log).await.map(Self::run)
     }
 
     fn run(prepared: Prepared) -> Self {

@@ -14,8 +14,7 @@ import type { NodeRedisClient } from './node-redis.js';
 import { type Options, settingsOf } from './options.js';
 import type { BrokerSettings } from './settings.js';
 
-/** Other programs do not need the node, so it uses free ports of this machine. */
-const OWN_DEFAULTS: BrokerSettings = { clientAddr: '127.0.0.1:0', adminAddr: '127.0.0.1:0', logLevel: 'warn' };
+const OWN_DEFAULTS: BrokerSettings = { logLevel: 'warn' };
 /** An instance that was killed returns as a new node. */
 const EPHEMERAL_DEFAULTS: BrokerSettings = { ephemeral: true, deadAfterS: 30 };
 /** When most instances are killed together, the next ones begin anew: a counter would restart, and a lock would get a second holder. */
@@ -55,20 +54,19 @@ export interface BrokerStatus {
  *     const io = new Server({ adapter: createAdapter(carillon.pub, carillon.sub) });
  */
 export class Broker {
-  /** The address for clients of other programs, as `host:port`. Null if only TLS is allowed. */
-  readonly clientAddr: string | null;
-  /** The address of the admin port: metrics, status and probes. */
-  readonly adminAddr: string;
   /** Resolves when the node has ended. Rejects with the reason if an error ended it. */
   readonly ended: Promise<void>;
   readonly #node: NativeNode;
+  /** Undefined for a port that the program has not asked for. */
+  readonly #clientAddr: string | null | undefined;
+  readonly #adminAddr: string | undefined;
   /** Open clients without further addresses. */
   readonly #clients = new Set<IoredisClient | NodeRedisClient>();
 
-  private constructor(node: NativeNode, folder: string | undefined) {
+  private constructor(node: NativeNode, settings: BrokerSettings, folder: string | undefined) {
     this.#node = node;
-    this.clientAddr = node.clientAddr();
-    this.adminAddr = node.adminAddr();
+    this.#clientAddr = node.clientAddr() ?? (settings.tlsOnly ? null : undefined);
+    this.#adminAddr = settings.adminAddr === undefined ? undefined : node.adminAddr();
     this.ended = node.ended().then(
       () => removed(folder),
       async (error: unknown) => {
@@ -86,7 +84,8 @@ export class Broker {
   }
 
   /**
-   * Starts a node. Its addresses are bound when this returns; a member of a cluster accepts clients when it is `ready`.
+   * Starts a node. It listens only on the addresses in the settings, which are bound when this returns. A member of a cluster accepts
+   * clients when it is `ready`.
    *
    * Without `dataDir` the node uses a temporary folder until it ends, and is `ephemeral`. It then refuses changes of keys, unless
    * you set `ephemeral: true` yourself.
@@ -97,11 +96,23 @@ export class Broker {
     const ban = folder !== undefined && settings.ephemeral !== true ? KEYS_NEED_A_FOLDER : undefined;
     const all = { ...OWN_DEFAULTS, ...ephemeral, ...settings };
     try {
-      return new Broker(await native().start(nativeSettings(all), ban), folder);
+      return new Broker(await native().start(nativeSettings(all), ban), all, folder);
     } catch (error) {
       await removed(folder);
       throw error instanceof CarillonError ? error : failed(error);
     }
+  }
+
+  /** The address for clients of other programs, as `host:port`. Null if only TLS is allowed. Needs the setting `clientAddr`. */
+  get clientAddr(): string | null {
+    if (this.#clientAddr !== undefined) return this.#clientAddr;
+    throw notAskedFor("port for other programs; start it with clientAddr: '127.0.0.1:0' and a passwordFile");
+  }
+
+  /** The address of the admin port: metrics, status and probes. Needs the setting `adminAddr`. */
+  get adminAddr(): string {
+    if (this.#adminAddr !== undefined) return this.#adminAddr;
+    throw notAskedFor("admin port; start it with adminAddr: '127.0.0.1:0'");
   }
 
   /** Why the node does not accept clients now; null if it does. */
@@ -225,6 +236,10 @@ function nativeSettings(settings: BrokerSettings): NativeSetting[] {
     name: name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`),
     value: value instanceof Uint8Array ? Buffer.from(value) : typeof value === 'object' ? [...value] : String(value),
   }));
+}
+
+function notAskedFor(port: string): CarillonError {
+  return new CarillonError('INVALID', `this node has no ${port}`);
 }
 
 /** Converts an error of the node, which mentions settings by their flags. */

@@ -2,7 +2,7 @@
 
 /** The settings of a node in this process. They are those of the broker, in the spelling of JavaScript. */
 export interface BrokerSettings {
-  /** Addresses that clients connect to. Port 0 selects a free port. A node skips an IPv6 address in a list if the machine has no IPv6. Default: `127.0.0.1:6379,[::1]:6379`. */
+  /** Addresses that clients connect to. Port 0 selects a free port. A node skips an IPv6 address in a list if the machine has no IPv6. Without it, there is no such port. */
   clientAddr?: string | readonly string[];
   /** Unix socket for clients, in addition to the addresses. */
   clientUnix?: string;
@@ -136,11 +136,11 @@ export interface BrokerSettings {
   ephemeral?: boolean;
   /** Milliseconds over which a stopping node disconnects its clients, so that they do not all reconnect at once. Default: `2000`. */
   drainMs?: number | string;
-  /** Address of the admin port for operators: console, metrics, health, status. Port 0 selects a free port. Default: `127.0.0.1:9379`. */
+  /** Address of the admin port for operators: console, metrics, health, status. Port 0 selects a free port. Without it, there is no such port. */
   adminAddr?: string;
-  /** File with the token for operators (`Authorization: Bearer TOKEN`). `/livez` and `/readyz` need none. A node reloads the file when it changes. */
+  /** File with the token for operators (`Authorization: Bearer TOKEN`). `/livez` and `/readyz` need none. Without a token, only root and the node's own user are operators. A node reloads the file when it changes. */
   adminTokenFile?: string | Uint8Array;
-  /** Accept operators from other machines without a token. Default: `false`. */
+  /** Accept operators of other accounts and machines without a token. Default: `false`. */
   adminAllowAnonymous?: boolean;
   /** Serve `/metrics` without the token, so that Prometheus has none of its rights. Metrics contain no messages, keys, channels or users. Default: `false`. */
   metricsAllowAnonymous?: boolean;

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import dgram from 'node:dgram';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -22,7 +22,7 @@ import { createEmitter } from '../dist/emitter.js';
 import { Broker, connect } from '../dist/index.js';
 
 test('clients inside and outside of the process exchange messages', async (t) => {
-  const broker = await Broker.start({ shards: 2 });
+  const broker = await Broker.start({ shards: 2, clientAddr: '127.0.0.1:0' });
   t.after(() => broker.close());
   const inside = broker.client();
   const outside = connect(broker.clientAddr);
@@ -33,6 +33,29 @@ test('clients inside and outside of the process exchange messages', async (t) =>
   const heard = Promise.all([inside, outside].map(({ sub }) => once(sub, 'message')));
   assert.equal(await inside.pub.publish('news', 'hello'), 2);
   assert.deepEqual(await heard, [['news', 'hello'], ['news', 'hello']]);
+});
+
+/** The number of TCP ports on which this process listens. */
+function listeningPorts() {
+  const own = readdirSync('/proc/self/fd').filter((fd) => existsSync(`/proc/self/fd/${fd}`)).map((fd) => readlinkSync(`/proc/self/fd/${fd}`));
+  const sockets = ['tcp', 'tcp6'].filter((name) => existsSync(`/proc/self/net/${name}`)).flatMap((name) => readFileSync(`/proc/self/net/${name}`, 'utf8').split('\n'));
+  return sockets.map((line) => line.trim().split(/ +/)).filter((fields) => fields[3] === '0A' && own.includes(`socket:[${fields[9]}]`)).length;
+}
+
+test('a node listens only where the program has asked it to', { skip: process.platform !== 'linux' && 'it reads /proc' }, async () => {
+  const peerAddr = `127.0.0.1:${await freePort()}`;
+  const member = { peerAddr, peers: [peerAddr], clusterSecretFile: Buffer.from(randomBytes(32).toString('hex')) };
+  for (const settings of [{}, member, { clientAddr: '127.0.0.1:0' }, { adminAddr: '127.0.0.1:0' }]) {
+    const before = listeningPorts();
+    const broker = await Broker.start(settings);
+    await broker.ready();
+    assert.equal(await broker.client().pub.publish('news', 'hello'), 0);
+    const [asked, others] = [true, false].map((isAsked) => ['clientAddr', 'adminAddr'].filter((name) => name in settings === isAsked));
+    assert.equal(listeningPorts() - before, asked.length);
+    for (const name of asked) assert.match(broker[name], /^127.0.0.1:[1-9]/);
+    for (const name of others) assert.throws(() => broker[name], { code: 'INVALID', message: new RegExp(`start it with ${name}: `) });
+    await broker.close();
+  }
 });
 
 test('changes of keys need a dataDir, or ephemeral by name', async (t) => {
@@ -63,7 +86,7 @@ test('a message above the limit is rejected, also by the emitter, and closes nob
 
 test('the status of a member can be sent as JSON', async (t) => {
   const peerAddr = `127.0.0.1:${await freePort()}`;
-  const broker = await Broker.start({ peerAddr, peers: [peerAddr], clusterSecretFile: Buffer.from(randomBytes(32).toString('hex')) });
+  const broker = await Broker.start({ adminAddr: '127.0.0.1:0', peerAddr, peers: [peerAddr], clusterSecretFile: Buffer.from(randomBytes(32).toString('hex')) });
   t.after(() => broker.close());
   await broker.ready();
   const { incarnation } = JSON.parse(JSON.stringify(await broker.status()));
@@ -118,7 +141,7 @@ test('a slow reader receives all messages in order', async (t) => {
 });
 
 test('clients close with their broker, or move to another one', async (t) => {
-  const [broker, remote] = [await Broker.start(), await Broker.start()];
+  const [broker, remote] = [await Broker.start(), await Broker.start({ clientAddr: '127.0.0.1:0' })];
   t.after(() => remote.close());
   const [own, moving] = [broker.client(), broker.client({ others: remote.clientAddr })];
   t.after(() => moving.close());

@@ -46,7 +46,7 @@ const INSIDE = 'this client, with the broker in the process';
 
 /** Runs in a separate process, to measure its memory. */
 async function measureClient(name, port) {
-  const broker = name === INSIDE ? await BrokerInside.start({ logLevel: 'error' }) : undefined;
+  const broker = name === INSIDE ? await BrokerInside.start({ clientAddr: '127.0.0.1:0', logLevel: 'error' }) : undefined;
   const client = broker ? broker.client().sub : clients[name](port);
   if (name === 'node-redis') await client.connect();
   const delay = monitorEventLoopDelay({ resolution: 1 });

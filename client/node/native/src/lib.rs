@@ -43,7 +43,7 @@ pub struct Setting {
 #[napi]
 pub struct Node(Mutex<Option<Arc<Broker>>>);
 
-/// Starts a node. Its addresses are bound when this returns. With a `ban`, changes of keys get that error.
+/// Starts a node that listens only on the given addresses. They are bound when this returns. With a `ban`, changes of keys get that error.
 #[napi]
 pub async fn start(settings: Vec<Setting>, ban: Option<String>) -> Result<Node> {
     let mut sources = Sources::default();
@@ -57,9 +57,15 @@ pub async fn start(settings: Vec<Setting>, ban: Option<String>) -> Result<Node> 
             return Err(failed(format!("there is no setting --{name}")));
         }
     }
-    let settings = sources.load().map_err(failed)?.settings;
+    let configuration = sources.load().map_err(failed)?;
+    let [has_client_port, has_admin_port] =
+        ["client-addr", "admin-addr"].map(|name| configuration.is_given(name));
+    let mut settings = configuration.settings;
+    if !has_client_port {
+        settings.client_addr.clear();
+    }
     let log = logging::start(&settings.log_level);
-    let broker = Broker::start_with(settings, log).await.map_err(failed)?;
+    let broker = Broker::start_with_ports(settings, has_admin_port, log).await.map_err(failed)?;
     if let Some(reason) = ban {
         broker.ban_changes(reason);
     }
