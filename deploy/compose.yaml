@@ -1,6 +1,6 @@
 # Three nodes and two instances of the chat demo, each with a sidecar, on one machine, to try it:
 #
-#   openssl rand -hex 32 > deploy/cluster-secret
+#   mkdir -m 700 deploy/secrets && openssl rand -hex 32 > deploy/secrets/cluster-secret
 #   docker compose --file deploy/compose.yaml up --build
 #
 # Then open http://localhost:3000 and http://localhost:3001. It also works with podman-compose.
@@ -132,4 +132,5 @@ volumes:
 secrets:
   cluster-secret:
     # Use a file, not a variable: Compose cannot write a variable's secret into a read-only container.
-    file: cluster-secret
+    # The folder keeps other accounts out. The file stays readable, because the containers run as a user of their own.
+    file: secrets/cluster-secret

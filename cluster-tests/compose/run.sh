@@ -92,7 +92,8 @@ check_documented_services
 # --- the project, unchanged, with its own secret ---
 mkdir "$WORK/deploy"
 cp "$deploy/compose.yaml" "$WORK/deploy"
-openssl rand -hex 32 > "$WORK/deploy/cluster-secret"
+mkdir -m 700 "$WORK/deploy/secrets"
+openssl rand -hex 32 > "$WORK/deploy/secrets/cluster-secret"
 compose() { timeout 180 podman-compose --file "$WORK/deploy/compose.yaml" "$@"; }
 carillon() { podman exec "carillon_$1_1" /usr/local/bin/carillon "${@:2}"; }
 in_view() { [[ $(carillon "$1" nodes --json | grep -o '"in_view":true,"lag"' | wc -l) == "$2" ]]; } 2> /dev/null

@@ -1,7 +1,9 @@
 # Joins the Redis that the applications leave and Carillon, while they move. See docs/CONNECTING.md.
 #
-#   kubectl create secret generic carillon-bridge \
-#     --from-literal=from=redis://:PASSWORD@redis:6379 --from-literal=to=redis://:PASSWORD@carillon:6379
+#   kubectl create secret generic carillon-bridge --from-env-file=/dev/stdin <<END
+#   from=redis://:PASSWORD@redis:6379
+#   to=redis://:PASSWORD@carillon:6379
+#   END
 #
 # Two bridges run: one works, and the other takes over when it is gone.
 apiVersion: apps/v1

@@ -21,6 +21,7 @@ mod end_users;
 mod first_start;
 mod info;
 mod keys;
+mod leaks;
 mod lua;
 mod monitoring;
 mod openssl_files;

@@ -1,9 +1,9 @@
 //! `carillon backup`.
 
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     io::{self, BufReader, IsTerminal as _, Read as _},
-    os::fd::AsFd as _,
+    os::{fd::AsFd as _, unix::fs::PermissionsExt as _},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -90,6 +90,10 @@ fn download(admin: &AdminSettings, mut output: File) -> io::Result<BackupHead> {
         return Err(io::Error::other(
             "that is a terminal; redirect the output, and run 'kubectl exec' or 'docker exec' without -t",
         ));
+    }
+    if output.metadata()?.is_file() {
+        // The shell has created it with the mode of its umask.
+        output.set_permissions(Permissions::from_mode(0o600))?;
     }
     let admin = admin.clone();
     let copied = while_moving(move |progress| {

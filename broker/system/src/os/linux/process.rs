@@ -1,6 +1,6 @@
 //! What processes use, from `/proc`. Without it, each function returns `None`.
 
-use std::{fs, time::Duration};
+use std::{fs, os::unix::fs::FileExt as _, time::Duration};
 
 use rustix::param::page_size;
 
@@ -47,8 +47,20 @@ pub fn machine_cpu_time() -> Option<Duration> {
     stat.split_whitespace().skip(1).take(3).map(|ticks| ticks.parse().ok().map(time_of)).sum()
 }
 
+/// Erases the arguments after the first `kept` from the list of processes, which every account can read. Afterwards,
+/// [`std::env::args`] returns empty ones in their place.
+pub fn hide_arguments(kept: usize) -> Option<()> {
+    // `arg_start` and `arg_end` (proc(5), fields 48 and 49).
+    let (start, end) = two_fields(&fs::read_to_string("/proc/self/stat").ok()?, 48)?;
+    let start = start + std::env::args_os().take(kept).map(|arg| arg.len() as u64 + 1).sum::<u64>();
+    // The memory belongs to no value of the program, so the kernel can write it without unsafe code here.
+    let memory = fs::File::options().write(true).open("/proc/self/mem").ok()?;
+    memory.write_all_at(&vec![0; end.checked_sub(start)? as usize], start).ok()
+}
+
 fn cpu_time_of(process: &str) -> Option<CpuTime> {
-    let (user, system) = ticks(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)?;
+    // Ticks in user and system mode.
+    let (user, system) = two_fields(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?, 14)?;
     Some(CpuTime { user: time_of(user), system: time_of(system) })
 }
 
@@ -56,11 +68,11 @@ fn time_of(ticks: u64) -> Duration {
     Duration::from_secs(ticks) / TICKS_PER_S
 }
 
-/// Ticks in user and system mode, from the text of a `stat` file (proc(5), fields 14 and 15).
-fn ticks(stat: &str) -> Option<(u64, u64)> {
+/// The field with this number in the text of a `stat` file (proc(5)), and the next one.
+fn two_fields(stat: &str, number: usize) -> Option<(u64, u64)> {
     // The second field is a name in parentheses, which can contain any character.
     let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace().skip(11);
+    let mut fields = fields.split_whitespace().skip(number - 3);
     Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
@@ -78,6 +90,6 @@ mod tests {
     #[test]
     fn cpu_ticks_are_parsed_after_any_process_name() {
         let stat = "7 (a) b (c) S 1 1 1 0 -1 4194560 9 0 0 0 123 45 0 0 20 0 5 0 100 1000 200";
-        assert_eq!(ticks(stat), Some((123, 45)));
+        assert_eq!(two_fields(stat, 14), Some((123, 45)));
     }
 }

@@ -21,6 +21,12 @@ pub fn cpu_time() -> Option<CpuTime> {
     Some(CpuTime { user, system })
 }
 
+/// Does nothing: macOS has no safe way to change the arguments in the list of processes.
+#[cfg_attr(test, allow(dead_code, reason = "the tests of the binary check that of Linux"))]
+pub fn hide_arguments(_kept: usize) -> Option<()> {
+    None
+}
+
 /// The resident memory of this process.
 pub fn resident_bytes() -> Option<u64> {
     Some(process_usage(std::process::id())?.resident_bytes)
