@@ -272,7 +272,10 @@ fn denied_commands_are_logged_as_in_redis() {
         let answer = ask(&mut wire, "exec");
         (log(&mut operator), answer)
     });
-    assert_eq!(logs[1], logs[0]);
+    let [(mut of_redis, answer), ours] = logs;
+    // A name that no user has can be a password.
+    of_redis.iter_mut().for_each(|entry| *entry = entry.replace("nobody", "(unknown)"));
+    assert_eq!(ours, (of_redis, answer));
 }
 
 /// As in Redis: connections of removed users are closed, and those of subscribers that lost the permission

@@ -35,11 +35,12 @@ fn the_doctor_tells_a_program_from_a_person_who_mistypes() {
         "Clients cannot log in",
         "Clients lack the right",
         "Nodes have dropped",
-        r"Clients send commands that Carillon lacks: a.\u001b",
+        "Clients send commands that Carillon lacks: json.get.",
     ];
     expect(&node, &findings, || {
-        Wire::connect(sidecar.addr)
-            .say("auth app old;auth app old;auth app old;auth app secret;publish other x;a.\u{1b}");
+        Wire::connect(sidecar.addr).say(
+            "auth app old;auth app old;auth app old;auth app secret;publish other x;json.get a;a.\u{1b}",
+        );
         person.ask(&["publish", "news", &"x".repeat(2000)]);
     });
 }

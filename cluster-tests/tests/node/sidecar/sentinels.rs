@@ -190,7 +190,7 @@ fn a_stale_sentinel_behind_a_service_gets_no_write() {
 
 #[test]
 fn a_replica_is_recognised_without_the_right_to_info() {
-    let (node, primary) = (Server::carillon(&[]), Server::redis());
+    let (node, primary) = (guarded_node(), Server::redis());
     let replica = Server::redis_with(&["--replicaof", "127.0.0.1", &primary.addr.port().to_string()]);
     let sentinel = naming(&replica, 1);
     for (user, rule) in [("role", "-info"), ("hello", "-@dangerous")] {
