@@ -39,8 +39,10 @@ pub enum LineError {
     #[error("{0}")]
     Invisible(String),
     /// An invalid rule.
-    #[error("'{rule}': {error}")]
+    #[error("rule {number}, '{rule}': {error}")]
     Rule {
+        /// Its place after the user's name, from 1.
+        number: usize,
         /// The rule.
         rule: String,
         /// Its error.
@@ -72,10 +74,10 @@ fn parse_line(line: &[u8]) -> Result<User, LineError> {
         return Err(LineError::Name);
     }
     let mut user = User::new(name);
-    for rule in merge_selectors(words).map_err(|_| LineError::Parenthesis)? {
+    for (number, rule) in (1..).zip(merge_selectors(words).map_err(|_| LineError::Parenthesis)?) {
         user.apply(&rule, Known::Table)
             // The error must not contain a possible password.
-            .map_err(|error| LineError::Rule { rule: shown(&rule), error })?;
+            .map_err(|error| LineError::Rule { number, rule: shown(&rule), error })?;
     }
     Ok(user)
 }
@@ -84,7 +86,9 @@ fn parse_line(line: &[u8]) -> Result<User, LineError> {
 fn shown(rule: &[u8]) -> String {
     match rule {
         [sign @ (b'>' | b'<' | b'#' | b'!'), ..] => format!("{}(redacted)", char::from(*sign)),
-        _ => String::from_utf8_lossy(rule).into_owned(),
+        [b'+' | b'-' | b'~' | b'%' | b'&', ..] => String::from_utf8_lossy(rule).into_owned(),
+        // A password without its `>`, perhaps within a selector.
+        _ => "(redacted)".to_owned(),
     }
 }
 

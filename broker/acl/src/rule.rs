@@ -2,11 +2,11 @@
 
 use super::PasswordHash;
 
-/// How a rule is checked against the table of commands. Unknown commands and categories are always stored without effect, so that operators
-/// can copy the users of any Redis, with its modules.
+/// How a rule is checked against the table of commands. Rules that allow unknown commands or categories, or deny those of modules, are stored
+/// without effect, so that operators can copy the users of any Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// For rules from operators: a form that no Redis accepts is an error, such as `-select|0`.
+    /// For rules from operators: a form that no Redis accepts is an error, such as `-select|0` or `-flushal`.
     Table,
     /// For stored rules: such a rule has no effect. A version with another table has accepted it, and all must store the same.
     Any,

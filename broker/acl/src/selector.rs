@@ -139,6 +139,10 @@ impl Selector {
                 let is_set = self.set(name, *sign == b'+');
                 if known == Known::Table {
                     is_set?;
+                    // A misspelled denial would leave the user its rights.
+                    if *sign == b'-' && !is_known(name) && !is_of_module(name) {
+                        return Err(RuleError::UnknownName);
+                    }
                 }
                 self.note(name, *sign == b'+');
                 Ok(())
@@ -218,14 +222,7 @@ impl Selector {
 
     /// The rules with a name that is neither in the table nor known as a command of Redis.
     pub(super) fn unknown_rules(&self) -> impl Iterator<Item = &[u8]> {
-        let is_known = |name: &[u8]| {
-            let first = name.split(|byte| *byte == b'|').next().and_then(command::find);
-            name.strip_prefix(b"@").and_then(Categories::named).is_some()
-                || first.is_some_and(|spec| spec.subcommands.is_empty())
-                || command::find_full(name).is_some()
-                || command::is_absent(name)
-        };
-        self.rules.iter().map(|rule| &**rule).filter(move |rule| !is_known(&rule[1..]))
+        self.rules.iter().map(|rule| &**rule).filter(|rule| !is_known(&rule[1..]))
     }
 
     fn set_category(&mut self, category: Categories, is_allowed: bool) {
@@ -298,4 +295,20 @@ impl Selector {
         words.retain(|word| !word.is_empty());
         words.join(&b' ')
     }
+}
+
+/// Whether the table has a command or a category with this name, or Redis has such a command.
+fn is_known(name: &[u8]) -> bool {
+    let first = name.split(|byte| *byte == b'|').next().and_then(command::find);
+    name.strip_prefix(b"@").and_then(Categories::named).is_some()
+        || first.is_some_and(|spec| spec.subcommands.is_empty())
+        || command::find_full(name).is_some()
+        || command::is_absent(name)
+}
+
+/// Whether it is a command of a module, or a category of those that Redis 8 includes.
+fn is_of_module(name: &[u8]) -> bool {
+    const CATEGORIES: [&str; 8] =
+        ["@bloom", "@cms", "@cuckoo", "@json", "@search", "@tdigest", "@timeseries", "@topk"];
+    name.contains(&b'.') || CATEGORIES.iter().any(|category| name.eq_ignore_ascii_case(category.as_bytes()))
 }

@@ -224,6 +224,9 @@ fn invalid_rules_are_rejected_with_redis_errors() {
     assert_eq!(error(&["+|x"]), RuleError::UnknownName);
     assert_eq!(error(&["+client|id|x"]), RuleError::FirstArgOfSubcommand);
     assert_eq!(error(&["-select|0"]), RuleError::UnknownName);
+    for misspelled in ["-@dangerus", "-flushal", "-client|kil", "(+@all -flushal)"] {
+        assert_eq!(error(&[misspelled]), RuleError::UnknownName);
+    }
     assert_eq!(error(&["+@"]), RuleError::UnknownName);
     assert_eq!(error(&["#ABC"]), RuleError::BadHash);
     assert_eq!(error(&["~*", "~a"]), RuleError::KeysAfterAll);
@@ -256,8 +259,10 @@ fn acl_files_use_the_redis_format() {
     ] {
         assert_eq!(parse_file(text.as_bytes()).unwrap_err().line, line, "{text}");
     }
-    let told = parse_file(b"user a #secret").unwrap_err().to_string();
-    assert!(!told.contains("secret"), "{told}");
+    for line in ["user a on #secret", "user a on secret", "user a on (>secret)"] {
+        let told = parse_file(line.as_bytes()).unwrap_err().to_string();
+        assert!(told.contains("rule 2") && !told.contains("secret"), "{told}");
+    }
 }
 
 #[test]

@@ -67,12 +67,12 @@ fn as_in_7_2(answer: &str, user: &str) -> String {
 fn users_of_redis_8_are_accepted_with_a_warning() {
     let (folder, mut ports) = (tempfile::tempdir().expect("a temporary folder"), Ports::take());
     let [file, data] = ["users.acl", "data"].map(|name| folder.path().join(name).display().to_string());
-    let line = "user app on nopass ~* &* +@all -@search -ft.search -client|nosuch -hset -flushall";
+    let line = "user app on nopass ~* &* +@all -@search -ft.search +client|nosuch -hset -flushall";
     std::fs::write(&file, line).expect("a file");
     let (addr, admin) = (ports.next_addr(), ports.next_addr().to_string());
     let flags = ["--acl-file", &file, "--data-dir", &data, "--admin-addr", &admin];
     let mut running = Running::start(&[&["serve", "--client-addr", &addr.to_string()], &flags[..]].concat());
-    running.errors_until(&["have no effect", "-@search", "-ft.search", "-client|nosuch", "count=3"]);
+    running.errors_until(&["have no effect", "-@search", "-ft.search", "+client|nosuch", "count=3"]);
     running.errors_until(&["ready for clients"]);
     let mut wire = Wire::connect(addr);
     expect_ok(&mut wire, "acl setuser app +@json +vadd");
