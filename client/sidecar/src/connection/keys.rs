@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, io, sync::Arc, task::Poll, time::Duration};
 
 use carillon_proto::{incident::Incident, resp::Protocol};
-use carillon_session::{Buffer, Setup, encode, shown};
+use carillon_session::{Buffer, Identity, Setup, encode, shown};
 use tokio::time::Instant;
 
 use super::{
@@ -30,13 +30,13 @@ const REDIRECTS: [&[u8]; 3] = [b"-MOVED ", b"-ASK ", b"-REDIRECT "];
 pub(super) struct Keys {
     link: RedisLink,
     stage: Stage,
-    /// The link is new, or lacks the last change of the client's identity.
+    /// The link lacks the last change of the client's identity.
     needs_setup: bool,
     /// The sidecar's own commands without a reply.
     setup: VecDeque<Step>,
     account: Account,
-    /// The rules of the client's user at the last setup.
-    rules: Option<Vec<u8>>,
+    /// What the account is for; `None` on a new link.
+    holder: Option<Holder>,
     /// Since when commands wait without a word from the Redis.
     waiting_since: Option<Instant>,
     ping_at: Option<Instant>,
@@ -59,13 +59,19 @@ enum Stage {
     Used,
 }
 
+/// The login of a client, and the rules of its user.
+struct Holder {
+    login: Option<(Vec<u8>, Vec<u8>)>,
+    rules: Option<Vec<u8>>,
+}
+
 #[derive(Clone, Copy)]
 enum Step {
     Login {
         owner: LoginOwner,
         is_required: bool,
     },
-    /// A command of the [`Account`].
+    /// The commands of the [`Account`], until it has all their replies.
     Account,
     Required,
     Optional,
@@ -204,7 +210,9 @@ impl Keys {
 
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         let failures = if let Stage::Retrying { failures, .. } = self.stage { failures } else { 0 };
-        self.needs_setup |= self.link.connect(redis, failures, turn)?;
+        if self.link.connect(redis, failures, turn)? {
+            (self.holder, self.account) = Default::default();
+        }
         // An error ends the link.
         let Some(mut link) = self.link.open.take() else { return Ok(()) };
         let is_used = matches!(self.stage, Stage::Used);
@@ -249,53 +257,62 @@ impl Keys {
     fn prepare(&mut self, redis: &Redis, to_redis: &mut Buffer, turn: &Turn<'_, '_>) -> io::Result<bool> {
         let (router, identity) = (&*turn.io.router, &turn.session.identity);
         let Some(user) = router.rights().map(|rights| rights.user(identity)) else { return Ok(false) };
-        if self.needs_setup || self.rules.as_deref() != user.rules {
-            if router.at_redis().awaited().is_some() || !self.setup.is_empty() {
-                return Ok(false);
-            }
-            if router.at_redis().is_in_transaction() {
-                // The Redis would only queue a login.
-                return Err(io::Error::new(
-                    io::ErrorKind::PermissionDenied,
-                    "has a transaction from before a change of the user",
-                ));
-            }
-            (self.needs_setup, self.rules) = (false, user.rules.map(<[u8]>::to_vec));
-            self.send_setup(redis, to_redis, turn);
+        let is_same =
+            |holder: &Holder| holder.login == identity.login && holder.rules.as_deref() == user.rules;
+        let needs_login = !self.holder.as_ref().is_some_and(is_same);
+        let at_redis = router.at_redis();
+        // A blocking command would keep its old rights for ever, and a transaction would only queue a login.
+        if needs_login && (router.may_block() || at_redis.is_in_transaction() && at_redis.awaited().is_none())
+        {
+            let text = "has a transaction or a blocking command from before a change of the user";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
-        if self.setup.is_empty() {
-            let password = identity.login.as_ref().map(|(_, password)| &password[..]);
-            let commands = self.account.proceed(user, password, redis.has_accounts(), to_redis)?;
-            self.setup.extend(std::iter::repeat_n(Step::Account, commands));
+        if !self.setup.is_empty() || (needs_login || self.needs_setup) && at_redis.awaited().is_some() {
+            return Ok(false);
+        }
+        if needs_login && std::mem::take(&mut self.account).needs_logout() {
+            self.send(&Setup::new(&[b"AUTH", b"default", b""], false), to_redis);
+        } else if needs_login {
+            self.holder =
+                Some(Holder { login: identity.login.clone(), rules: user.rules.map(<[u8]>::to_vec) });
+            // First in its write, or the Redis would not answer if it fails.
+            if let Some((login, owner)) = redis.login(identity, router.is_checked()) {
+                to_redis.push(&login.request);
+                self.setup.push_back(Step::Login { owner, is_required: login.is_required });
+            }
+            self.send_identity(router.database(redis), redis, identity, to_redis);
+        } else if self.needs_setup {
+            self.send_identity(None, redis, identity, to_redis);
+        }
+        let password = identity.login.as_ref().map(|(_, password)| &password[..]);
+        if self.setup.is_empty() && !self.account.proceed(user, password, redis, to_redis)? {
+            self.setup.push_back(Step::Account);
         }
         Ok(self.setup.is_empty())
     }
 
-    fn send_setup(&mut self, redis: &Redis, to_redis: &mut Buffer, turn: &Turn<'_, '_>) {
-        let (router, identity) = (&*turn.io.router, &turn.session.identity);
-        let mut send = |setup: Setup, step| {
-            to_redis.push(&setup.request);
-            self.setup.push_back(step);
-        };
-        if matches!(std::mem::take(&mut self.account), Account::Created) && !redis.has_own_login() {
-            // At a Redis without a password, no other login leaves that account.
-            send(Setup::new(&[b"AUTH", b"default", b""], false), Step::Optional);
-        }
-        if let Some((login, owner)) = redis.login(identity, router.is_checked()) {
-            let is_required = login.is_required;
-            send(login, Step::Login { owner, is_required });
-        }
-        for setup in identity.after_login(router.database(redis), redis.hello_error() == Poll::Ready(None)) {
-            let step = if setup.is_required { Step::Required } else { Step::Optional };
-            send(setup, step);
-        }
+    fn send_identity(
+        &mut self,
+        database: Option<&[u8]>,
+        redis: &Redis,
+        identity: &Identity,
+        to_redis: &mut Buffer,
+    ) {
+        self.needs_setup = false;
+        let has_hello = redis.hello_error() == Poll::Ready(None);
+        identity.after_login(database, has_hello).for_each(|setup| self.send(&setup, to_redis));
         if !matches!(self.stage, Stage::Used) {
             // A Redis accepts connections while it loads its data, a proxy without its server, and a former primary as a replica.
-            send(Setup::new(&[b"PING"], false), Step::Optional);
+            self.send(&Setup::new(&[b"PING"], false), to_redis);
             if redis.has_sentinels() {
-                send(Setup::new(&[b"ROLE"], false), Step::Optional);
+                self.send(&Setup::new(&[b"ROLE"], false), to_redis);
             }
         }
+    }
+
+    fn send(&mut self, setup: &Setup, to_redis: &mut Buffer) {
+        to_redis.push(&setup.request);
+        self.setup.push_back(if setup.is_required { Step::Required } else { Step::Optional });
     }
 
     pub(super) fn is_retrying(&self) -> bool {
@@ -333,7 +350,10 @@ fn take(
     let is_error = value.starts_with(b"-");
     let is_wanted = router.waits_for(Place::Redis) || router.waits_for(Place::Either) && !is_outage(value);
     let done = match setup.pop_front() {
-        Some(Step::Account) => account.take(value).map(|()| Some(value.len()))?,
+        Some(Step::Account) => {
+            setup.extend(account.take(value)?.then_some(Step::Account));
+            Some(value.len())
+        }
         // The client's commands get the same error, and its next login repeats the setup.
         Some(_) if value.starts_with(b"-NOAUTH") => {
             redis.note_client_without_login();

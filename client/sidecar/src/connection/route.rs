@@ -86,6 +86,16 @@ pub(super) fn objection(
         _ if request.is(0, "SENTINEL") => Some(
             "ERR unknown command 'sentinel': connect to the sidecar as to a single Redis, and name the Sentinels in --keys-at",
         ),
+        // An operator would lock a user out at the Redis, while the nodes still admit it.
+        _ if request.is(0, "ACL") && (request.is(1, "SETUSER") || request.is(1, "DELUSER"))
+            || request.is(0, "CLIENT")
+                && request.is(1, "KILL")
+                && (2..request.len()).any(|at| request.is(at, "USER")) =>
+        {
+            Some(
+                "ERR the nodes and the Redis of --keys-at have separate users; send this command directly to a node, or to the Redis",
+            )
+        }
         _ if request.is(0, "CLUSTER") => Some("ERR This instance has cluster support disabled"),
         Kind::Subscriptions(..) if is_in_transaction => Some(IN_TRANSACTION),
         Kind::Identity(part) if is_in_transaction && (part.login.is_some() || part.protocol.is_some()) => {

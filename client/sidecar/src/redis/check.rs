@@ -201,7 +201,7 @@ pub(crate) fn rejected_client(user: &[u8], error: &io::Error) -> Vec<u8> {
     let user = shown(user);
     encoded(&format!(
         "NOPERM for the user '{user}', the Redis of --keys-at {error}. Give that user an account of its own there, with the same password, \
-         or give the sidecar a login that may run ACL SETUSER"
+         or see docs/KEYS_AT.md#rights"
     ))
 }
 

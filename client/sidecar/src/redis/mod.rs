@@ -221,6 +221,11 @@ impl Redis {
         state.has_client_without_login && state.traits.as_ref().is_some_and(|traits| traits.needs_login)
     }
 
+    /// The user of the sidecar's login, if it names one.
+    pub(crate) fn own_user(&self) -> Option<String> {
+        lock(&self.state).logins.redis.as_ref()?.username.clone()
+    }
+
     pub(crate) fn has_own_login(&self) -> bool {
         lock(&self.state).logins.redis.is_some()
     }

@@ -1,6 +1,6 @@
 //! At the Redis of `--keys-at`, a client can do no more than its user may at the nodes.
 
-use carillon_cluster_tests::{Server, Wire, free_addr, run};
+use carillon_cluster_tests::{PATIENCE, Server, Wire, conda_forge, eventually, free_addr, run};
 
 use super::{beside, expect_close, guarded_node, logged_in, wait_for_page};
 
@@ -12,6 +12,15 @@ fn node() -> Server {
     let node = guarded_node();
     assert_eq!(logged_in(node.addr).say(&format!("{APP};{SHOP}")), "OK;OK");
     node
+}
+
+/// Debian's Redis, the newest one, and Valkey. They differ in their replies to ACL GETUSER and to a failed login.
+fn on_each_server(test: impl Fn(&dyn Fn(&str) -> Server)) {
+    let newer = ["redis", "valkey"].map(|name| Some(conda_forge(name)?.join(format!("{name}-server"))));
+    for binary in newer.into_iter().flatten().chain(["redis-server".into()]) {
+        eprintln!("with {}", binary.display());
+        test(&|password| Server::like_redis(&binary, &["--requirepass", password]));
+    }
 }
 
 fn client(sidecar: &Server, login: &str) -> Wire {
@@ -35,10 +44,14 @@ fn expect_denials(client: &mut Wire, requests: &[&str]) {
 /// Both users read foreign sessions, published anywhere, read the password with CONFIG GET, and ran FLUSHALL.
 #[test]
 fn a_user_has_its_own_rights_and_no_more() {
+    on_each_server(check_rights);
+}
+
+fn check_rights(start_redis: &dyn Fn(&str) -> Server) {
     let node = node();
     // The sidecar has the password, the Redis has none, or it has that of the application.
     for (password, in_url) in [("keys", ":keys@"), ("", ""), ("app", "")] {
-        let redis = Server::redis_with(&["--requirepass", password]);
+        let redis = start_redis(password);
         let sidecar = beside(&node, &format!("redis://{in_url}{}/2", redis.addr), &[]);
         let mut direct = Wire::connect(redis.addr);
         direct.ask(&["auth", "default", password]);
@@ -79,9 +92,13 @@ fn a_user_has_its_own_rights_and_no_more() {
 
 #[test]
 fn an_open_connection_follows_its_user() {
+    on_each_server(change_the_user);
+}
+
+fn change_the_user(start_redis: &dyn Fn(&str) -> Server) {
     let node = node();
     for (password, in_url) in [("keys", ":keys@"), ("", "")] {
-        let mut redis = Server::redis_with(&["--requirepass", password]);
+        let mut redis = start_redis(password);
         let sidecar = beside(&node, &format!("redis://{in_url}{}", redis.addr), &[]);
         let mut wire = logged_in(sidecar.addr);
         assert_eq!(wire.say("flushall;auth app;incr n;client setname a;incr n"), "OK;OK;1;OK;2");
@@ -92,7 +109,12 @@ fn an_open_connection_follows_its_user() {
 
         let (mut operator, mut queuing) = (logged_in(node.addr), client(&sidecar, "app"));
         assert_eq!([wire.say("auth app;incr n"), queuing.say("multi;incr n")], ["OK;1", "OK;QUEUED"]);
+        let (mut blocked, mut direct) = (client(&sidecar, "app"), Wire::connect(redis.addr));
+        blocked.tell("blpop jobs 0");
+        direct.ask(&["auth", "default", password]);
+        eventually(PATIENCE, || direct.say("info clients").find("blocked_clients:1")).expect("it waits");
         operator.say("acl setuser carillon-app resetkeys ~m");
+        assert_eq!(blocked.bytes_until_end(), b"");
         // Its reply follows the news of the change.
         assert_eq!(wire.say("publish a x"), "0");
         expect_denials(&mut wire, &["incr n"]);
@@ -110,24 +132,43 @@ fn an_open_connection_follows_its_user() {
     }
 }
 
-/// Providers of a managed Redis do not allow ACL SETUSER.
 #[test]
-fn without_acl_setuser_a_limited_user_needs_its_own_account() {
-    let (node, redis) = (node(), Server::redis());
-    let mut direct = Wire::connect(redis.addr);
-    direct.say("acl setuser sidecar on >keys ~* &* +@all -acl");
-    let sidecar = beside(&node, &format!("redis://sidecar:keys@{}", redis.addr), &[]);
-    let mut app = client(&sidecar, "app");
-    let error = app.say("set k v");
-    assert!(
-        error.starts_with("NOPERM for the user 'carillon-app'") && error.contains("an account of its own"),
-        "{error}"
-    );
-    wait_for_page(sidecar.admin, "/status", 200, r#""healthy":false"#);
-    assert_eq!([app.say("publish a x"), logged_in(sidecar.addr).say("dbsize")], ["0", "0"]);
+fn a_user_needs_its_own_account_if_the_sidecar_can_create_none() {
+    on_each_server(|start_redis| {
+        // A provider forbids ACL, the operator has limited the sidecar, the Redis lacks a module, or the sidecar lacks the password.
+        for (of_sidecar, of_app, in_url, why) in [
+            ("~* -acl", "+ping", "sidecar:own@", "ACL GETUSER: -NOPERM"),
+            ("~team:*", "+ping", "sidecar:own@", "login has limits"),
+            ("~*", "+no.such", "sidecar:own@", "+no.such"),
+            ("~*", "+ping", "", "NOAUTH"),
+        ] {
+            let (node, redis) = (node(), start_redis("keys"));
+            let mut direct = Wire::connect(redis.addr);
+            direct.say(&format!("auth keys;acl setuser sidecar on >own &* +@all {of_sidecar}"));
+            logged_in(node.addr).say(&format!("acl setuser carillon-app {of_app}"));
+            let sidecar = beside(&node, &format!("redis://{in_url}{}", redis.addr), &[]);
+            let mut app = client(&sidecar, "app");
+            let error = app.say("set k v");
+            let parts = ["NOPERM for the user 'carillon-app'", why, "an account of its own"];
+            assert!(parts.iter().all(|part| error.contains(part)), "{error}");
+            wait_for_page(sidecar.admin, "/status", 200, r#""healthy":false"#);
+            assert_eq!([app.say("publish a x"), direct.say("dbsize")], ["0", "0"]);
 
-    direct.say(APP);
-    assert_eq!(app.say("set k v;acl whoami"), "OK;carillon-app");
+            direct.say(APP);
+            assert_eq!(app.say("set k v;acl whoami"), "OK;carillon-app");
+        }
+    });
+}
+
+/// The commands ran at the Redis and replied OK, while the user stayed at the nodes.
+#[test]
+fn a_change_of_users_must_name_its_server() {
+    let (node, redis) = (node(), Server::redis());
+    let sidecar = beside(&node, &redis.addr, &[]);
+    for request in ["acl setuser shop off", "acl deluser shop", "client kill type normal user shop"] {
+        let error = logged_in(sidecar.addr).say(request);
+        assert!(error.contains("send this command directly to a node"), "{request}: {error}");
+    }
 }
 
 #[test]
