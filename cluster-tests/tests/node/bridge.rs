@@ -123,9 +123,11 @@ async fn a_second_bridge_takes_over_without_a_lost_or_doubled_message() {
     const COUNT: u32 = 1_500;
     let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
     let mut first = Bridge::active(&redis, &carillon);
-    let second = Bridge::start(&redis, &carillon);
+    let mut second = Bridge::start(&redis, &carillon);
     let sees_both = || (subscribers(&redis, "numsub", "carillon:bridge") == 2).then_some(());
     eventually(PATIENCE, sees_both).expect("the second one listens");
+    // It must listen at both brokers, or it would repeat a message that it has heard at just one.
+    (0..2).for_each(|_| drop(second.process.errors_until(&["connected", "pattern"])));
     let at_redis = client(&redis).psubscribe(["news.*"]).await.expect("may");
     let at_carillon = client(&carillon).psubscribe(["news.*"]).await.expect("may");
     let pause = Duration::from_millis(3);
