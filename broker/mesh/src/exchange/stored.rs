@@ -124,17 +124,20 @@ impl<T> Exchange<T> {
 
     /// What the history contains. The view of the question must be installed.
     pub fn answer_history(&self) -> HistoryReply {
-        let origins = self.history.records.iter().map(|(origin, record)| OriginRecord {
-            origin: to_wire(*origin),
-            since: record.since,
-            until: record.until,
-            acked: self.acked(*origin),
-            companions: record.companions.iter().copied().collect(),
-            acked_by_others: record.acked_by_others,
-            end: record.end,
-            stored: self.stored(*origin).map_or_default(|stored| stored.ranges()),
-            dropped_before: self.stored(*origin).map_or(0, |stored| stored.dropped_before),
-            voters: voters_to_wire(&self.voters_of(*origin).unwrap_or_else(|| record.voters.clone())),
+        let origins = self.history.records.iter().map(|(origin, record)| {
+            let stored = self.stored(*origin);
+            OriginRecord {
+                origin: to_wire(*origin),
+                since: record.since,
+                until: record.until,
+                acked: self.acked(*origin),
+                companions: record.companions.iter().copied().collect(),
+                acked_by_others: record.acked_by_others,
+                end: record.end,
+                stored: stored.as_ref().map_or_default(Stored::ranges),
+                dropped_before: stored.map_or(0, |stored| stored.dropped_before),
+                voters: voters_to_wire(&self.voters_of(*origin).unwrap_or_else(|| record.voters.clone())),
+            }
         });
         HistoryReply {
             origins: origins.collect(),

@@ -9,7 +9,11 @@ use carillon_session::{Command, Identity};
 
 /// The values of the push; none if the node has not sent it.
 #[derive(Debug, Default)]
-pub(super) struct Rights(pub(super) Vec<u8>);
+pub(super) struct Rights {
+    values: Vec<u8>,
+    /// Where the user's name begins. Each command for the Redis needs the user, and the patterns before it can be many.
+    user_at: usize,
+}
 
 /// The user of a client at the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,9 +24,20 @@ pub(super) struct NodeUser<'a> {
 }
 
 impl Rights {
+    pub(super) fn new(values: Vec<u8>) -> Self {
+        let mut fields = Fields(&values);
+        let has_channels = of_next_command(&mut fields).and(of_next_command(&mut fields)).is_some();
+        let user_at = values.len() - if has_channels { fields.0.len() } else { 0 };
+        Self { values, user_at }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.values.len()
+    }
+
     /// The node's error for a PUBLISH or SPUBLISH in a transaction at the Redis. The node itself sees the message only after the commit.
     pub(super) fn denial(&self, command: &Command) -> Option<&[u8]> {
-        let (mut fields, channel) = (Fields(&self.0), command.args().nth(1)?);
+        let (mut fields, channel) = (Fields(&self.values), command.args().nth(1)?);
         let of_publish = of_next_command(&mut fields)?;
         let (error, patterns) =
             if command.is("PUBLISH") { of_publish } else { of_next_command(&mut fields)? };
@@ -32,9 +47,8 @@ impl Rights {
     }
 
     pub(super) fn user<'a>(&'a self, client: &'a Identity) -> NodeUser<'a> {
-        let mut fields = Fields(&self.0);
-        let told = of_next_command(&mut fields).and(of_next_command(&mut fields)).and(fields.bulk());
-        if let Some(name) = told {
+        let mut fields = Fields(&self.values[self.user_at..]);
+        if let Some(name) = fields.bulk() {
             return NodeUser { name, rules: fields.bulk() };
         }
         // A node that is not upgraded yet tells no rules. Those of the two users of its settings are known.

@@ -177,7 +177,7 @@ impl Router {
             Event::HiddenReply(count) => self.commit.count(count, output),
             Event::Arrived { needs_login } => self.needs_login = Some(needs_login),
             Event::Restored => _ = self.rights.get_or_insert_default(),
-            Event::Rights(rights) => self.rights = Some(Rights(rights)),
+            Event::Rights(rights) => self.rights = Some(Rights::new(rights)),
             Event::NotSelected(error) => self.node_database = NodeDatabase::Rejected(error),
             Event::Reset => {
                 debug_assert!(
@@ -353,7 +353,7 @@ impl Router {
     pub(super) fn held_bytes(&self) -> usize {
         self.at_redis.held_bytes()
             + self.commit.held_bytes()
-            + self.rights.as_ref().map_or(0, |rights| rights.0.len())
+            + self.rights.as_ref().map_or(0, Rights::held_bytes)
     }
 }
 

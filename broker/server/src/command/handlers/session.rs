@@ -129,7 +129,9 @@ pub(super) fn hello(call: &Call<'_>) -> Flow {
 pub(super) fn auth(call: &Call<'_>) -> Flow {
     let users = Arc::clone(&call.shard.users.borrow());
     let (user, password) = match call.len() {
-        2 if users.authenticate(DEFAULT, call.arg(1)).unwrap_or(users.default_user()).is_nopass() => {
+        2 if users.default_user().is_nopass()
+            && users.authenticate(DEFAULT, call.arg(1)).is_none_or(|user| user.is_nopass()) =>
+        {
             return call.error(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
