@@ -1,22 +1,19 @@
-// Warnings about the application's code. Each appears once for a server, because it would be the same for every user.
+// The warning about a late change of a socket. It appears once for a server, because it would be the same for every user.
 
 import type { Namespace } from './socket-io.js';
 
-type Code = 'CARILLON_LATE_CHANGE';
-
-const warned = new WeakMap<object, Set<Code>>();
+const warned = new WeakSet<object>();
 
 /** The place in the application from which a function was called. */
 export interface Caller {
   stack?: string;
 }
 
-export function warnOnce({ server }: Pick<Namespace, 'server'>, code: Code, message: string, caller?: Caller): void {
-  const codes = warned.get(server) ?? new Set();
-  if (codes.has(code)) return;
-  warned.set(server, codes.add(code));
+export function warnOnce({ server }: Pick<Namespace, 'server'>, message: string, caller?: Caller): void {
+  if (warned.has(server)) return;
+  warned.add(server);
   // The first line of a stack is the name of its error.
-  process.emitWarning(message, { code, detail: caller?.stack?.replace(/^.*\n/, '') });
+  process.emitWarning(message, { code: 'CARILLON_LATE_CHANGE', detail: caller?.stack?.replace(/^.*\n/, '') });
 }
 
 export function callerOf(callee: (...args: never[]) => unknown): Caller {

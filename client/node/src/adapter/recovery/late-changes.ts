@@ -78,7 +78,7 @@ export class LateChanges {
     const message =
       `a user cannot recover, because their connection had broken when the application ${what}. Do not change a socket at or after its ` +
       'end: let Socket.IO leave the rooms, stop timers at the event disconnect, and check socket.connected after an await';
-    warnOnce(this.#nsp, 'CARILLON_LATE_CHANGE', message, caller);
+    warnOnce(this.#nsp, message, caller);
   }
 }
 
