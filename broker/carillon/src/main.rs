@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         }
         std::process::exit(if error.use_stderr() { EXIT_USAGE.into() } else { 0 });
     });
-    // Only the flags of a node never have a password or a payload. They tell the nodes of a machine apart.
+    // Arguments can contain a password or a payload. A node's flags cannot, and stay visible to tell the nodes of a machine apart.
     if !matches!(command_line.command, None | Some(Command::Serve(_) | Command::Dev(_) | Command::Demo(_))) {
         carillon_system::os::hide_arguments(2);
     }

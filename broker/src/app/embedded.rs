@@ -133,7 +133,7 @@ impl Broker {
         Self::start_with_ports(settings, false, Log::new(|_| {})).await
     }
 
-    /// Both together, for our package for Node.js.
+    /// Starts a node with a [`Log`], and with or without its admin port. Our package for Node.js uses it.
     #[doc(hidden)]
     pub async fn start_with_ports(
         settings: Settings,

@@ -118,7 +118,7 @@ describe('Passport and express-session', { concurrency: 2 }, () => {
     assert.deepEqual(await browser.state(), { rooms: ['user:guest'], data: { name: 'guest' }, news: [] });
   });
 
-  test('the middleware rejects a user who has been blocked', async (t) => {
+  test('the middleware rejects a blocked user', async (t) => {
     const browser = await Browser.ofAbsentAnn(t);
     await browser.post('/block');
     assert.deepEqual([await browser.connect(), browser.news], ['please log in', []]);

@@ -78,7 +78,7 @@ pub struct SidecarSettings {
     pub network: Network,
     /// The same for the Redis and its Sentinels.
     pub keys_network: Network,
-    /// That has a certificate which only serves to log in there.
+    /// Whether the sidecar has a client certificate just for the Redis. It counts as a login.
     pub has_keys_certificate: bool,
     /// How long a client waits for a node.
     pub patience: Duration,

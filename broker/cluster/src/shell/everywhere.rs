@@ -32,7 +32,7 @@ impl ClusterNode {
     /// applies the log up to its entry first.
     pub async fn wait_for_users_everywhere(&self, revision: u64) -> Result<(), Unconfirmed> {
         let answers = self.ask_all(What::Users(revision)).await;
-        // During an upgrade, a change reaches an older node as soon as it did before.
+        // An older node cannot confirm the change, but gets it through the log. That must not fail the command during an upgrade.
         answers
             .into_iter()
             .filter_map(Result::err)

@@ -19,7 +19,7 @@ use crate::{Nanos, RecentBounds, Voters};
 /// Size of the messages that are encoded together.
 const PART_BYTES: usize = 1024 * 1024;
 
-/// The histories of the other nodes, if those had not begun to stop when this one had.
+/// The histories of the nodes that keep running while this one stops.
 pub type Staying = BTreeMap<u64, HistoryReply>;
 
 /// All that a node needs to continue as if it had only been fenced.

@@ -20,7 +20,10 @@ pub struct FileCipher(pub(super) Vec<[u8; 32]>);
 
 impl FileCipher {
     /// The content of a file with these parts.
-    #[expect(clippy::missing_panics_doc, reason = "no part fits into the memory and exceeds that limit")]
+    #[expect(
+        clippy::missing_panics_doc,
+        reason = "a part that exceeds the limit of the cipher would not fit into the memory"
+    )]
     pub fn encrypt<I: Iterator<Item = Vec<u8>>>(
         &self,
         parts: I,

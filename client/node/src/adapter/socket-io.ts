@@ -139,7 +139,7 @@ export function closeWithServer(adapter: Adapter): void {
 export function hookSockets(adapter: Adapter, hooks: SocketHooks): void {
   const nsp = adapter.nsp as Namespace;
   const { _createSocket: create, _doConnect: connect } = nsp;
-  // Otherwise a user who has logged out would recover. Socket.IO fills in `true` before an adapter sees the options, so that is no error.
+  // The middleware must run, or a logged-out user would recover. The adapter cannot reject `true`, because that is also the default.
   nsp.server.opts.connectionStateRecovery!.skipMiddlewares = false;
   // `io.adapter(…)` can replace an adapter.
   const isActive = () => nsp.adapter === adapter;

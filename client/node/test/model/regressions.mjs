@@ -41,7 +41,7 @@ export const REGRESSIONS = {
     steps: [connect(1, { awaits: 'callback' }), send(1, join, emit), { do: 'kill', server: 1, moveTo: 0 }],
   },
   'a close ends such a session at another server': { steps: [connect(1, { awaits: 'callback' }), connect(0), { do: 'close', server: 1 }] },
-  'a close after a gap ends such a session of a user who is away': {
+  'after a gap, a close ends an absent user\'s unfinished session': {
     steps: [connect(2, { awaits: 'callback' }), connect(0, { breaks: 'request' }), gap(2, 'ann', leave), { do: 'close', server: 2 }],
   },
   'a kill after a gap ends such a session at another server': {

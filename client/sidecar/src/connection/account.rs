@@ -138,8 +138,8 @@ fn is_unlimited(user: &[u8]) -> bool {
 
 /// The name depends on the rules, so no other cluster and no later change gives an open link more rights.
 ///
-/// The password serves only once, so the login must follow in the same write. Since Redis 7.2, a failed login behind another command
-/// gets no reply; that of the PING shows it.
+/// The password serves only once, so the login must follow in the same write. Redis 8 does not answer a failed login that follows
+/// another command. The reply to the PING shows that no further reply will come.
 fn create(user: &[u8], rules: &[u8], to_redis: &mut Buffer) {
     let name = [b"carillon:", user, format!(":{:016x}", digest(rules)).as_bytes()].concat();
     let password = format!(">{:032x}", rand::random::<u128>());

@@ -143,7 +143,7 @@ export class Arrivals implements SocketHooks {
 
   /**
    * The socket cannot begin a new session instead: it has the old id, and the middleware has accepted it as a recovered one. The client
-   * reconnects by itself, and the keepers then give the reason.
+   * therefore has to reconnect. The keepers remember the reason, and report it for that next connection.
    */
   #refuse(socket: Socket, user: Return, reason: UnrecoveredReason): void {
     this.#returns.end(user, reason);
