@@ -4,14 +4,17 @@
 import type { Room } from 'socket.io-adapter';
 import type { UnrecoveredReason } from '../../unrecovered.js';
 import type { Namespace, Socket } from '../socket-io.js';
-import { type Caller, callerOf, warnOnce } from '../warnings.js';
 import type { Wire } from '../wire.js';
+import { type Caller, callerOf } from './caller.js';
 import { RUNNING_MS_MAX } from './handlers.js';
 import { Siblings } from './siblings.js';
 import { isSameSnapshot, snapshotOf } from './snapshot.js';
 import { onUseOfData, peekAtData } from './socket-data.js';
 
 const CHECK_MS = 500;
+
+/** The warning appears once for a server, because it would be the same for every user. */
+const warnedServers = new WeakSet<object>();
 
 export class LateChanges {
   readonly #nsp: Namespace;
@@ -75,10 +78,13 @@ export class LateChanges {
   }
 
   #warn(what: string, caller?: Caller): void {
+    if (warnedServers.has(this.#nsp.server)) return;
+    warnedServers.add(this.#nsp.server);
     const message =
       `a user cannot recover, because their connection had broken when the application ${what}. Do not change a socket at or after its ` +
       'end: let Socket.IO leave the rooms, stop timers at the event disconnect, and check socket.connected after an await';
-    warnOnce(this.#nsp, message, caller);
+    // The first line of a stack is the name of its error.
+    process.emitWarning(message, { code: 'CARILLON_LATE_CHANGE', detail: caller?.stack?.replace(/^.*\n/, '') });
   }
 }
 
