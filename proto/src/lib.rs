@@ -14,6 +14,7 @@ pub mod gap;
 pub mod incident;
 mod labelled;
 pub mod limits;
+pub mod link;
 pub mod message;
 pub mod notice;
 pub mod oversized;

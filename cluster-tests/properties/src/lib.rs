@@ -15,6 +15,7 @@ pub mod configuration;
 pub mod glob;
 pub mod hub;
 pub mod keys;
+pub mod link;
 pub mod requests;
 pub mod scripts;
 pub mod trace;

@@ -83,4 +83,4 @@ macro_rules! properties {
     };
 }
 
-properties!(acl, admin, backup, configuration, glob, hub, keys, requests, scripts, trace, values);
+properties!(acl, admin, backup, configuration, glob, hub, keys, link, requests, scripts, trace, values);
