@@ -13,7 +13,7 @@ use carillon_proto::{
     resp::{Encoder, Protocol},
 };
 
-use super::outbox::{BufferPool, Outbox};
+use super::outbox::{BufferPool, Common, Order, Outbox};
 
 /// Payloads and replies of at least this size are shared between outboxes. Smaller ones are copied, so that a
 /// subscriber's output is contiguous and needs one write.
@@ -26,6 +26,10 @@ pub(super) struct MessageFrame {
     head: Vec<u8>,
     /// A large payload with its line end. A small one is part of the head.
     body: Option<Bytes>,
+    /// The head and the body for lanes, once one has needed them.
+    common: (Option<Arc<Common>>, Option<Arc<Common>>),
+    /// The order of the last common head.
+    order: Order,
     /// Total size of the payloads that outboxes still share.
     shared_bytes: Arc<AtomicUsize>,
 }
@@ -69,7 +73,17 @@ impl Drop for Body {
 impl MessageFrame {
     /// Removes the payload of the previous message.
     pub(super) fn clear(&mut self) {
-        self.body = None;
+        (self.body, self.common.1) = (None, None);
+    }
+
+    /// The same for a message with numbers, which lanes may get.
+    pub(super) fn clear_numbered(&mut self) {
+        (self.body, self.common, self.order) = (None, (None, None), (self.order.0 + 1, 0));
+    }
+
+    /// The next encoding differs from the last one.
+    pub(super) fn forget_head(&mut self) {
+        self.common.0 = None;
     }
 
     /// Creates other shared bytes with the same counter.
@@ -162,6 +176,21 @@ impl MessageFrame {
             self.body(payload).slice(..payload.len())
         };
         Delivery { label: *label, is_shard, by, channel: Bytes::copy_from_slice(channel), payload }
+    }
+
+    /// Appends the message to the outbox of a lane, as a push.
+    #[inline]
+    pub(super) fn append_to_lane(&mut self, outbox: &mut Outbox, pool: &mut BufferPool) {
+        let head = self.common.0.get_or_insert_with(|| {
+            self.order.1 += 1;
+            let head = Body::new([b">", &self.head[1..]].concat(), &self.shared_bytes);
+            Arc::new(Common { order: self.order, bytes: Bytes::from_owner(head) })
+        });
+        outbox.append_common(pool, head);
+        if let Some(body) = &self.body {
+            let new = || Arc::new(Common { order: (self.order.0, Common::PAYLOAD), bytes: body.clone() });
+            outbox.append_common(pool, self.common.1.get_or_insert_with(new));
+        }
     }
 
     #[expect(clippy::inline_always, reason = "saves a call in each delivery")]

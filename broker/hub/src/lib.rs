@@ -9,6 +9,7 @@ mod frame;
 mod glob;
 mod id_set;
 mod in_process;
+mod lanes;
 mod missing;
 mod numbered;
 mod outbox;
@@ -91,6 +92,8 @@ struct Client {
     last_serial: Option<u64>,
     /// The client is in this process, and gets messages as values.
     takes_values: bool,
+    /// Set if the client is in the link of a sidecar.
+    lane: Option<Box<lanes::Lane>>,
     /// Boxed: most connections of most applications only publish, or have few subscriptions.
     subscriptions: Option<Box<Subscriptions>>,
 }
@@ -293,8 +296,7 @@ impl Hub {
     /// The unwritten output of `seat`.
     #[inline]
     pub fn outbox(&self, seat: Seat) -> &Outbox {
-        let client = &self.clients[seat];
-        client.replies.as_deref().unwrap_or(&client.outbox)
+        self.clients[seat].written_first()
     }
 
     /// Memory of `seat` in the hub: its outbox and its subscriptions. Shared payloads and names count in
@@ -340,6 +342,12 @@ impl Client {
     }
 
     /// The outbox for replies, which is written first.
+    #[inline]
+    fn written_first(&self) -> &Outbox {
+        self.replies.as_deref().unwrap_or(&self.outbox)
+    }
+
+    /// The same, to change it.
     fn writable(&mut self) -> &mut Outbox {
         self.replies.as_deref_mut().unwrap_or(&mut self.outbox)
     }

@@ -9,8 +9,8 @@ use carillon_proto::{
 };
 
 use super::{
-    ChannelKind, Client, Hub, Message, Numbered, Seat, SubscriptionKind, frame::MessageFrame, mark_dirty,
-    outbox::BufferPool,
+    ChannelKind, Client, Hub, Message, Numbered, SHARED_BYTES_MIN, Seat, SubscriptionKind,
+    frame::MessageFrame, mark_dirty, outbox::BufferPool,
 };
 
 /// The first word of a message.
@@ -40,13 +40,14 @@ impl<'a> NumberedMessage<'a> {
         message: (&'a [u8], &'a [u8]),
         label: &'a Label,
     ) -> Self {
-        frame.clear();
+        frame.clear_numbered();
         Self { frame, kind, message, label, is_encoded: false, delivery: None }
     }
 
     /// The next connection has other matching subscriptions.
     fn forget_form(&mut self) {
         (self.is_encoded, self.delivery) = (false, None);
+        self.frame.forget_head();
     }
 
     /// Appends the message to an outbox. `by` must stay the same until the next call of
@@ -66,7 +67,16 @@ impl<'a> NumberedMessage<'a> {
         if !std::mem::replace(is_encoded, true) {
             frame.encode_numbered(head(*kind), label, by, *message);
         }
-        frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
+        self.append_to(client, pool);
+    }
+
+    #[inline]
+    fn append_to(&mut self, client: &mut Client, pool: &mut BufferPool) {
+        if client.lane.is_some() {
+            self.frame.append_to_lane(&mut client.outbox, pool);
+        } else {
+            self.frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
+        }
     }
 
     /// The same without the numbers.
@@ -75,7 +85,7 @@ impl<'a> NumberedMessage<'a> {
             let (channel, payload) = self.message;
             self.frame.encode(pattern, Message { kind: self.kind, channel, payload });
         }
-        self.frame.append_to(&mut client.outbox, Protocol::Resp3, pool);
+        self.append_to(client, pool);
     }
 }
 
@@ -152,7 +162,9 @@ impl Hub {
         let is_live = |client: &Client| client.numbered == Numbered::Live && !client.is_silenced;
         let mut message = NumberedMessage::new(frame, kind, (channel, payload), label);
         if hearing.peek().is_none() {
-            let is_next = last_label.replace(*label).is_some_and(|last| last.next() == *label);
+            // A sidecar reads the head of a long message apart from its payload, and knows only the form with numbers for that.
+            let is_next = last_label.replace(*label).is_some_and(|last| last.next() == *label)
+                && payload.len() < SHARED_BYTES_MIN;
             *serial += if is_next { 1 } else { 2 };
             // One form after the other, so that each is encoded once.
             for seat in seats.iter() {
@@ -178,13 +190,17 @@ impl Hub {
         let others = hearing.flat_map(|(by, seats)| seats.iter().map(move |seat| (seat, by)));
         let mut all: Vec<(Seat, Option<&[u8]>)> = first.chain(others).collect();
         all.sort_unstable();
-        for same in all.chunk_by(|one, other| one.0 == other.0) {
-            let by: Vec<Option<&[u8]>> = same.iter().map(|(_, by)| *by).collect();
+        let by_of = |same: &[(Seat, _)]| same.iter().map(|(_, by)| *by).collect::<Vec<Option<&[u8]>>>();
+        let mut forms: Vec<_> =
+            all.chunk_by(|one, other| one.0 == other.0).map(|same| (by_of(same), same[0].0)).collect();
+        forms.sort_unstable();
+        for same in forms.chunk_by(|one, other| one.0 == other.0) {
             message.forget_form();
-            let (seat, _) = same[0];
-            if is_live(&clients[seat]) {
-                message.deliver(&by, &mut clients[seat], pool);
-                note_output(&mut clients[seat], seat);
+            for (by, seat) in same {
+                if is_live(&clients[*seat]) {
+                    message.deliver(by, &mut clients[*seat], pool);
+                    note_output(&mut clients[*seat], *seat);
+                }
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The unwritten output of a connection.
 
-use std::{collections::VecDeque, io::IoSlice};
+use std::{collections::VecDeque, io::IoSlice, sync::Arc};
 
 use bytes::Bytes;
 use carillon_proto::pipe::{self, Delivery};
@@ -65,9 +65,37 @@ pub struct Outbox {
 enum Piece {
     Owned(Vec<u8>),
     Shared(Bytes),
+    Common(Arc<Common>),
     /// Counts with its approximate size, and contains no bytes to write. Boxed, because it is three times as
     /// large as the others, which are moved for every delivery.
     Message(Box<Delivery>),
+}
+
+/// The number of a delivery in its hub, and that of one of its forms. The common pieces of an outbox are in this order.
+pub(super) type Order = (u64, u32);
+
+/// A form of a message, or its long payload, for all lanes that get it.
+#[derive(Debug)]
+pub(super) struct Common {
+    pub(super) order: Order,
+    pub(super) bytes: Bytes,
+}
+
+/// The piece of an outbox that is written next.
+pub(super) struct Front<'a> {
+    /// Its unwritten bytes.
+    pub(super) bytes: &'a [u8],
+    pub(super) written: usize,
+    pub(super) common: Option<&'a Common>,
+}
+
+impl Common {
+    /// The form of a long payload. It follows all beginnings of its message.
+    pub(super) const PAYLOAD: u32 = u32::MAX;
+
+    pub(super) fn is_payload(&self) -> bool {
+        self.order.1 == Self::PAYLOAD
+    }
 }
 
 impl Default for Piece {
@@ -81,7 +109,16 @@ impl Piece {
         match self {
             Self::Owned(bytes) => bytes,
             Self::Shared(bytes) => bytes,
+            Self::Common(common) => &common.bytes,
             Self::Message(_) => &[],
+        }
+    }
+
+    fn give_back(self, pool: &mut BufferPool) {
+        match self {
+            Self::Owned(buffer) => pool.give_back(buffer),
+            Self::Common(_) => pool.bytes_in_use -= size_of::<Self>(),
+            Self::Shared(_) | Self::Message(_) => {}
         }
     }
 
@@ -141,6 +178,29 @@ impl Outbox {
         self.rest.push_back(Piece::Shared(bytes));
     }
 
+    /// Appends a piece that is common to several lanes. The reference counts as memory, because a message can be shorter than it.
+    #[inline]
+    pub(super) fn append_common(&mut self, pool: &mut BufferPool, common: &Arc<Common>) {
+        let piece = Piece::Common(Arc::clone(common));
+        pool.bytes_in_use += size_of::<Piece>();
+        if self.is_empty() && self.rest.is_empty() {
+            std::mem::replace(&mut self.front, piece).give_back(pool);
+        } else {
+            self.rest.push_back(piece);
+        }
+        self.pending_bytes += common.bytes.len();
+    }
+
+    /// The first piece with unwritten bytes.
+    #[inline]
+    pub(super) fn front(&self) -> Option<Front<'_>> {
+        let pieces =
+            std::iter::once((&self.front, self.written)).chain(self.rest.iter().map(|piece| (piece, 0)));
+        let (piece, written) = pieces.into_iter().find(|(piece, _)| !piece.bytes().is_empty())?;
+        let common = if let Piece::Common(common) = piece { Some(&**common) } else { None };
+        Some(Front { bytes: &piece.bytes()[written..], written, common })
+    }
+
     /// Appends a message for a client in this process.
     pub(super) fn append_message(&mut self, message: Delivery) {
         self.pending_bytes += message.weight();
@@ -177,6 +237,7 @@ impl Outbox {
                     pipe::Piece::Bytes(bytes.into())
                 }
                 Piece::Shared(bytes) => pipe::Piece::Bytes(bytes),
+                Piece::Common(_) => unreachable!("a pipe is no lane"),
                 Piece::Message(message) => pipe::Piece::Message(*message),
             };
             self.pending_bytes -= piece.weight();
@@ -202,11 +263,7 @@ impl Outbox {
     /// Drops everything.
     pub(super) fn discard(&mut self, pool: &mut BufferPool) {
         let Self { front, rest, .. } = std::mem::take(self);
-        for piece in std::iter::once(front).chain(rest) {
-            if let Piece::Owned(buffer) = piece {
-                pool.give_back(buffer);
-            }
-        }
+        std::iter::once(front).chain(rest).for_each(|piece| piece.give_back(pool));
     }
 
     /// Drops the first `count` bytes.
@@ -222,9 +279,7 @@ impl Outbox {
             self.written = 0;
             let next = self.rest.pop_front();
             let is_last = next.is_none();
-            if let Piece::Owned(buffer) = std::mem::replace(&mut self.front, next.unwrap_or_default()) {
-                pool.give_back(buffer);
-            }
+            std::mem::replace(&mut self.front, next.unwrap_or_default()).give_back(pool);
             if is_last {
                 // Frees the queue, too: most connections are idle most of the time.
                 self.rest = VecDeque::new();
