@@ -79,6 +79,7 @@ mod driver;
 mod error;
 mod event;
 mod handshake;
+mod known_nodes;
 mod line;
 mod link;
 mod message;

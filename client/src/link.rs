@@ -4,26 +4,30 @@ use std::{
     collections::VecDeque,
     fmt,
     future::poll_fn,
-    io,
+    io::{self, IoSlice},
     mem::MaybeUninit,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use carillon_proto::{pipe::Piece, resp::FrameScanner};
 use carillon_session::{Buffer, NodeLink, encode};
-use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, BufReader, ReadBuf};
+use tokio_rustls::TlsConnector;
 
 use crate::{
-    Endpoint, LossCause, Socket,
+    Endpoint, LossCause, Socket, Tls,
     line::end_of,
     socket::{Reader, Writer},
 };
 
 /// Bytes of one read.
 pub const READ_BYTES: usize = 32 * 1024;
+
+/// The shared parts in one write.
+const SLICES: usize = 64;
 
 /// How long the other end may take to read the last bytes and to close its side.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
@@ -36,6 +40,8 @@ pub struct Link {
     /// What follows the input, from a node in this process. The caller takes the messages at its front.
     pub(crate) pieces: VecDeque<Piece>,
     scanner: FrameScanner,
+    /// What waits for the socket before `output`. Other sockets may share these bytes.
+    pub shared: VecDeque<Bytes>,
     /// The bytes that wait for the socket.
     pub output: Buffer,
     writing: Writing,
@@ -53,8 +59,31 @@ enum Writing {
 impl Link {
     /// With empty buffers.
     pub fn new(socket: Socket) -> Self {
-        let (input, pieces, scanner, output) = Default::default();
-        Self { socket, input, pieces, scanner, output, writing: Writing::Open }
+        let (input, pieces, scanner, shared, output) = Default::default();
+        Self { socket, input, pieces, scanner, shared, output, writing: Writing::Open }
+    }
+
+    /// Continues with TLS. Input so far is dropped, because it was not encrypted.
+    pub async fn encrypt(self, tls: &Tls) -> io::Result<Self> {
+        let (Reader::Stream(reader), Writer::Stream { stream, .. }) =
+            (self.socket.reader, self.socket.writer)
+        else {
+            return Err(io::ErrorKind::Unsupported.into());
+        };
+        // rustls alone would read 4 KiB at a time.
+        let stream = tokio::io::join(BufReader::with_capacity(2 * READ_BYTES, reader), stream);
+        let name = "carillon".try_into().map_err(io::Error::other)?;
+        Ok(Self::new(Socket::new(TlsConnector::from(tls.rustls_config()).connect(name, stream).await?)))
+    }
+
+    /// The size of the shared output.
+    pub fn shared_bytes(&self) -> usize {
+        self.shared.iter().map(Bytes::len).sum()
+    }
+
+    /// Whether the socket has taken all output.
+    pub fn is_written(&self) -> bool {
+        self.shared.is_empty() && self.output.is_empty()
     }
 
     /// Reads once. The end of the stream is an error.
@@ -105,12 +134,15 @@ impl Link {
 
     /// Writes as much as the socket takes. Returns whether the output has become shorter.
     pub fn write(&mut self, context: &mut Context<'_>) -> bool {
-        let before = self.output.len();
+        let unwritten =
+            |link: &Self| (link.shared.len(), link.shared.front().map(Bytes::len), link.output.len());
+        let before = unwritten(self);
         if self.writing == Writing::Over || matches!(self.poll_write(context), Poll::Ready(Err(_))) {
             self.writing = Writing::Over;
+            self.shared.clear();
             self.output.clear();
         }
-        self.output.len() < before
+        unwritten(self) != before
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -122,6 +154,20 @@ impl Link {
                 return end.poll_send(context, || Bytes::from(std::mem::take(&mut self.output))).map_ok(drop);
             }
         };
+        while !self.shared.is_empty() {
+            let mut slices = [IoSlice::new(&[]); SLICES];
+            slices.iter_mut().zip(&self.shared).for_each(|(slice, part)| *slice = IoSlice::new(part));
+            let slices = &slices[..SLICES.min(self.shared.len())];
+            let mut written = ready!(writer.as_mut().poll_write_vectored(context, slices))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            while let Some(part) = self.shared.pop_front_if(|part| part.len() <= written) {
+                written -= part.len();
+            }
+            self.shared.front_mut().into_iter().for_each(|part| part.advance(written));
+            *needs_flush = true;
+        }
         while !self.output.is_empty() {
             match ready!(writer.as_mut().poll_write(context, &self.output))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -200,11 +246,9 @@ impl Link {
 
 /// A connection to a node.
 #[derive(Debug)]
-pub struct NodeSocket {
-    /// The node's socket.
-    pub link: Link,
-    /// The node.
-    pub endpoint: Endpoint,
+pub(crate) struct NodeSocket {
+    pub(crate) link: Link,
+    pub(crate) endpoint: Endpoint,
 }
 
 impl fmt::Display for NodeSocket {

@@ -4,7 +4,7 @@
 
 pub use crate::{
     dialer::{Backoff, Dialer, Failed},
-    link::{Link, NodeSocket, READ_BYTES},
+    link::{Link, READ_BYTES},
     tls::{Trust, speaks_tls},
 };
 

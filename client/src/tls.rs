@@ -19,7 +19,7 @@ use tokio_rustls::{
     },
 };
 
-use crate::trusted_file::TrustedFile;
+use crate::{known_nodes::KnownNodes, trusted_file::TrustedFile};
 
 /// The trusted authorities, and the certificate for servers that require one. Clones share it.
 ///
@@ -108,11 +108,26 @@ impl Tls {
         Self::new(verifier(trust)?, Some(own)).map_err(|problem| wrong(cert_file, &problem))
     }
 
+    /// For the link of a sidecar. It accepts the servers with one of these certificates, or without any, every server.
+    #[doc(hidden)]
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+    pub fn for_link(known: Option<Vec<CertificateDer<'static>>>) -> Result<Self, String> {
+        let algorithms = ring::default_provider().signature_verification_algorithms;
+        Self::new(Arc::new(KnownNodes { known, algorithms }), None).map_err(|error| error.to_string())
+    }
+
     /// The configuration for rustls. Hidden, because the major version of rustls may change without that of
     /// this crate.
     #[doc(hidden)]
     pub fn rustls_config(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Whether a handshake has failed because of the server's certificate.
+    #[doc(hidden)]
+    pub fn is_untrusted(error: &io::Error) -> bool {
+        let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+        matches!(inner, Some(Error::InvalidCertificate(_)))
     }
 
     /// New connections of this value and of its clones use the authorities and the certificate of `renewed`.

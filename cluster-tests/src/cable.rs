@@ -10,7 +10,7 @@ use std::{
     thread,
 };
 
-use crate::{PATIENCE, eventually, wire::set_deaf};
+use crate::{PATIENCE, decrypt::decrypt, eventually, wire::set_deaf};
 
 /// Leads connections to a server, as a load balancer does.
 #[derive(Debug)]
@@ -34,6 +34,10 @@ struct State {
     /// Connections from this address are closed at once.
     refused: Option<IpAddr>,
     is_unplugged: bool,
+    decrypts: bool,
+    bytes_from_servers: usize,
+    /// What has passed in both directions since [`Cable::record`].
+    recorded: Option<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -59,10 +63,35 @@ impl Cable {
             cut_after: None,
             refused: None,
             is_unplugged: false,
+            decrypts: false,
+            bytes_from_servers: 0,
+            recorded: None,
         }));
         let (shared, accepting) = (Arc::clone(&state), listener.try_clone().expect("a socket"));
         thread::spawn(move || accepting.incoming().flatten().for_each(|client| connect(client, &shared)));
         Self { addr, listener, state }
+    }
+
+    /// The same for a test that must read or count the bytes inside the link of a sidecar.
+    pub fn decrypting(to: SocketAddr) -> Self {
+        let cable = Self::to(to);
+        lock(&cable.state).decrypts = true;
+        cable
+    }
+
+    /// Keeps a copy of all bytes from now on.
+    pub fn record(&self) {
+        lock(&self.state).recorded = Some(Vec::new());
+    }
+
+    /// That copy.
+    pub fn recorded(&self) -> Vec<u8> {
+        lock(&self.state).recorded.clone().unwrap_or_default()
+    }
+
+    /// The number of bytes that servers have sent so far.
+    pub fn bytes_from_servers(&self) -> usize {
+        lock(&self.state).bytes_from_servers
     }
 
     /// New connections go to this server.
@@ -157,8 +186,15 @@ impl State {
         self.to[self.accepted % self.to.len()]
     }
 
+    fn record(&mut self, bytes: &[u8]) {
+        self.recorded.iter_mut().for_each(|recorded| recorded.extend(bytes));
+    }
+
     /// How many of these bytes from the server come before the cut.
-    fn allow(&mut self, len: usize) -> usize {
+    fn allow(&mut self, bytes: &[u8]) -> usize {
+        let len = bytes.len();
+        self.record(bytes);
+        self.bytes_from_servers += len;
         let Some(left) = self.cut_after else { return len };
         self.cut_after = left.checked_sub(len);
         left.min(len)
@@ -187,6 +223,10 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     let Ok(server) = TcpStream::connect(lock(state).next_server()) else { return };
+    let decrypts = lock(state).decrypts;
+    let Ok((client, server)) = (if decrypts { decrypt(client, server) } else { Ok((client, server)) }) else {
+        return;
+    };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
     let ends = Arc::new(Ends {
         client,
@@ -198,9 +238,10 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     lock(state).open.push(Arc::downgrade(&ends));
     ends.cut_if_from(lock(state).refused);
     ends.set_unplugged(lock(state).is_unplugged);
-    let (state, same) = (Arc::clone(state), Arc::clone(&ends));
+    let (state, shared, same) = (Arc::clone(state), Arc::clone(state), Arc::clone(&ends));
     thread::spawn(move || {
         read_each(&same.client, |bytes| {
+            lock(&shared).record(bytes);
             let is_held = lock(&same.held).as_mut().map(|held| held.extend(bytes)).is_some();
             is_held || pass(bytes, &same.server, &same.drops_requests)
         });
@@ -210,7 +251,7 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     });
     thread::spawn(move || {
         read_each(&ends.server, |bytes| {
-            let part = lock(&state).allow(bytes.len());
+            let part = lock(&state).allow(bytes);
             pass(&bytes[..part], &ends.client, &ends.drops_replies) && part == bytes.len()
         });
         let _ = ends.client.shutdown(Shutdown::Write);

@@ -12,6 +12,7 @@ pub mod chaos;
 mod cli;
 mod cluster;
 mod conda_forge;
+mod decrypt;
 mod entry_load;
 pub mod failover;
 mod flood;

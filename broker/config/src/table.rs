@@ -71,6 +71,18 @@ settings! {
         group: Group::Clients,
         kind: Kind::Path,
     }
+    /// PEM file with the certificate by which sidecars recognise the nodes if `--to` has no `rediss://`. A node shows the first certificate
+    /// of the file, and a sidecar accepts each, whatever its names and dates are. Without it, a sidecar encrypts its link, but accepts any node.
+    link_cert_file: Option<Contents> = None, {
+        group: Group::Clients,
+        used_by: UsedBy::Both,
+        kind: Kind::Path,
+    }
+    /// PEM file with the private key of `--link-cert-file`, for the nodes.
+    link_key_file: Option<Contents> = None, {
+        group: Group::Clients,
+        kind: Kind::Path,
+    }
     /// PEM file with the authorities that sign client certificates.
     tls_ca_file: Option<Contents> = None, {
         group: Group::Clients,

@@ -10,6 +10,7 @@ mod close;
 pub(crate) mod command;
 pub(crate) mod connection;
 pub(crate) mod discovery;
+mod link;
 pub(crate) mod listen;
 mod node;
 pub(crate) mod observe;

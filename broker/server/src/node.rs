@@ -26,7 +26,7 @@ use crate::{
     bridges::Bridges,
     command::script_cache::Scripts,
     discovery::Discovery,
-    listen::per_address::Addresses,
+    listen::per_address::{AddressSlot, Addresses},
     observe::{incidents::Incidents, losses::Losses, resumable::Resumable, sidecar_hosts::SidecarHosts},
     resume::{demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
@@ -124,6 +124,8 @@ pub struct Node {
     pub unknown: UnknownCommands,
     /// The client port's certificates. Set once, if there is a port with TLS.
     pub tls: OnceLock<Tls>,
+    /// The certificate for links on the port without TLS. Unless it is set at the start, the first link creates one.
+    pub link_tls: OnceLock<Tls>,
     /// Publishers must wait until other nodes have caught up.
     pub plane_is_full: AtomicBool,
     /// A publisher waits while this many of its bytes have no reply, so that its flood does not fill slow links.
@@ -141,6 +143,8 @@ pub struct Node {
     pub(crate) idle_pods: SidecarHosts,
     pub(crate) resumable: Mutex<Resumable>,
     clients: AtomicUsize,
+    /// The links of sidecars. Their lanes count as clients.
+    pub(crate) links: AtomicUsize,
     /// Signals that a connection has ended.
     left: Notify,
     accepted: AtomicUsize,
@@ -179,6 +183,7 @@ impl Node {
             without_effect: SettingsWithoutEffect::default(),
             unknown: UnknownCommands::default(),
             tls: OnceLock::new(),
+            link_tls: OnceLock::new(),
             lacked: Lacked::default(),
             looks: Looks::new(settings.shards),
             publisher_bytes_max: AtomicUsize::new(usize::MAX),
@@ -191,6 +196,7 @@ impl Node {
             idle_pods: SidecarHosts::default(),
             resumable: Mutex::new(Resumable::new(&settings.live.current())),
             clients: AtomicUsize::new(0),
+            links: AtomicUsize::new(0),
             left: Notify::new(),
             accepted: AtomicUsize::new(0),
             refused: std::array::from_fn(|_| AtomicU64::new(0)),
@@ -267,7 +273,7 @@ impl Node {
         let plan = DrainPlan::new(over, subscribers, others);
         self.on_each_shard(move |shard| shard.drain(plan));
         let all_left = async {
-            while self.clients() > 0 {
+            while self.clients() + self.links.load(Ordering::Relaxed) > 0 {
                 self.left.notified().await;
             }
         };
@@ -331,19 +337,31 @@ impl Node {
             // The node was fenced while this connection was accepted.
             return Ok(());
         }
-        let live = &self.settings.live;
-        let slot = ip.map(|ip| self.addresses.take(ip, &live.limits.clients_per_address));
-        if let Some(None) = slot {
-            return Err((kind, self.refuse(&ends.peer, CloseReason::AddressLimit)));
-        }
-        if self.clients.fetch_add(1, Ordering::Relaxed) as u64 >= live.clients_max.get() {
-            self.clients.fetch_sub(1, Ordering::Relaxed);
-            return Err((kind, self.refuse(&ends.peer, CloseReason::TooManyClients)));
-        }
-        let caller = Caller { ends, address_slot: slot.flatten() };
+        let caller = match self.take_place(&ends.peer, ip) {
+            Ok(address_slot) => Caller { ends, address_slot },
+            Err(reason) => return Err((kind, reason)),
+        };
         let shard = self.accepted.fetch_add(1, Ordering::Relaxed) % self.settings.shards;
         self.inboxes[shard].push(Envelope::Adopt(Socket { kind, caller }));
         Ok(())
+    }
+
+    /// Counts a new client until [`release`](Self::release), if the limits allow it.
+    pub(crate) fn take_place(
+        &self,
+        peer: &str,
+        ip: Option<IpAddr>,
+    ) -> Result<Option<AddressSlot>, CloseReason> {
+        let live = &self.settings.live;
+        let slot = ip.map(|ip| self.addresses.take(ip, &live.limits.clients_per_address));
+        if let Some(None) = slot {
+            return Err(self.refuse(peer, CloseReason::AddressLimit));
+        }
+        if self.clients.fetch_add(1, Ordering::Relaxed) as u64 >= live.clients_max.get() {
+            self.clients.fetch_sub(1, Ordering::Relaxed);
+            return Err(self.refuse(peer, CloseReason::TooManyClients));
+        }
+        Ok(slot.flatten())
     }
 
     /// Adds a connection from inside this process. It has all rights until it logs in as a user; otherwise it
@@ -385,6 +403,12 @@ impl Node {
     /// Records that a connection has ended.
     pub(crate) fn release(&self) {
         self.clients.fetch_sub(1, Ordering::Relaxed);
+        self.left.notify_one();
+    }
+
+    /// Records that a link has ended.
+    pub(crate) fn release_link(&self) {
+        self.links.fetch_sub(1, Ordering::Relaxed);
         self.left.notify_one();
     }
 }

@@ -92,6 +92,7 @@ impl Prepared {
         Box::pin(async move {
             settings.check()?;
             let (configured, tls) = (users::checked(&settings)?, ports::load_tls(&settings)?);
+            let link_tls = ports::load_link_tls(&settings)?;
             let is_member = settings.peer_addr.is_some();
             // Bound before the client port: a client that can connect there also finds the admin port.
             let admin = if has_admin_port { AdminPort::bind(&settings).await? } else { None };
@@ -117,6 +118,9 @@ impl Prepared {
             let users = users::start(&settings, &node, own_disk, configured).await?;
             if let Some(tls) = tls {
                 let _ = node.tls.set(tls);
+            }
+            if let Some(tls) = link_tls {
+                let _ = node.link_tls.set(tls);
             }
             if !is_member {
                 let _ = node.single_node_plane.set(member::exchange_settings(&settings));

@@ -1,6 +1,8 @@
 //! The addresses and certificates of the client port.
 
-use carillon_config::{Settings, host_and_port};
+use std::sync::OnceLock;
+
+use carillon_config::{Settings, TlsClientAuth, host_and_port};
 use carillon_server::{Announced, ClientAddrs, Discovery, Node, Tls, TlsError, TlsFiles};
 
 /// The configured addresses.
@@ -42,16 +44,28 @@ pub(super) fn load_tls(settings: &Settings) -> Result<Option<Tls>, TlsError> {
     };
     let client_auth = settings.tls_client_auth;
     let (cert, key, ca) = (cert.clone(), key.clone(), settings.tls_ca_file.clone());
-    Tls::load(TlsFiles { cert, key, ca, client_auth }).map(Some)
+    Tls::load(TlsFiles { settings: ["--tls-cert-file", "--tls-key-file"], cert, key, ca, client_auth })
+        .map(Some)
+}
+
+/// The certificate for the links of sidecars, if one is configured.
+pub(super) fn load_link_tls(settings: &Settings) -> Result<Option<Tls>, TlsError> {
+    let (cert, key) = match (settings.link_cert_file.clone(), settings.link_key_file.clone()) {
+        (Some(cert), Some(key)) => (cert, key),
+        (None, None) => return Ok(None),
+        _ => return Err(TlsError::HalfOfLink),
+    };
+    let settings = ["--link-cert-file", "--link-key-file"];
+    Tls::load(TlsFiles { settings, cert, key, ca: None, client_auth: TlsClientAuth::No }).map(Some)
 }
 
 /// Reloads the certificates. Open connections are not affected.
 pub(super) fn reload_certificates(node: &Node) {
-    match node.tls.get().map(Tls::reload) {
-        None => {}
-        Some(Ok(())) => tracing::info!("reloaded the certificates; new connections use them"),
-        Some(Err(error)) => {
-            tracing::error!(%error, "cannot use the new certificates; keeping the old ones");
+    for tls in [&node.tls, &node.link_tls].into_iter().filter_map(OnceLock::get).filter(|tls| tls.has_files())
+    {
+        match tls.reload() {
+            Ok(()) => tracing::info!("reloaded the certificates; new connections use them"),
+            Err(error) => tracing::error!(%error, "cannot use the new certificates; keeping the old ones"),
         }
     }
 }

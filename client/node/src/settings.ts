@@ -16,6 +16,10 @@ export interface BrokerSettings {
   tlsCertFile?: string | Uint8Array;
   /** PEM file with the private key of the certificate. */
   tlsKeyFile?: string | Uint8Array;
+  /** PEM file with the certificate by which sidecars recognise the nodes if `to` has no `rediss://`. A node shows the first certificate of the file, and a sidecar accepts each, whatever its names and dates are. Without it, a sidecar encrypts its link, but accepts any node. */
+  linkCertFile?: string | Uint8Array;
+  /** PEM file with the private key of `linkCertFile`, for the nodes. */
+  linkKeyFile?: string | Uint8Array;
   /** PEM file with the authorities that sign client certificates. */
   tlsCaFile?: string | Uint8Array;
   /** Whether clients need a certificate: `no`, `optional` (checked if present) or `required`. Default: `no`. */

@@ -83,7 +83,7 @@ impl Arrivals {
         loop {
             let rest = &input[len..];
             let (taken, new) = match Numbered::read(rest) {
-                Some(message) => (message.len, self.take_numbered(&message, now, to)?.into()),
+                Some(message) => (message.len, self.take_numbered(&message, now, to, |_| {})?.into()),
                 None => self.take_batch(rest, now, to),
             };
             if taken == 0 {
@@ -93,11 +93,13 @@ impl Arrivals {
         }
     }
 
-    fn take_numbered(
+    /// Returns whether the message is new. `complete` appends what the input lacks of it.
+    pub(crate) fn take_numbered(
         &mut self,
         message: &Numbered<'_>,
         now: Instant,
         to: &mut ToClient<'_>,
+        complete: impl FnMut(&mut Buffer),
     ) -> Result<bool, CloseReason> {
         let last = self.last.get_or_insert_default();
         message.origin.clone_into(&mut last.origin);
@@ -108,7 +110,7 @@ impl Arrivals {
         if message.written_bytes() > to.bytes_max.saturating_sub(to.output.len()) {
             return Err(CloseReason::MemoryBudget);
         }
-        message.write(to.push, to.output);
+        message.write(to.push, to.output, complete);
         Ok(true)
     }
 

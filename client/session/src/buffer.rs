@@ -8,6 +8,9 @@ use carillon_proto::resp::{Encoder, Protocol};
 /// The capacity that an empty buffer keeps. Thousands of connections may be idle.
 const KEPT_BYTES: usize = 2 * 1024;
 
+/// About the size of a read.
+const FLOWING_BYTES: usize = 16 * 1024;
+
 /// Bytes of a reply that appear in the log.
 const SHOWN_BYTES_MAX: usize = 200;
 
@@ -46,7 +49,11 @@ impl Buffer {
     pub fn reserve(&mut self, len: usize) {
         // Moves no more than was removed since the last move.
         if self.start > self.len() {
-            (self.bytes, self.start) = (self.to_vec(), 0);
+            self.bytes.drain(..std::mem::take(&mut self.start));
+            // A buffer through which data flows keeps its capacity, and one that has had a long value does not.
+            if self.bytes.capacity() > 8 * (self.bytes.len() + len).max(FLOWING_BYTES) {
+                self.bytes = self.to_vec();
+            }
         }
         self.bytes.reserve(len);
     }

@@ -49,12 +49,7 @@ impl NodeNetwork for &mut Node {
     type Link = Link;
 
     fn search(&mut self, _: u32, _: Option<&Link>) -> Poll<Option<Greeted<Link>>> {
-        Poll::Ready(Some(Greeted {
-            link: Link::default(),
-            needs_login: false,
-            period: Some(self.period),
-            sent_bytes: 0,
-        }))
+        Poll::Ready(Some(Greeted { link: Link::default(), period: Some(self.period), sent_bytes: 0 }))
     }
 
     fn stop_search(&mut self) {}

@@ -2,14 +2,14 @@
 
 use std::{fmt::Display, io, task::Poll};
 
+use bytes::Bytes;
+
 use crate::{Buffer, MoveCause};
 
-/// A connection to a node that has answered CARILLON RELAY or CARILLON SESSION.
+/// A new connection to a node.
 pub struct Greeted<L> {
     /// The connection.
     pub link: L,
-    /// Whether the node asks for a password.
-    pub needs_login: bool,
     /// The cluster's period; `None` at a node of 0.2.0, which knows no sessions.
     pub period: Option<u64>,
     /// The bytes that the node has got so far.
@@ -37,6 +37,11 @@ pub trait NodeLink: Display {
 
     /// Whether it takes more output.
     fn is_open(&self) -> bool;
+
+    /// The parts of a long payload, with its line end, if the input ends with the head of its message. Other clients share them.
+    fn take_payload(&mut self) -> Option<Vec<Bytes>> {
+        None
+    }
 }
 
 /// The way to the nodes. No call waits: another turn follows when its result can change.
@@ -70,6 +75,11 @@ pub trait NodeNetwork {
 
     /// Tells the client something that follows this output.
     fn notify(&mut self, _notice: Notice, _output: &mut Buffer) {}
+
+    /// Gives the client a [shared payload](NodeLink::take_payload) after this output.
+    fn pass_on(&mut self, payload: &[Bytes], output: &mut Buffer) {
+        payload.iter().for_each(|part| output.push(part));
+    }
 
     /// The client has got this many messages.
     fn note_messages(&mut self, _count: u64) {}

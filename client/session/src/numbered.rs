@@ -16,12 +16,30 @@ pub(crate) struct Numbered<'a> {
     by: (usize, Fields<'a>),
     /// Channel and payload, as they are encoded.
     content: &'a [u8],
+    /// The bytes of the payload that are not in the input.
+    apart: usize,
 }
 
 impl<'a> Numbered<'a> {
     /// The message at the front, if there is one and it is complete.
     #[inline]
     pub(crate) fn read(input: &'a [u8]) -> Option<Self> {
+        Self::read_with(input, 0, |payload| payload.bulk().map(drop))
+    }
+
+    /// The message whose head is the whole input. Its payload has this length, with the line end.
+    pub(crate) fn read_head(input: &'a [u8], apart: usize) -> Option<Self> {
+        let header = format!("${}\r\n", apart.checked_sub(2)?);
+        Self::read_with(input, apart, |payload| payload.literal(header.as_bytes()))
+            .filter(|head| head.len == input.len())
+    }
+
+    #[inline]
+    fn read_with(
+        input: &'a [u8],
+        apart: usize,
+        read_payload: impl FnOnce(&mut Fields<'a>) -> Option<()>,
+    ) -> Option<Self> {
         let mut fields = Fields(input);
         let is_numbered_by_publisher = fields.literal(b">8\r\n").is_some();
         if !is_numbered_by_publisher {
@@ -42,19 +60,29 @@ impl<'a> Numbered<'a> {
             None
         };
         let start = fields.0;
-        fields.bulk().and(fields.bulk())?;
+        fields.bulk()?;
+        read_payload(&mut fields)?;
         let content = read_since(start, fields);
-        Some(Self { len: input.len() - fields.0.len(), origin, number, publication, is_shard, by, content })
+        Some(Self {
+            len: input.len() - fields.0.len(),
+            origin,
+            number,
+            publication,
+            is_shard,
+            by,
+            content,
+            apart,
+        })
     }
 
     /// About the bytes that the client gets.
     pub(crate) fn written_bytes(&self) -> usize {
-        self.by.0.saturating_mul(self.content.len())
+        self.by.0.saturating_mul(self.content.len() + self.apart)
     }
 
-    /// Appends the messages that Redis would send: one for each matching subscription. Each begins with `push`.
+    /// Appends the messages that Redis would send: one for each matching subscription. Each begins with `push`, and `complete` ends it.
     #[inline]
-    pub(crate) fn write(&self, push: u8, output: &mut Buffer) {
+    pub(crate) fn write(&self, push: u8, output: &mut Buffer, mut complete: impl FnMut(&mut Buffer)) {
         let (count, mut by) = self.by;
         for _ in 0..count {
             output.push(&[push]);
@@ -69,6 +97,7 @@ impl<'a> Numbered<'a> {
                 }
             }
             output.push(self.content);
+            complete(output);
         }
     }
 }

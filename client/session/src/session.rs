@@ -16,6 +16,7 @@ use crate::{
     arrivals::{Arrivals, ToClient},
     encode,
     generation::Generation,
+    numbered::Numbered,
     reading::Reading,
     scripts::Scripts,
     transaction::Transaction,
@@ -130,8 +131,7 @@ impl Session {
         self.arrivals.after_gap.as_ref()
     }
 
-    /// Whether the client has had a node, and has lost it.
-    pub fn has_moved(&self) -> bool {
+    fn has_moved(&self) -> bool {
         self.journey == Journey::Moved
     }
 
@@ -254,6 +254,18 @@ impl Session {
         output.reserve(input.len());
         let to = &mut ToClient { output, bytes_max: self.bytes_max, push: self.push_byte() };
         self.arrivals.take(input, now, to)
+    }
+
+    /// Passes on a message of which only the head is in the input, unless it is a copy. `pass_on` appends its payload.
+    pub(crate) fn long_message(
+        &mut self,
+        head: &Numbered<'_>,
+        now: Instant,
+        output: &mut Buffer,
+        pass_on: impl FnMut(&mut Buffer),
+    ) -> Result<bool, CloseReason> {
+        let to = &mut ToClient { output, bytes_max: self.bytes_max, push: self.push_byte() };
+        self.arrivals.take_numbered(head, now, to, pass_on)
     }
 
     /// Records a message that a node in this process has passed as a value. Returns false if the client has it.

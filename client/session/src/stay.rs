@@ -2,12 +2,13 @@
 
 use std::{io, time::Duration};
 
+use bytes::Bytes;
 use carillon_proto::resp::{Fields, FrameScanner};
 use tokio::time::Instant;
 
 use crate::{
     CloseReason, Event, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Turn, gaps::Gaps, intake::Intake,
-    restore::Restore, shown,
+    numbered::Numbered, restore::Restore, shown,
 };
 
 /// A node speaks once a second, also while it runs a blocking command.
@@ -54,12 +55,8 @@ pub(crate) struct Stay<L> {
 }
 
 impl<L: NodeLink> Stay<L> {
-    pub(crate) fn new<Io>(
-        Greeted { link, needs_login, period, sent_bytes }: Greeted<L>,
-        turn: &mut Turn<'_, Io>,
-    ) -> Self {
+    pub(crate) fn new<Io>(Greeted { link, period, sent_bytes }: Greeted<L>, turn: &mut Turn<'_, Io>) -> Self {
         turn.session.arrive(period);
-        turn.events.push(Event::Arrived { needs_login });
         Self {
             link,
             is_leaving: false,
@@ -153,6 +150,10 @@ impl<L: NodeLink> Stay<L> {
             };
             self.scanner = FrameScanner::default();
             input.advance(len);
+        }
+        if let Some(payload) = self.link.take_payload() {
+            long_message(&input, &payload, turn)?;
+            (input, self.scanner) = Default::default();
         }
         *self.link.buffers().0 = input;
         Ok(())
@@ -254,4 +255,18 @@ fn messages(input: &[u8], turn: &mut Turn<'_, impl NodeNetwork>) -> Result<usize
         turn.io.note_messages(count);
     }
     Ok(len)
+}
+
+/// Passes on a message whose payload is apart from its head.
+fn long_message(head: &[u8], payload: &[Bytes], turn: &mut Turn<'_, impl NodeNetwork>) -> Result<(), End> {
+    let message = Numbered::read_head(head, payload.iter().map(Bytes::len).sum());
+    let message = message.ok_or_else(|| io::Error::other("a payload does not fit its message"))?;
+    let Turn { io, session, output, now, .. } = turn;
+    if session
+        .long_message(&message, *now, output, |output| io.pass_on(payload, output))
+        .map_err(End::Close)?
+    {
+        io.note_messages(1);
+    }
+    Ok(())
 }

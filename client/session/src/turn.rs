@@ -7,11 +7,6 @@ use crate::{Buffer, Name, Session};
 /// What has happened to a session. Messages are no events, so a pass that only delivers allocates nothing.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A node has answered.
-    Arrived {
-        /// Whether the nodes ask for a password.
-        needs_login: bool,
-    },
     /// The node has the state of the session.
     Restored,
     /// The values of a push `carillon-rights`.

@@ -23,7 +23,7 @@ const OTHER_PROTOCOL_TIME: Duration = Duration::from_secs(1);
 const FULL: &str = "-ERR max number";
 
 /// An attempt to connect.
-pub(crate) type Dial<T> = Pin<Box<dyn Future<Output = Result<T, ConnectError>> + Send>>;
+pub(crate) type Dial<T, E = ConnectError> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 /// Why a server is of no use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

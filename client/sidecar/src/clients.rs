@@ -2,10 +2,7 @@
 
 use std::{
     net::IpAddr,
-    sync::{
-        Arc, Mutex, OnceLock,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, OnceLock},
     task::Waker,
     time::{Duration, Instant},
 };
@@ -18,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{CloseReason, pod::Pod, silent_pods::Acknowledgements};
+use crate::{CloseReason, pod::Pod, silent_pods::Acknowledgements, uplink::SharedMemory};
 
 /// Memory is counted in these steps, so that small messages need no accounting.
 const STEP_BYTES: usize = 4 * 1024;
@@ -29,6 +26,7 @@ const POD_KEPT_TIME: Duration = Duration::from_secs(120);
 #[derive(Debug)]
 pub(crate) struct Clients {
     bytes_max: usize,
+    pub(crate) shared: Arc<SharedMemory>,
     seats: Mutex<Seats>,
     left: Notify,
 }
@@ -37,7 +35,20 @@ pub(crate) struct Clients {
 struct Seats {
     by_pod: HashMap<Option<IpAddr>, Share>,
     len: usize,
+    /// The memory that clients have for themselves.
     bytes: usize,
+    /// The shared memory of evicted clients whose tasks have not ended yet.
+    evicted_bytes: usize,
+}
+
+/// The memory of one client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Held {
+    pub(crate) own: usize,
+    /// What has come over a link, and waits for this client.
+    pub(crate) shared: usize,
+    /// The number of clients that have got the last of it.
+    pub(crate) sharers: usize,
 }
 
 /// The seats of one pod.
@@ -46,7 +57,6 @@ struct Share {
     pod: Arc<Pod>,
     /// By their publishers. A client that is evicted has no seat.
     taken: HashMap<i64, Arc<Seat>>,
-    bytes: usize,
     /// The numbers of clients that have left. Subscribers remember each publisher for minutes, and nodes each session, and a PHP
     /// application connects once for each request. Another pod never gets them, because traces would take both for one client.
     free: Vec<Numbers>,
@@ -65,7 +75,7 @@ pub(crate) struct Seat {
     /// Of its task.
     pub(crate) waker: OnceLock<Waker>,
     pub(crate) acknowledgements: Acknowledgements,
-    bytes: AtomicUsize,
+    held: Mutex<Held>,
 }
 
 impl Seat {
@@ -81,7 +91,12 @@ impl Seat {
 
 impl Clients {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, seats: Mutex::default(), left: Notify::new() }
+        Self {
+            bytes_max,
+            shared: Arc::new(SharedMemory::new(bytes_max)),
+            seats: Mutex::default(),
+            left: Notify::new(),
+        }
     }
 
     pub(crate) fn enter(&self, ip: Option<IpAddr>) -> Arc<Seat> {
@@ -95,7 +110,6 @@ impl Clients {
         let share = seats.by_pod.entry(ip).or_insert_with(|| Share {
             pod: Arc::new(Pod::new(ip)),
             taken: HashMap::default(),
-            bytes: 0,
             free: Vec::new(),
             left_at: Instant::now(),
         });
@@ -106,7 +120,7 @@ impl Clients {
             end: SetOnce::new(),
             acknowledgements: Acknowledgements::default(),
             waker: OnceLock::new(),
-            bytes: AtomicUsize::new(0),
+            held: Mutex::default(),
         });
         share.taken.insert(seat.first.publisher(), Arc::clone(&seat));
         seat
@@ -115,7 +129,9 @@ impl Clients {
     /// A client has left. It has not used the numbers from `next` on.
     pub(crate) fn leave(&self, seat: &Seat, next: Numbers) {
         let mut seats = lock(&self.seats);
-        seats.remove(seat);
+        if !seats.remove(seat) {
+            seats.evicted_bytes -= lock(&seat.held).shared;
+        }
         if let Some(share) = seats.by_pod.get_mut(&seat.pod.ip) {
             share.free.push(next);
         }
@@ -123,21 +139,24 @@ impl Clients {
     }
 
     /// Sets the memory of a client, and evicts clients while all need too much. Returns false if it finds this one evicted.
-    pub(crate) fn hold(&self, seat: &Seat, bytes: usize) -> bool {
-        let bytes = bytes - bytes % STEP_BYTES;
-        if bytes == seat.bytes.load(Relaxed) {
+    pub(crate) fn hold(&self, seat: &Seat, held: Held) -> bool {
+        let [own, shared] = [held.own, held.shared].map(|bytes| bytes - bytes % STEP_BYTES);
+        let before = *lock(&seat.held);
+        if (own, shared) == (before.own, before.shared) {
             return true;
         }
         let mut seats = lock(&self.seats);
-        let Some(share) = seats.share_of(seat) else { return false };
-        let before = seat.bytes.swap(bytes, Relaxed);
-        share.bytes = share.bytes + bytes - before;
-        seats.bytes = seats.bytes + bytes - before;
-        while seats.bytes > self.bytes_max
+        if seats.share_of(seat).is_none() {
+            return false;
+        }
+        *lock(&seat.held) = Held { own, shared, ..held };
+        seats.bytes = seats.bytes + own - before.own;
+        while seats.bytes + self.shared.bytes().saturating_sub(seats.evicted_bytes) > self.bytes_max
             && let Some(victim) = seats.victim()
         {
             victim.end(CloseReason::MemoryBudget);
             seats.remove(&victim);
+            seats.evicted_bytes += lock(&victim.held).shared;
         }
         seats.share_of(seat).is_some()
     }
@@ -161,7 +180,7 @@ impl Clients {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        lock(&self.seats).bytes
+        lock(&self.seats).bytes + self.shared.bytes()
     }
 
     /// Waits until there has been no client for this long.
@@ -178,16 +197,33 @@ impl Seats {
 
     /// The largest client of the largest pod. Many small clients of one pod therefore cannot push out a neighbour.
     fn victim(&self) -> Option<Arc<Seat>> {
-        let share = self.by_pod.values().max_by_key(|share| share.bytes)?;
-        share.taken.values().max_by_key(|seat| seat.bytes.load(Relaxed)).cloned()
+        let bytes = |seat: &Seat| lock(&seat.held).bytes();
+        let share = self.by_pod.values().max_by_key(|share| share.bytes())?;
+        share.taken.values().max_by_key(|seat| bytes(seat)).filter(|seat| bytes(seat) > 0).cloned()
     }
 
-    fn remove(&mut self, seat: &Seat) {
-        let Some(share) = self.share_of(seat) else { return };
-        let bytes = seat.bytes.load(Relaxed);
+    /// Returns false if the client is evicted already.
+    fn remove(&mut self, seat: &Seat) -> bool {
+        let Some(share) = self.share_of(seat) else { return false };
         share.taken.remove(&seat.first.publisher());
-        (share.bytes, share.left_at) = (share.bytes - bytes, Instant::now());
-        (self.bytes, self.len) = (self.bytes - bytes, self.len - 1);
+        share.left_at = Instant::now();
+        (self.bytes, self.len) = (self.bytes - lock(&seat.held).own, self.len - 1);
+        true
+    }
+}
+
+impl Share {
+    /// The pod's memory. Shared bytes are divided among their receivers, but a client that is behind all others has its own alone.
+    fn bytes(&self) -> usize {
+        let all = || self.taken.values().map(|seat| *lock(&seat.held));
+        let divided: usize = all().map(|held| held.shared / held.sharers.max(1)).sum();
+        all().map(|held| held.own).sum::<usize>() + all().map(|held| held.shared).fold(divided, usize::max)
+    }
+}
+
+impl Held {
+    fn bytes(self) -> usize {
+        self.own + self.shared
     }
 }
 
@@ -199,12 +235,32 @@ mod tests {
 
     const NEIGHBOUR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
 
+    fn own(own: usize) -> Held {
+        Held { own, ..Held::default() }
+    }
+
+    #[test]
+    fn shared_bytes_count_once_and_cost_the_client_that_is_behind() {
+        let clients = Clients::new(10 * STEP_BYTES);
+        let _recent = clients.shared.keep(&[0; 2 * STEP_BYTES]);
+        for _ in 0..100 {
+            assert!(
+                clients.hold(&clients.enter(None), Held { own: 0, shared: 2 * STEP_BYTES, sharers: 100 })
+            );
+        }
+        let _old = clients.shared.keep(&vec![0; 9 * STEP_BYTES]);
+        assert!(
+            !clients.hold(&clients.enter(NEIGHBOUR), Held { own: 0, shared: 9 * STEP_BYTES, sharers: 100 })
+        );
+        assert_eq!(clients.len(), 100);
+    }
+
     #[test]
     fn the_largest_client_is_evicted_when_another_one_grows() {
         let clients = Clients::new(10 * STEP_BYTES);
         let (large, small) = (clients.enter(None), clients.enter(None));
-        assert!(clients.hold(&large, 9 * STEP_BYTES) && clients.hold(&small, 2 * STEP_BYTES));
-        assert!(!clients.hold(&large, STEP_BYTES));
+        assert!(clients.hold(&large, own(9 * STEP_BYTES)) && clients.hold(&small, own(2 * STEP_BYTES)));
+        assert!(!clients.hold(&large, own(STEP_BYTES)));
         clients.leave(&large, large.first);
         assert_eq!((clients.len(), clients.bytes()), (1, 2 * STEP_BYTES));
     }
@@ -213,9 +269,9 @@ mod tests {
     fn small_clients_of_one_pod_do_not_evict_a_larger_neighbour() {
         let clients = Clients::new(10 * STEP_BYTES);
         let neighbour = clients.enter(NEIGHBOUR);
-        assert!(clients.hold(&neighbour, 4 * STEP_BYTES));
+        assert!(clients.hold(&neighbour, own(4 * STEP_BYTES)));
         for _ in 0..20 {
-            clients.hold(&clients.enter(None), STEP_BYTES);
+            clients.hold(&clients.enter(None), own(STEP_BYTES));
         }
         assert_eq!((clients.len_of(NEIGHBOUR), clients.len_of(None)), (1, 6));
     }

@@ -2,26 +2,24 @@
 
 use std::sync::Arc;
 
-use carillon_client::relay::{Link, NodeSocket};
 use carillon_proto::session::ABSENCE_MAX;
-use carillon_session::{SILENCE, Session};
+use carillon_session::{NodeLink as _, SILENCE, Session};
 use tokio::time::timeout;
 
-use crate::{nodes::Nodes, pod::Pod};
+use crate::{nodes::Nodes, pod::Pod, uplink::Lane};
 
-/// Sends QUIT in the background: on the subscriber's own connection if that works, and otherwise to any node.
-pub(crate) fn send(session: &mut Session, own: Option<Link>, nodes: &Arc<Nodes>, pod: &Pod) {
-    let (requests, nodes, dials) = (session.farewell(), Arc::clone(nodes), Arc::clone(&pod.dials));
+/// Sends QUIT in the background: on the subscriber's own lane if that works, and otherwise to any node.
+pub(crate) fn send(session: &mut Session, own: Option<Lane>, nodes: &Arc<Nodes>, pod: &Pod) {
+    let (requests, nodes, pod) = (session.farewell(), Arc::clone(nodes), pod.number);
     tokio::spawn(timeout(ABSENCE_MAX, async move {
-        let mut is_told = match own.filter(|link| link.output.is_empty() && link.is_open()) {
-            Some(link) => tell(link, &requests[requests.len() - 1..]).await,
+        let mut is_told = match own.filter(|lane| lane.output.is_empty() && lane.is_open()) {
+            Some(lane) => tell(lane, &requests[requests.len() - 1..]).await,
             None => false,
         };
         let mut failures = 0;
         while !is_told {
-            if let Ok(greeted) = nodes.dial(failures, Some(Arc::clone(&dials))).await {
-                let NodeSocket { link, .. } = greeted.link;
-                is_told = tell(link, &requests).await;
+            if let Ok((_, lane)) = nodes.lane(pod, failures, 0).await {
+                is_told = tell(lane, &requests).await;
             }
             failures += 1;
         }
@@ -29,17 +27,17 @@ pub(crate) fn send(session: &mut Session, own: Option<Link>, nodes: &Arc<Nodes>,
 }
 
 /// Returns whether the node has answered all requests.
-async fn tell(mut link: Link, requests: &[Vec<u8>]) -> bool {
-    requests.iter().for_each(|request| link.output.push(request));
+async fn tell(mut lane: Lane, requests: &[Vec<u8>]) -> bool {
+    requests.iter().for_each(|request| lane.output.push(request));
     let answered = async {
         for _ in requests {
-            link.next_reply().await.ok()?;
+            lane.next_reply().await.ok()?;
         }
         Some(())
     };
     let is_told = timeout(SILENCE, answered).await == Ok(Some(()));
     if is_told {
-        link.close().await;
+        lane.close().await;
     }
     is_told
 }

@@ -1,6 +1,6 @@
 //! Looks like one Redis that never fails, and moves its clients between the nodes of a cluster.
 //!
-//! Each client has its own connection to a node, which runs its commands unchanged and checks its rights. The sidecar only remembers what
+//! Each client has its own lane in one link to a node, which runs its commands unchanged and checks its rights. The sidecar only remembers what
 //! another node would have to know. `DESIGN.md` explains how, and `docs/CONNECTING.md` is the manual.
 
 mod attempt;
@@ -18,6 +18,7 @@ mod reports;
 mod silent_pods;
 mod stats;
 mod tcp;
+mod uplink;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -28,7 +29,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use carillon_client::{Endpoint, Network, Socket};
+use carillon_client::{Endpoint, Network, Socket, Tls};
 use carillon_proto::incident::Incident;
 use carillon_session::{Publications, shown};
 
@@ -76,7 +77,9 @@ pub struct SidecarSettings {
     pub node_streams: Vec<String>,
     /// The authorities and the certificate for TLS with the nodes.
     pub network: Network,
-    /// The same for the Redis and its Sentinels.
+    /// The nodes that it accepts at an address without TLS.
+    pub link_tls: Tls,
+    /// The authorities and the certificate for the Redis and its Sentinels.
     pub keys_network: Network,
     /// Whether the sidecar has a client certificate just for the Redis. It counts as a login.
     pub has_keys_certificate: bool,
@@ -125,8 +128,9 @@ pub struct Sidecar {
 impl Sidecar {
     /// A sidecar without clients. It needs a tokio runtime, but no reachable server.
     pub fn new(settings: SidecarSettings) -> Arc<Self> {
+        let clients = Clients::new(settings.clients_bytes_max);
         Arc::new(Self {
-            nodes: Arc::new(Nodes::new(&settings.to, &settings.network, settings.for_host.is_some())),
+            nodes: Arc::new(Nodes::new(&settings, Arc::clone(&clients.shared))),
             redis: settings
                 .keys_at
                 .clone()
@@ -137,7 +141,7 @@ impl Sidecar {
             reports: Reports::default(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            clients: Clients::new(settings.clients_bytes_max),
+            clients,
             publications: Publications::shared(settings.clients_bytes_max / PUBLICATIONS_SHARE),
             is_stopping: AtomicBool::new(false),
             stats: Stats::default(),

@@ -8,12 +8,12 @@ use std::{
     },
 };
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 use crate::bookmarks::Bookmarks;
 
-/// Limit for the clients of a pod that look for a node at the same time. Thousands would wait in its backlog until their attempts time out.
-const DIALS_MAX: usize = 128;
+/// The number of the next pod. 0 is that of the sidecar's own lanes.
+static NEXT_NUMBER: AtomicU32 = AtomicU32::new(1);
 
 /// After this many turns of its clients, a pod lets all other pods go first.
 const ROUND_TURNS: u32 = 16;
@@ -23,7 +23,8 @@ pub(crate) struct Pod {
     /// `None` for a Unix socket.
     pub(crate) ip: Option<IpAddr>,
     pub(crate) bookmarks: Arc<Bookmarks>,
-    pub(crate) dials: Arc<Semaphore>,
+    /// The lanes with one number share their part of a link.
+    pub(crate) number: u32,
     turns_left: AtomicU32,
     /// The clients that wait for a turn, in their order.
     line: Mutex<()>,
@@ -34,7 +35,7 @@ impl Pod {
         Self {
             ip,
             bookmarks: Arc::default(),
-            dials: Arc::new(Semaphore::new(DIALS_MAX)),
+            number: NEXT_NUMBER.fetch_add(1, Relaxed),
             turns_left: AtomicU32::new(ROUND_TURNS),
             line: Mutex::default(),
         }

@@ -8,14 +8,13 @@ use std::{
     time::Duration,
 };
 
-use carillon_client::{ConnectError, relay::NodeSocket};
 use carillon_proto::incident::{Detour, FOR_HOST, IDLE, Incident, REPORT_INTERVAL};
 use carillon_session::encode;
 use carillon_status::{RedisTrouble, Severity, Trouble};
 use carillon_system::lock::lock;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::{Sidecar, attempt::ask};
+use crate::{Sidecar, attempt::CONNECT_TIME_MAX};
 
 /// How often the sidecar looks for something to report.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -73,30 +72,30 @@ impl Reports {
             let all: BTreeSet<_> = own.chain(of_host(sidecar)).chain(of_clients).collect();
             let is_due = !all.is_subset(&reported) || !all.is_empty() && Instant::now() >= due;
             let must_send = is_due || settings.for_host.is_some() || !lock(&self.detours).is_empty();
-            if must_send && self.send(sidecar, &all).await.is_ok() {
+            if must_send && self.send(sidecar, &all).await.is_some() {
                 lock(&self.incidents).retain(|key, _| !noted.contains_key(key));
                 (reported, due) = (all, Instant::now() + REPORT_INTERVAL);
             }
         }
     }
 
-    async fn send(&self, sidecar: &Sidecar, all: &BTreeSet<(String, &str)>) -> Result<(), ConnectError> {
-        let NodeSocket { mut link, endpoint } = sidecar.nodes.dial(0, None).await?.link;
+    async fn send(&self, sidecar: &Sidecar, all: &BTreeSet<(String, &str)>) -> Option<()> {
+        let (_, mut lane) = sidecar.nodes.lane(0, 0, 0).await.ok()?;
+        let mut tell = async |words: &[&str]| {
+            lane.output.push(&encode(&[&["CARILLON", "HOST"], words].concat()));
+            timeout(CONNECT_TIME_MAX, lane.next_reply()).await.ok()?.ok()
+        };
         for (name, word) in all {
-            // An older node answers with an error, which a repetition would not change.
-            ask(&mut link, &endpoint, &encode(&["CARILLON", "HOST", name, word])).await?;
+            tell(&[name, word]).await?;
         }
         // A report that fails from here on is lost, so that nothing counts twice.
         let detours = std::mem::take(&mut *lock(&self.detours));
         for ((kind, pod), count) in detours {
             let name = sidecar.settings.place_of(pod).unwrap_or_default();
-            let request = encode(&["CARILLON", "HOST", &name, kind.label(), &count.to_string()]);
-            ask(&mut link, &endpoint, &request).await?;
+            tell(&[&name, kind.label(), &count.to_string()]).await?;
         }
-        // That spares the next probe.
-        sidecar.nodes.note_heard();
-        link.close().await;
-        Ok(())
+        lane.close().await;
+        Some(())
     }
 }
 

@@ -30,9 +30,14 @@ pub(crate) fn probe_when_silent(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&probes)
 }
 
-/// Otherwise the kernel would deliver the commands of an abandoned connection minutes later, when nobody recognises the copies.
-pub(crate) fn reset_at_close(stream: &TcpStream) -> io::Result<()> {
-    SockRef::from(stream).set_linger(Some(Duration::ZERO))
+/// Prepares the socket of a link.
+pub(crate) fn prepare_link(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    // A backlog must wait in the lanes, where new commands of other clients can pass it.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_notsent_lowat(128 * 1024)?;
+    // Otherwise the kernel would deliver the commands of an abandoned link minutes later, when nobody recognises the copies.
+    socket.set_linger(Some(Duration::ZERO))
 }
 
 /// Keeps a backlog in the sidecar's own buffers, which count for its pod. The kernel would hold megabytes for each slow reader, and

@@ -90,7 +90,7 @@ impl Nodes {
         let mut link = NodeSocket { link: Link::new(socket), endpoint };
         link.buffers().0.push(&input);
         let has_same_database = select_error.is_some() == self.shared.select_error.is_some();
-        has_same_database.then_some(Greeted { link, needs_login: false, period, sent_bytes })
+        has_same_database.then_some(Greeted { link, period, sent_bytes })
     }
 
     fn arrive(&mut self, endpoint: Endpoint) {

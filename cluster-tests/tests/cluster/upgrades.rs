@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use carillon_cluster_tests::{
-    Cluster, ClusterSettings, PATIENCE, Server, Wire, carillon_binary, eventually,
+    Cluster, ClusterSettings, PATIENCE, Server, Wire, carillon_binary, eventually, http,
     scenario::{Scenario, assert_closed, clients_of},
 };
 use carillon_proto::resp::Value;
@@ -95,13 +95,29 @@ fn a_rolling_upgrade_only_causes_reconnects() {
 fn sidecars_of_both_builds_lose_nothing_in_a_rolling_upgrade() {
     let (mut cluster, previous) = of_previous_build();
     let addrs = cluster.client_addrs();
-    let sidecars = [Server::sidecar_of(&previous, &addrs, &[]), Server::sidecar(&addrs, &[])];
-    let events = Events::start(&sidecars);
-    for index in 0..3 {
+    let upgrade = |cluster: &mut Cluster, index: usize| {
         assert_eq!(cluster.nodes[index].terminate(), Some(0));
         cluster.nodes[index].binary = None;
         cluster.nodes[index].start();
         cluster.wait_until_serving(&[0, 1, 2]);
+    };
+    let earlier = [(); 2].map(|()| Server::sidecar_of(&previous, &addrs, &[]));
+    let sidecars = [Server::sidecar_of(&previous, &addrs, &[]), Server::sidecar(&addrs, &[])];
+    let wait_for_new_sidecar = |cluster: &Cluster, code, words| {
+        let answer = || http::get(sidecars[1].admin, "/startupz");
+        cluster.wait(words, || answer().filter(|answer| answer.0 == code && answer.1.contains(words)));
+    };
+    let of_earlier = Events::start(&earlier);
+    wait_for_new_sidecar(&cluster, 503, "upgrade them first");
+    upgrade(&mut cluster, 0);
+    wait_for_new_sidecar(&cluster, 200, "");
+    of_earlier.wait_until_they_flow();
+    of_earlier.finish();
+
+    let events = Events::start(&sidecars);
+    // At last, the new sidecar loses its node.
+    for index in [1, 2, 0] {
+        upgrade(&mut cluster, index);
         events.wait_until_they_flow();
     }
     // The sidecar of the earlier build needs no upgrade for this.

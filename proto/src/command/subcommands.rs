@@ -91,6 +91,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Says when a moving client has asked for its new subscriptions, so that it gets no earlier messages.",
     ),
+    row(CommandId::CarillonLink, "carillon|link", 2, F::NO_MULTI.and(F::NO_AUTH).and(F::NOSCRIPT)).doc(
+        "connection",
+        "7.2.0",
+        "Turns the connection into the link of a sidecar, which carries those of its clients.",
+    ),
     row(CommandId::CarillonPublisher, "carillon|publisher", 4, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",

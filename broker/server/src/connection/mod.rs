@@ -11,7 +11,7 @@ mod patience;
 pub(crate) mod reader;
 pub(crate) mod state;
 pub(crate) mod task;
-mod waiting;
+pub(crate) mod waiting;
 
 use std::{
     cell::{Cell, Ref, RefCell},
@@ -47,6 +47,7 @@ use crate::{
         state::{ClientState, Queued},
         waiting::TaskWait,
     },
+    link::Lane,
     listen::per_address::AddressSlot,
     observe::{label::Label, stats::CALLS_PER_TIMED, trail::Fact},
     resume::relay::{self, Relay},
@@ -95,7 +96,9 @@ pub(crate) struct Connection {
     pub(crate) local: Arc<str>,
     /// The connection came to the address for Sentinel clients, and has its commands only.
     pub(crate) is_sentinel: bool,
-    _address_slot: Option<AddressSlot>,
+    pub(crate) address_slot: RefCell<Option<AddressSlot>>,
+    /// A link has taken over its socket.
+    pub(crate) has_become_link: Cell<bool>,
     pub(crate) state: RefCell<ClientState>,
     pub(crate) label: Label,
     /// Set by CARILLON RELAY. RESET comes from the relay's client, and does not end it.
@@ -145,7 +148,8 @@ impl Connection {
             peer,
             local,
             is_sentinel,
-            _address_slot: address_slot,
+            address_slot: RefCell::new(address_slot),
+            has_become_link: Cell::new(false),
             state: RefCell::new(ClientState::new(now, default)),
             is_unchecked: Cell::new(default.is_open() && default.is_unrestricted()),
             label: Label::default(),
@@ -535,13 +539,15 @@ impl Connection {
         let queued = state.transaction.as_ref().map_or(0, |transaction| transaction.held.get());
         let executing = state.executing.as_ref().map_or(0, |executing| executing.held.get());
         let held: usize = self.held.borrow().iter().map(|held| held.bytes.get()).sum();
-        self.unread_input.get() + self.changes.get() + held + queued + executing
+        let in_lane = self.stream.lane().map_or(0, Lane::held_bytes);
+        self.unread_input.get() + in_lane + self.changes.get() + held + queued + executing
     }
 
     /// Drops what it has not executed, and stops counting the rest: the connection is closed.
     pub(crate) fn drop_requests(&self) {
         self.unread_input.set(0);
         self.changes.set(0);
+        self.stream.lane().inspect(|lane| lane.close());
         self.drop_held_publishes();
         // The command that needs the memory may be its own.
         if let Ok(mut state) = self.state.try_borrow_mut() {

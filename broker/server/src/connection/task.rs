@@ -25,6 +25,9 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     let _departure = Departure { shard: &shard, connection: &connection };
     let mut reader = Reader::new(&shard, &connection);
     let reason = reader.run().await;
+    if connection.has_become_link.get() {
+        return;
+    }
     connection.stream.set_end(reason);
     if !reason.answers_first() {
         relay::tell_refused(&shard, &connection, reason);
@@ -67,6 +70,7 @@ impl Drop for Departure<'_> {
             self.shard.stats().closed[CloseReason::Panic.index()].add(1);
         }
         end_subscriptions(self.shard, self.connection);
+        self.connection.stream.lane().inspect(|lane| lane.close());
         self.shard.leave(self.connection.seat);
     }
 }

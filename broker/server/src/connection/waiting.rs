@@ -28,13 +28,13 @@ pub(crate) struct TaskWait {
 }
 
 impl TaskWait {
-    pub(super) fn register(&self, waker: &Waker) {
+    pub(crate) fn register(&self, waker: &Waker) {
         if !self.waker.borrow().as_ref().is_some_and(|known| known.will_wake(waker)) {
             *self.waker.borrow_mut() = Some(waker.clone());
         }
     }
 
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
         }

@@ -135,6 +135,9 @@ impl Shard {
     /// those that have stopped in the middle of a request, come first: thousands of them, each with little data, once pushed
     /// out every client with a large message. While output takes most of the memory, the requests of other clients do not count.
     fn close_the_largest(&self, own: u64, held_by_all: u64) -> bool {
+        if self.links.close_one_of_a_stranger(self) {
+            return true;
+        }
         let counts_subscriptions = self.hub.borrow().subscription_bytes() as u64 > own / 4 * 3;
         let held_in_hub = |connection: &Connection| {
             let hub = self.hub.borrow();
@@ -203,6 +206,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             largest = largest.max(hub.outbox(connection.seat).pending_bytes() as u64);
             subscriptions += hub.counts(connection.seat).all() as u64;
         }
+        shard.links.tick(&shard, now);
         let stats = shard.stats();
         stats.blocked.store(blocked, Ordering::Relaxed);
         stats.largest_outbox.store(largest, Ordering::Relaxed);

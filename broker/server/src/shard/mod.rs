@@ -38,6 +38,7 @@ use tokio::{runtime::LocalOptions, time::Instant};
 use crate::{
     CloseReason, Node, ShardStats, access,
     connection::{self, Connection},
+    link::Links,
     observe::{
         monitor::{self, Monitors},
         trails::Trails,
@@ -57,7 +58,7 @@ use crate::{
         write::Written,
     },
     subscriptions::{counts::Moving, records::EndedRecords},
-    transport::{Socket, Stream},
+    transport::{Caller, Socket, Stream},
 };
 
 /// The state of a shard, used only on its thread.
@@ -77,6 +78,7 @@ pub struct Shard {
     /// Some proposals are not submitted yet.
     has_proposed: Cell<bool>,
     pub(crate) connections: Connections,
+    pub(crate) links: Links,
     pub(crate) moving: RefCell<Moving>,
     pub(crate) ended_records: RefCell<EndedRecords>,
     /// The seats and ids of the clients that counts leave out, because their hosts are silent.
@@ -145,6 +147,7 @@ impl Shard {
             has_served: Cell::new(false),
             has_proposed: Cell::new(false),
             connections: Connections::default(),
+            links: Links::default(),
             moving: RefCell::default(),
             ended_records: RefCell::default(),
             given_up: RefCell::default(),
@@ -211,6 +214,7 @@ impl Shard {
     /// Lets all connections finish their commands and end, at the times of the plan. Relays leave by themselves before its end.
     pub(crate) fn drain(&self, plan: DrainPlan) {
         self.is_draining.set(true);
+        self.links.tick(self, std::time::Instant::now());
         let (subscribers, others) = self.by_subscribing();
         let counts = (subscribers.len(), others.len());
         let planned = subscribers
@@ -255,7 +259,7 @@ impl Shard {
     }
 
     /// Closes every connection if the lease has expired. Returns whether it is valid.
-    fn check_gate(&self) -> bool {
+    pub(crate) fn check_gate(&self) -> bool {
         let gate = &self.node.gate;
         let fences = gate.fences();
         if fences == self.fences.get() && gate.is_open() {
@@ -264,6 +268,7 @@ impl Shard {
         self.fences.set(fences);
         // A stopping node gives up its lease itself.
         let reason = if self.is_draining.get() { CloseReason::Shutdown } else { CloseReason::Fenced };
+        self.links.close_all(reason);
         for connection in self.connections.all() {
             self.cut_off(&connection, reason);
         }
@@ -301,7 +306,9 @@ impl Shard {
             if let Some(connection) = self.connections.get(seat) {
                 connection.note_written();
                 // The task of a blocked connection waits for the socket. A subscriber that is far behind has no time for that.
-                if !connection.outflow.is_blocked() || self.is_far_behind(seat) {
+                if let Some(lane) = connection.stream.lane() {
+                    lane.write(self, &connection);
+                } else if !connection.outflow.is_blocked() || self.is_far_behind(seat) {
                     connection.outflow.unblock();
                     if self.write(&connection) == Written::Part {
                         connection.wake();
@@ -309,6 +316,7 @@ impl Shard {
                 }
             }
         }
+        self.links.write_due(self);
         self.stats().turns.add(1);
         self.plan_rest(&turn);
         if let Some(deliveries) = due {
@@ -344,13 +352,13 @@ impl Shard {
     }
 
     /// The id of a new connection. Each shard has its own sequence, so that ids are unique.
-    fn next_client(&self) -> u64 {
+    pub(crate) fn next_client(&self) -> u64 {
+        self.stats().connections.add(1);
         self.connections.adopt() * self.node.settings.shards as u64 + self.index as u64 + 1
     }
 
     fn adopt(self: &Rc<Self>, socket: Socket) {
         let id = self.next_client();
-        self.stats().connections.add(1);
         let stream = match Stream::new(socket.kind, self.liveness().spread(id), self.node.tls.get()) {
             Ok(stream) => stream,
             Err(error) => {
@@ -364,11 +372,21 @@ impl Shard {
             let mut hub = self.hub.borrow_mut();
             if pipe == Some(Form::Values) { hub.connect_for_values() } else { hub.connect() }
         };
+        self.serve(id, seat, stream, socket.caller);
+    }
+
+    /// Starts the task of a new connection.
+    pub(crate) fn serve(
+        self: &Rc<Self>,
+        id: u64,
+        seat: Seat,
+        stream: Stream,
+        caller: Caller,
+    ) -> Rc<Connection> {
         let users = Arc::clone(&self.users.borrow());
         let (default, generation) = (users.default_user(), self.fences.get());
-        let connection =
-            Connection::new(id, seat, stream, socket.caller, &self.memory_account, default, generation);
-        if pipe.is_some() {
+        let connection = Connection::new(id, seat, stream, caller, &self.memory_account, default, generation);
+        if matches!(connection.stream, Stream::Pipe(_)) {
             access::make_owner(&connection);
         }
         let connection = Rc::new(connection);
@@ -380,7 +398,8 @@ impl Shard {
             clippy::disallowed_methods,
             reason = "a panic ends only this connection, and is reported there"
         )]
-        tokio::task::spawn_local(connection::task::serve(Rc::clone(self), connection));
+        tokio::task::spawn_local(connection::task::serve(Rc::clone(self), Rc::clone(&connection)));
+        connection
     }
 }
 
@@ -443,7 +462,7 @@ async fn gather_until(shard: &Shard, end: Instant) {
 }
 
 /// Lets all tasks run that are ready. In contrast to `yield_now`, it does not check the sockets.
-async fn run_after_ready_tasks() {
+pub(crate) async fn run_after_ready_tasks() {
     let mut has_waited = false;
     std::future::poll_fn(|context| {
         if std::mem::replace(&mut has_waited, true) {

@@ -33,6 +33,12 @@ const GAIN: f64 = 0.01;
 /// What remains of the interval after a request whose client waits. A series of them ends the rests.
 const AFTER_AWAITED: f64 = 0.95;
 
+/// About what a sidecar needs to write to one client. A rest saves that as it saves the shard's own writes, so it counts as load.
+const SIDECAR_WRITE_TIME: Duration = Duration::from_micros(8);
+
+/// The same for a sidecar that wakes up, and reads from its link.
+const SIDECAR_READ_TIME: Duration = Duration::from_micros(30);
+
 thread_local! {
     /// The end of the next rest. The runtime's hook cannot hold the shard, which is not `Send`.
     static REST_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -49,12 +55,21 @@ pub(super) struct Pace {
     /// The node's number of awaited turns, and when it last changed.
     awaited: (u64, Instant),
     is_busy: bool,
+    /// The time that the shard's output has cost sidecars so far.
+    of_sidecars: Duration,
 }
 
 impl Pace {
     pub(super) fn new(is_member: bool, now: Instant) -> Self {
         let share = if is_member { SHARE_OF_MEMBER } else { SHARE_OF_SINGLE_NODE };
-        Self { share, interval: 0.0, measured: (now, Duration::ZERO), awaited: (0, now), is_busy: false }
+        Self {
+            share,
+            interval: 0.0,
+            measured: (now, Duration::ZERO),
+            awaited: (0, now),
+            is_busy: false,
+            of_sidecars: Duration::ZERO,
+        }
     }
 
     /// Whether the shard used more than its share before the last measurement.
@@ -71,7 +86,7 @@ impl Pace {
     ) -> Option<Instant> {
         let (measured, used_before) = self.measured;
         if start >= measured + WINDOW {
-            let used = thread_time();
+            let used = thread_time() + self.of_sidecars;
             let excess = used.saturating_sub(used_before).as_secs_f64() / self.share
                 - (start - measured).as_secs_f64();
             self.interval = (self.interval + GAIN * excess).clamp(0.0, INTERVAL_MAX.as_secs_f64());
@@ -88,6 +103,11 @@ impl Pace {
 }
 
 impl Shard {
+    /// A sidecar gets output for this many clients.
+    pub(crate) fn note_work_of_sidecar(&self, clients: u32) {
+        self.pace.borrow_mut().of_sidecars += SIDECAR_READ_TIME + SIDECAR_WRITE_TIME * clients;
+    }
+
     /// Decides whether a rest follows this turn.
     pub(super) fn plan_rest(&self, turn: &Turn) {
         let awaited_turns = &self.node.awaited_turns;

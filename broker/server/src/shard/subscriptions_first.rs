@@ -47,6 +47,8 @@ impl Shard {
     pub(crate) async fn look(&self) {
         let began = clock::now_ns();
         tokio::task::yield_now().await;
+        // The tasks of links have only woken those of their lanes.
+        super::run_after_ready_tasks().await;
         self.node.looks.0[self.index].fetch_max(began, SeqCst);
     }
 

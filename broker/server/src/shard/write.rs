@@ -28,6 +28,11 @@ impl Shard {
     /// It checks the lease before each write, not once for all connections: a process that is paused during a
     /// fan-out must not continue it afterwards.
     pub(crate) fn write(&self, connection: &Connection) -> Written {
+        if let Some(lane) = connection.stream.lane() {
+            lane.write(self, connection);
+            self.schedule_flush();
+            return Written::AllPossible;
+        }
         let mut bytes_left = bytes_at_once(self.hub.borrow().outbox(connection.seat));
         while !connection.ending.is_cut_off() {
             let is_empty = self.hub.borrow().outbox(connection.seat).is_empty();

@@ -1,4 +1,4 @@
-//! Client streams: TCP, TLS and Unix sockets, and the pipe inside this process.
+//! Client streams: TCP, TLS and Unix sockets, the pipe inside this process, and the lanes of links.
 
 pub(crate) mod tls;
 
@@ -7,6 +7,7 @@ use std::{
     net::SocketAddr,
     ops::RangeInclusive,
     os::fd::{AsFd, AsRawFd},
+    rc::Rc,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -22,7 +23,8 @@ use tokio::{
 };
 
 use crate::{
-    CloseReason,
+    CloseReason, Node,
+    link::Lane,
     listen::per_address::AddressSlot,
     transport::tls::{Tls, TlsStream},
 };
@@ -103,22 +105,23 @@ pub enum SocketKind {
 #[derive(Debug)]
 pub(crate) enum Stream {
     Tcp(TcpStream),
-    Tls(Box<TlsStream>),
+    Tls(Rc<TlsStream>),
     Unix(UnixStream),
     Pipe(NodeEnd),
+    Lane(Box<Lane>),
 }
 
-/// Applies an expression to the socket below any protocol, or to the pipe.
+/// Applies an expression to the socket below any protocol. The further arms are for the streams without one.
 macro_rules! on_socket {
-    ($stream:expr, $inner:ident => $call:expr, $pipe:ident => $other:expr) => {
+    ($stream:expr, $inner:ident => $call:expr, $($pattern:pat => $other:expr),+) => {
         match $stream {
-            Stream::Pipe($pipe) => $other,
             Stream::Tcp($inner) => $call,
             Stream::Tls(tls) => {
                 let $inner = &tls.socket;
                 $call
             }
             Stream::Unix($inner) => $call,
+            $($pattern => $other,)+
         }
     };
 }
@@ -130,15 +133,40 @@ impl Stream {
             SocketKind::Tcp(socket) => Self::Tcp(new_tcp(socket, liveness)?),
             SocketKind::Tls(socket) => {
                 let tls = tls.ok_or_else(|| io::Error::other("there are no certificates"))?;
-                Self::Tls(Box::new(tls.accept(new_tcp(socket, liveness)?)?))
+                Self::Tls(Rc::new(tls.accept(new_tcp(socket, liveness)?)?))
             }
             SocketKind::Unix(socket) => Self::Unix(UnixStream::from_std(socket)?),
             SocketKind::Pipe(end) => Self::Pipe(end),
         })
     }
 
+    /// The same socket for a link, with encryption if it has none and may leave the machine.
+    pub(crate) fn for_link(&self, node: &Node) -> io::Result<Self> {
+        Ok(match self {
+            Self::Tcp(stream) => {
+                let tls = match node.link_tls.get() {
+                    Some(tls) => tls,
+                    None => Tls::self_signed().map(|new| node.link_tls.get_or_init(|| new))?,
+                };
+                Self::Tls(Rc::new(
+                    tls.accept(TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?)?,
+                ))
+            }
+            Self::Tls(stream) => Self::Tls(Rc::clone(stream)),
+            Self::Unix(stream) => {
+                Self::Unix(UnixStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?)
+            }
+            Self::Pipe(_) | Self::Lane(_) => return Err(io::Error::other("it needs a socket of its own")),
+        })
+    }
+
+    #[inline]
+    pub(crate) fn lane(&self) -> Option<&Lane> {
+        if let Self::Lane(lane) = self { Some(lane) } else { None }
+    }
+
     pub(crate) fn is_unix(&self) -> bool {
-        matches!(self, Self::Unix(_))
+        matches!(self.lane().map_or(self, Lane::carrier), Self::Unix(_))
     }
 
     pub(crate) fn is_tls(&self) -> bool {
@@ -147,7 +175,7 @@ impl Stream {
 
     /// The file descriptor for CLIENT LIST; -1 without a socket.
     pub(crate) fn fd(&self) -> i32 {
-        on_socket!(self, stream => stream.as_raw_fd(), _pipe => -1)
+        on_socket!(self, stream => stream.as_raw_fd(), Self::Pipe(_) => -1, Self::Lane(lane) => lane.carrier().fd())
     }
 
     /// Sends the reason for the end to a client in this process, which has no access to the log.
@@ -159,7 +187,7 @@ impl Stream {
 
     /// The addresses of the node and the client, if the kernel knows the connection.
     pub(crate) fn addrs(&self) -> Option<(SocketAddr, SocketAddr)> {
-        let socket = self.tcp()?;
+        let Some(socket) = self.tcp() else { return self.lane()?.addrs() };
         socket.local_addr().ok().zip(socket.peer_addr().ok())
     }
 
@@ -174,6 +202,7 @@ impl Stream {
     /// Prevents the growth of the kernel's receive buffer, for a client that must wait for memory: thousands of them took gigabytes. The
     /// connection keeps this size for good. A buffer that has grown already stays, because the kernel would drop data.
     pub(crate) fn keep_receive_buffer_small(&self) {
+        self.lane().inspect(|lane| lane.keep_window_small());
         if let Some(socket) = self.tcp().map(SockRef::from)
             && socket.recv_buffer_size().is_ok_and(|bytes| bytes <= 2 * RECEIVED_BYTES_MAX)
         {
@@ -185,7 +214,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Tls(tls) => Some(&tls.socket),
-            Self::Unix(_) | Self::Pipe(_) => None,
+            Self::Unix(_) | Self::Pipe(_) | Self::Lane(_) => None,
         }
     }
 
@@ -195,11 +224,15 @@ impl Stream {
             Self::Tls(stream) => stream.poll_read_ready(context),
             Self::Unix(stream) => stream.poll_read_ready(context),
             Self::Pipe(pipe) => pipe.poll_readable(context).map(Ok),
+            Self::Lane(lane) => lane.poll_read_ready(context).map(Ok),
         }
     }
 
     pub(crate) fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        on_socket!(self, stream => stream.poll_write_ready(context), pipe => pipe.poll_writable(context).map(Ok))
+        on_socket!(self, stream => stream.poll_write_ready(context),
+            Self::Pipe(pipe) => pipe.poll_writable(context).map(Ok),
+            Self::Lane(lane) => lane.poll_write_ready(context)
+        )
     }
 
     /// Reads available data into the free capacity of `buffer`.
@@ -210,12 +243,10 @@ impl Stream {
             Self::Tls(stream) => return stream.try_read(buffer),
             Self::Unix(stream) => stream.try_read_buf(buffer)?,
             Self::Pipe(pipe) => return pipe.try_read(buffer),
+            Self::Lane(lane) => return lane.try_read(buffer),
         };
         if 0 < count && count < room {
-            // A short read has emptied the socket. Clearing the readiness here avoids a read without data;
-            // new data sets it again.
-            let nothing = || -> io::Result<()> { Err(io::ErrorKind::WouldBlock.into()) };
-            let _ = on_socket!(self, stream => stream.try_io(Interest::READABLE, nothing), _pipe => Ok(()));
+            let _ = on_socket!(self, stream => stream.try_io(Interest::READABLE, emptied), _ => Ok(()));
         }
         Ok(count)
     }
@@ -227,6 +258,7 @@ impl Stream {
             (Self::Tls(stream), _) => stream.try_write(slices),
             (Self::Unix(stream), [slice]) => or_ask_kernel(stream.try_write(slice), stream, slices),
             (Self::Unix(stream), _) => or_ask_kernel(stream.try_write_vectored(slices), stream, slices),
+            (Self::Lane(lane), _) => Ok(slices.first().map_or(0, |first| lane.send(first))),
             (Self::Pipe(_), _) => unreachable!("what waits for it is handed over in pieces"),
         }
     }
@@ -257,11 +289,19 @@ impl Stream {
             stream.close_notify();
         }
         let how = std::net::Shutdown::Write;
-        on_socket!(self, stream => SockRef::from(stream).shutdown(how), pipe => {
+        on_socket!(self, stream => SockRef::from(stream).shutdown(how), Self::Pipe(pipe) => {
             pipe.finish();
+            Ok(())
+        }, Self::Lane(lane) => {
+            lane.close();
             Ok(())
         })
     }
+}
+
+/// For `try_io` after a short read, which has emptied the socket. Clearing the readiness avoids a read without data; new data sets it again.
+fn emptied() -> io::Result<()> {
+    Err(io::ErrorKind::WouldBlock.into())
 }
 
 /// Repeats a write that the runtime has refused. It takes a socket for full until it checks all sockets again, after 61 tasks. In a flood

@@ -20,6 +20,7 @@ pub fn check(settings: &Settings) -> Result<(), RunError> {
     }
     users::checked(settings)?;
     ports::load_tls(settings)?;
+    ports::load_link_tls(settings)?;
     Ok(())
 }
 

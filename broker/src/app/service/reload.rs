@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::app::{configured_users::ConfiguredUsers, member::MemberNode, ports, users, users::NodeUsers};
 
 /// Settings with files whose new content a node applies at run time.
-const FILES: [FileOf; 13] = [
+const FILES: [FileOf; 15] = [
     |settings| &settings.cluster_secret_file,
     |settings| &settings.previous_cluster_secret_file,
     |settings| &settings.tls_cert_file,
@@ -24,6 +24,8 @@ const FILES: [FileOf; 13] = [
     |settings| &settings.peer_cert_file,
     |settings| &settings.peer_key_file,
     |settings| &settings.admin_token_file,
+    |settings| &settings.link_cert_file,
+    |settings| &settings.link_key_file,
 ];
 
 /// The two cluster secrets among the watched files. Their keys are too expensive to derive when another file changes.

@@ -1,4 +1,4 @@
-//! The task of a client. It owns all sockets for that client, so a message wakes one task, and is read and written once.
+//! The task of a client. It owns the client's socket, its lane, and its connections to the Redis.
 
 mod account;
 mod audience;
@@ -25,7 +25,7 @@ use std::{
 
 use carillon_client::{
     Socket,
-    relay::{Link, NodeSocket, READ_BYTES},
+    relay::{Link, READ_BYTES},
 };
 use carillon_proto::incident::Incident;
 use carillon_session::{Buffer, Event, Failover, Session, shown};
@@ -38,12 +38,18 @@ use self::{
     sockets::{Search, Sockets, Turn, check_search},
     tap::Tap,
 };
-use crate::{CloseReason, Sidecar, clients::Seat, farewell};
+use crate::{
+    CloseReason, Sidecar,
+    clients::{Held, Seat},
+    farewell,
+    uplink::Lane,
+};
 
 pub(crate) use self::requests::{UNKNOWN_CARILLON, encoded};
 
-/// From this much unread output on, the sidecar reads no more messages. They wait at the server, and only its limits apply.
-const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
+/// From this much unwritten output on, the sidecar copies no more for a client. The rest waits in its lane, shared with other clients, and
+/// then at the server, whose limits apply.
+const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 
 /// The same for the replies of a client that uses the Redis. Some write a whole pipeline before they read.
 const REPLIES_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -67,14 +73,14 @@ struct Connection {
     requests: Requests,
     router: Router,
     session: Session,
-    failover: Failover<NodeSocket>,
+    failover: Failover<Lane>,
     search: Search,
     redis: Option<Box<AtRedis>>,
     /// When the client closed its side.
     closed: Option<Instant>,
     /// Since when the client has much output, and reads none.
     stalled_since: Option<Instant>,
-    /// When it last had that much output.
+    /// When its socket last took only a part of that much output.
     was_full: Option<Instant>,
 }
 
@@ -186,6 +192,11 @@ impl Connection {
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
         let has_pipelines = self.router.uses_redis() && self.session.subscriptions.is_empty();
+        let output_bytes_max = match (self.client.shared.is_empty(), has_pipelines) {
+            (false, _) => 0,
+            (true, false) => OUTPUT_BYTES_MAX,
+            (true, true) => REPLIES_BYTES_MAX,
+        };
         let mut turn = Turn {
             io: Sockets {
                 sidecar: &self.sidecar,
@@ -193,10 +204,11 @@ impl Connection {
                 context,
                 search: &mut self.search,
                 router: &mut self.router,
+                shared: &mut self.client.shared,
             },
             session: &mut self.session,
             output: &mut self.client.output,
-            output_bytes_max: if has_pipelines { REPLIES_BYTES_MAX } else { OUTPUT_BYTES_MAX },
+            output_bytes_max,
             has_client_left: self.closed.is_some(),
             is_last: has_all && self.closed.is_some(),
             now,
@@ -207,6 +219,10 @@ impl Connection {
         let at_nodes = self.failover.poll(&mut turn);
         if !turn.events.is_empty() {
             report_unknown_outcomes(&self.sidecar, &turn.events);
+            if let Some(lane) = self.failover.link().filter(|_| turn.events.contains(&Event::Restored)) {
+                // Only now is this certain to be no older than the lane.
+                turn.io.router.needs_login = Some(lane.uplink.node(|node| node.needs_login));
+            }
             if let Some(at) = &mut self.redis {
                 turn.events.drain(..).for_each(|event| at.note(event, turn.io.router, turn.output));
             }
@@ -229,10 +245,9 @@ impl Connection {
                 return Err(CloseReason::Abandoned);
             }
         }
-        let stalled_since =
-            (turn.output.len() >= OUTPUT_BYTES_MAX).then(|| self.stalled_since.unwrap_or(now));
+        let is_full = turn.output.len() >= OUTPUT_BYTES_MAX || !turn.io.shared.is_empty();
+        let stalled_since = is_full.then(|| self.stalled_since.unwrap_or(now));
         if let Some(since) = stalled_since {
-            self.was_full = Some(now);
             // The pass at that time begins to read ahead.
             turn.is_due(since + UNREAD_TIME);
             if !turn.session.subscriptions.is_empty() && turn.is_due(since + STALLED_TIME) {
@@ -246,12 +261,13 @@ impl Connection {
         if has_written {
             self.seat.acknowledgements.are_due.store(true, Relaxed);
         }
+        if is_full && !self.client.is_written() {
+            self.was_full = Some(now);
+        }
         self.stalled_since = stalled_since.filter(|_| !has_written);
         let end = self.requests.end.or(self.closed.map(|_| CloseReason::ClientClosed));
         match end {
-            Some(reason)
-                if has_all && self.router.is_answered(&self.session) && self.client.output.is_empty() =>
-            {
+            Some(reason) if has_all && self.router.is_answered(&self.session) && self.client.is_written() => {
                 Err(reason)
             }
             _ if !self.hold_memory() => Err(CloseReason::MemoryBudget),
@@ -295,7 +311,9 @@ impl Connection {
         let at_redis = self.redis.as_deref().map_or(0, |at| at.keys.held_bytes() + at.tap.held_bytes());
         let buffers = self.client.held_bytes() + self.failover.held_bytes() + at_redis;
         let commands = self.requests.held_bytes() + self.router.held_bytes() + self.session.held_bytes();
-        self.sidecar.clients.hold(&self.seat, buffers + commands)
+        let in_lane = self.failover.link().map_or_default(|lane| lane.held());
+        let (own, shared) = (in_lane.own + buffers + commands, in_lane.shared + self.client.shared_bytes());
+        self.sidecar.clients.hold(&self.seat, Held { own, shared, ..in_lane })
     }
 
     async fn close(&mut self, reason: CloseReason, addr: &str) {
@@ -321,16 +339,16 @@ impl Connection {
         };
         // The buffers of an evicted client must be free at once.
         let is_evicted = reason == CloseReason::MemoryBudget;
-        let link = self.failover.take_link().filter(|_| !is_evicted).map(|node| node.link);
+        let lane = self.failover.take_link().filter(|_| !is_evicted);
         let names = std::mem::take(&mut self.session.subscriptions);
-        match link {
+        match lane {
             // Without QUIT, counts wait for a subscriber to arrive again. With a bookmark it does: its library reconnects.
-            Some(mut link) if names.is_empty() || bookmark.is_some() => {
-                link.output.clear();
-                tokio::spawn(async move { link.close().await });
+            Some(mut lane) if names.is_empty() || bookmark.is_some() => {
+                lane.output.clear();
+                tokio::spawn(lane.close());
             }
             None if names.is_empty() => {}
-            link => farewell::send(&mut self.session, link, &self.sidecar.nodes, &self.seat.pod),
+            lane => farewell::send(&mut self.session, lane, &self.sidecar.nodes, &self.seat.pod),
         }
         let bookmarks = &self.seat.pod.bookmarks;
         match bookmark {

@@ -51,7 +51,7 @@ pub(super) struct Router {
     database: Option<Vec<u8>>,
     node_database: NodeDatabase,
     /// Whether the nodes ask for a password; `None` before one has answered.
-    needs_login: Option<bool>,
+    pub(super) needs_login: Option<bool>,
     /// `None` before a node has restored the session.
     rights: Option<Rights>,
 }
@@ -175,7 +175,6 @@ impl Router {
     pub(super) fn note(&mut self, event: Event, output: &mut Buffer) {
         match event {
             Event::HiddenReply(count) => self.commit.count(count, output),
-            Event::Arrived { needs_login } => self.needs_login = Some(needs_login),
             Event::Restored => _ = self.rights.get_or_insert_default(),
             Event::Rights(rights) => self.rights = Some(Rights::new(rights)),
             Event::NotSelected(error) => self.node_database = NodeDatabase::Rejected(error),

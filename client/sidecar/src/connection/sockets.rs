@@ -1,25 +1,25 @@
 //! The real network, for the session of one client.
 
 use std::{
+    collections::VecDeque,
     io,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
-use carillon_client::{
-    ConnectError,
-    relay::{Link, NodeSocket},
-};
-use carillon_session::{Greeted, NodeNetwork};
+use bytes::Bytes;
+use carillon_client::relay::{Failed, Link};
+use carillon_session::{Buffer, Greeted, NodeNetwork};
 use tokio::time::Instant;
 
 use super::router::Router;
 use crate::{
     CloseReason, MoveCause, Sidecar,
     attempt::{Dial, is_full},
-    nodes::Finding,
+    nodes::{Finding, Serial},
     pod::Pod,
+    uplink::Lane,
 };
 
 /// The nodes count as full after this many refusals in a row, or this time. A load balancer may lead the next attempt to one with room.
@@ -34,14 +34,20 @@ pub(super) struct Sockets<'a, 'b> {
     pub(super) context: &'a mut Context<'b>,
     pub(super) search: &'a mut Search,
     pub(super) router: &'a mut Router,
+    /// What waits for the client before the turn's output.
+    pub(super) shared: &'a mut VecDeque<Bytes>,
 }
 
 #[derive(Default)]
 pub(super) struct Search {
     /// The client's attempt to reach a node.
-    dial: Option<Dial<Greeted<NodeSocket>>>,
-    /// The number of rescues when the client last reached one.
-    rescues: u64,
+    dial: Option<Dial<(Serial, Lane), Arc<Failed>>>,
+    /// The link of its last lane.
+    last: Serial,
+    /// That link cannot serve the client, although it may work for others.
+    needs_another: bool,
+    /// A node has answered the client.
+    was_served: bool,
     /// The last node has refused the client for a gap, and no message has arrived since.
     is_refused: bool,
     /// Since when the attempts have found only full nodes, and how many have.
@@ -53,7 +59,7 @@ pub(super) fn check_search(since: Instant, turn: &mut Turn<'_, '_>) -> Result<()
     let (sidecar, now) = (turn.io.sidecar, turn.now);
     let is_full = |(since, count)| count >= REFUSALS_MAX || now >= since + REFUSED_TIME_MAX;
     // A client that has had a node keeps waiting: the place of its old connection becomes free.
-    if turn.io.search.found_full.is_some_and(is_full) && !turn.session.has_moved() {
+    if turn.io.search.found_full.is_some_and(is_full) && !turn.io.search.was_served {
         turn.output.push(b"-ERR max number of clients reached\r\n");
         return Err(CloseReason::TooManyClients);
     }
@@ -66,46 +72,72 @@ pub(super) fn check_search(since: Instant, turn: &mut Turn<'_, '_>) -> Result<()
     Ok(())
 }
 
-impl NodeNetwork for Sockets<'_, '_> {
-    type Link = NodeSocket;
+impl Search {
+    fn note_full(&mut self) {
+        let (since, count) = self.found_full.unwrap_or((Instant::now(), 0));
+        self.found_full = Some((since, count.saturating_add(1)));
+    }
+}
 
-    fn search(&mut self, failures: u32, present: Option<&NodeSocket>) -> Poll<Option<Greeted<NodeSocket>>> {
-        let nodes = &self.sidecar.nodes;
+impl NodeNetwork for Sockets<'_, '_> {
+    type Link = Lane;
+
+    fn search(&mut self, failures: u32, present: Option<&Lane>) -> Poll<Option<Greeted<Lane>>> {
+        let (nodes, search) = (&self.sidecar.nodes, &mut *self.search);
         let start = || {
-            present.iter().for_each(|node| nodes.avoid(&node.endpoint));
-            nodes.dial(failures, Some(Arc::clone(&self.pod.dials)))
+            present.iter().for_each(|lane| nodes.avoid(&lane.uplink.endpoint));
+            let needs_another = search.needs_another || present.is_some_and(|lane| lane.uplink.is_usable());
+            let after = if needs_another { search.last } else { 0 };
+            nodes.lane(self.pod.number, failures, after)
         };
-        // Read first, so that no rescue is missed. The client that discovers one therefore moves twice.
-        let rescues = nodes.rescues();
-        let found = std::task::ready!(poll_dial(&mut self.search.dial, start, self.context));
-        if found.is_ok() {
-            self.search.rescues = rescues;
-        }
-        self.search.found_full = found.as_ref().is_err_and(is_full).then(|| {
-            self.search
-                .found_full
-                .map_or_else(|| (Instant::now(), 1), |(since, count)| (since, count.saturating_add(1)))
-        });
-        Poll::Ready(found.inspect_err(|error| tracing::debug!(%error, "no node answers")).ok())
+        Poll::Ready(match std::task::ready!(poll_dial(&mut search.dial, start, self.context)) {
+            Ok((serial, lane)) => {
+                (search.last, search.needs_another) = (serial, false);
+                Some(Greeted {
+                    period: Some(lane.uplink.node(|node| node.period)),
+                    link: lane,
+                    sent_bytes: 0,
+                })
+            }
+            Err(failed) => {
+                tracing::debug!(error = %failed.error, "no node answers");
+                // The link that it has left is better than none.
+                search.needs_another = false;
+                if failed.errors().any(is_full) {
+                    search.note_full();
+                } else {
+                    search.found_full = None;
+                }
+                None
+            }
+        })
     }
 
     fn stop_search(&mut self) {
         self.search.dial = None;
     }
 
-    fn read(&mut self, node: &mut NodeSocket) -> Poll<io::Result<()>> {
-        if self.search.rescues != self.sidecar.nodes.rescues() {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+    fn read(&mut self, lane: &mut Lane) -> Poll<io::Result<()>> {
+        lane.poll_read(self.context)
+            .map_ok(|()| (self.search.was_served, self.search.found_full) = (true, None))
+    }
+
+    fn write(&mut self, lane: &mut Lane) {
+        lane.write(self.context);
+    }
+
+    fn leave(&mut self, node: Lane, cause: MoveCause) {
+        if cause == MoveCause::Silent {
+            // All other clients move with this one. Otherwise a slow reader could keep the link, and old commands in it, for minutes.
+            node.uplink.close();
         }
-        node.link.poll_read(self.context).map_ok(|()| self.sidecar.nodes.note_heard())
-    }
-
-    fn write(&mut self, node: &mut NodeSocket) {
-        node.link.write(self.context);
-    }
-
-    fn leave(&mut self, node: NodeSocket, cause: MoveCause) {
-        self.sidecar.nodes.avoid(&node.endpoint);
+        self.search.needs_another = node.is_refused || cause == MoveCause::Gap;
+        if self.search.needs_another || node.uplink.is_closed() {
+            self.sidecar.nodes.avoid(&node.uplink.endpoint);
+        }
+        if node.is_refused {
+            return self.search.note_full();
+        }
         // A client asks node after node for the messages that it has missed. That search is one move.
         if std::mem::replace(&mut self.search.is_refused, cause == MoveCause::Gap) && cause == MoveCause::Gap
         {
@@ -117,6 +149,11 @@ impl NodeNetwork for Sockets<'_, '_> {
 
     fn is_client_busy_elsewhere(&self) -> bool {
         self.router.uses_redis()
+    }
+
+    fn pass_on(&mut self, payload: &[Bytes], output: &mut Buffer) {
+        self.shared.push_back(std::mem::take(output).into());
+        self.shared.extend(payload.iter().cloned());
     }
 
     fn note_messages(&mut self, count: u64) {
@@ -138,11 +175,11 @@ pub(super) fn user_name<'a>(turn: &'a Turn<'_, '_>) -> &'a [u8] {
 }
 
 /// Starts or continues an attempt to connect.
-pub(super) fn poll_dial<T>(
-    dial: &mut Option<Dial<T>>,
-    start: impl FnOnce() -> Dial<T>,
+pub(super) fn poll_dial<T, E>(
+    dial: &mut Option<Dial<T, E>>,
+    start: impl FnOnce() -> Dial<T, E>,
     context: &mut Context<'_>,
-) -> Poll<Result<T, ConnectError>> {
+) -> Poll<Result<T, E>> {
     let result = std::task::ready!(dial.get_or_insert_with(start).as_mut().poll(context));
     *dial = None;
     Poll::Ready(result)

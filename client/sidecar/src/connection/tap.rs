@@ -18,7 +18,6 @@ use carillon_session::{Name, Subscriptions, encode, shown};
 use tokio::time::Instant;
 
 use super::{
-    OUTPUT_BYTES_MAX,
     audience::Audience,
     redis_link::RedisLink,
     sockets::{self, Turn},
@@ -250,7 +249,7 @@ impl Tap {
     fn exchange(&mut self, redis: &Arc<Redis>, turn: &mut Turn<'_, '_>) -> io::Result<()> {
         self.link.connect(redis, self.failures, turn)?;
         let Some(mut link) = self.link.open.take() else { return Ok(()) };
-        if turn.output.len() >= OUTPUT_BYTES_MAX || self.receive(&mut link, turn)? {
+        if turn.is_client_slow() || self.receive(&mut link, turn)? {
             self.behind_since = None;
         }
         match self.stage {

@@ -1,38 +1,36 @@
-//! Opens connections to the nodes, and knows whether one answers.
+//! Opens the link to a node, and knows whether one answers.
 
 mod rescues;
 mod resolver;
 mod survey;
+mod uplinks;
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use carillon_client::{
-    Address, ConnectError, ConnectionSettings, Endpoint, Network, Transport,
-    relay::{Dialer, Failed, NodeSocket},
+    Address, ConnectError, ConnectionSettings, Endpoint, Tls,
+    relay::{Dialer, Failed},
 };
-use carillon_proto::resp::Fields;
-use carillon_session::{Greeted, shown};
 use carillon_status::{Trouble, log};
 use carillon_system::lock::lock;
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::time::{Instant, sleep};
 
-use self::{rescues::Rescues, resolver::Resolver};
+use self::{rescues::Rescues, resolver::Resolver, uplinks::Uplinks};
 use crate::{
-    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, ask, back_off, is_full, open, within},
+    SidecarSettings,
+    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, back_off, within},
     tcp,
+    uplink::{self, Lane, SharedMemory, Uplink},
 };
 
-pub(crate) use self::survey::{Finding, Survey};
-
-/// The first commands on a connection to a node. Their replies are the cluster's id, whether clients must log in, and the period.
-const GREETING: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$7\r\nCLUSTER\r\n*2\r\n$8\r\nCARILLON\r\n$5\r\nRELAY\r\n*2\r\n$8\r\nCARILLON\r\n$7\r\nSESSION\r\n";
+pub(crate) use self::{
+    survey::{Finding, Survey},
+    uplinks::Serial,
+};
 
 /// After this many failures in a row, or a timeout, the sidecar reports that no node answers.
 const FAILURES_MAX: u32 = 6;
@@ -40,28 +38,28 @@ const FAILURES_MAX: u32 = 6;
 /// Limit for the addresses whose errors a trouble lists.
 const ERRORS_MAX: usize = 7;
 
-/// After this time without a word from any node, the sidecar asks one itself.
-const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the sidecar checks that it has a link, also without a client.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Nodes {
     dialer: Dialer,
     resolver: Arc<Resolver>,
-    rescues: Arc<Rescues>,
-    was_heard: AtomicBool,
+    link_tls: Tls,
+    memory: Arc<SharedMemory>,
+    uplinks: Mutex<Uplinks>,
+    /// Held during an attempt to connect. It has the last failure, and its time.
+    attempt: tokio::sync::Mutex<Option<(Instant, Arc<Failed>)>>,
+    rescues: Rescues,
     /// The errors of the addresses while no node answers; none before the first attempts have ended.
     silence: Mutex<Option<Vec<String>>>,
 }
 
 impl Nodes {
-    pub(crate) fn new(endpoints: &[Endpoint], network: &Network, is_shared: bool) -> Self {
-        let network = network.clone().with_options(if is_shared {
-            |stream| tcp::reset_at_close(stream).and_then(|()| tcp::limit_buffers(stream))
-        } else {
-            tcp::reset_at_close
-        });
-        let resolver = Arc::new(Resolver::new(endpoints, network));
-        let addresses = endpoints.iter().cloned().map(Address::new).collect();
+    pub(crate) fn new(settings: &SidecarSettings, memory: Arc<SharedMemory>) -> Self {
+        let resolver =
+            Arc::new(Resolver::new(&settings.to, settings.network.clone().with_options(tcp::prepare_link)));
+        let addresses = settings.to.iter().cloned().map(Address::new).collect();
         Self {
             dialer: Dialer::new(
                 addresses,
@@ -70,35 +68,64 @@ impl Nodes {
                 BACKOFF,
             ),
             resolver,
-            rescues: Arc::default(),
-            was_heard: AtomicBool::new(false),
+            link_tls: settings.link_tls.clone(),
+            memory,
+            uplinks: Mutex::default(),
+            attempt: tokio::sync::Mutex::default(),
+            rescues: Rescues::default(),
             silence: Mutex::new(Some(Vec::new())),
         }
     }
 
-    /// Tries each node once, after the backoff for this many failures, and with a permit of `dials`. A full node names the error.
-    pub(crate) fn dial(
+    /// Opens a lane for a pod, after the backoff for this many failures, in a link that is newer than `after`.
+    pub(crate) fn lane(
         self: &Arc<Self>,
+        pod: u32,
         failures: u32,
-        dials: Option<Arc<Semaphore>>,
-    ) -> Dial<Greeted<NodeSocket>> {
+        after: Serial,
+    ) -> Dial<(Serial, Lane), Arc<Failed>> {
         let nodes = Arc::clone(self);
         Box::pin(async move {
             back_off(failures).await;
-            let _permit = if let Some(dials) = &dials { dials.acquire().await.ok() } else { None };
-            nodes.connect().await.map_err(|failed| failed.prefer(is_full))
+            let (serial, uplink) = nodes.uplink(after).await?;
+            Ok((serial, Lane::open(uplink, pod)))
         })
     }
 
-    async fn connect(self: &Arc<Self>) -> Result<Greeted<NodeSocket>, Failed> {
-        let open = |Address { endpoint, .. }| {
-            let nodes = Arc::clone(self);
-            async move {
-                within(CONNECT_TIME_MAX, &endpoint, greet(&*nodes.resolver, &nodes.rescues, endpoint.clone()))
-                    .await
-            }
-        };
-        self.dialer.connect_with(open).await
+    /// Without such a link, it tries each node once. All callers share that attempt.
+    async fn uplink(self: &Arc<Self>, after: Serial) -> Result<(Serial, Arc<Uplink>), Arc<Failed>> {
+        let usable = || lock(&self.uplinks).usable(after);
+        if let Some(found) = usable() {
+            return Ok(found);
+        }
+        let asked = Instant::now();
+        let mut failure = self.attempt.lock().await;
+        if let Some(found) = usable() {
+            return Ok(found);
+        }
+        if let Some((_, failed)) = failure.as_ref().filter(|(at, _)| *at + BACKOFF.min > asked) {
+            return Err(Arc::clone(failed));
+        }
+        let open = |Address { endpoint, .. }| Arc::clone(self).connect(endpoint);
+        match Box::pin(self.dialer.connect_with(open)).await {
+            Ok(uplink) => Ok((lock(&self.uplinks).add(&uplink), uplink)),
+            Err(failed) => Err(Arc::clone(&failure.insert((Instant::now(), Arc::new(failed))).1)),
+        }
+    }
+
+    async fn connect(self: Arc<Self>, endpoint: Endpoint) -> Result<Arc<Uplink>, ConnectError> {
+        let connecting = uplink::connect(&*self.resolver, endpoint.clone(), &self.link_tls, &self.memory);
+        let uplink = within(CONNECT_TIME_MAX, &endpoint, connecting).await?;
+        let admitted = self.admit(&uplink.node(|node| node.cluster.clone()));
+        admitted.map(|()| Arc::new(uplink)).map_err(|reply| ConnectError::Refused { endpoint, reply })
+    }
+
+    /// Fails if a rescue has replaced this cluster. If it is a rescued one, all clients move there.
+    fn admit(&self, cluster: &str) -> Result<(), String> {
+        if self.rescues.admit(cluster)? {
+            lock(&self.uplinks).close_all();
+        }
+        Ok(())
     }
 
     /// Lets all other nodes come first.
@@ -106,13 +133,8 @@ impl Nodes {
         self.dialer.failed(&endpoint.to_string());
     }
 
-    /// How often a rescued cluster has replaced the one that the sidecar was using.
-    pub(crate) fn rescues(&self) -> u64 {
-        self.rescues.count()
-    }
-
-    pub(crate) fn note_heard(&self) {
-        self.was_heard.store(true, Relaxed);
+    fn has_link(&self) -> bool {
+        lock(&self.uplinks).usable(0).is_some()
     }
 
     pub(crate) fn silence(&self) -> Option<Vec<String>> {
@@ -122,20 +144,12 @@ impl Nodes {
     pub(crate) async fn watch(self: &Arc<Self>) -> ! {
         let mut failures = 0;
         loop {
-            let probe = if self.was_heard.swap(false, Relaxed) {
-                None
-            } else {
-                back_off(failures).await;
-                Some(self.connect().await)
-            };
-            match probe.transpose() {
-                Ok(greeted) => {
+            back_off(failures).await;
+            match self.uplink(0).await.map(drop) {
+                Ok(()) => {
                     failures = 0;
                     if lock(&self.silence).take().is_some() {
                         tracing::info!("a node answers");
-                    }
-                    if let Some(mut greeted) = greeted {
-                        greeted.link.link.close().await;
                     }
                     sleep(WATCH_INTERVAL).await;
                 }
@@ -166,41 +180,4 @@ fn listed(errors: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     let more =
         errors.len().checked_sub(ERRORS_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
     errors.into_iter().take(ERRORS_MAX).chain(more).collect()
-}
-
-async fn greet(
-    network: &dyn Transport,
-    rescues: &Rescues,
-    endpoint: Endpoint,
-) -> Result<Greeted<NodeSocket>, ConnectError> {
-    let mut node = NodeSocket { link: open(network, &endpoint).await?, endpoint };
-    node.link.output.push(GREETING);
-    let number = |reply: &[u8]| Fields(reply).integer().map(|number| number as u64);
-    let cluster = next_reply(&mut node, |reply| Fields(reply).bulk().map(shown)).await?;
-    let (needs_login, period) =
-        (next_reply(&mut node, number).await? != 0, next_reply(&mut node, number).await?);
-    rescues
-        .admit(&cluster)
-        .map_err(|reply| ConnectError::Refused { endpoint: node.endpoint.clone(), reply })?;
-    Ok(Greeted { link: node, needs_login, period: Some(period), sent_bytes: GREETING.len() as u64 })
-}
-
-async fn next_reply<T>(
-    node: &mut NodeSocket,
-    read: impl FnOnce(&[u8]) -> Option<T>,
-) -> Result<T, ConnectError> {
-    const TOO_OLD: &str =
-        "it does not know CARILLON SESSION; --to needs nodes of the sidecar's version or newer";
-    const NO_NODE: &str = "it is a Redis or a sidecar, and no node of Carillon; name the nodes in --to, and your Redis in --keys-at";
-    let reply = ask(&mut node.link, &node.endpoint, b"").await?;
-    read(&reply).ok_or_else(|| {
-        let reply = if reply.starts_with(b"-ERR unknown command") {
-            NO_NODE.to_owned()
-        } else if reply.starts_with(b"-ERR unknown") {
-            TOO_OLD.to_owned()
-        } else {
-            shown(&reply)
-        };
-        ConnectError::Refused { endpoint: node.endpoint.clone(), reply }
-    })
 }

@@ -5,17 +5,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_client::{ConnectError, Endpoint, relay::NodeSocket};
-use carillon_proto::{incident::RESTART_TIME_MAX, resp::Fields};
-use carillon_session::{encode, shown};
+use carillon_client::Endpoint;
+use carillon_proto::incident::RESTART_TIME_MAX;
+use carillon_session::encode;
 use carillon_status::{Trouble, log};
 use carillon_system::lock::lock;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
-use super::{Nodes, greet, listed};
+use super::{Nodes, listed};
 use crate::{
     Count,
-    attempt::{CONNECT_TIME_MAX, Failure, ask, back_off, within},
+    attempt::{CONNECT_TIME_MAX, Failure, back_off},
+    uplink::{Lane, Uplink, is_too_old},
 };
 
 /// The interval of the surveys after a node has answered.
@@ -43,9 +47,9 @@ pub(crate) struct Survey {
     of_addresses: Mutex<Option<Trouble>>,
 }
 
-/// An open connection to a node, and the id of its cluster.
+/// An open link to a node, and the id of its cluster.
 struct Sighting {
-    node: NodeSocket,
+    node: Arc<Uplink>,
     cluster: String,
     needs_login: bool,
 }
@@ -67,7 +71,12 @@ impl Survey {
     }
 
     /// Greets every address now and then. With `needs_password`, it ends if the first nodes that answer have none, and names one.
-    pub(crate) async fn repeat(&self, nodes: &Nodes, unreachable: &Count, needs_password: bool) -> Endpoint {
+    pub(crate) async fn repeat(
+        &self,
+        nodes: &Arc<Nodes>,
+        unreachable: &Count,
+        needs_password: bool,
+    ) -> Endpoint {
         let (mut known, mut rounds, mut was_alone) = (Finding::Nothing, 0_u32, false);
         let mut had_choice: Option<Instant> = None;
         loop {
@@ -84,7 +93,7 @@ impl Survey {
             let lone_node = match &living[..] {
                 // Nodes that start with the sidecar do not answer at the same moment.
                 [only] if !failures.is_empty() && !is_new => Some(Trouble::OneNode {
-                    node: only.node.to_string(),
+                    node: only.node.endpoint.to_string(),
                     errors: listed(&failures),
                     has_lasted: had_choice.is_none_or(|at| at.elapsed() > RESTART_TIME_MAX),
                 }),
@@ -138,21 +147,26 @@ fn log_change(before: &Finding, now: &Finding) {
 }
 
 async fn visit(
-    nodes: &Nodes,
+    nodes: &Arc<Nodes>,
     endpoints: impl Iterator<Item = Endpoint>,
     doubts_protocol: bool,
 ) -> (Vec<Sighting>, Vec<Failure>) {
     let mut visits = JoinSet::new();
     for endpoint in endpoints {
-        let (resolver, rescues) = (Arc::clone(&nodes.resolver), Arc::clone(&nodes.rescues));
+        let nodes = Arc::clone(nodes);
         visits.spawn(async move {
-            let sighting = async {
-                let greeted = greet(&*resolver, &rescues, endpoint.clone()).await?;
-                sight(greeted.link, greeted.needs_login).await
-            };
-            match within(CONNECT_TIME_MAX, &endpoint, sighting).await.map_err(Failure::from) {
-                Err(failure) if doubts_protocol => Err(failure.or_wrong_protocol(&endpoint).await),
-                result => result,
+            match Arc::clone(&nodes).connect(endpoint.clone()).await {
+                Ok(node) => {
+                    let (cluster, needs_login) =
+                        node.node(|state| (state.cluster.clone(), state.needs_login));
+                    Ok(Sighting { node, cluster, needs_login })
+                }
+                // The nodes are being upgraded.
+                Err(error) if is_too_old(&error) && nodes.has_link() => {
+                    Err(Failure::Silence(error.to_string()))
+                }
+                Err(error) if doubts_protocol => Err(Failure::from(error).or_wrong_protocol(&endpoint).await),
+                Err(error) => Err(error.into()),
             }
         });
     }
@@ -163,12 +177,13 @@ async fn visit(
     (living, failures)
 }
 
-async fn sight(mut node: NodeSocket, needs_login: bool) -> Result<Sighting, ConnectError> {
-    let reply = ask(&mut node.link, &node.endpoint, &encode(&["CARILLON", "CLUSTER"])).await?;
-    match Fields(&reply).bulk() {
-        Some(id) => Ok(Sighting { node, cluster: shown(id), needs_login }),
-        None => Err(ConnectError::Refused { endpoint: node.endpoint, reply: shown(&reply) }),
-    }
+/// `None` if the node no longer answers.
+async fn see_again(sighting: Sighting) -> Option<Sighting> {
+    let mut lane = Lane::open(Arc::clone(&sighting.node), 0);
+    lane.output.push(&encode(&["CARILLON", "CLUSTER"]));
+    timeout(CONNECT_TIME_MAX, lane.next_reply()).await.ok()?.ok()?;
+    lane.close().await;
+    Some(sighting)
 }
 
 fn refusal(failures: &[Failure]) -> Finding {
@@ -177,30 +192,26 @@ fn refusal(failures: &[Failure]) -> Finding {
 }
 
 /// Two ids are a mistake only if both clusters serve at the same time. A single node has a new id after each start.
-async fn compare(nodes: &Nodes, mut living: Vec<Sighting>, known: &Finding) -> Finding {
+async fn compare(nodes: &Arc<Nodes>, mut living: Vec<Sighting>, known: &Finding) -> Finding {
     if living.iter().any(|one| !matches!(known, Finding::Cluster(id) if *id == one.cluster)) {
         let endpoints: Vec<_> = living.iter().map(|one| one.node.endpoint.clone()).collect();
         living.extend(visit(nodes, endpoints.into_iter().cycle().take(SAMPLES), false).await.0);
     }
     if living.iter().any(|one| one.cluster != living[0].cluster) {
         // All were open together. The nodes that answer again have served at that moment.
-        let again: JoinSet<_> = living.into_iter().map(|one| sight(one.node, one.needs_login)).collect();
+        let again: JoinSet<_> = living.into_iter().map(see_again).collect();
         living = again.join_all().await.into_iter().flatten().collect();
     }
     // Some have answered before their successor did.
-    living.retain(|one| nodes.rescues.admit(&one.cluster).is_ok());
+    living.retain(|one| nodes.admit(&one.cluster).is_ok());
     living.sort_by(|one, other| one.cluster.cmp(&other.cluster));
-    let found = match &living[..] {
+    match &living[..] {
         [] => Finding::Nothing,
         [one, .., other] if one.cluster != other.cluster => Finding::Refusal(format!(
             "--to leads to separate clusters, whose clients do not hear each other: {:.8} at {}, and {:.8} at {}; \
              join the nodes with --peers, or name only one cluster",
-            one.cluster, one.node, other.cluster, other.node
+            one.cluster, one.node.endpoint, other.cluster, other.node.endpoint
         )),
         [one, ..] => Finding::Cluster(one.cluster.clone()),
-    };
-    for Sighting { mut node, .. } in living {
-        tokio::spawn(async move { node.link.close().await });
     }
-    found
 }

@@ -190,9 +190,8 @@ fn a_server_that_sends_nonsense_reaches_no_client() {
 #[test]
 fn ten_thousand_clients_are_served_and_the_next_one_is_refused() {
     raise_open_files_limit();
-    // Each needs two files of the sidecar.
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
-    let count = ((files - 256) / 2).min(10_000);
+    let count = (files - 256).min(10_000);
     eprintln!("{count} clients");
     let (node, sidecar) = start(&[]);
     eventually(PATIENCE, || (sidecar.metric("carillon_sidecar_clients") < 1.0).then_some(()))

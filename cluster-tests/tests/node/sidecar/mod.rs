@@ -4,6 +4,7 @@ mod certificates;
 mod keys_at;
 mod kinds_of_redis;
 mod limits;
+mod link;
 mod missed;
 mod mistakes;
 mod moves;

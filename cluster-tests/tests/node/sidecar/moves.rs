@@ -1,5 +1,7 @@
 //! What a client keeps when the sidecar loses its node.
 
+use std::net::SocketAddr;
+
 use carillon_cluster_tests::{Cable, PATIENCE, Server, Signal, Wire, eventually};
 
 use super::{expect_close, wait_for, wait_for_close, wait_for_page};
@@ -14,8 +16,12 @@ struct Stage {
 
 /// With a client of the sidecar that has its node, and a client of the node.
 fn start() -> (Stage, Wire, Wire) {
+    start_with(Cable::to)
+}
+
+fn start_with(cable: fn(SocketAddr) -> Cable) -> (Stage, Wire, Wire) {
     let node = Server::carillon(&["--shards", "2"]);
-    let cable = Cable::to(node.addr);
+    let cable = cable(node.addr);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     let (mut client, direct) = (Wire::connect(sidecar.addr), Wire::connect(node.addr));
     assert_eq!(client.say("ping"), "PONG");
@@ -24,7 +30,7 @@ fn start() -> (Stage, Wire, Wire) {
 
 #[test]
 fn a_cut_after_any_byte_changes_no_reply() {
-    let (stage, ..) = start();
+    let (stage, ..) = start_with(Cable::decrypting);
     let requests = "client setname a;select 3;del k;get k;incr k;get k;multi;get k;incr k;publish x 1;incr k;exec;\
         multi;incr k;exec;eval return(redis.call('incr','k')) 0;multi;echo;exec;client reply skip;ping;\
         subscribe a b c;psubscribe p*;ping;unsubscribe a b;unsubscribe;punsubscribe;get k;client getname;reset;get k;quit";
@@ -202,7 +208,7 @@ fn messages_of_a_repeated_script_arrive_once() {
 
 #[test]
 fn a_room_that_is_joined_during_a_hang_begins_at_the_join() {
-    let (stage, mut client, mut direct) = start();
+    let (stage, mut client, mut direct) = start_with(Cable::decrypting);
     client.say("ssubscribe old;ssubscribe left");
     stage.cable.hold_requests();
     stage.cable.drop_replies();
@@ -400,29 +406,6 @@ fn a_pause_of_the_sidecar_uses_none_of_its_patience() {
     std::thread::sleep(std::time::Duration::from_secs(3));
     sidecar.signal(Signal::CONT);
     assert_eq!(client.say("unsubscribe"), "unsubscribe a 0");
-}
-
-#[test]
-fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
-    let (stage, mut client, _) = start();
-    let impatient = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    stage.cable.lead_to(impatient.local_addr().expect("an address"));
-    stage.cable.cut();
-    // The sidecar's own checks of the address can come first, also with TLS.
-    let mut arrivals = impatient.incoming().map(|socket| socket.expect("the sidecar comes"));
-    let of_client = arrivals.find(|socket| {
-        let mut start = [0; 256];
-        let len = socket.peek(&mut start).unwrap_or_default();
-        let start = String::from_utf8_lossy(&start[..len]);
-        start.contains("SESSION")
-    });
-    let mut next = Wire::on(of_client.expect("the listener stays open")).expect("a socket");
-    stage.cable.lead_to(stage.node.addr);
-    assert_eq!(next.hear(3), "CARILLON CLUSTER;CARILLON RELAY;CARILLON SESSION");
-    next.send(b"$2\r\nid\r\n:1\r\n:1\r\n");
-    let _restore = next.try_receive();
-    next.send(b">2\r\n$15\r\ncarillon-closed\r\n$12\r\nauth_timeout\r\n");
-    assert_eq!(client.say("ping"), "PONG");
 }
 
 #[test]

@@ -72,9 +72,11 @@ fn the_slow_readers_of_one_pod_push_out_no_larger_neighbour() {
     neighbour.send(start);
 
     let mut slow: Vec<_> = (0..30).map(|_| from_pod(2, sidecar.addr)).collect();
-    slow.iter_mut().for_each(|client| drop(client.say("client setname slow;subscribe a")));
     let mut publisher = Wire::connect(node.addr);
-    (0..40).for_each(|_| drop(publisher.ask(&["publish", "a", &value[..100_000]])));
+    for (channel, client) in slow.iter_mut().enumerate() {
+        client.say(&format!("client setname slow;subscribe {channel}"));
+        (0..4).for_each(|_| drop(publisher.ask(&["publish", &channel.to_string(), &value[..1_000_000]])));
+    }
     wait_for_close(&sidecar, "memory_budget");
     neighbour.socket.write_all(end).expect("it is still connected");
     assert_eq!(neighbour.hear(1), "0");

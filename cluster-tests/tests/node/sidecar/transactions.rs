@@ -77,7 +77,7 @@ fn an_own_message_does_not_split_the_reply_to_exec() {
 #[test]
 fn committed_messages_outlast_the_redis_the_node_and_the_client() {
     let [node, mut redis, _] = start();
-    let cable = Cable::to(node.addr);
+    let cable = Cable::decrypting(node.addr);
     let sidecar = Server::sidecar(&[cable.addr], &["--keys-at", &redis.addr.to_string()]);
     let mut subscriber = subscriber(&node);
 

@@ -67,6 +67,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::CarillonCluster => carillon::cluster(call),
         Id::CarillonHost => carillon::host(call),
         Id::CarillonJoined => carillon::joined(call),
+        Id::CarillonLink => crate::link::begin(call),
         Id::CarillonRelay => carillon::relay(call),
         Id::CarillonScript => carillon::script(call),
         Id::CarillonSession => carillon::session(call),

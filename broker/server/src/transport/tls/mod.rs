@@ -13,6 +13,7 @@ use carillon_proto::certificate;
 use carillon_system::Contents;
 use rustls::{
     ServerConfig,
+    pki_types::PrivatePkcs8KeyDer,
     server::{NoServerSessionStorage, WebPkiClientVerifier},
     sign::SingleCertAndKey,
 };
@@ -22,11 +23,13 @@ pub(crate) use crate::transport::tls::stream::TlsStream;
 use crate::{CloseReason, Shard, connection::Connection};
 
 /// Timeout for a handshake.
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The files of the client port's TLS.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
+    /// The settings of the certificate and of its key, for errors.
+    pub settings: [&'static str; 2],
     /// PEM file with the certificate and its intermediate ones.
     pub cert: Contents,
     /// PEM file with its key.
@@ -53,12 +56,16 @@ pub enum TlsError {
     /// Client certificates need an authority.
     #[error("--tls-client-auth needs --tls-ca-file: the authority of clients' certificates")]
     NoAuthority,
+    /// A node needs both files for links.
+    #[error("at a node, --link-cert-file and --link-key-file need each other")]
+    HalfOfLink,
 }
 
 /// The configuration for new connections.
 #[derive(Debug)]
 pub struct Tls {
-    files: TlsFiles,
+    /// `None` if the node has made the certificate itself.
+    files: Option<TlsFiles>,
     config: RwLock<Arc<ServerConfig>>,
 }
 
@@ -66,12 +73,31 @@ impl Tls {
     /// Reads the files.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let config = RwLock::new(Arc::new(read(&files)?));
-        Ok(Self { files, config })
+        Ok(Self { files: Some(files), config })
+    }
+
+    /// With a new key, which nobody can check. It only encrypts.
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
+    pub(crate) fn self_signed() -> io::Result<Self> {
+        let own = rcgen::generate_simple_self_signed(["carillon".to_owned()]).map_err(io::Error::other)?;
+        let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| {
+                builder.with_no_client_auth().with_single_cert(vec![own.cert.into()], key.into())
+            });
+        Ok(Self { files: None, config: RwLock::new(Arc::new(config.map_err(io::Error::other)?)) })
+    }
+
+    /// Whether the certificate is from a file.
+    pub fn has_files(&self) -> bool {
+        self.files.is_some()
     }
 
     /// Reloads the files for new connections. After an error, nothing changes.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let config = Arc::new(read(&self.files)?);
+        let Some(files) = &self.files else { return Ok(()) };
+        let config = Arc::new(read(files)?);
         *self.config.write().unwrap_or_else(PoisonError::into_inner) = config;
         Ok(())
     }
@@ -86,11 +112,12 @@ impl Tls {
 fn read(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let wrong = |setting, file: &Contents, what: String| TlsError::File { setting, file: file.clone(), what };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let wrong_cert = |what| wrong("--tls-cert-file", &files.cert, what);
+    let [cert_setting, key_setting] = files.settings;
+    let wrong_cert = |what| wrong(cert_setting, &files.cert, what);
     let chain = files.cert.chain().map_err(wrong_cert)?;
-    let key = files.key.private_key().map_err(|what| wrong("--tls-key-file", &files.key, what))?;
+    let key = files.key.private_key().map_err(|what| wrong(key_setting, &files.key, what))?;
     let own =
-        certificate::with_key(chain, &key, &format!("--tls-key-file {}", files.key)).map_err(wrong_cert)?;
+        certificate::with_key(chain, &key, &format!("{key_setting} {}", files.key)).map_err(wrong_cert)?;
     let verifier = match (files.client_auth, &files.ca) {
         (TlsClientAuth::No, _) => WebPkiClientVerifier::no_client_auth(),
         (_, None) => return Err(TlsError::NoAuthority),

@@ -12,9 +12,12 @@ use std::{
 };
 
 use rustls::{ServerConfig, ServerConnection};
-use tokio::net::TcpStream;
+use tokio::{io::Interest, net::TcpStream};
 
-use crate::transport::or_ask_kernel;
+use crate::{
+    shard::turn::READ_BYTES,
+    transport::{emptied, or_ask_kernel},
+};
 
 /// Limit for data that is encrypted or waits for encryption: a few TLS records of 16 KiB. The rest waits in
 /// the outbox.
@@ -34,14 +37,13 @@ pub(crate) struct TlsStream {
     undecrypted: Cell<usize>,
 }
 
-/// The socket, for a library that reads and writes. It never blocks.
-struct NonBlocking<'a>(&'a TcpStream);
-
-impl io::Read for NonBlocking<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.try_read(buffer)
-    }
+thread_local! {
+    /// For one read from a socket. rustls alone would read 4 KiB at a time.
+    static ENCRYPTED: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
 }
+
+/// The socket, for a library that writes. It never blocks.
+struct NonBlocking<'a>(&'a TcpStream);
 
 impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -105,7 +107,7 @@ impl TlsStream {
     pub(crate) fn try_read(&self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         let (before, mut session) = (buffer.len(), self.session.borrow_mut());
         let has_written = session.wants_write() && !self.is_unsent_own.get();
-        let outcome = self.read(&mut session, buffer);
+        let outcome = ENCRYPTED.with_borrow_mut(|encrypted| self.read(&mut session, encrypted, buffer));
         // If the buffer is full, there may be more data.
         self.has_plaintext.set(buffer.len() == buffer.capacity() && !is_empty(&mut session));
         drop(session);
@@ -159,41 +161,67 @@ impl TlsStream {
     }
 
     /// Decrypts until the socket is empty or the buffer is full. `Ok` means the end of the stream.
-    fn read(&self, session: &mut ServerConnection, buffer: &mut Vec<u8>) -> io::Result<()> {
-        loop {
-            let room = buffer.capacity() - buffer.len();
+    fn read(
+        &self,
+        session: &mut ServerConnection,
+        encrypted: &mut [u8],
+        buffer: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        while !take_plaintext(session, buffer)? {
+            // No more than fits, so that the session keeps at most the one record that had begun before.
+            let room = encrypted.len().min(buffer.capacity() - buffer.len());
             if room == 0 {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            let mut reader = session.reader();
-            match reader.fill_buf() {
-                Ok([]) => return Ok(()),
-                Ok(chunk) => {
-                    let len = chunk.len().min(room);
-                    buffer.extend_from_slice(&chunk[..len]);
-                    reader.consume(len);
-                    continue;
-                }
-                // A close without a notification is accepted: requests contain their length.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
+            let len = self.socket.try_read(&mut encrypted[..room])?;
+            if 0 < len && len < room {
+                let _ = self.socket.try_io(Interest::READABLE, emptied);
             }
-            let received = session.read_tls(&mut NonBlocking(&self.socket))?;
-            self.undecrypted.set(self.undecrypted.get() + received);
-            let was_handshaking = session.is_handshaking();
-            let state = session.process_new_packets().map_err(|error| {
-                // Sends the reason to the client.
-                let _ = send(session, &self.socket);
-                let addr = self.socket.peer_addr().map_or_default(|addr| addr.to_string());
-                tracing::info!(addr, %error, "TLS handshake with a client failed");
-                io::Error::new(io::ErrorKind::InvalidData, error)
-            })?;
-            if was_handshaking != session.is_handshaking() || state.plaintext_bytes_to_read() > 0 {
-                self.undecrypted.set(0);
+            let mut rest = &encrypted[..len];
+            while self.decrypt(session, &mut rest)? > 0 && !rest.is_empty() {
+                take_plaintext(session, buffer)?;
             }
         }
+        Ok(())
     }
+
+    /// Gives the session some of these bytes, and returns their number. No bytes mean the end of the stream.
+    fn decrypt(&self, session: &mut ServerConnection, encrypted: &mut &[u8]) -> io::Result<usize> {
+        let received = session.read_tls(encrypted)?;
+        self.undecrypted.set(self.undecrypted.get() + received);
+        let was_handshaking = session.is_handshaking();
+        let state = session.process_new_packets().map_err(|error| {
+            // Sends the reason to the client.
+            let _ = send(session, &self.socket);
+            let addr = self.socket.peer_addr().map_or_default(|addr| addr.to_string());
+            tracing::info!(addr, %error, "TLS handshake with a client failed");
+            io::Error::new(io::ErrorKind::InvalidData, error)
+        })?;
+        if was_handshaking != session.is_handshaking() || state.plaintext_bytes_to_read() > 0 {
+            self.undecrypted.set(0);
+        }
+        Ok(received)
+    }
+}
+
+/// Moves decrypted data to the free capacity of `buffer`. Returns whether the stream has ended.
+fn take_plaintext(session: &mut ServerConnection, buffer: &mut Vec<u8>) -> io::Result<bool> {
+    let mut reader = session.reader();
+    while buffer.len() < buffer.capacity() {
+        match reader.fill_buf() {
+            Ok([]) => return Ok(true),
+            Ok(chunk) => {
+                let len = chunk.len().min(buffer.capacity() - buffer.len());
+                buffer.extend_from_slice(&chunk[..len]);
+                reader.consume(len);
+            }
+            // A close without a notification is accepted: requests contain their length.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
 }
 
 fn is_empty(session: &mut ServerConnection) -> bool {

@@ -46,6 +46,7 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
         client_addr = %listeners.addrs.plain_text(),
         admin_addr = admin.as_ref().map(|admin| tracing::field::display(admin.addr)),
         to = settings.to.join(","),
+        checks_nodes = settings.link_cert_file.is_some() || settings.to.iter().all(|to| to.starts_with("rediss:")),
         keys_at = sidecar.settings().keys_at.as_ref().map(tracing::field::display),
         version = env!("CARGO_PKG_VERSION"),
         "ready"
@@ -66,18 +67,17 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
     }
 }
 
-/// The possible number of clients. Each has a socket of its own and one at a node, and up to two at the Redis.
+/// The possible number of clients. Each has a socket of its own, and up to two at the Redis.
 fn clients_max(settings: &Settings) -> usize {
-    let (wanted, each) = (settings.clients_max as u64, if settings.keys_at.is_some() { 4 } else { 2 });
-    // A client that moves has one more for a moment.
-    let open_files = open_files::allow(OWN_FILES + wanted * (each + 1));
+    let (wanted, each) = (settings.clients_max as u64, if settings.keys_at.is_some() { 3 } else { 1 });
+    let open_files = open_files::allow(OWN_FILES + wanted * each);
     let clients_max = ((open_files - OWN_FILES.min(open_files / 2)) / each).min(wanted);
     if clients_max < wanted {
         tracing::warn!(
             clients_max,
             wanted,
             open_files,
-            "this sidecar accepts only {clients_max} clients, because each needs {each} open files; \
+            "this sidecar accepts only {clients_max} clients, because each needs {each} of its open files; \
              for more, raise the limit on open files (ulimit -n)"
         );
     }

@@ -15,15 +15,17 @@ use tokio::signal::unix::Signal;
 pub(super) struct Servers {
     to: Vec<Endpoint>,
     tls: Option<Tls>,
+    link_tls: Tls,
     keys_at: Option<KeysAt>,
     keys_tls: Option<Tls>,
 }
 
 impl Servers {
     pub(super) fn files(settings: &Settings) -> WatchedFiles {
-        let passwords = [&settings.keys_password_file, &settings.keys_sentinel_password_file];
-        let passwords = passwords.map(|file| file.as_ref().and_then(Contents::path));
-        WatchedFiles::new(pem_files(settings).map(|(_, path)| path).into_iter().chain(passwords))
+        let others =
+            [&settings.keys_password_file, &settings.keys_sentinel_password_file, &settings.link_cert_file];
+        let others = others.map(|file| file.as_ref().and_then(Contents::path));
+        WatchedFiles::new(pem_files(settings).map(|(_, path)| path).into_iter().chain(others))
     }
 
     pub(super) fn read(settings: &Settings) -> Result<Self, String> {
@@ -59,7 +61,10 @@ impl Servers {
         let tls = has_tls.then(|| load(trust, own, "--ca-file")).transpose()?;
         let keys_tls =
             has_keys_tls.then(|| load(keys_trust, keys_own.or(own), "--keys-ca-file")).transpose()?;
-        Ok(Self { to, tls, keys_at, keys_tls })
+        let known = settings.link_cert_file.as_ref().map(|file| {
+            file.chain().map_err(|problem| format!("cannot use --link-cert-file {file}: {problem}"))
+        });
+        Ok(Self { to, tls, link_tls: Tls::for_link(known.transpose()?)?, keys_at, keys_tls })
     }
 
     pub(super) fn sidecar_settings(&self, settings: &Settings) -> SidecarSettings {
@@ -72,6 +77,7 @@ impl Servers {
             keys_wait: settings.keys_wait_ms.map(Duration::from_millis),
             node_streams: settings.node_streams.clone(),
             network: network(&self.tls),
+            link_tls: self.link_tls.clone(),
             keys_network: network(&self.keys_tls),
             has_keys_certificate: settings.keys_cert_file.is_some(),
             patience: Duration::from_secs(settings.patience_s),
@@ -99,6 +105,7 @@ impl Servers {
                     {
                         own.renew(new);
                     }
+                    self.link_tls.renew(&new.link_tls);
                     sidecar.renew(new.keys_at.map_or_default(|keys_at| keys_at.logins));
                     tracing::info!("reloaded the certificates and passwords; new connections use them");
                 }

@@ -186,7 +186,7 @@ impl World {
             let connection = Connection::new(host, self, Rc::clone(&link.wire));
             self.sessions.connections.push(connection);
             (client.wire, client.period) = (Rc::clone(&link.wire), period);
-            Some(Greeted { link, needs_login: false, period: Some(period), sent_bytes: 0 })
+            Some(Greeted { link, period: Some(period), sent_bytes: 0 })
         };
         client.failover.poll(&mut Turn {
             io: Wires { now, rng, read_bytes, connect },

@@ -1,0 +1,71 @@
+//! The links of a shard.
+
+use std::{cell::RefCell, rc::Rc, sync::atomic::Ordering::Relaxed, time::Duration, time::Instant};
+
+use super::Link;
+use crate::{CloseReason, Shard};
+
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    all: RefCell<Vec<Rc<Link>>>,
+    /// Those with new output in this turn.
+    pub(super) due: RefCell<Vec<Rc<Link>>>,
+}
+
+/// A link among those of its shard. Dropping it ends the lanes, however the link's task ends.
+pub(super) struct Member {
+    pub(super) shard: Rc<Shard>,
+    pub(super) link: Rc<Link>,
+}
+
+impl Links {
+    pub(super) fn add(shard: &Rc<Shard>, link: Rc<Link>) -> Member {
+        shard.links.all.borrow_mut().push(Rc::clone(&link));
+        shard.node.links.fetch_add(1, Relaxed);
+        Member { shard: Rc::clone(shard), link }
+    }
+
+    fn all(&self) -> Vec<Rc<Link>> {
+        self.all.borrow().clone()
+    }
+
+    /// Writes what this turn has for each link.
+    pub(crate) fn write_due(&self, shard: &Shard) {
+        while let Some(link) = { self.due.borrow_mut().pop() } {
+            link.write_due(shard);
+        }
+    }
+
+    /// Called once a second, and when the node begins to drain.
+    pub(crate) fn tick(&self, shard: &Shard, now: Instant) {
+        self.all().iter().for_each(|link| link.tick(shard, now));
+    }
+
+    pub(crate) fn close_all(&self, reason: CloseReason) {
+        self.all().iter().for_each(|link| link.close(reason));
+    }
+
+    /// Frees the memory of a link in which nobody has logged in. Returns false if there is none.
+    pub(crate) fn close_one_of_a_stranger(&self, shard: &Shard) -> bool {
+        let has_passwords = !shard.users.borrow().default_user().is_open();
+        let link = self.all().into_iter().find(|link| has_passwords && link.is_held_by_stranger(shard));
+        link.inspect(|link| link.close(CloseReason::MemoryBudget)).is_some()
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let Self { shard, link } = self;
+        link.close(CloseReason::Panic);
+        let reason = link.end.get().unwrap_or(CloseReason::Panic);
+        tracing::debug!(addr = link.ends.peer, reason = reason.label(), "link closed");
+        // The lanes are not the cause, so their clients must be able to move.
+        let of_lanes = if reason.lets_relay_move() { reason } else { CloseReason::ClientReset };
+        link.connections().iter().for_each(|connection| shard.cut_off(connection, of_lanes));
+        link.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
+        // The socket stays open until the last lane has ended.
+        let _ = link.stream.finish();
+        shard.links.all.borrow_mut().retain(|other| !Rc::ptr_eq(other, link));
+        shard.node.release_link();
+    }
+}

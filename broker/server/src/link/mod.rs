@@ -1,0 +1,196 @@
+//! The node's end of a sidecar's link. `client/sidecar/LINK.md` describes the protocol.
+//!
+//! Each lane is an ordinary [`Connection`] of the link's shard, so logins, limits and counts need no rule about links. Only the bytes
+//! take another way: the link's task hands out the input, and the end of a turn writes all outboxes together.
+
+mod input;
+mod lane;
+mod links;
+mod output;
+
+use std::{
+    cell::{Cell, RefCell},
+    future::poll_fn,
+    io::IoSlice,
+    net::SocketAddr,
+    rc::{Rc, Weak},
+    sync::atomic::Ordering::Relaxed,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use ahash::HashMap;
+use carillon_proto::link::{LaneId, NodeState};
+use carillon_system::lock::lock;
+
+use self::output::Output;
+pub(crate) use self::{lane::Lane, links::Links};
+use crate::{
+    CloseReason, Shard, access,
+    command::dispatch::{Call, Flow},
+    connection::{Connection, waiting::TaskWait},
+    listen::per_address::AddressSlot,
+    shard::memory_account::AccountedBytes,
+    transport::{Ends, Stream, tls::HANDSHAKE_TIME_MAX},
+};
+
+/// A link without a lane ends after this time. It needs no login, so a stranger must not keep it for ever.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The link of one sidecar.
+#[derive(Debug)]
+pub(crate) struct Link {
+    shard: Weak<Shard>,
+    stream: Stream,
+    ends: Ends,
+    /// The addresses of the node and the sidecar; none for a Unix socket.
+    addrs: Option<(SocketAddr, SocketAddr)>,
+    _address_slot: Option<AddressSlot>,
+    lanes: RefCell<HashMap<LaneId, Weak<Connection>>>,
+    /// The beginning of a frame.
+    unfinished: RefCell<Vec<u8>>,
+    output: RefCell<Output>,
+    /// The last state that the sidecar has got; none during the handshake.
+    told: RefCell<Option<NodeState>>,
+    /// When it last had a lane, to the second.
+    used: Cell<Instant>,
+    end: Cell<Option<CloseReason>>,
+    task: TaskWait,
+    held: AccountedBytes,
+}
+
+/// Runs CARILLON LINK, which turns a new connection into a link.
+pub(crate) fn begin(call: &Call<'_>) -> Flow {
+    let (shard, connection) = (call.shard, call.connection);
+    let is_idle =
+        connection.requests_in_flight() == 0 && shard.hub.borrow().is_between_replies(connection.seat);
+    if !is_idle || connection.relay.get().is_some() || shard.hub.borrow().counts(connection.seat).any() {
+        return call.error("ERR CARILLON LINK must be the first command of a connection");
+    }
+    if shard.node.links.load(Relaxed) as u64 >= shard.node.settings.live.clients_max.get() {
+        return call.error("ERR max number of clients reached");
+    }
+    let stream = match connection.stream.for_link(&shard.node) {
+        Ok(stream) => stream,
+        Err(error) => return call.error(format!("ERR cannot begin a link: {error}")),
+    };
+    // This fits into the buffer of every new connection. Any further input so far is dropped, because it was not encrypted.
+    if let Err(error) = connection.stream.try_write(&[IoSlice::new(b"+OK\r\n")]) {
+        return Flow::Close(CloseReason::from_io(&error));
+    }
+    let link = Rc::new(Link {
+        shard: Rc::downgrade(shard),
+        addrs: stream.addrs(),
+        stream,
+        ends: Ends { peer: connection.peer.clone(), local: connection.local.clone(), is_sentinel: false },
+        _address_slot: connection.address_slot.take(),
+        lanes: RefCell::new(HashMap::with_hasher(shard.node.hasher.clone())),
+        unfinished: RefCell::default(),
+        output: RefCell::default(),
+        told: RefCell::default(),
+        used: Cell::new(Instant::now()),
+        end: Cell::new(None),
+        task: TaskWait::default(),
+        held: shard.memory_account.part(),
+    });
+    #[expect(clippy::disallowed_methods, reason = "a panic ends only this link")]
+    tokio::task::spawn_local(serve(Links::add(shard, link)));
+    connection.has_become_link.set(true);
+    Flow::Close(CloseReason::Quit)
+}
+
+async fn serve(member: links::Member) {
+    let (shard, link) = (&member.shard, &member.link);
+    loop {
+        let worked = poll_fn(|context| link.poll(shard, context)).await;
+        if let Err(reason) = worked {
+            return link.close(reason);
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Link {
+    /// Reads, and continues blocked output. It is ready when it must let other tasks run, or has ended.
+    fn poll(self: &Rc<Self>, shard: &Rc<Shard>, context: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
+        self.task.register(context.waker());
+        let mut has_more = false;
+        while self.end.get().is_none()
+            && !has_more
+            && self.output.borrow().is_continued_by_task()
+            && self.stream.poll_write_ready(context).is_ready()
+        {
+            has_more = self.write(shard);
+        }
+        if let Some(reason) = self.end.get() {
+            return Poll::Ready(Err(reason));
+        }
+        if !self.output.borrow().is_flooded() {
+            has_more |= self.read(shard, context)?;
+        }
+        if has_more { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+
+    /// Ends the link with all its lanes. Only the first reason counts.
+    pub(crate) fn close(&self, reason: CloseReason) {
+        if self.end.get().is_none() {
+            self.end.set(Some(reason));
+            self.drop_buffers();
+            self.task.wake();
+        }
+    }
+
+    fn drop_buffers(&self) {
+        self.output.borrow_mut().clear();
+        self.unfinished.take();
+        self.held.set(0);
+    }
+
+    fn note_memory(&self) {
+        let input = self.unfinished.borrow().len() + self.stream.undecrypted_bytes();
+        self.held.set(input + self.output.borrow().held_bytes());
+    }
+
+    fn connections(&self) -> Vec<Rc<Connection>> {
+        self.lanes.borrow().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Whether it takes memory, although none of its clients has logged in.
+    fn is_held_by_stranger(&self, shard: &Shard) -> bool {
+        self.held.get() > 0 && self.connections().iter().all(|one| access::is_unauthenticated(shard, one))
+    }
+
+    /// Sends the node's state, unless the sidecar knows it and needs no sign of life.
+    fn tell_state(self: &Rc<Self>, shard: &Shard, is_sign_of_life: bool) {
+        if self.stream.is_handshaking() {
+            return;
+        }
+        let state = NodeState {
+            cluster: lock(&shard.node.cluster_id).clone(),
+            period: shard.node.keys.period(),
+            needs_login: !shard.users.borrow().default_user().is_open(),
+            is_leaving: shard.is_draining.get(),
+        };
+        if is_sign_of_life || self.told.borrow().as_ref() != Some(&state) {
+            self.send(|out| state.write(out));
+            self.told.replace(Some(state));
+        }
+    }
+
+    /// Called once a second, and when the node begins to drain.
+    fn tick(self: &Rc<Self>, shard: &Shard, now: Instant) {
+        if !self.lanes.borrow().is_empty() {
+            self.used.set(now);
+        }
+        let unused = now.saturating_duration_since(self.used.get());
+        if self.stream.is_handshaking() && (unused >= HANDSHAKE_TIME_MAX || shard.is_draining.get()) {
+            return self.close(CloseReason::TlsTimeout);
+        } else if unused >= UNUSED_TIME_MAX {
+            return self.close(CloseReason::Idle);
+        }
+        // Behind blocked output, it would only be outdated.
+        let is_blocked = self.output.borrow().is_blocked();
+        self.tell_state(shard, !is_blocked);
+        self.remind_waiting_lanes(shard);
+    }
+}

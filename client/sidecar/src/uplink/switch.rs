@@ -1,0 +1,306 @@
+//! The queues between a link and its lanes.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::Waker,
+};
+
+use ahash::HashMap;
+use bytes::Bytes;
+use carillon_proto::link::{
+    self, CONTENT_BYTES_MAX, FIRST_WINDOW_BYTES, Frame, Kind, LaneId, LinkError, NodeState, POD_ROUND_BYTES,
+    Window,
+};
+use carillon_session::Buffer;
+use tokio::time::Instant;
+
+use super::SharedMemory;
+
+/// One read of a lane takes frames up to this size.
+const READ_BYTES: usize = 16 * 1024;
+
+/// Up to this much data in a round needs no turns.
+const SHORT_BYTES: usize = 16 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Switch {
+    pub(super) node: NodeState,
+    pub(super) heard: Instant,
+    lanes: HashMap<LaneId, Queues>,
+    next_lane: LaneId,
+    /// The frames that begin the next round: those of the link itself, and short data that has no backlog before it.
+    frames: Vec<u8>,
+    /// The lanes with something to send, by pod.
+    ready: BTreeMap<u32, VecDeque<LaneId>>,
+    memory: Arc<SharedMemory>,
+    task: Option<Waker>,
+    is_closed: bool,
+}
+
+/// Why a lane has no more input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Closed,
+    /// The node has no room for it.
+    Refused,
+}
+
+/// What a read of a lane has found.
+pub(super) enum Read {
+    /// New input or only a sign of life, and perhaps the long payload that follows that input.
+    Input(Option<Vec<Bytes>>),
+    Nothing,
+    End(End),
+}
+
+#[derive(Debug)]
+enum Arrival {
+    Data(Bytes),
+    Payload(Vec<Bytes>),
+}
+
+/// What waits for a lane's client, and for its node.
+#[derive(Debug)]
+struct Queues {
+    pod: u32,
+    arrivals: VecDeque<Arrival>,
+    /// The parts of a payload so far.
+    payload: Vec<Bytes>,
+    /// The size of both, and the number of lanes that have got the last frame.
+    shared: (usize, usize),
+    window: Window,
+    /// A frame has come since the last read.
+    is_heard: bool,
+    end: Option<End>,
+    waker: Option<Waker>,
+    /// Frames that wait for their turn. With any, the lane is among the ready ones.
+    unsent: VecDeque<Bytes>,
+    credit: usize,
+}
+
+impl Switch {
+    pub(super) fn new(node: NodeState, memory: Arc<SharedMemory>) -> Self {
+        let (lanes, frames, ready) = Default::default();
+        Self {
+            node,
+            heard: Instant::now(),
+            lanes,
+            next_lane: 0,
+            frames,
+            ready,
+            memory,
+            task: None,
+            is_closed: false,
+        }
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    /// The lanes end after what has arrived.
+    pub(super) fn close(&mut self) {
+        if !std::mem::replace(&mut self.is_closed, true) {
+            self.lanes.values().for_each(Queues::wake);
+            self.wake_task();
+        }
+    }
+
+    /// For the link's task, until there is something to write.
+    pub(super) fn register(&mut self, task: &Waker) {
+        self.task = Some(task.clone());
+    }
+
+    fn wake_task(&mut self) {
+        self.task.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn open_lane(&mut self, pod: u32) -> LaneId {
+        while self.lanes.contains_key(&self.next_lane) {
+            self.next_lane = self.next_lane.wrapping_add(1);
+        }
+        let id = self.next_lane;
+        // Frames for a lane that has just ended must not reach a new one.
+        self.next_lane = id.wrapping_add(1);
+        self.memory.lanes.fetch_add(1, Relaxed);
+        let credit = self.memory.window_bytes();
+        self.lanes.insert(id, Queues::new(pod, credit));
+        link::write_numbers(&mut self.frames, Kind::Open, id, [pod, credit]);
+        self.wake_task();
+        id
+    }
+
+    /// Drops all that waits in both directions.
+    pub(super) fn close_lane(&mut self, id: LaneId) {
+        self.memory.lanes.fetch_sub(1, Relaxed);
+        if self.lanes.remove(&id).is_some_and(|lane| lane.end.is_none()) && !self.is_closed {
+            link::write(&mut self.frames, Kind::Close, &[id], b"");
+            self.wake_task();
+        }
+    }
+
+    /// Appends a lane's next bytes to `input`.
+    pub(super) fn read(&mut self, id: LaneId, input: &mut Buffer, waker: &Waker) -> Read {
+        let Some(lane) = self.lanes.get_mut(&id) else { return Read::End(End::Closed) };
+        lane.register(waker);
+        if !std::mem::take(&mut lane.is_heard) && lane.arrivals.is_empty() {
+            return lane.end.or(self.is_closed.then_some(End::Closed)).map_or(Read::Nothing, Read::End);
+        }
+        let (mut len, mut payload) = (0, None);
+        while len < READ_BYTES && payload.is_none() {
+            match lane.arrivals.pop_front() {
+                Some(Arrival::Data(bytes)) => {
+                    // This also frees the memory of a long value that is done.
+                    input.reserve(bytes.len());
+                    input.push(&bytes);
+                    len += bytes.len();
+                }
+                Some(Arrival::Payload(parts)) => {
+                    len += payload.insert(parts).iter().map(Bytes::len).sum::<usize>();
+                }
+                None => break,
+            }
+        }
+        lane.shared.0 -= len;
+        if let Some(credit) = lane.window.consume(len, self.memory.window_bytes()) {
+            link::write_numbers(&mut self.frames, Kind::Credit, id, [credit]);
+            self.wake_task();
+        }
+        Read::Input(payload)
+    }
+
+    /// Takes as much of `output` as the lane's credit allows. With `finishes`, the end of the stream follows it; returns whether it has.
+    pub(super) fn write(&mut self, id: LaneId, output: &mut Buffer, finishes: bool, waker: &Waker) -> bool {
+        let Some(lane) = self.lanes.get_mut(&id).filter(|lane| lane.end.is_none() && !self.is_closed) else {
+            output.clear();
+            return true;
+        };
+        lane.register(waker);
+        let (len, was_ready) = (output.len().min(lane.credit), !lane.unsent.is_empty());
+        let has_finished = finishes && len == output.len();
+        let data = output[..len].chunks(CONTENT_BYTES_MAX).map(|content| (Kind::Data, content));
+        for (kind, content) in data.chain(has_finished.then_some((Kind::Finish, &[][..]))) {
+            if self.ready.is_empty()
+                && lane.unsent.is_empty()
+                && self.frames.len() + content.len() <= SHORT_BYTES
+            {
+                link::write(&mut self.frames, kind, &[id], content);
+            } else {
+                let mut frame = Vec::new();
+                link::write(&mut frame, kind, &[id], content);
+                lane.unsent.push_back(frame.into());
+            }
+        }
+        output.advance(len);
+        lane.credit -= len;
+        if !was_ready && !lane.unsent.is_empty() {
+            self.ready.entry(lane.pod).or_default().push_back(id);
+        }
+        if len > 0 || has_finished {
+            self.wake_task();
+        }
+        has_finished
+    }
+
+    /// A lane's unsent bytes, the shared bytes that wait for it, and the number of lanes that share the last of them.
+    pub(super) fn held_by(&self, id: LaneId) -> (usize, usize, usize) {
+        self.lanes.get(&id).map_or((0, 0, 1), |lane| {
+            (lane.unsent.iter().map(Bytes::len).sum(), lane.shared.0, lane.shared.1)
+        })
+    }
+
+    pub(super) fn has_output(&self) -> bool {
+        !self.frames.is_empty() || !self.ready.is_empty()
+    }
+
+    /// Appends the frames of the next write. Each pod gets the same share, in which its lanes take turns.
+    pub(super) fn next_round(&mut self, out: &mut VecDeque<Bytes>) {
+        if !self.frames.is_empty() {
+            out.push_back(std::mem::take(&mut self.frames).into());
+        }
+        self.ready.retain(|_, line| {
+            let mut used = 0;
+            while used < POD_ROUND_BYTES
+                && let Some(id) = line.pop_front()
+            {
+                let Some(lane) = self.lanes.get_mut(&id) else { continue };
+                out.extend(lane.unsent.pop_front().inspect(|frame| used += frame.len()));
+                if !lane.unsent.is_empty() {
+                    line.push_back(id);
+                }
+            }
+            !line.is_empty()
+        });
+    }
+
+    /// Hands out the complete frames, and returns their length.
+    pub(super) fn receive(&mut self, input: &[u8], is_new: bool) -> Result<usize, LinkError> {
+        if is_new {
+            self.heard = Instant::now();
+        }
+        let mut rest = input;
+        while let Some(frame) = Frame::take(&mut rest)? {
+            let (mut content, mut credit) = (Bytes::new(), 0);
+            match frame.kind {
+                Kind::State => self.node = NodeState::read(frame.content)?,
+                Kind::Data | Kind::Payload | Kind::PayloadEnd => content = self.memory.keep(frame.content),
+                Kind::Credit => [credit] = frame.numbers()?,
+                Kind::Close | Kind::Refuse => {}
+                Kind::Open | Kind::Finish => return Err(LinkError::Unexpected(frame.kind)),
+            }
+            let sharers = frame.lanes().len();
+            for id in frame.lanes() {
+                // A lane that the sidecar has closed may still get frames.
+                if let Some(lane) = self.lanes.get_mut(&id) {
+                    lane.receive(frame.kind, &content, sharers);
+                    lane.credit = lane.credit.saturating_add(credit as usize);
+                    lane.wake();
+                }
+            }
+        }
+        Ok(input.len() - rest.len())
+    }
+}
+
+impl Queues {
+    fn new(pod: u32, credit: u32) -> Self {
+        Self {
+            pod,
+            arrivals: VecDeque::new(),
+            payload: Vec::new(),
+            shared: (0, 1),
+            window: Window::new(credit),
+            is_heard: false,
+            end: None,
+            waker: None,
+            unsent: VecDeque::new(),
+            credit: FIRST_WINDOW_BYTES as usize,
+        }
+    }
+
+    fn receive(&mut self, kind: Kind, content: &Bytes, sharers: usize) {
+        match kind {
+            Kind::Data if content.is_empty() => {}
+            Kind::Data => self.arrivals.push_back(Arrival::Data(content.clone())),
+            Kind::Payload | Kind::PayloadEnd => self.payload.push(content.clone()),
+            Kind::Close => return self.end = Some(End::Closed),
+            Kind::Refuse => return self.end = Some(End::Refused),
+            _ => return,
+        }
+        if kind == Kind::PayloadEnd {
+            self.arrivals.push_back(Arrival::Payload(std::mem::take(&mut self.payload)));
+        }
+        (self.shared, self.is_heard) = ((self.shared.0 + content.len(), sharers), true);
+    }
+
+    fn register(&mut self, waker: &Waker) {
+        if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+            self.waker = Some(waker.clone());
+        }
+    }
+
+    fn wake(&self) {
+        self.waker.iter().for_each(Waker::wake_by_ref);
+    }
+}
