@@ -35,6 +35,26 @@ fn they_change_no_other_object() {
 }
 
 #[test]
+fn by_default_they_know_the_nodes_and_get_no_secret() {
+    if !has_tools() {
+        return;
+    }
+    let find = |values: &str, kind: &str, name: &str| {
+        by_name(with_local(values)).remove(&(kind.to_owned(), name.to_owned()))
+    };
+    let secret = find("replicas=3", "Secret", "carillon-link").expect("the chart creates it");
+    assert!(secret["data"]["tls.crt"].as_str().is_some_and(|pem| pem.contains("BEGIN CERTIFICATE")));
+    let pod = find("replicas=3", "DaemonSet", "carillon-local").expect("exists").to_string();
+    assert!(pod.contains(r#""secretKeyRef":{"key":"tls.crt","name":"carillon-link"}"#), "{pod}");
+    assert_eq!(pod.to_lowercase().matches("secret").count(), 1, "{pod}");
+    // Each rendering would have another certificate.
+    for values in ["secret.existing=ours", "secret.clusterSecret=a-secret-of-many-letters"] {
+        assert!(find(values, "Secret", "carillon-link").is_none());
+        assert!(!find(values, "DaemonSet", "carillon-local").expect("exists").to_string().contains("LINK"));
+    }
+}
+
+#[test]
 fn a_failed_probe_does_not_wait_for_the_clients() {
     if !has_tools() {
         return;

@@ -64,7 +64,7 @@ fn secrets(kustomize: &Kustomize) -> String {
         std::fs::read_to_string(path).expect("secrets.sh has made it")
     };
     format!(
-        "secret.password={},secret.appPassword={},secret.clusterSecret={},secret.adminToken={}",
+        "secret.link=carillon-link,secret.password={},secret.appPassword={},secret.clusterSecret={},secret.adminToken={}",
         read("password"),
         read("app-password"),
         read("cluster-secret"),
@@ -81,6 +81,7 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
     let given = secrets(&kustomize);
     let args = [&["--set", &given], args].concat();
     let (mut ours, charts) = (by_name(render(&kustomize)), by_name(helm("carillon", &args)));
+    ours.remove(&("Secret".to_owned(), "carillon-link".to_owned())).expect("the chart only names this one");
     assert_eq!(ours.keys().collect::<Vec<_>>(), charts.keys().collect::<Vec<_>>());
     for (name, object) in &mut ours {
         let labels = &mut object["metadata"]["labels"];

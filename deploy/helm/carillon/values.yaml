@@ -30,6 +30,9 @@ secret:
   clusterSecret: ""
   previousClusterSecret: ""  # also accepted, while you change the cluster's secret
   adminToken: ""
+  # The name of your own Secret with tls.crt and tls.key, by which sidecars recognise the nodes. If empty, the chart creates
+  # NAME-link, unless you set existing or clusterSecret. Without one, the sidecars encrypt their links, but accept any node.
+  link: ""
 
 # More settings of carillon.toml: see docs/SETTINGS.md. The chart rejects those that it sets itself.
 settings: {}

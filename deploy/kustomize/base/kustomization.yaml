@@ -32,3 +32,8 @@ secretGenerator:
       - app-password=secrets/app-password
       - cluster-secret=secrets/cluster-secret
       - admin-token=secrets/admin-token
+  # Sidecars recognise the nodes by this certificate. It is a Secret of its own, so that their hosts cannot read the other one.
+  - name: carillon-link
+    files:
+      - tls.crt=secrets/link.crt
+      - tls.key=secrets/link.key

@@ -91,6 +91,10 @@ spec:
             # Prometheus then needs no token. The NetworkPolicy says who reaches the port.
             - name: CARILLON_METRICS_ALLOW_ANONYMOUS
               value: "true"
+            - name: CARILLON_LINK_CERT_FILE
+              value: /etc/carillon/link/tls.crt
+            - name: CARILLON_LINK_KEY_FILE
+              value: /etc/carillon/link/tls.key
           ports:
             - name: redis
               containerPort: 6379
@@ -154,6 +158,9 @@ spec:
             - name: secrets
               mountPath: /etc/carillon/secrets
               readOnly: true
+            - name: carillon-link
+              mountPath: /etc/carillon/link
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -162,6 +169,10 @@ spec:
           secret:
             secretName: carillon
             # 0440: readable by fsGroup.
+            defaultMode: 288
+        - name: carillon-link
+          secret:
+            secretName: carillon-link
             defaultMode: 288
   volumeClaimTemplates:
     - metadata:

@@ -59,6 +59,13 @@ spec:
           value: "true"
         - name: CARILLON_LOG_FORMAT
           value: {{ get .Values.settings "log-format" | default "json" }}
+        {{- with include "carillon.linkSecret" . }}
+        - name: CARILLON_LINK_CERT
+          valueFrom:
+            secretKeyRef:
+              name: {{ . }}
+              key: tls.crt
+        {{- end }}
         {{- with get .Values.settings "payload-bytes-max" }}
         - name: CARILLON_PAYLOAD_BYTES_MAX
           value: {{ ternary (int64 .) . (kindIs "float64" .) | quote }}

@@ -29,6 +29,17 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{ .Values.secret.existing | default (include "carillon.name" .) }}
 {{- end }}
 
+{{- /* The Secret by which sidecars recognise the nodes; empty without one. An installation with its own cluster secret may be
+rendered without lookup, and would get a new certificate each time. Once the Secret exists it stays in use, because running sidecars expect it. */ -}}
+{{- define "carillon.linkSecret" -}}
+{{- $name := printf "%s-link" (include "carillon.name" .) }}
+{{- if .Values.secret.link }}
+{{- .Values.secret.link }}
+{{- else if or (not (or .Values.secret.existing .Values.secret.clusterSecret)) (lookup "v1" "Secret" .Release.Namespace $name) }}
+{{- $name }}
+{{- end }}
+{{- end }}
+
 {{- define "carillon.image" -}}
 {{ .Values.image.repository }}{{ with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}

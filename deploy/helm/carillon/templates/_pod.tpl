@@ -85,6 +85,12 @@ spec:
           value: /etc/carillon/secrets/previous-app-password
         - name: CARILLON_METRICS_ALLOW_ANONYMOUS
           value: "true"
+        {{- if include "carillon.linkSecret" . }}
+        - name: CARILLON_LINK_CERT_FILE
+          value: /etc/carillon/link/tls.crt
+        - name: CARILLON_LINK_KEY_FILE
+          value: /etc/carillon/link/tls.key
+        {{- end }}
         {{- if .Values.tls.secret }}
         - name: CARILLON_TLS_ADDR
           value: {{ printf "%s:6379" .Values.listen | quote }}
@@ -165,6 +171,11 @@ spec:
         - name: secrets
           mountPath: /etc/carillon/secrets
           readOnly: true
+        {{- if include "carillon.linkSecret" . }}
+        - name: carillon-link
+          mountPath: /etc/carillon/link
+          readOnly: true
+        {{- end }}
         {{- if .Values.tls.secret }}
         - name: tls
           mountPath: /etc/carillon/tls
@@ -181,6 +192,12 @@ spec:
       secret:
         secretName: {{ include "carillon.secret" . }}
         defaultMode: 288
+    {{- with include "carillon.linkSecret" . }}
+    - name: carillon-link
+      secret:
+        secretName: {{ . }}
+        defaultMode: 288
+    {{- end }}
     {{- with .Values.tls.secret }}
     - name: tls
       secret:

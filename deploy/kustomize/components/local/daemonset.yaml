@@ -64,6 +64,12 @@ spec:
               value: "true"
             - name: CARILLON_LOG_FORMAT
               value: json
+            # The sidecar talks only to nodes that have the key of this certificate.
+            - name: CARILLON_LINK_CERT
+              valueFrom:
+                secretKeyRef:
+                  name: carillon-link
+                  key: tls.crt
           ports:
             - name: redis
               containerPort: 6379
