@@ -12,6 +12,7 @@ import { takePorts } from '../compat/lib/ports.mjs';
 import { eventually } from '../compat/lib/wait.mjs';
 
 const ROOT = join(import.meta.dirname, '../..');
+const REPLY_TIMEOUT_MS = 10_000;
 
 /** The path of a program from conda-forge. Installs its package if necessary. */
 export function tool(name, program) {
@@ -56,6 +57,18 @@ export async function bench(ports, flags) {
   const addresses = ports.map((port) => `127.0.0.1:${port}`).join();
   const { stdout } = await promisify(execFile)(carillonBinary(), ['bench', '--json', '--server', addresses, ...flags].map(String));
   return JSON.parse(stdout).targets[0];
+}
+
+/** Connects, publishes, waits for the reply and closes, as a PHP request does. */
+export function publishOnce(port) {
+  return new Promise((resolve, reject) => {
+    let reply = '';
+    const socket = net.connect(port, '127.0.0.1').on('error', reject);
+    socket.setTimeout(REPLY_TIMEOUT_MS, () => socket.destroy());
+    socket.on('data', (bytes) => (reply += bytes).endsWith('\r\n') && socket.destroy());
+    socket.on('close', () => (reply === ':0\r\n' ? resolve(true) : reject(new Error(`the reply to PUBLISH is '${reply}'`))));
+    socket.write('*3\r\n$7\r\nPUBLISH\r\n$4\r\nnews\r\n$5\r\nhello\r\n');
+  });
 }
 
 /** Processor time of these processes in microseconds. */

@@ -7,11 +7,10 @@
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
-import { bench } from './benchmark.mjs';
+import { bench, publishOnce } from './benchmark.mjs';
 import { Broker } from '../compat/lib/broker.mjs';
 import { freePort } from '../compat/lib/ports.mjs';
 import { Program } from '../compat/lib/program.mjs';
@@ -26,7 +25,6 @@ const CHANGES = [
 ];
 const RECONNECTING_CLIENTS = 16;
 const MEMORY_SAMPLES = 10;
-const REPLY_TIMEOUT_MS = 10_000;
 
 const run = promisify(execFile);
 const printRow = (...cells) => console.log(`| ${cells.join(' | ')} |`);
@@ -63,18 +61,6 @@ function memory({ pid }) {
 function printMemory(title, paths) {
   printHead(title, 'proxy', 'resident memory, MiB', 'anonymous');
   for (const name of ['HAProxy', 'sidecar']) printRow(name, ...memory(paths[name]));
-}
-
-/** Connects, publishes, waits for the reply and closes, as a PHP request does. */
-function publishOnce(port) {
-  return new Promise((resolve, reject) => {
-    let reply = '';
-    const socket = net.connect(port, '127.0.0.1').on('error', reject);
-    socket.setTimeout(REPLY_TIMEOUT_MS, () => socket.destroy());
-    socket.on('data', (bytes) => (reply += bytes).endsWith('\r\n') && socket.destroy());
-    socket.on('close', () => (reply === ':0\r\n' ? resolve(true) : reject(new Error(`the reply to PUBLISH is '${reply}'`))));
-    socket.write('*3\r\n$7\r\nPUBLISH\r\n$4\r\nnews\r\n$5\r\nhello\r\n');
-  });
 }
 
 async function startHaproxy(folder, target) {

@@ -11,8 +11,8 @@ export class Sidecar extends Program {
   #adminAddr;
 
   /** `ports` are those of nodes, or of a balancer. */
-  static async start(ports, flags = []) {
-    const sidecar = new Sidecar(carillonBinary(), [
+  static async start(ports, flags = [], binary = carillonBinary()) {
+    const sidecar = new Sidecar(binary, [
       'sidecar',
       ...['--to', ports.map((port) => `127.0.0.1:${port}`).join()],
       ...['--client-addr', '127.0.0.1:0'],
