@@ -30,7 +30,9 @@ pub fn pem(file: &[u8]) -> Vec<u8> {
     let mut clean = Vec::new();
     for line in lines.map(|line| String::from_utf8_lossy(without_mark(line))) {
         let line = line.trim().trim_matches(['"', '\'']);
-        let is_whole = line.starts_with("-----BEGIN ") && line.contains("-----END ");
+        // Also where `cat` has joined two files without a line end between them.
+        let is_whole =
+            line.starts_with("-----") && line.contains("-----BEGIN ") && line.contains("-----END ");
         clean.extend(if is_whole { unfolded(line) } else { format!("{line}\n") }.bytes());
     }
     clean
