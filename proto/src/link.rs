@@ -16,6 +16,9 @@ pub const LANE_ROUND_BYTES: usize = 64 * 1024;
 /// The same for all lanes of one pod.
 pub const POD_ROUND_BYTES: usize = 256 * 1024;
 
+/// What the kernel may hold of a link's output before it sends it. A backlog must wait in the lanes, where other lanes can pass it.
+pub const UNSENT_BYTES_MAX: u32 = 64 * 1024;
+
 /// The kind, the number of lanes, and the length of the content.
 const HEADER_BYTES: usize = 5;
 
@@ -27,7 +30,7 @@ pub type LaneId = u32;
 pub enum Kind {
     /// From the sidecar: a new lane. The content is two numbers: its pod, and its first credit.
     Open,
-    /// The next bytes of the lanes. From a node, a frame without content says that they wait for their turn.
+    /// The next bytes of the lanes.
     Data,
     /// From a node: a part of a long payload, whose message has begun in `Data`.
     Payload,
@@ -43,11 +46,13 @@ pub enum Kind {
     Refuse,
     /// From a node, without a lane: its [`NodeState`].
     State,
+    /// From a node, without a lane: it reads nothing for some microseconds, because it is busy and no client waits.
+    Rest,
 }
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Open,
         Self::Data,
         Self::Payload,
@@ -57,6 +62,7 @@ impl Kind {
         Self::Close,
         Self::Refuse,
         Self::State,
+        Self::Rest,
     ];
 }
 
@@ -167,6 +173,9 @@ pub struct NodeState {
     /// The node drains, so new lanes belong elsewhere.
     #[prost(bool, tag = "4")]
     pub is_leaving: bool,
+    /// In a sign of life: the bytes that the node has read from the link, if it waits for more.
+    #[prost(uint64, optional, tag = "5")]
+    pub received_bytes: Option<u64>,
 }
 
 impl NodeState {
@@ -233,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_header_above_the_limits_is_rejected_before_its_content() {
-        for header in [[9, 0, 0, 0, 0], [1, 255, 255, 0, 0], [1, 1, 0, 255, 255]] {
+        for header in [[99, 0, 0, 0, 0], [1, 255, 255, 0, 0], [1, 1, 0, 255, 255]] {
             assert!(Frame::take(&mut &header[..]).is_err(), "{header:?}");
         }
     }

@@ -25,6 +25,8 @@ const OF_THE_CHART: &[&str] = &[
     "data-dir",
     "drain-ms",
     "expect",
+    "link-cert-file",
+    "link-key-file",
     "machine",
     "metrics-allow-anonymous",
     "name",

@@ -23,19 +23,24 @@ const BATCH_BYTES_MAX: usize = 16 * 1024;
 /// and later they would cross again.
 const OVERDRAFT_BYTES_MAX: i64 = 32 * 1024 * 1024;
 
+/// About what the sidecar needs to queue a frame for a lane. A lane without credit may fill its first window with that once more.
+const QUEUED_FRAME_BYTES: u32 = 32;
+
 /// The hub's state of a connection in a link.
 #[derive(Debug)]
 pub(super) struct Lane {
     id: LaneId,
     pod: u32,
     credit: i64,
+    /// The pieces that it has got since it last had credit, and their limit.
+    overdrawn: (u32, u32),
     /// Bytes in the present round.
     sent: usize,
 }
 
 /// Each pod has a share of a round for each of these, so that long data of one kind does not delay the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Class {
+enum DataKind {
     Replies,
     Messages,
     Payloads,
@@ -47,7 +52,7 @@ type Place = (Order, usize);
 /// The frames of one round.
 struct Round<'a> {
     out: &'a mut Vec<u8>,
-    used: HashMap<(u32, Class), usize>,
+    used: HashMap<(u32, DataKind), usize>,
     /// The lanes and the content of the last `Data` frame, which the next message may join.
     batch: (Vec<LaneId>, Vec<u8>),
 }
@@ -55,7 +60,8 @@ struct Round<'a> {
 impl Hub {
     /// Adds a connection in a link, which belongs to this pod and may get this many bytes.
     pub fn connect_lane(&mut self, id: LaneId, pod: u32, credit: u32) -> Seat {
-        let lane = Lane { id, pod, credit: credit.into(), sent: 0 };
+        let lane =
+            Lane { id, pod, credit: credit.into(), overdrawn: (0, credit / QUEUED_FRAME_BYTES), sent: 0 };
         self.clients.insert(Client { lane: Some(Box::new(lane)), ..Client::default() })
     }
 
@@ -65,9 +71,9 @@ impl Hub {
         lane.credit = lane.credit.saturating_add(more.into());
     }
 
-    /// The bytes that the lane at `seat` has got in the last round, and whether it has credit left.
-    pub fn lane_progress(&self, seat: Seat) -> (usize, bool) {
-        self.clients[seat].lane.as_ref().map_or((0, false), |lane| (lane.sent, lane.credit > 0))
+    /// The bytes that the lane at `seat` has got in the last round.
+    pub fn sent_in_round(&self, seat: Seat) -> usize {
+        self.clients[seat].lane.as_ref().map_or(0, |lane| lane.sent)
     }
 
     /// Moves a fair share of the outboxes of these lanes to `out`. The seats must differ, and belong to one link.
@@ -97,8 +103,7 @@ impl Hub {
             });
             if let Some(place) = together {
                 let others = waiting.entry(place).or_default();
-                group.append(others);
-                *others = group;
+                if others.is_empty() { *others = group } else { others.append(&mut group) }
             }
         }
         round.end_batch();
@@ -118,14 +123,14 @@ impl Hub {
             let is_in_between =
                 bytes.len() <= LANE_ROUND_BYTES_MIN && bytes.len() < client.written_first().pending_bytes();
             let credit =
-                if is_in_between { lane.credit.saturating_add(OVERDRAFT_BYTES_MAX) } else { lane.credit };
-            let allowed = round.share(lane, Class::Replies).max(lane.minimum()).min(credit.max(0) as usize);
+                if is_in_between && lane.may_overdraw() { usize::MAX } else { lane.credit.max(0) as usize };
+            let allowed = round.share(lane, DataKind::Replies).max(lane.minimum()).min(credit);
             let len = bytes.len().min(allowed).min(CONTENT_BYTES_MAX);
             if len == 0 {
                 return None;
             }
             round.write(Kind::Data, &[lane.id], &bytes[..len]);
-            round.charge(lane, Class::Replies, len);
+            round.charge(lane, DataKind::Replies, len);
             client.note_sent(len, &mut self.pool);
         }
     }
@@ -143,14 +148,14 @@ impl Hub {
             (bytes.len().min(CONTENT_BYTES_MAX), |seat: &Seat| self.clients[*seat].lane.as_deref());
         // The sidecar can return no credit for half of a payload.
         let needs_credit = !is_payload || written == 0;
-        let class = if is_payload { Class::Payloads } else { Class::Messages };
+        let data = if is_payload { DataKind::Payloads } else { DataKind::Messages };
         let leader = group.iter().filter_map(lane).find(|lane| {
-            (lane.credit > 0 || !needs_credit) && (round.share(lane, class) > 0 || len <= lane.minimum())
+            (lane.credit > 0 || !needs_credit) && (round.share(lane, data) > 0 || len <= lane.minimum())
         })?;
-        round.charge(leader, class, len);
+        round.charge(leader, data, len);
         ids.clear();
         group.retain(|seat| {
-            let rider = lane(seat).filter(|lane| lane.credit > -OVERDRAFT_BYTES_MAX || !needs_credit);
+            let rider = lane(seat).filter(|lane| lane.may_overdraw() || !needs_credit);
             ids.extend(rider.map(|lane| lane.id));
             rider.is_some()
         });
@@ -173,11 +178,16 @@ impl Client {
     fn note_sent(&mut self, len: usize, pool: &mut super::BufferPool) {
         self.writable().advance(pool, len);
         let lane = self.lane_mut();
+        lane.overdrawn.0 = if lane.credit > 0 { 0 } else { lane.overdrawn.0 + 1 };
         (lane.sent, lane.credit) = (lane.sent + len, lane.credit - len as i64);
     }
 }
 
 impl Lane {
+    fn may_overdraw(&self) -> bool {
+        self.credit > 0 || self.credit > -OVERDRAFT_BYTES_MAX && self.overdrawn.0 < self.overdrawn.1
+    }
+
     fn minimum(&self) -> usize {
         LANE_ROUND_BYTES_MIN.saturating_sub(self.sent)
     }
@@ -185,13 +195,13 @@ impl Lane {
 
 impl Round<'_> {
     /// What is left of the shares of a lane and of its pod.
-    fn share(&self, lane: &Lane, class: Class) -> usize {
-        let of_pod = self.used.get(&(lane.pod, class)).copied().unwrap_or_default();
+    fn share(&self, lane: &Lane, data: DataKind) -> usize {
+        let of_pod = self.used.get(&(lane.pod, data)).copied().unwrap_or_default();
         LANE_ROUND_BYTES.saturating_sub(lane.sent).min(POD_ROUND_BYTES.saturating_sub(of_pod))
     }
 
-    fn charge(&mut self, lane: &Lane, class: Class, len: usize) {
-        *self.used.entry((lane.pod, class)).or_default() += len;
+    fn charge(&mut self, lane: &Lane, data: DataKind, len: usize) {
+        *self.used.entry((lane.pod, data)).or_default() += len;
     }
 
     fn write(&mut self, kind: Kind, lanes: &[LaneId], content: &[u8]) {
@@ -294,7 +304,9 @@ mod tests {
 
     #[test]
     fn lanes_without_credit_wait_and_catch_up_together() {
-        let mut stage = Stage::new(&[(0, 0, "a"); 200]);
+        let mut stage = Stage::new(&[(0, 30_000, "a"); 200]);
+        (0..2).for_each(|_| stage.publish(b'a', 15_000));
+        stage.all_rounds();
         for _ in 0..2 {
             (0..50).for_each(|_| stage.publish(b'a', 15_000));
             (0..200).for_each(|seat| stage.hub.append_message(seat, b"alive"));
@@ -308,10 +320,13 @@ mod tests {
 
     #[test]
     fn a_lane_that_stays_behind_is_left_at_the_node() {
-        let mut stage = Stage::new(&[(0, u32::MAX, "a"), (0, 0, "a")]);
-        (0..40).for_each(|_| stage.publish(b'a', 1 << 20));
-        stage.all_rounds();
-        assert_eq!((stage.received[0].len() >> 20, stage.received[1].len() >> 20), (40, 32));
+        for (len, count, ridden) in [(1 << 20, 40, 32..=33), (100, 10_000, 2048..=2500)] {
+            let mut stage = Stage::new(&[(0, u32::MAX, "a"), (0, 64 * 1024, "a")]);
+            (0..count).for_each(|_| stage.publish(b'a', len));
+            stage.all_rounds();
+            let got = stage.received[1].len() * count / stage.received[0].len();
+            assert!(ridden.contains(&(got + 1)), "{got} messages of {len} bytes");
+        }
     }
 
     #[test]
@@ -334,7 +349,7 @@ mod tests {
             channels in prop::collection::vec("[abc]{1,3}", 1..5),
             steps in prop::collection::vec((0..5_u8, any::<prop::sample::Index>(), 0..70_000_usize), 1..40),
         ) {
-            let lanes: Vec<_> = (0..).zip(&channels).map(|(lane, channels)| (lane % 2, 0, &**channels)).collect();
+            let lanes: Vec<_> = (0..).zip(&channels).map(|(lane, channels)| (lane % 2, 200, &**channels)).collect();
             let mut stage = Stage::new(&lanes);
             let twins: Vec<_> = channels.iter().map(|_| stage.hub.connect()).collect();
             for (lane, (twin, channels)) in twins.iter().zip(&channels).enumerate() {

@@ -10,6 +10,7 @@ pub mod lending;
 pub mod lock;
 pub mod open_files;
 pub mod os;
+pub mod rest;
 mod tasks;
 mod watched_files;
 

@@ -164,7 +164,8 @@ impl<L: NodeLink> Failover<L> {
         } else {
             self.failures.saturating_add(u32::from(!stay.has_lasted()))
         };
-        self.is_interrupted |= cause != MoveCause::Drained;
+        // A node that has not restored the session has got none of its commands, like one that refuses the connection.
+        self.is_interrupted |= cause != MoveCause::Drained && stay.is_restored();
         turn.has_progress = true;
         if let Some(number) =
             turn.session.suspect().filter(|_| cause == MoveCause::Lost && !stay.has_lasted())

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 /// A node reports once a second. Two reports that arrive within this time were delayed, and prove nothing.
 const REPORTS_APART: Duration = Duration::from_millis(500);
 
+/// What the reports of a node say about the bytes that were sent to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Intake {
+pub enum Intake {
     /// The node has all bytes, or has its own reason to read no more.
     Fine,
     /// The node had only this many at that time, and waited for more.
@@ -19,7 +20,8 @@ pub(crate) enum Intake {
 
 impl Intake {
     /// The state after a report. `received` is set if the node waits for input.
-    pub(crate) fn after(self, received: Option<u64>, sent: u64, now: Instant) -> Self {
+    #[must_use]
+    pub fn after(self, received: Option<u64>, sent: u64, now: Instant) -> Self {
         match (self, received.filter(|received| *received < sent)) {
             (_, None) => Self::Fine,
             (Self::Behind(before, since), Some(bytes)) if bytes == before && now < since + REPORTS_APART => {

@@ -3,8 +3,9 @@
 use std::{fmt::Display, io, task::Poll};
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
-use crate::{Buffer, MoveCause};
+use crate::{Buffer, Intake, MoveCause};
 
 /// A new connection to a node.
 pub struct Greeted<L> {
@@ -27,6 +28,15 @@ pub enum Notice {
     Resumed,
 }
 
+/// The signs of life of a connection that many clients share.
+#[derive(Clone, Copy, Debug)]
+pub struct Pulse {
+    /// When the node has last sent something.
+    pub heard: Instant,
+    /// Whether the node gets what is sent to it.
+    pub intake: Intake,
+}
+
 /// The buffers of a connection to a node, which it names when it is displayed. Dropping it resets the connection.
 pub trait NodeLink: Display {
     /// The bytes that have arrived, and those that wait for the network.
@@ -37,6 +47,11 @@ pub trait NodeLink: Display {
 
     /// Whether it takes more output.
     fn is_open(&self) -> bool;
+
+    /// Set if other clients share the connection. One of them may have to wait for its turn, so its own signs of life prove no failure.
+    fn pulse(&self) -> Option<Pulse> {
+        None
+    }
 
     /// The parts of a long payload, with its line end, if the input ends with the head of its message. Other clients share them.
     fn take_payload(&mut self) -> Option<Vec<Bytes>> {

@@ -7,8 +7,8 @@ use carillon_proto::resp::{Fields, FrameScanner};
 use tokio::time::Instant;
 
 use crate::{
-    CloseReason, Event, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Turn, gaps::Gaps, intake::Intake,
-    numbered::Numbered, restore::Restore, shown,
+    CloseReason, Event, Greeted, MoveCause, NodeLink, NodeNetwork, Notice, Pulse, Turn, gaps::Gaps,
+    intake::Intake, numbered::Numbered, restore::Restore, shown,
 };
 
 /// A node speaks once a second, also while it runs a blocking command.
@@ -71,7 +71,9 @@ impl<L: NodeLink> Stay<L> {
 
     /// Whether one of the two directions has stopped.
     pub(crate) fn is_silent<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
-        turn.is_due(self.heard + SILENCE) || matches!(self.intake, Intake::Stuck(_))
+        let shared = self.link.pulse().filter(|_| !turn.is_client_slow());
+        let Pulse { heard, intake } = shared.unwrap_or(Pulse { heard: self.heard, intake: self.intake });
+        turn.is_due(heard.max(self.heard) + SILENCE) || matches!(intake, Intake::Stuck(_))
     }
 
     pub(crate) fn is_restored(&self) -> bool {

@@ -33,9 +33,8 @@ pub(crate) fn probe_when_silent(stream: &TcpStream) -> io::Result<()> {
 /// Prepares the socket of a link.
 pub(crate) fn prepare_link(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    // A backlog must wait in the lanes, where new commands of other clients can pass it.
     #[cfg(target_os = "linux")]
-    socket.set_tcp_notsent_lowat(128 * 1024)?;
+    socket.set_tcp_notsent_lowat(carillon_proto::link::UNSENT_BYTES_MAX)?;
     // Otherwise the kernel would deliver the commands of an abandoned link minutes later, when nobody recognises the copies.
     socket.set_linger(Some(Duration::ZERO))
 }

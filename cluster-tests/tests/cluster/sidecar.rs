@@ -37,7 +37,7 @@ fn a_moved_publisher_does_not_overtake_what_a_cut_link_delays() {
     let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let leader = cluster.wait_for_leader(&[0, 1, 2]);
     let (first, behind, addrs) = ((leader + 1) % 3, (leader + 2) % 3, cluster.client_addrs());
-    let cable = Cable::decrypting(addrs[first]);
+    let cable = Cable::to(addrs[first]);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     let (mut publisher, mut subscriber) = (Wire::connect(sidecar.addr), Wire::connect(addrs[behind]));
     subscriber.say("subscribe a");
@@ -55,7 +55,7 @@ fn a_moved_publisher_does_not_overtake_what_a_cut_link_delays() {
 fn behind_balancer(at_leader: bool) -> (Cluster, usize, Cable, Server) {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let first = (cluster.wait_for_leader(&[0, 1, 2]) + usize::from(!at_leader)) % 3;
-    let cable = Cable::to(cluster.nodes[first].client);
+    let cable = Cable::decrypting(cluster.nodes[first].client);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     (cluster, first, cable, sidecar)
 }

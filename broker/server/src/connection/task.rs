@@ -119,10 +119,14 @@ async fn finish(reader: &Reader<'_>, reason: CloseReason) {
         }
     };
     let _ = tokio::time::timeout(LAST_REPLIES_TIME_MAX, sent).await;
-    if connection.stream.finish().is_err() {
-        return;
+    linger(&connection.stream).await;
+}
+
+/// Closes this side, and waits for the other one.
+pub(crate) async fn linger(stream: &Stream) {
+    if stream.finish().is_ok() {
+        let _ = tokio::time::timeout(LINGER_TIME_MAX, discard_input(stream)).await;
     }
-    let _ = tokio::time::timeout(LINGER_TIME_MAX, discard_input(&connection.stream)).await;
 }
 
 /// Reads until the client has closed its side.

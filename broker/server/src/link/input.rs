@@ -4,7 +4,7 @@ use std::{io, rc::Rc, task::Context};
 
 use carillon_proto::link::{Frame, Kind, LaneId, LinkError, write, write_numbers};
 
-use super::{Lane, Link};
+use super::{Lane, Link, lane::Backlog};
 use crate::{
     CloseReason, Shard,
     transport::{Caller, Ends, Stream},
@@ -32,7 +32,7 @@ impl Link {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     return Err(CloseReason::from_io(&error));
                 }
-                _ => {}
+                read => self.received_bytes.update(|before| before + read.unwrap_or(0) as u64),
             }
             if self.told.borrow().is_none() {
                 self.tell_state(shard, true);
@@ -62,10 +62,12 @@ impl Link {
             match (frame.kind, lane) {
                 (Kind::Open, None) => self.open(shard, id, frame.numbers()?),
                 (Kind::Data, Some((_, lane))) => lane.receive(frame.content)?,
-                (Kind::Credit, Some((connection, _))) => {
+                (Kind::Credit, Some((connection, lane))) => {
                     let [more] = frame.numbers()?;
                     shard.hub.borrow_mut().add_credit(connection.seat, more);
-                    self.schedule();
+                    if lane.backlog.get() == Backlog::Parked {
+                        self.note_new_credit();
+                    }
                 }
                 (Kind::Finish, Some((_, lane))) => lane.note_finished(),
                 (Kind::Close, Some((connection, lane))) => {

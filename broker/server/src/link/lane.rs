@@ -21,21 +21,20 @@ const WINDOW_BYTES_MAX: u32 = 512 * 1024;
 pub(crate) struct Lane {
     pub(super) id: LaneId,
     link: Rc<Link>,
-    stage: Cell<Stage>,
+    stage: Cell<LaneStage>,
     input: RefCell<VecDeque<u8>>,
     held: AccountedBytes,
     window: Cell<Window>,
     /// The size to which the window opens, and its limit.
     window_bytes: Cell<(u32, u32)>,
-    /// The link knows that its outbox has output.
-    is_waiting: Cell<bool>,
+    pub(super) backlog: Cell<Backlog>,
     reader: RefCell<Option<Waker>>,
     writer: RefCell<Option<Waker>>,
 }
 
 /// The stages, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum LaneStage {
     Open,
     /// The sidecar sends no more data.
     Finished,
@@ -43,17 +42,28 @@ enum Stage {
     Closed,
 }
 
+/// What the link knows of a lane's outbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Backlog {
+    /// It is written. New output leads to `Waiting`.
+    None,
+    /// The rounds take from it.
+    Waiting,
+    /// It lacks credit, and costs the rounds no time. New output, or credit for any such lane, leads to `Waiting`.
+    Parked,
+}
+
 impl Lane {
     pub(super) fn new(id: LaneId, link: Rc<Link>, held: AccountedBytes) -> Self {
         Self {
             id,
             link,
-            stage: Cell::new(Stage::Open),
+            stage: Cell::new(LaneStage::Open),
             input: RefCell::default(),
             held,
             window: Cell::new(Window::new(FIRST_WINDOW_BYTES)),
             window_bytes: Cell::new((FIRST_WINDOW_BYTES, WINDOW_BYTES_MAX)),
-            is_waiting: Cell::new(false),
+            backlog: Cell::new(Backlog::None),
             reader: RefCell::default(),
             writer: RefCell::default(),
         }
@@ -75,7 +85,7 @@ impl Lane {
 
     pub(super) fn receive(&self, bytes: &[u8]) -> Result<(), LinkError> {
         let mut input = self.input.borrow_mut();
-        if self.stage.get() != Stage::Open || input.len() + bytes.len() > self.window.get().open() {
+        if self.stage.get() != LaneStage::Open || input.len() + bytes.len() > self.window.get().open() {
             return Err(LinkError::Unexpected(Kind::Data));
         }
         input.extend(bytes);
@@ -85,13 +95,13 @@ impl Lane {
     }
 
     pub(super) fn note_finished(&self) {
-        self.stage.set(Stage::Finished);
+        self.stage.set(LaneStage::Finished);
         self.wake();
     }
 
     /// Ends the lane, and tells the sidecar.
     pub(crate) fn close(&self) {
-        if self.stage.get() != Stage::Closed {
+        if self.stage.get() != LaneStage::Closed {
             self.forget();
             self.link.send(|out| link::write(out, Kind::Close, &[self.id], b""));
         }
@@ -99,7 +109,7 @@ impl Lane {
 
     /// Ends the lane, and drops its input.
     pub(super) fn forget(&self) {
-        self.stage.set(Stage::Closed);
+        self.stage.set(LaneStage::Closed);
         self.input.take();
         self.held.set(0);
         self.link.lanes.borrow_mut().remove(&self.id);
@@ -114,16 +124,20 @@ impl Lane {
     }
 
     pub(crate) fn poll_read_ready(&self, context: &Context<'_>) -> Poll<()> {
-        ready_if(self.stage.get() != Stage::Open || !self.input.borrow().is_empty(), &self.reader, context)
+        ready_if(
+            self.stage.get() != LaneStage::Open || !self.input.borrow().is_empty(),
+            &self.reader,
+            context,
+        )
     }
 
     /// Reads available data into the free capacity of `buffer`. Returns zero at the end.
     pub(crate) fn try_read(&self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         let mut input = self.input.borrow_mut();
         match self.stage.get() {
-            Stage::Closed => return Err(io::ErrorKind::ConnectionReset.into()),
-            Stage::Open if input.is_empty() => return Err(io::ErrorKind::WouldBlock.into()),
-            Stage::Open | Stage::Finished => {}
+            LaneStage::Closed => return Err(io::ErrorKind::ConnectionReset.into()),
+            LaneStage::Open if input.is_empty() => return Err(io::ErrorKind::WouldBlock.into()),
+            LaneStage::Open | LaneStage::Finished => {}
         }
         let len = input.len().min(buffer.capacity() - buffer.len());
         let (first, second) = input.as_slices();
@@ -146,7 +160,7 @@ impl Lane {
     /// Sends a short notice that is not from the outbox, which must be empty.
     pub(crate) fn send(&self, bytes: &[u8]) -> usize {
         let bytes = &bytes[..bytes.len().min(link::CONTENT_BYTES_MAX)];
-        if self.stage.get() != Stage::Closed {
+        if self.stage.get() != LaneStage::Closed {
             self.link.send(|out| link::write(out, Kind::Data, &[self.id], bytes));
         }
         bytes.len()
@@ -157,35 +171,32 @@ impl Lane {
         if !self.takes_output(connection) {
             return;
         }
-        if !self.is_waiting.replace(true) {
+        if self.backlog.replace(Backlog::Waiting) != Backlog::Waiting {
             shard.connections.get(connection.seat).into_iter().for_each(|own| self.link.add_waiting(own));
         }
         self.link.make_due(shard);
+        let is_blocked = self.link.output.borrow().is_blocked();
+        if is_blocked {
+            shard.note_blocked(connection);
+        }
     }
 
     /// Ready when the link has taken the whole outbox, or never will.
     pub(crate) fn poll_write_ready(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
-        if self.stage.get() == Stage::Closed || self.link.end.get().is_some() {
+        if self.stage.get() == LaneStage::Closed || self.link.end.get().is_some() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
-        ready_if(!self.is_waiting.get(), &self.writer, context).map(Ok)
+        ready_if(self.backlog.get() == Backlog::None, &self.writer, context).map(Ok)
     }
 
     pub(super) fn takes_output(&self, connection: &Connection) -> bool {
-        self.stage.get() != Stage::Closed && !connection.ending.is_cut_off() && self.link.end.get().is_none()
+        self.stage.get() != LaneStage::Closed
+            && !connection.ending.is_cut_off()
+            && self.link.end.get().is_none()
     }
 
-    /// Whether the link still has to write its outbox.
-    pub(super) fn keeps_waiting(&self, connection: &Connection) -> bool {
-        let keeps_waiting = self.takes_output(connection);
-        if !keeps_waiting {
-            self.stop_waiting();
-        }
-        keeps_waiting
-    }
-
-    pub(super) fn stop_waiting(&self) {
-        self.is_waiting.set(false);
+    pub(super) fn note_written(&self) {
+        self.backlog.set(Backlog::None);
         self.writer.take().into_iter().for_each(Waker::wake);
     }
 

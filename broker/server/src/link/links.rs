@@ -48,7 +48,10 @@ impl Links {
     /// Frees the memory of a link in which nobody has logged in. Returns false if there is none.
     pub(crate) fn close_one_of_a_stranger(&self, shard: &Shard) -> bool {
         let has_passwords = !shard.users.borrow().default_user().is_open();
-        let link = self.all().into_iter().find(|link| has_passwords && link.is_held_by_stranger(shard));
+        let link = self
+            .all()
+            .into_iter()
+            .find(|link| has_passwords && link.held.get() > 0 && !link.has_login(shard));
         link.inspect(|link| link.close(CloseReason::MemoryBudget)).is_some()
     }
 }
@@ -64,7 +67,7 @@ impl Drop for Member {
         link.connections().iter().for_each(|connection| shard.cut_off(connection, of_lanes));
         link.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
         // The socket stays open until the last lane has ended.
-        let _ = link.stream.finish();
+        let _ = link.stream.cut();
         shard.links.all.borrow_mut().retain(|other| !Rc::ptr_eq(other, link));
         shard.node.release_link();
     }

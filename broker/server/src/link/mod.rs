@@ -28,13 +28,13 @@ pub(crate) use self::{lane::Lane, links::Links};
 use crate::{
     CloseReason, Shard, access,
     command::dispatch::{Call, Flow},
-    connection::{Connection, waiting::TaskWait},
+    connection::{Connection, task::linger, waiting::TaskWait},
     listen::per_address::AddressSlot,
     shard::memory_account::AccountedBytes,
     transport::{Ends, Stream, tls::HANDSHAKE_TIME_MAX},
 };
 
-/// A link without a lane ends after this time. It needs no login, so a stranger must not keep it for ever.
+/// A link in which no client is logged in ends after this time. It needs no login itself, so a stranger could keep it for ever.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The link of one sidecar.
@@ -49,10 +49,11 @@ pub(crate) struct Link {
     lanes: RefCell<HashMap<LaneId, Weak<Connection>>>,
     /// The beginning of a frame.
     unfinished: RefCell<Vec<u8>>,
+    received_bytes: Cell<u64>,
     output: RefCell<Output>,
     /// The last state that the sidecar has got; none during the handshake.
     told: RefCell<Option<NodeState>>,
-    /// When it last had a lane, to the second.
+    /// When it last had a client that is logged in, to the second.
     used: Cell<Instant>,
     end: Cell<Option<CloseReason>>,
     task: TaskWait,
@@ -86,6 +87,7 @@ pub(crate) fn begin(call: &Call<'_>) -> Flow {
         _address_slot: connection.address_slot.take(),
         lanes: RefCell::new(HashMap::with_hasher(shard.node.hasher.clone())),
         unfinished: RefCell::default(),
+        received_bytes: Cell::new(0),
         output: RefCell::default(),
         told: RefCell::default(),
         used: Cell::new(Instant::now()),
@@ -104,13 +106,19 @@ async fn serve(member: links::Member) {
     loop {
         let worked = poll_fn(|context| link.poll(shard, context)).await;
         if let Err(reason) = worked {
-            return link.close(reason);
+            break link.close(reason);
         }
         tokio::task::yield_now().await;
+    }
+    if link.end.get() == Some(Link::DRAINED) {
+        linger(&link.stream).await;
     }
 }
 
 impl Link {
+    /// The end of a link whose last lane has left a draining node, with all its replies.
+    const DRAINED: CloseReason = CloseReason::Quit;
+
     /// Reads, and continues blocked output. It is ready when it must let other tasks run, or has ended.
     fn poll(self: &Rc<Self>, shard: &Rc<Shard>, context: &mut Context<'_>) -> Poll<Result<(), CloseReason>> {
         self.task.register(context.waker());
@@ -141,23 +149,27 @@ impl Link {
     }
 
     fn drop_buffers(&self) {
-        self.output.borrow_mut().clear();
+        self.output.take();
         self.unfinished.take();
         self.held.set(0);
     }
 
     fn note_memory(&self) {
         let input = self.unfinished.borrow().len() + self.stream.undecrypted_bytes();
-        self.held.set(input + self.output.borrow().held_bytes());
+        let lanes = self.lanes.borrow().capacity() * size_of::<(LaneId, Weak<Connection>)>();
+        self.held.set(input + lanes + self.output.borrow().held_bytes());
     }
 
     fn connections(&self) -> Vec<Rc<Connection>> {
         self.lanes.borrow().values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Whether it takes memory, although none of its clients has logged in.
-    fn is_held_by_stranger(&self, shard: &Shard) -> bool {
-        self.held.get() > 0 && self.connections().iter().all(|one| access::is_unauthenticated(shard, one))
+    fn has_login(&self, shard: &Shard) -> bool {
+        self.lanes
+            .borrow()
+            .values()
+            .filter_map(Weak::upgrade)
+            .any(|one| !access::is_unauthenticated(shard, &one))
     }
 
     /// Sends the node's state, unless the sidecar knows it and needs no sign of life.
@@ -170,17 +182,22 @@ impl Link {
             period: shard.node.keys.period(),
             needs_login: !shard.users.borrow().default_user().is_open(),
             is_leaving: shard.is_draining.get(),
+            received_bytes: None,
         };
         if is_sign_of_life || self.told.borrow().as_ref() != Some(&state) {
-            self.send(|out| state.write(out));
+            let received_bytes = is_sign_of_life.then(|| self.received_bytes.get());
+            self.send(|out| NodeState { received_bytes, ..state.clone() }.write(out));
             self.told.replace(Some(state));
         }
     }
 
     /// Called once a second, and when the node begins to drain.
     fn tick(self: &Rc<Self>, shard: &Shard, now: Instant) {
-        if !self.lanes.borrow().is_empty() {
+        if self.has_login(shard) {
             self.used.set(now);
+        }
+        if self.end.get().is_some() {
+            return;
         }
         let unused = now.saturating_duration_since(self.used.get());
         if self.stream.is_handshaking() && (unused >= HANDSHAKE_TIME_MAX || shard.is_draining.get()) {
@@ -188,9 +205,10 @@ impl Link {
         } else if unused >= UNUSED_TIME_MAX {
             return self.close(CloseReason::Idle);
         }
+        self.output.borrow_mut().shrink();
+        self.lanes.borrow_mut().shrink_to_fit();
         // Behind blocked output, it would only be outdated.
         let is_blocked = self.output.borrow().is_blocked();
         self.tell_state(shard, !is_blocked);
-        self.remind_waiting_lanes(shard);
     }
 }

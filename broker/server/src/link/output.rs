@@ -6,8 +6,9 @@ use std::{
 };
 
 use carillon_proto::link::{self, Kind};
+use carillon_system::rest;
 
-use super::Link;
+use super::{Lane, Link, lane::Backlog};
 use crate::{CloseReason, Shard, connection::Connection};
 
 /// After this many rounds in a row, the other connections of the shard get their turn.
@@ -25,16 +26,18 @@ pub(super) struct Output {
     /// The part of them that the socket has taken.
     written: usize,
     own_frames: usize,
-    /// The lanes with output.
+    /// The lanes whose backlog is [`Backlog::Waiting`]. One that has ended stays here until the next round.
     waiting: Vec<Rc<Connection>>,
+    /// A lane without credit has got some. The others may be able to follow it.
+    has_new_credit: bool,
     /// The link is among those that the end of this turn writes.
     is_due: bool,
-    flow: Flow,
+    progress: Progress,
 }
 
 /// How the last write has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Flow {
+enum Progress {
     /// The socket has all that the lanes may send.
     #[default]
     Done,
@@ -46,11 +49,11 @@ enum Flow {
 
 impl Output {
     pub(super) fn is_continued_by_task(&self) -> bool {
-        self.flow != Flow::Done
+        self.progress != Progress::Done
     }
 
     pub(super) fn is_blocked(&self) -> bool {
-        self.flow == Flow::Blocked
+        self.progress == Progress::Blocked
     }
 
     pub(super) fn is_flooded(&self) -> bool {
@@ -58,12 +61,15 @@ impl Output {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.frames.len()
+        self.frames.capacity() + self.waiting.capacity() * size_of::<Rc<Connection>>()
     }
 
-    pub(super) fn clear(&mut self) {
-        let Self { waiting, .. } = std::mem::take(self);
-        waiting.iter().filter_map(|connection| connection.stream.lane()).for_each(super::Lane::stop_waiting);
+    /// Frees the memory of a burst that is over.
+    pub(super) fn shrink(&mut self) {
+        if self.progress == Progress::Done {
+            self.frames.shrink_to_fit();
+            self.waiting.shrink_to_fit();
+        }
     }
 }
 
@@ -99,16 +105,10 @@ impl Link {
         self.output.borrow_mut().waiting.push(connection);
     }
 
-    /// Tells the lanes that wait for their turn that the node is alive. Their own signs of life wait, too.
-    pub(super) fn remind_waiting_lanes(self: &Rc<Self>, shard: &Shard) {
-        let (output, hub) = (self.output.borrow(), shard.hub.borrow());
-        let ready = output.waiting.iter().filter(|one| !one.is_closing() && hub.lane_progress(one.seat).1);
-        let ids: Vec<_> = ready.filter_map(|one| Some(one.stream.lane()?.id)).collect();
-        let is_useful = !ids.is_empty() && output.own_frames <= 2;
-        drop(output);
-        if is_useful {
-            self.send(|out| link::write(out, Kind::Data, &ids, b""));
-        }
+    /// A lane that has had no credit can continue.
+    pub(super) fn note_new_credit(self: &Rc<Self>) {
+        self.output.borrow_mut().has_new_credit = true;
+        self.schedule();
     }
 
     pub(super) fn write_due(&self, shard: &Shard) {
@@ -122,15 +122,16 @@ impl Link {
     /// Writes rounds until the lanes or the socket can do no more. Returns whether it has paused instead.
     pub(super) fn write(&self, shard: &Shard) -> bool {
         let was_flooded = self.output.borrow().is_flooded();
-        let mut flow = Flow::Paused;
+        let (mut progress, mut has_taken) = (Progress::Paused, false);
         for _ in 0..ROUNDS_MAX {
             // A blocked round goes out before the next one begins, so that new replies do not queue up behind a backlog.
-            let was_blocked = std::mem::take(&mut self.output.borrow_mut().flow) == Flow::Blocked;
+            let was_blocked = std::mem::take(&mut self.output.borrow_mut().progress) == Progress::Blocked;
+            has_taken |= !was_blocked;
             let has_more = was_blocked || self.take_round(shard);
             match self.write_frames(shard) {
                 Ok(()) if has_more => continue,
-                Ok(()) => flow = Flow::Done,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => flow = Flow::Blocked,
+                Ok(()) => progress = Progress::Done,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => progress = Progress::Blocked,
                 Err(error) => self.close(CloseReason::from_io(&error)),
             }
             break;
@@ -138,27 +139,34 @@ impl Link {
         if self.end.get().is_some() {
             return false;
         }
-        self.output.borrow_mut().flow = flow;
+        self.output.borrow_mut().progress = progress;
         self.note_memory();
-        self.hold_lanes_to_limits(shard);
-        if flow == Flow::Done && shard.is_draining.get() && self.lanes.borrow().is_empty() {
-            self.close(CloseReason::Shutdown);
+        if has_taken {
+            self.settle_lanes(shard, progress);
+        }
+        if progress == Progress::Done && shard.is_draining.get() && self.lanes.borrow().is_empty() {
+            self.close(Self::DRAINED);
         } else if was_flooded {
             self.task.wake();
         }
-        flow == Flow::Paused
+        progress == Progress::Paused
     }
 
     /// Takes a round from the outboxes. Returns whether another one may find more.
     fn take_round(&self, shard: &Shard) -> bool {
-        let Output { frames, waiting, .. } = &mut *self.output.borrow_mut();
+        let Output { frames, waiting, has_new_credit, .. } = &mut *self.output.borrow_mut();
+        if std::mem::take(has_new_credit) {
+            waiting.extend(
+                self.connections().into_iter().filter(|one| lane(one).backlog.get() == Backlog::Parked),
+            );
+            waiting.iter().for_each(|one| lane(one).backlog.set(Backlog::Waiting));
+        }
+        waiting.retain(|one| lane(one).takes_output(one));
         let mut hub = shard.hub.borrow_mut();
-        waiting
-            .retain(|connection| connection.stream.lane().is_some_and(|lane| lane.keeps_waiting(connection)));
         let mut served = 0;
         hub.write_round(waiting.iter().map(|connection| connection.seat), frames);
         waiting.retain(|connection| {
-            let (sent, _) = hub.lane_progress(connection.seat);
+            let sent = hub.sent_in_round(connection.seat);
             shard.stats().output_bytes.add(sent as u64);
             if sent > 0 {
                 served += 1;
@@ -170,12 +178,15 @@ impl Link {
             let is_done = hub.outbox(connection.seat).is_empty();
             if is_done {
                 connection.outflow.unblock();
-                connection.stream.lane().inspect(|lane| lane.stop_waiting());
+                lane(connection).note_written();
             }
             !is_done
         });
         if served > 0 {
             shard.note_work_of_sidecar(served);
+            if let Some(time) = rest::left().filter(|_| waiting.is_empty()) {
+                link::write(frames, Kind::Rest, &[], &(time.as_micros() as u32).to_le_bytes());
+            }
         }
         served > 0 && !waiting.is_empty()
     }
@@ -201,13 +212,25 @@ impl Link {
         Ok(())
     }
 
-    /// The lanes that still have output are like connections whose sockets are full.
-    fn hold_lanes_to_limits(&self, shard: &Shard) {
-        let waiting = self.output.borrow().waiting.clone();
-        let is_open = |one: &&Rc<Connection>| one.stream.lane().is_some_and(|lane| lane.takes_output(one));
-        for connection in waiting.iter().filter(is_open) {
-            connection.outflow.block();
-            shard.close_if_outbox_is_full(connection);
+    /// The lanes that still have output are like connections whose sockets are full. If the link is done, they lack credit.
+    fn settle_lanes(&self, shard: &Shard, progress: Progress) {
+        let waiting = {
+            let waiting = &mut self.output.borrow_mut().waiting;
+            if progress == Progress::Done && !waiting.is_empty() {
+                std::mem::take(waiting)
+            } else {
+                waiting.clone()
+            }
+        };
+        for connection in waiting.iter().filter(|one| lane(one).takes_output(one)) {
+            if progress == Progress::Done {
+                lane(connection).backlog.set(Backlog::Parked);
+            }
+            shard.note_blocked(connection);
         }
     }
+}
+
+fn lane(connection: &Connection) -> &Lane {
+    connection.stream.lane().expect("a link has only the connections of its lanes")
 }

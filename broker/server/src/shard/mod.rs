@@ -316,9 +316,9 @@ impl Shard {
                 }
             }
         }
-        self.links.write_due(self);
         self.stats().turns.add(1);
         self.plan_rest(&turn);
+        self.links.write_due(self);
         if let Some(deliveries) = due {
             deliveries.note_written(self);
         }

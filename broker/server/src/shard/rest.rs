@@ -3,20 +3,16 @@
 //! The thread sleeps, and only when no task is ready. With a timer, each message would still wake it.
 
 use std::{
-    cell::Cell,
     sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 
-use carillon_system::{clock, lending};
+use carillon_system::{clock, lending, rest};
 
 use crate::{Shard, ShardStats, shard::turn::Turn};
 
 /// The longest time from one turn to the next.
 const INTERVAL_MAX: Duration = Duration::from_millis(2);
-
-/// A shorter rest would cost a wake-up, and gather nothing.
-const REST_MIN: Duration = Duration::from_micros(100);
 
 /// A shard of a single node rests when it uses more than this share of a core.
 const SHARE_OF_SINGLE_NODE: f64 = 0.5;
@@ -38,11 +34,6 @@ const SIDECAR_WRITE_TIME: Duration = Duration::from_micros(8);
 
 /// The same for a sidecar that wakes up, and reads from its link.
 const SIDECAR_READ_TIME: Duration = Duration::from_micros(30);
-
-thread_local! {
-    /// The end of the next rest. The runtime's hook cannot hold the shard, which is not `Send`.
-    static REST_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
-}
 
 /// Finds the shortest interval between turns that keeps a shard at its share of a core. Pure.
 #[derive(Debug)]
@@ -113,7 +104,7 @@ impl Shard {
         let awaited_turns = &self.node.awaited_turns;
         if turn.is_awaited {
             awaited_turns.fetch_add(1, Ordering::Relaxed);
-            REST_UNTIL.set(None);
+            rest::plan(None);
         }
         if let Some(start) = turn.start {
             let next = self.pace.borrow_mut().next_turn(
@@ -125,19 +116,14 @@ impl Shard {
                 // Work for the control plane would delay messages, and lengthen the rests.
                 lending::decline();
             }
-            // The earliest plan counts: a shard that has had no time to rest is behind.
-            REST_UNTIL.set(next.map(|next| REST_UNTIL.get().unwrap_or(next)));
+            rest::plan(next);
         }
     }
 }
 
 /// Takes the planned rest. The runtime calls it before it waits for the sockets.
 pub(super) fn take(stats: &ShardStats) {
-    let left = REST_UNTIL.take().map(|until| until.saturating_duration_since(Instant::now()));
-    if let Some(time) = left.filter(|time| *time >= REST_MIN) {
-        stats.rests.add(1);
-        std::thread::sleep(time);
-    }
+    stats.rests.add(rest::take().into());
 }
 
 #[cfg(test)]

@@ -62,15 +62,20 @@ impl Shard {
                     bytes_left = bytes_left.saturating_sub(written);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    connection.outflow.block();
+                    self.note_blocked(connection);
                     connection.wake();
-                    self.close_if_outbox_is_full(connection);
                     break;
                 }
                 Err(error) => self.cut_off(connection, CloseReason::from_io(&error)),
             }
         }
         Written::AllPossible
+    }
+
+    /// The connection's output cannot be written now, so the limit for its outbox applies.
+    pub(crate) fn note_blocked(&self, connection: &Connection) {
+        connection.outflow.block();
+        self.close_if_outbox_is_full(connection);
     }
 
     /// Writes once, and removes the written bytes from the outbox. A pipe copies nothing, and takes whole pieces of any size.

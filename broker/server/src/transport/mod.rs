@@ -142,6 +142,7 @@ impl Stream {
 
     /// The same socket for a link, with encryption if it has none and may leave the machine.
     pub(crate) fn for_link(&self, node: &Node) -> io::Result<Self> {
+        self.tcp().inspect(|socket| os::limit_unsent(*socket, carillon_proto::link::UNSENT_BYTES_MAX));
         Ok(match self {
             Self::Tcp(stream) => {
                 let tls = match node.link_tls.get() {
@@ -288,6 +289,11 @@ impl Stream {
         if let Self::Tls(stream) = self {
             stream.close_notify();
         }
+        self.cut()
+    }
+
+    /// The same without the data that waits for encryption or for the socket, which would need a lease.
+    pub(crate) fn cut(&self) -> io::Result<()> {
         let how = std::net::Shutdown::Write;
         on_socket!(self, stream => SockRef::from(stream).shutdown(how), Self::Pipe(pipe) => {
             pipe.finish();

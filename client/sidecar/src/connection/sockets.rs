@@ -44,7 +44,7 @@ pub(super) struct Search {
     dial: Option<Dial<(Serial, Lane), Arc<Failed>>>,
     /// The link of its last lane.
     last: Serial,
-    /// That link cannot serve the client, although it may work for others.
+    /// The node of that link lacks messages that the client has missed.
     needs_another: bool,
     /// A node has answered the client.
     was_served: bool,
@@ -86,9 +86,7 @@ impl NodeNetwork for Sockets<'_, '_> {
         let (nodes, search) = (&self.sidecar.nodes, &mut *self.search);
         let start = || {
             present.iter().for_each(|lane| nodes.avoid(&lane.uplink.endpoint));
-            let needs_another = search.needs_another || present.is_some_and(|lane| lane.uplink.is_usable());
-            let after = if needs_another { search.last } else { 0 };
-            nodes.lane(self.pod.number, failures, after)
+            nodes.lane(self.pod.number, failures, if search.needs_another { search.last } else { 0 })
         };
         Poll::Ready(match std::task::ready!(poll_dial(&mut search.dial, start, self.context)) {
             Ok((serial, lane)) => {
@@ -129,10 +127,12 @@ impl NodeNetwork for Sockets<'_, '_> {
     fn leave(&mut self, node: Lane, cause: MoveCause) {
         if cause == MoveCause::Silent {
             // All other clients move with this one. Otherwise a slow reader could keep the link, and old commands in it, for minutes.
-            node.uplink.close();
+            node.uplink.give_up();
         }
-        self.search.needs_another = node.is_refused || cause == MoveCause::Gap;
-        if self.search.needs_another || node.uplink.is_closed() {
+        let cause =
+            if cause == MoveCause::Lost && node.uplink.is_given_up() { MoveCause::Silent } else { cause };
+        self.search.needs_another = cause == MoveCause::Gap;
+        if self.search.needs_another || !node.uplink.is_usable() {
             self.sidecar.nodes.avoid(&node.uplink.endpoint);
         }
         if node.is_refused {

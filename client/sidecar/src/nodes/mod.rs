@@ -108,7 +108,13 @@ impl Nodes {
         }
         let open = |Address { endpoint, .. }| Arc::clone(self).connect(endpoint);
         match Box::pin(self.dialer.connect_with(open)).await {
-            Ok(uplink) => Ok((lock(&self.uplinks).add(&uplink), uplink)),
+            Ok(uplink) => {
+                // A rescued cluster may have answered meanwhile.
+                if self.admit(&uplink.node(|node| node.cluster.clone())).is_err() {
+                    uplink.close();
+                }
+                Ok((lock(&self.uplinks).add(&uplink), uplink))
+            }
             Err(failed) => Err(Arc::clone(&failure.insert((Instant::now(), Arc::new(failed))).1)),
         }
     }

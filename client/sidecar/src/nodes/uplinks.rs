@@ -1,7 +1,6 @@
 //! Chooses the link for a new lane.
 //!
-//! All clients use one link while it works. Only a client that its node cannot serve gets a second one: the node is full, or lacks the
-//! messages that the client has missed.
+//! All clients use one link while it works. A second one is made if the node is full, or lacks the messages that a client has missed.
 
 use std::sync::{Arc, Weak};
 

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use carillon_proto::{link::LaneId, resp::FrameScanner};
-use carillon_session::{Buffer, NodeLink};
+use carillon_session::{Buffer, NodeLink, Pulse};
 use carillon_system::lock::lock;
 
 use super::{
@@ -54,7 +54,7 @@ impl Lane {
         Self { uplink, id, input, payload: None, output, writing: Writing::Open, is_refused: false }
     }
 
-    /// Reads once. A sign of life brings no input. The end of the lane is an error.
+    /// Reads once. The end of the lane is an error.
     pub(crate) fn poll_read(&mut self, context: &Context<'_>) -> Poll<io::Result<()>> {
         match lock(&self.uplink.switch).read(self.id, &mut self.input, context.waker()) {
             Read::Input(payload) => self.payload = payload,
@@ -81,8 +81,7 @@ impl Lane {
 
     /// The memory that the link holds for it.
     pub(crate) fn held(&self) -> Held {
-        let (own, shared, sharers) = lock(&self.uplink.switch).held_by(self.id);
-        Held { own, shared, sharers }
+        lock(&self.uplink.switch).held_by(self.id)
     }
 
     /// Writes the output, and returns the next reply. It skips pushes.
@@ -135,6 +134,10 @@ impl NodeLink for Lane {
 
     fn is_open(&self) -> bool {
         self.writing == Writing::Open
+    }
+
+    fn pulse(&self) -> Option<Pulse> {
+        Some(lock(&self.uplink.switch).pulse)
     }
 
     fn take_payload(&mut self) -> Option<Vec<Bytes>> {

@@ -10,13 +10,17 @@ mod switch;
 use std::{
     future::poll_fn,
     io,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll},
+    time::Duration,
 };
 
 use carillon_client::{Endpoint, relay::Link};
 use carillon_proto::link::NodeState;
-use carillon_session::SILENCE;
+use carillon_session::{Intake, SILENCE};
 use carillon_system::lock::lock;
 
 use self::switch::Switch;
@@ -29,18 +33,22 @@ pub(crate) use self::{
 /// After this many reads or writes in a row, the clients get their turn.
 const PASSES_MAX: usize = 8;
 
+/// A node that has refused a lane gets no new ones for this long.
+const FULL_TIME: Duration = Duration::from_millis(100);
+
 /// A link to a node. It ends with its last user.
 #[derive(Debug)]
 pub(crate) struct Uplink {
     pub(crate) endpoint: Endpoint,
     switch: Arc<Mutex<Switch>>,
+    is_given_up: AtomicBool,
 }
 
 impl Uplink {
     fn start(socket: Link, endpoint: Endpoint, node: NodeState, memory: Arc<SharedMemory>) -> Self {
         let switch = Arc::new(Mutex::new(Switch::new(node, memory)));
         tokio::spawn(run(socket, Ending(Arc::clone(&switch))));
-        Self { endpoint, switch }
+        Self { endpoint, switch, is_given_up: AtomicBool::new(false) }
     }
 
     /// What the node has last said about itself.
@@ -51,11 +59,20 @@ impl Uplink {
     /// Whether it is the right place for a new lane.
     pub(crate) fn is_usable(&self) -> bool {
         let switch = lock(&self.switch);
-        !switch.is_closed() && !switch.node.is_leaving && switch.heard.elapsed() < SILENCE
+        let is_silent =
+            switch.pulse.heard.elapsed() >= SILENCE || matches!(switch.pulse.intake, Intake::Stuck(_));
+        let is_full = switch.refused.is_some_and(|at| at.elapsed() < FULL_TIME);
+        !(switch.is_closed() || switch.node.is_leaving || is_silent || is_full)
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
-        lock(&self.switch).is_closed()
+    /// Closes it because it is silent.
+    pub(crate) fn give_up(&self) {
+        self.is_given_up.store(true, Relaxed);
+        self.close();
+    }
+
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_given_up.load(Relaxed)
     }
 
     /// Resets the connection, and so ends all lanes.

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, atomic::Ordering::Relaxed},
     task::Waker,
+    time::Duration,
 };
 
 use ahash::HashMap;
@@ -12,13 +13,24 @@ use carillon_proto::link::{
     self, CONTENT_BYTES_MAX, FIRST_WINDOW_BYTES, Frame, Kind, LaneId, LinkError, NodeState, POD_ROUND_BYTES,
     Window,
 };
-use carillon_session::Buffer;
+use carillon_session::{Buffer, Intake, Pulse};
+use carillon_system::rest;
 use tokio::time::Instant;
 
 use super::SharedMemory;
+use crate::clients::Held;
 
 /// One read of a lane takes frames up to this size.
 const READ_BYTES: usize = 16 * 1024;
+
+/// The sidecar rests with its node, at most this long. Commands would only wait at the node meanwhile.
+const REST_MAX: Duration = Duration::from_millis(2);
+
+/// It wakes this much earlier, so that its commands are there for the node's next turn.
+const HEAD_START: Duration = Duration::from_micros(300);
+
+/// The capacity that the queue of an idle lane keeps.
+const KEPT_ARRIVALS: usize = 8;
 
 /// Up to this much data in a round needs no turns.
 const SHORT_BYTES: usize = 16 * 1024;
@@ -26,7 +38,10 @@ const SHORT_BYTES: usize = 16 * 1024;
 #[derive(Debug)]
 pub(super) struct Switch {
     pub(super) node: NodeState,
-    pub(super) heard: Instant,
+    pub(super) pulse: Pulse,
+    /// When the node has last refused a lane.
+    pub(super) refused: Option<Instant>,
+    sent_bytes: u64,
     lanes: HashMap<LaneId, Queues>,
     next_lane: LaneId,
     /// The frames that begin the next round: those of the link itself, and short data that has no backlog before it.
@@ -48,7 +63,7 @@ pub(super) enum End {
 
 /// What a read of a lane has found.
 pub(super) enum Read {
-    /// New input or only a sign of life, and perhaps the long payload that follows that input.
+    /// New input, and perhaps the long payload that follows it.
     Input(Option<Vec<Bytes>>),
     Nothing,
     End(End),
@@ -70,8 +85,6 @@ struct Queues {
     /// The size of both, and the number of lanes that have got the last frame.
     shared: (usize, usize),
     window: Window,
-    /// A frame has come since the last read.
-    is_heard: bool,
     end: Option<End>,
     waker: Option<Waker>,
     /// Frames that wait for their turn. With any, the lane is among the ready ones.
@@ -84,7 +97,9 @@ impl Switch {
         let (lanes, frames, ready) = Default::default();
         Self {
             node,
-            heard: Instant::now(),
+            pulse: Pulse { heard: Instant::now(), intake: Intake::Fine },
+            refused: None,
+            sent_bytes: 0,
             lanes,
             next_lane: 0,
             frames,
@@ -144,7 +159,7 @@ impl Switch {
     pub(super) fn read(&mut self, id: LaneId, input: &mut Buffer, waker: &Waker) -> Read {
         let Some(lane) = self.lanes.get_mut(&id) else { return Read::End(End::Closed) };
         lane.register(waker);
-        if !std::mem::take(&mut lane.is_heard) && lane.arrivals.is_empty() {
+        if lane.arrivals.is_empty() {
             return lane.end.or(self.is_closed.then_some(End::Closed)).map_or(Read::Nothing, Read::End);
         }
         let (mut len, mut payload) = (0, None);
@@ -163,6 +178,9 @@ impl Switch {
             }
         }
         lane.shared.0 -= len;
+        if lane.arrivals.is_empty() {
+            lane.arrivals.shrink_to(KEPT_ARRIVALS);
+        }
         if let Some(credit) = lane.window.consume(len, self.memory.window_bytes()) {
             link::write_numbers(&mut self.frames, Kind::Credit, id, [credit]);
             self.wake_task();
@@ -203,10 +221,11 @@ impl Switch {
         has_finished
     }
 
-    /// A lane's unsent bytes, the shared bytes that wait for it, and the number of lanes that share the last of them.
-    pub(super) fn held_by(&self, id: LaneId) -> (usize, usize, usize) {
-        self.lanes.get(&id).map_or((0, 0, 1), |lane| {
-            (lane.unsent.iter().map(Bytes::len).sum(), lane.shared.0, lane.shared.1)
+    pub(super) fn held_by(&self, id: LaneId) -> Held {
+        self.lanes.get(&id).map_or_default(|lane| {
+            let queue = lane.arrivals.capacity() * size_of::<Arrival>();
+            let own = queue + lane.unsent.iter().map(Bytes::len).sum::<usize>();
+            Held { own, shared: lane.shared.0, sharers: lane.shared.1 }
         })
     }
 
@@ -214,7 +233,7 @@ impl Switch {
         !self.frames.is_empty() || !self.ready.is_empty()
     }
 
-    /// Appends the frames of the next write. Each pod gets the same share, in which its lanes take turns.
+    /// Fills the empty `out` with the frames of the next write. Each pod gets the same share, in which its lanes take turns.
     pub(super) fn next_round(&mut self, out: &mut VecDeque<Bytes>) {
         if !self.frames.is_empty() {
             out.push_back(std::mem::take(&mut self.frames).into());
@@ -232,21 +251,28 @@ impl Switch {
             }
             !line.is_empty()
         });
+        self.sent_bytes += out.iter().map(|frames| frames.len() as u64).sum::<u64>();
     }
 
     /// Hands out the complete frames, and returns their length.
     pub(super) fn receive(&mut self, input: &[u8], is_new: bool) -> Result<usize, LinkError> {
         if is_new {
-            self.heard = Instant::now();
+            self.pulse.heard = Instant::now();
         }
         let mut rest = input;
         while let Some(frame) = Frame::take(&mut rest)? {
             let (mut content, mut credit) = (Bytes::new(), 0);
             match frame.kind {
-                Kind::State => self.node = NodeState::read(frame.content)?,
+                Kind::State => self.take_state(NodeState::read(frame.content)?),
                 Kind::Data | Kind::Payload | Kind::PayloadEnd => content = self.memory.keep(frame.content),
                 Kind::Credit => [credit] = frame.numbers()?,
-                Kind::Close | Kind::Refuse => {}
+                Kind::Refuse => self.refused = Some(self.pulse.heard),
+                Kind::Rest => {
+                    let [micros] = frame.numbers()?;
+                    let time = Duration::from_micros(micros.into()).min(REST_MAX).saturating_sub(HEAD_START);
+                    rest::plan(Some(self.pulse.heard.into_std() + time));
+                }
+                Kind::Close => {}
                 Kind::Open | Kind::Finish => return Err(LinkError::Unexpected(frame.kind)),
             }
             let sharers = frame.lanes().len();
@@ -261,6 +287,14 @@ impl Switch {
         }
         Ok(input.len() - rest.len())
     }
+
+    fn take_state(&mut self, state: NodeState) {
+        self.pulse.intake = self.pulse.intake.after(state.received_bytes, self.sent_bytes, self.pulse.heard);
+        if matches!(self.pulse.intake, Intake::Stuck(_)) {
+            self.lanes.values().for_each(Queues::wake);
+        }
+        self.node = state;
+    }
 }
 
 impl Queues {
@@ -271,7 +305,6 @@ impl Queues {
             payload: Vec::new(),
             shared: (0, 1),
             window: Window::new(credit),
-            is_heard: false,
             end: None,
             waker: None,
             unsent: VecDeque::new(),
@@ -281,7 +314,6 @@ impl Queues {
 
     fn receive(&mut self, kind: Kind, content: &Bytes, sharers: usize) {
         match kind {
-            Kind::Data if content.is_empty() => {}
             Kind::Data => self.arrivals.push_back(Arrival::Data(content.clone())),
             Kind::Payload | Kind::PayloadEnd => self.payload.push(content.clone()),
             Kind::Close => return self.end = Some(End::Closed),
@@ -291,7 +323,7 @@ impl Queues {
         if kind == Kind::PayloadEnd {
             self.arrivals.push_back(Arrival::Payload(std::mem::take(&mut self.payload)));
         }
-        (self.shared, self.is_heard) = ((self.shared.0 + content.len(), sharers), true);
+        self.shared = (self.shared.0 + content.len(), sharers);
     }
 
     fn register(&mut self, waker: &Waker) {

@@ -9,8 +9,10 @@ use std::{
     time::Duration,
 };
 
-use carillon_cluster_tests::{Authority, Cable, PATIENCE, Server, Wire, command, raise_open_files_limit};
-use carillon_proto::link::{self, FIRST_WINDOW_BYTES, Frame, Kind, LaneId};
+use carillon_cluster_tests::{
+    Authority, Cable, Cluster, ClusterSettings, PATIENCE, Server, Wire, command, raise_open_files_limit,
+};
+use carillon_proto::link::{self, FIRST_WINDOW_BYTES, Frame, Kind, LaneId, NodeState};
 
 use super::{logging, wait_for, wait_for_close, wait_for_page, wait_for_readiness};
 
@@ -190,7 +192,9 @@ fn with_the_certificate_of_its_nodes_it_talks_to_no_other_server() {
         Server::carillon(&["--link-cert-file", &text(&next_cert), "--link-key-file", &text(&next_key)]);
     let sidecar = Server::sidecar(&[renewed.addr], &flags);
     wait_for_readiness(&sidecar, 503, "its certificate is not in --link-cert-file");
-    let both = [&cert, &next_cert].map(|file| std::fs::read(file).expect("reads")).concat();
+    let both = [&cert, &next_cert]
+        .map(|file| std::fs::read(file).expect("reads").trim_ascii_end().to_vec())
+        .concat();
     std::fs::write(&known, both).expect("writes");
     wait_for_readiness(&sidecar, 200, "ready");
 }
@@ -369,4 +373,86 @@ fn a_next_node_that_has_waited_too_long_for_the_login_closes_no_client() {
     let (_sidecar, addr, _) = logging(&["--to", &format!("unix://{}", own.display())], &[]);
     assert_eq!(Wire::connect(addr).say("auth secret;ping"), "OK;PONG");
     assert!(had_effect.is_completed());
+}
+
+/// The node then looked at the lane's seat, which was free, and ended with a panic.
+#[test]
+fn a_lane_may_end_while_its_link_is_blocked() {
+    let (node, folder) = node_with_unix_socket();
+    let (mut link, mut publisher) = (RawLink::open(&folder.path().join("socket")), Wire::connect(node.addr));
+    (0..2).for_each(|lane| link.open_lane(lane));
+    link.say(0, "auth secret");
+    link.say(0, "subscribe a");
+    publisher.say(&format!("auth secret;publish a {}", "x".repeat(4 * MIB)));
+    link.send(Kind::Data, 1, b"quit\r\n");
+    node.wait_for_closed("quit", 1.0);
+    thread::sleep(Duration::from_millis(1500));
+    assert_eq!(publisher.say("pubsub numsub a"), "a 1");
+}
+
+#[test]
+fn a_client_that_leaves_at_once_is_served_beside_a_full_node() {
+    let cluster = Cluster::form(ClusterSettings::of(3));
+    let (addrs, cable) = (cluster.client_addrs(), Cable::to(cluster.nodes[0].client));
+    let sidecar = Server::sidecar(&[cable.addr], &[]);
+    let mut first = Wire::connect(sidecar.addr);
+    let id = first.say("client id");
+    assert_eq!(Wire::connect(addrs[0]).say("config set maxclients 1"), "OK");
+    cable.lead_to(addrs[1]);
+    (0..20).for_each(|_| Wire::connect(sidecar.addr).tell("incr n"));
+    wait_for(&mut first, "get n", "20");
+    assert_eq!(first.say("client id"), id);
+}
+
+#[test]
+fn stalled_subscribers_of_short_messages_stay_beside_a_reader() {
+    let (node, _cable, sidecar) = start();
+    let (mut stalled, mut publisher) = (subscribers(&sidecar, 101), Wire::connect(node.addr));
+    let (mut reader, payload) = (stalled.pop().expect("one more"), "x".repeat(100));
+    for _ in 0..40 {
+        (0..1000).for_each(|_| publisher.tell(&format!("publish a {payload}")));
+        publisher.hear(1000);
+        expect_messages(&mut reader, &payload, 1000);
+    }
+    assert!(sidecar.resident_bytes_peak() < 128 * MIB as u64, "{}", sidecar.resident_bytes_peak());
+    assert_eq!(publisher.say("pubsub numsub a"), "a 101");
+    expect_messages(&mut stalled[0], &payload, 40_000);
+}
+
+#[test]
+fn a_node_that_sends_nonsense_in_a_lane_reaches_no_client() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("socket");
+    let listener = UnixListener::bind(&path).expect("a new path");
+    let nonsense: [(Kind, &[u8]); 6] = [
+        (Kind::Data, b"HTTP/1.1 400"),
+        (Kind::Data, b"$99999999999\r\n"),
+        (Kind::Data, b">2\r\n$16\r\ncarillon-message\r\n:1\r\n"),
+        (Kind::PayloadEnd, b"without a head\r\n"),
+        (Kind::Credit, b"?"),
+        (Kind::Open, b""),
+    ];
+    thread::spawn(move || {
+        for (mut socket, (kind, content)) in listener.incoming().flatten().zip(nonsense.into_iter().cycle()) {
+            thread::spawn(move || {
+                let mut frames = b"+OK\r\n".to_vec();
+                NodeState::default().write(&mut frames);
+                let _ = socket.write_all(&frames);
+                let mut bytes = [0; 4096];
+                while let Ok(len @ 1..) = socket.read(&mut bytes) {
+                    if let Ok(Some(frame)) = Frame::take(&mut &bytes[..len]) {
+                        frames.clear();
+                        link::write(&mut frames, kind, &frame.lanes().collect::<Vec<_>>(), content);
+                        return drop(socket.write_all(&frames));
+                    }
+                }
+            });
+        }
+    });
+    let (mut sidecar, addr, _) =
+        logging(&["--to", &format!("unix://{}", path.display()), "--patience-s", "2"], &[]);
+    let mut client = Wire::connect(addr);
+    client.tell("subscribe a");
+    assert!(!sidecar.errors_until(&["connection closed", "no_node"]).contains("panic"));
+    assert_eq!(client.bytes_until_end(), b"");
 }

@@ -9,7 +9,7 @@ use carillon_client::Socket;
 use carillon_config::Settings;
 use carillon_server::{ClientAddrs, Ends, Host, Listeners, SocketKind};
 use carillon_sidecar::{CloseReason, Sidecar};
-use carillon_system::open_files;
+use carillon_system::{open_files, rest};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::servers::Servers;
@@ -24,7 +24,12 @@ const OWN_FILES: u64 = 256;
 /// Runs a sidecar on this thread, which must have no runtime, until a signal stops it. A machine may have several, so the admin port is
 /// optional.
 pub fn sidecar_here(settings: &Settings, has_admin_port: bool) -> Result<(), RunError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    // A node rests while none of its clients waits. It cannot know that of the commands for a Redis.
+    if settings.keys_at.is_none() {
+        builder.on_thread_park(|| _ = rest::take());
+    }
+    let runtime = builder.enable_all().build()?;
     let ended = carillon_system::block_on(&runtime, serve(settings, has_admin_port));
     // A DNS lookup in progress must not delay the end.
     runtime.shutdown_background();
