@@ -1,8 +1,11 @@
 //! Encodes a message once for all subscribers.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -19,6 +22,9 @@ use super::outbox::{BufferPool, Common, Order, Outbox};
 /// subscriber's output is contiguous and needs one write.
 pub const SHARED_BYTES_MIN: usize = 16 * 1024;
 
+/// About the long payloads in one step of a replay.
+const REPLAYED_MAX: usize = 64;
+
 /// The first byte is the only difference of `message`, `smessage` and `pmessage` between the protocol
 /// versions, so that one encoding is sufficient.
 #[derive(Debug, Default)]
@@ -30,6 +36,8 @@ pub(super) struct MessageFrame {
     common: (Option<Arc<Common>>, Option<Arc<Common>>),
     /// The order of the last common head.
     order: Order,
+    /// The long payloads that lanes have last got in replays.
+    replayed: VecDeque<Weak<Common>>,
     /// Total size of the payloads that outboxes still share.
     shared_bytes: Arc<AtomicUsize>,
 }
@@ -79,6 +87,21 @@ impl MessageFrame {
     /// The same for a message with numbers, which lanes may get.
     pub(super) fn clear_numbered(&mut self) {
         (self.body, self.common, self.order) = (None, (None, None), (self.order.0 + 1, 0));
+    }
+
+    /// Takes the long payload of a replay from a lane that still waits for it. All clients of a sidecar resume at the same moment.
+    pub(super) fn share_replayed(&mut self, payload: &[u8]) {
+        let is_same = |common: &Arc<Common>| common.bytes.strip_suffix(b"\r\n") == Some(payload);
+        let common = self.replayed.iter().filter_map(Weak::upgrade).find(is_same).unwrap_or_else(|| {
+            let new = Arc::new(Common {
+                bytes: self.body(payload).clone(),
+                order: (self.order.0, Common::PAYLOAD),
+            });
+            self.replayed.truncate(REPLAYED_MAX - 1);
+            self.replayed.push_front(Arc::downgrade(&new));
+            new
+        });
+        (self.body, self.common.1) = (Some(common.bytes.clone()), Some(common));
     }
 
     /// The next encoding differs from the last one.

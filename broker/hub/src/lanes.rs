@@ -79,7 +79,7 @@ impl Hub {
     /// Moves a fair share of the outboxes of these lanes to `out`. The seats must differ, and belong to one link.
     pub fn write_round(&mut self, seats: impl Iterator<Item = Seat>, out: &mut Vec<u8>) {
         let used = HashMap::with_hasher(self.hasher.clone());
-        let mut round = Round { out, used, batch: Default::default() };
+        let mut round = Round { out, used, batch: (Vec::new(), Vec::with_capacity(BATCH_BYTES_MAX)) };
         let mut waiting: BTreeMap<Place, Vec<Seat>> = BTreeMap::new();
         for seat in seats {
             self.clients[seat].lane_mut().sent = 0;
@@ -327,6 +327,19 @@ mod tests {
             let got = stage.received[1].len() * count / stage.received[0].len();
             assert!(ridden.contains(&(got + 1)), "{got} messages of {len} bytes");
         }
+    }
+
+    #[test]
+    fn lanes_that_resume_together_share_a_long_payload() {
+        let (mut stage, payload) = (Stage::new(&[(0, 1 << 20, "a"); 100]), vec![b'x'; 4 << 20]);
+        let label = Label::from(Stamp { origin: Origin { node: 7, incarnation: 1 }, number: 1 });
+        (0..100)
+            .for_each(|seat| _ = stage.hub.replay(seat, Message::new(b"a", &payload), &label, |_, _| true));
+        assert!(stage.hub.held_bytes() < 5 << 20);
+        assert!(stage.all_rounds() < 8 << 20);
+        assert!(
+            stage.received.iter().all(|bytes| *bytes == stage.received[0] && bytes.len() > payload.len())
+        );
     }
 
     #[test]

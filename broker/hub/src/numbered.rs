@@ -240,6 +240,9 @@ impl Hub {
         by.sort_unstable();
         let client = &mut self.clients[seat];
         let mut message = NumberedMessage::new(&mut self.frame, kind, (channel, payload), label);
+        if client.lane.is_some() && payload.len() >= SHARED_BYTES_MIN {
+            message.frame.share_replayed(payload);
+        }
         message.deliver(&by, client, &mut self.pool);
         mark_dirty(client, seat, &mut self.dirty);
         true

@@ -16,6 +16,9 @@ const POOLED_BYTES_MAX: usize = 40 * 1024;
 /// provides them and grows each step by step.
 const POOL_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// A lane has a piece for each message, so it keeps a queue for the messages of an ordinary turn.
+const KEPT_PIECES: usize = 32;
+
 /// Unused buffers, so that idle connections need none, and the size of the used ones.
 #[derive(Debug, Default)]
 pub(super) struct BufferPool {
@@ -71,7 +74,7 @@ enum Piece {
     Message(Box<Delivery>),
 }
 
-/// The number of a delivery in its hub, and that of one of its forms. The common pieces of an outbox are in this order.
+/// The number of a delivery in its hub, and that of one of its forms. A round takes common pieces in this order.
 pub(super) type Order = (u64, u32);
 
 /// A form of a message, or its long payload, for all lanes that get it.
@@ -279,10 +282,13 @@ impl Outbox {
             self.written = 0;
             let next = self.rest.pop_front();
             let is_last = next.is_none();
+            let is_common = matches!(self.front, Piece::Common(_));
             std::mem::replace(&mut self.front, next.unwrap_or_default()).give_back(pool);
             if is_last {
                 // Frees the queue, too: most connections are idle most of the time.
-                self.rest = VecDeque::new();
+                if !is_common || self.rest.capacity() > KEPT_PIECES {
+                    self.rest = VecDeque::new();
+                }
                 return;
             }
         }

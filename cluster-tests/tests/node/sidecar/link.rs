@@ -109,6 +109,16 @@ fn after_the_loss_of_a_node_it_connects_once_for_all_clients() {
 }
 
 #[test]
+fn subscribers_that_have_missed_a_long_message_share_it_after_a_move() {
+    let (node, cable, sidecar) = start();
+    let (mut subscribers, payload) = (subscribers(&sidecar, 16), "x".repeat(20_000_000));
+    cable.drop_replies();
+    assert_eq!(Wire::connect(node.addr).say(&format!("publish a {payload}")), "16");
+    cable.cut();
+    subscribers.iter_mut().for_each(|subscriber| expect_messages(subscriber, &payload, 1));
+}
+
+#[test]
 fn a_stalled_reader_and_a_blocked_one_delay_no_neighbour() {
     let (_node, _cable, sidecar) = start();
     let [mut stalled, mut blocked, mut neighbour] = [(); 3].map(|()| Wire::connect(sidecar.addr));
