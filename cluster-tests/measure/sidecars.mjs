@@ -1,4 +1,4 @@
-// The processor time of three nodes with their sidecars, beside a Redis primary with two replicas. Needs an idle machine.
+// The processor time of three nodes with their sidecars, beside a Redis primary with two replicas, and beside the nodes alone. Needs an idle machine.
 //
 //   node cluster-tests/measure/sidecars.mjs [--rounds 3] [--seconds 3] [--only REGEX] [--before BINARY]
 //
@@ -22,7 +22,6 @@ const { values: settings } = parseArgs({
     before: { type: 'string' },
   },
 });
-const HOSTS = 3;
 const CONNECTING_CLIENTS = 16;
 
 /** In microseconds. The ticks of /proc/PID/stat are too coarse for a quiet load. */
@@ -39,37 +38,36 @@ async function startRedis() {
   const primary = await RespConnection.open(ports[0]);
   await eventually('both replicas follow', async () => String(await primary.command('INFO', 'replication')).match(/state=online/g)?.length === 2);
   primary.close();
-  return { name: 'Redis', ports: [ports[0]], pids: () => pids, stop: async () => (await stop(), release()) };
+  return { name: 'Redis', ports: [ports[0]], pids, stop: async () => (await stop(), release()) };
 }
 
-/** Each sidecar has all addresses, as the manual says. They are new in each round, because they choose their nodes by chance. */
-async function startCarillon(name, binary) {
+/** Sidecars choose their nodes by chance. Here each has another one, so that all rounds and builds do the same work. */
+async function startCarillon(name, { binary, hasSidecars = true } = {}) {
   const cluster = await Cluster.start({ binary });
   const to = cluster.nodes.map(({ clientPort }) => clientPort);
-  const start = (_, host) => Sidecar.start(to, ['--for-host', `host${host}`], binary);
-  const sidecars = await Promise.all(Array.from({ length: HOSTS }, start));
-  const all = [...cluster.nodes, ...sidecars];
+  const start = (port) => Sidecar.start([port], ['--for-host', `host${port}`], binary);
+  const sidecars = hasSidecars ? await Promise.all(to.map(start)) : [];
   const stop = () => Promise.all([cluster, ...sidecars].map((part) => part.stop()));
   // The first checks of a sidecar are over by then.
   await pause(1_000);
-  return { name, ports: sidecars.map(({ port }) => port), pids: () => all.map(({ pid }) => pid), stop };
+  return { name, ports: hasSidecars ? sidecars.map(({ port }) => port) : to, pids: [...cluster.nodes, ...sidecars].map(({ pid }) => pid), stop };
 }
 
 /** Returns the microseconds for each delivery. */
 const events = (subscribers, pace) => async ({ ports, pids }) => {
   const load = ['--publishers', 3, '--subscribers', subscribers, '--patterns', '--size', 200, ...pace];
-  return (await bench(ports, ['--pids', pids().join(), '--seconds', settings.seconds, ...load])).median.cpu_us_per_delivered;
+  return (await bench(ports, ['--pids', pids.join(), '--seconds', settings.seconds, ...load])).median.cpu_us_per_delivered;
 };
 
 /** Returns the microseconds for each connection. */
 async function connections({ ports, pids }) {
-  const [before, end] = [processorTime(pids()), performance.now() + settings.seconds * 1_000];
+  const [before, end] = [processorTime(pids), performance.now() + settings.seconds * 1_000];
   let count = 0;
   const client = async (_, index) => {
     for (; performance.now() < end; count += 1) await publishOnce(ports[index % ports.length]);
   };
   await Promise.all(Array.from({ length: CONNECTING_CLIENTS }, client));
-  return (processorTime(pids()) - before) / count;
+  return (processorTime(pids) - before) / count;
 }
 
 const rows = [
@@ -81,7 +79,8 @@ const rows = [
   ['connect, PUBLISH and close', connections],
 ].filter(([title]) => new RegExp(settings.only).test(title));
 
-const starts = [startRedis, () => startCarillon('Carillon'), ...(settings.before ? [() => startCarillon('before', settings.before)] : [])];
+const starts = [startRedis, () => startCarillon('sidecars'), () => startCarillon('direct', { hasSidecars: false })];
+if (settings.before) starts.push(() => startCarillon('before', { binary: settings.before }));
 const rounds = rows.map(() => []);
 for (let round = 0; round < settings.rounds; round += 1) {
   const brokers = [];
@@ -90,14 +89,15 @@ for (let round = 0; round < settings.rounds; round += 1) {
     for (const [index, [, measure]] of rows.entries()) {
       const times = {};
       for (const broker of round % 2 === 0 ? brokers : brokers.toReversed()) times[broker.name] = await measure(broker);
-      rounds[index].push({ ...times, ratio: times.Carillon / times.Redis, ratioBefore: times.before / times.Redis });
+      const ratios = Object.entries(times).map(([name, time]) => [name, time / times.Redis]);
+      rounds[index].push({ ...Object.fromEntries(ratios), Redis: times.Redis });
     }
   } finally {
     await Promise.all(brokers.map((broker) => broker.stop()));
   }
 }
 
-const columns = { Redis: 'Redis, µs', Carillon: 'Carillon, µs', ratio: '× Redis', ...(settings.before && { before: 'before, µs', ratioBefore: '× Redis' }) };
+const columns = { Redis: 'Redis, µs', sidecars: 'sidecars, × Redis', direct: 'direct, × Redis', ...(settings.before && { before: 'before, × Redis' }) };
 const printRow = (...cells) => console.log(`| ${cells.join(' | ')} |`);
 printRow('load', ...Object.values(columns));
 printRow('---', ...Object.keys(columns).map(() => '---'));
