@@ -8,6 +8,7 @@ use std::{
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     thread,
+    time::Duration,
 };
 
 use crate::{PATIENCE, decrypt::decrypt, eventually, wire::set_deaf};
@@ -35,6 +36,8 @@ struct State {
     refused: Option<IpAddr>,
     is_unplugged: bool,
     decrypts: bool,
+    /// The time that each byte takes, in both directions.
+    byte_time: Duration,
     bytes_from_servers: usize,
     /// What has passed in both directions since [`Cable::record`].
     recorded: Option<Vec<u8>>,
@@ -64,6 +67,7 @@ impl Cable {
             refused: None,
             is_unplugged: false,
             decrypts: false,
+            byte_time: Duration::ZERO,
             bytes_from_servers: 0,
             recorded: None,
         }));
@@ -77,6 +81,11 @@ impl Cable {
         let cable = Self::to(to);
         lock(&cable.state).decrypts = true;
         cable
+    }
+
+    /// Each direction of each connection carries only this many bytes a second. The rest waits in the kernel's buffers.
+    pub fn limit_rate(&self, bytes_per_s: u32) {
+        lock(&self.state).byte_time = Duration::from_secs(1) / bytes_per_s;
     }
 
     /// Keeps a copy of all bytes from now on.
@@ -241,6 +250,7 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     let (state, shared, same) = (Arc::clone(state), Arc::clone(state), Arc::clone(&ends));
     thread::spawn(move || {
         read_each(&same.client, |bytes| {
+            take_time(&shared, bytes);
             lock(&shared).record(bytes);
             let is_held = lock(&same.held).as_mut().map(|held| held.extend(bytes)).is_some();
             is_held || pass(bytes, &same.server, &same.drops_requests)
@@ -251,11 +261,17 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     });
     thread::spawn(move || {
         read_each(&ends.server, |bytes| {
+            take_time(&state, bytes);
             let part = lock(&state).allow(bytes);
             pass(&bytes[..part], &ends.client, &ends.drops_replies) && part == bytes.len()
         });
         let _ = ends.client.shutdown(Shutdown::Write);
     });
+}
+
+fn take_time(state: &Mutex<State>, bytes: &[u8]) {
+    let time = lock(state).byte_time * bytes.len() as u32;
+    thread::sleep(time);
 }
 
 /// Reads until the end of the stream, or until `take` returns false.

@@ -118,6 +118,20 @@ fn subscribers_that_have_missed_a_long_message_share_it_after_a_move() {
     subscribers.iter_mut().for_each(|subscriber| expect_messages(subscriber, &payload, 1));
 }
 
+/// The signs of life of the idle client waited behind the message. Its move reset the link, and the message began again.
+#[test]
+fn a_long_message_on_a_thin_network_moves_no_client() {
+    let (node, cable, sidecar) = start();
+    let [mut idle, mut publisher, mut direct] = [sidecar.addr, sidecar.addr, node.addr].map(Wire::connect);
+    let (mut subscriber, id, payload) =
+        (subscribers(&sidecar, 1).remove(0), idle.say("client id"), "x".repeat(600_000));
+    cable.limit_rate(128 * 1024);
+    assert_eq!(direct.say(&format!("publish a {payload}")), "1");
+    expect_messages(&mut subscriber, &payload, 1);
+    assert_eq!(publisher.say(&format!("publish b {payload}")), "0");
+    assert_eq!(idle.say("client id"), id);
+}
+
 #[test]
 fn a_stalled_reader_and_a_blocked_one_delay_no_neighbour() {
     let (_node, _cable, sidecar) = start();
