@@ -195,14 +195,8 @@ impl State {
         self.to[self.accepted % self.to.len()]
     }
 
-    fn record(&mut self, bytes: &[u8]) {
-        self.recorded.iter_mut().for_each(|recorded| recorded.extend(bytes));
-    }
-
     /// How many of these bytes from the server come before the cut.
-    fn allow(&mut self, bytes: &[u8]) -> usize {
-        let len = bytes.len();
-        self.record(bytes);
+    fn allow(&mut self, len: usize) -> usize {
         self.bytes_from_servers += len;
         let Some(left) = self.cut_after else { return len };
         self.cut_after = left.checked_sub(len);
@@ -249,9 +243,7 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
     ends.set_unplugged(lock(state).is_unplugged);
     let (state, shared, same) = (Arc::clone(state), Arc::clone(state), Arc::clone(&ends));
     thread::spawn(move || {
-        read_each(&same.client, |bytes| {
-            take_time(&shared, bytes);
-            lock(&shared).record(bytes);
+        read_each(&same.client, &shared, |bytes| {
             let is_held = lock(&same.held).as_mut().map(|held| held.extend(bytes)).is_some();
             is_held || pass(bytes, &same.server, &same.drops_requests)
         });
@@ -260,26 +252,25 @@ fn connect(client: TcpStream, state: &Arc<Mutex<State>>) {
         }
     });
     thread::spawn(move || {
-        read_each(&ends.server, |bytes| {
-            take_time(&state, bytes);
-            let part = lock(&state).allow(bytes);
+        read_each(&ends.server, &state, |bytes| {
+            let part = lock(&state).allow(bytes.len());
             pass(&bytes[..part], &ends.client, &ends.drops_replies) && part == bytes.len()
         });
         let _ = ends.client.shutdown(Shutdown::Write);
     });
 }
 
-fn take_time(state: &Mutex<State>, bytes: &[u8]) {
-    let time = lock(state).byte_time * bytes.len() as u32;
-    thread::sleep(time);
-}
-
-/// Reads until the end of the stream, or until `take` returns false.
-fn read_each(mut from: &TcpStream, take: impl Fn(&[u8]) -> bool) {
+/// Reads at the cable's rate until the end of the stream, or until `take` returns false.
+fn read_each(mut from: &TcpStream, state: &Mutex<State>, take: impl Fn(&[u8]) -> bool) {
     let mut bytes = vec![0; 64 * 1024];
-    while let Ok(len @ 1..) = from.read(&mut bytes)
-        && take(&bytes[..len])
-    {}
+    while let Ok(len @ 1..) = from.read(&mut bytes) {
+        let time = lock(state).byte_time * len as u32;
+        thread::sleep(time);
+        lock(state).recorded.iter_mut().for_each(|recorded| recorded.extend(&bytes[..len]));
+        if !take(&bytes[..len]) {
+            return;
+        }
+    }
 }
 
 /// Returns false if the connection has ended.
