@@ -48,6 +48,11 @@ pub trait NodeLink: Display {
     /// Whether it takes more output.
     fn is_open(&self) -> bool;
 
+    /// Whether the last read has taken all input, and more causes another turn. A socket tells that only at the next read.
+    fn is_drained(&self) -> bool {
+        false
+    }
+
     /// Set if other clients share the connection. One of them may have to wait for its turn, so its own signs of life prove no failure.
     fn pulse(&self) -> Option<Pulse> {
         None

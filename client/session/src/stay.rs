@@ -140,7 +140,9 @@ impl<L: NodeLink> Stay<L> {
         if turn.io.read(&mut self.link)?.is_pending() {
             return Ok(());
         }
-        (self.heard, turn.has_progress) = (turn.now, true);
+        self.heard = turn.now;
+        // Messages change nothing that another pass would have to follow.
+        turn.has_progress |= !self.link.is_drained();
         let mut input = std::mem::take(self.link.buffers().0);
         while !input.is_empty() {
             let len = match messages(&input, turn).map_err(End::Close)? {
@@ -168,6 +170,7 @@ impl<L: NodeLink> Stay<L> {
         gaps: &mut Gaps,
         turn: &mut Turn<'_, Io>,
     ) -> Result<usize, End> {
+        turn.has_progress = true;
         let done = match &mut self.stage {
             _ if value.starts_with(b">") => self.take_push(value, gaps, turn)?.map(|()| value.len()),
             Stage::Restoring(restore) if restore.awaits_reply() => {

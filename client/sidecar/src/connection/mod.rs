@@ -271,7 +271,8 @@ impl Connection {
                 Err(reason)
             }
             _ if !self.hold_memory() => Err(CloseReason::MemoryBudget),
-            _ => Ok(if has_progress || has_written { Some(now) } else { wake_at }),
+            // A write matters to the next pass only if full output has held this one back.
+            _ => Ok(if has_progress || has_written && is_full { Some(now) } else { wake_at }),
         }
     }
 

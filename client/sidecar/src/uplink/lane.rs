@@ -31,6 +31,7 @@ pub(crate) struct Lane {
     input: Buffer,
     /// The long payload that follows the input.
     pub(crate) payload: Option<Vec<Bytes>>,
+    is_drained: bool,
     /// The bytes that wait for credit.
     pub(crate) output: Buffer,
     writing: Writing,
@@ -51,13 +52,22 @@ impl Lane {
     pub(crate) fn open(uplink: Arc<Uplink>, pod: u32) -> Self {
         let id = lock(&uplink.switch).open_lane(pod);
         let (input, output) = Default::default();
-        Self { uplink, id, input, payload: None, output, writing: Writing::Open, is_refused: false }
+        Self {
+            uplink,
+            id,
+            input,
+            payload: None,
+            is_drained: false,
+            output,
+            writing: Writing::Open,
+            is_refused: false,
+        }
     }
 
     /// Reads once. The end of the lane is an error.
     pub(crate) fn poll_read(&mut self, context: &Context<'_>) -> Poll<io::Result<()>> {
         match lock(&self.uplink.switch).read(self.id, &mut self.input, context.waker()) {
-            Read::Input(payload) => self.payload = payload,
+            Read::Input { payload, is_all } => (self.payload, self.is_drained) = (payload, is_all),
             Read::Nothing => return Poll::Pending,
             Read::End(end) => {
                 self.is_refused = end == End::Refused;
@@ -134,6 +144,10 @@ impl NodeLink for Lane {
 
     fn is_open(&self) -> bool {
         self.writing == Writing::Open
+    }
+
+    fn is_drained(&self) -> bool {
+        self.is_drained
     }
 
     fn pulse(&self) -> Option<Pulse> {

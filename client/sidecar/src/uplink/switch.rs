@@ -63,8 +63,13 @@ pub(super) enum End {
 
 /// What a read of a lane has found.
 pub(super) enum Read {
-    /// New input, and perhaps the long payload that follows it.
-    Input(Option<Vec<Bytes>>),
+    /// New input.
+    Input {
+        /// The long payload that follows it.
+        payload: Option<Vec<Bytes>>,
+        /// The next read would find nothing.
+        is_all: bool,
+    },
     Nothing,
     End(End),
 }
@@ -181,11 +186,12 @@ impl Switch {
         if lane.arrivals.is_empty() {
             lane.arrivals.shrink_to(KEPT_ARRIVALS);
         }
+        let is_all = lane.arrivals.is_empty() && lane.end.is_none() && !self.is_closed;
         if let Some(credit) = lane.window.consume(len, self.memory.window_bytes()) {
             link::write_numbers(&mut self.frames, Kind::Credit, id, [credit]);
             self.wake_task();
         }
-        Read::Input(payload)
+        Read::Input { payload, is_all }
     }
 
     /// Takes as much of `output` as the lane's credit allows. With `finishes`, the end of the stream follows it; returns whether it has.
