@@ -230,15 +230,17 @@ impl Session {
         self.dialogue.held_bytes() + self.subscriptions.bytes() + self.identity.bytes() + self.scripts.bytes()
     }
 
-    /// Appends commands that the node has not got, up to a count. They share one confirmation of the earlier replies.
-    pub(crate) fn send_to_node(&mut self, count_max: usize, to_node: &mut Buffer) {
-        let confirmed = self.first_unconfirmed();
+    /// Appends commands that the node has not got, up to a count, and returns their number. They share one confirmation of the earlier replies.
+    pub(crate) fn send_to_node(&mut self, count_max: usize, to_node: &mut Buffer) -> usize {
+        let (confirmed, mut count) = (self.first_unconfirmed(), 0);
         for (Command { request, kind, .. }, sent) in self.dialogue.queue.take_for_node(count_max) {
             if kind.needs_confirmation() {
                 self.generation.confirm(confirmed, sent.period, to_node);
             }
             to_node.push(if matches!(kind, Kind::Xread) { self.reading.continued(request) } else { request });
+            count += 1;
         }
+        count
     }
 
     /// Passes on the new messages with which the input begins. Returns the length of all, and the number of new ones.

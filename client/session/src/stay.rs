@@ -113,10 +113,11 @@ impl<L: NodeLink> Stay<L> {
                 (self.stage, turn.has_progress) = (Stage::Restoring(Restore::of_heir(position).into()), true);
             }
             let has_commands = !matches!(self.stage, Stage::Restoring(_)) && !turn.session.is_answered();
-            if has_commands {
-                turn.session.send_to_node(usize::MAX, to_node);
-            }
+            let count = if has_commands { turn.session.send_to_node(usize::MAX, to_node) } else { 0 };
             self.sent_bytes += (to_node.len() - before) as u64;
+            if count > 0 {
+                self.link.note_commands(count);
+            }
             if has_commands && turn.is_last {
                 // This ends a blocking command.
                 self.link.finish();

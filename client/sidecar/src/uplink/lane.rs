@@ -146,6 +146,10 @@ impl NodeLink for Lane {
         self.writing == Writing::Open
     }
 
+    fn note_commands(&self, count: usize) {
+        lock(&self.uplink.switch).commands += count;
+    }
+
     fn is_drained(&self) -> bool {
         self.is_drained
     }

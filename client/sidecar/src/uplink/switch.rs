@@ -29,6 +29,9 @@ const REST_MAX: Duration = Duration::from_millis(2);
 /// It wakes this much earlier, so that its commands are there for the node's next turn.
 const HEAD_START: Duration = Duration::from_micros(300);
 
+/// The end of a rest is a wake-up, too. So the sidecar rests only if it has had this many commands since the node's previous rest.
+const COMMANDS_FOR_A_REST: usize = 2;
+
 /// The capacity that the queue of an idle lane keeps.
 const KEPT_ARRIVALS: usize = 8;
 
@@ -41,6 +44,8 @@ pub(super) struct Switch {
     pub(super) pulse: Pulse,
     /// When the node has last refused a lane.
     pub(super) refused: Option<Instant>,
+    /// The commands of all lanes since the node's last rest.
+    pub(super) commands: usize,
     sent_bytes: u64,
     lanes: HashMap<LaneId, Queues>,
     next_lane: LaneId,
@@ -104,6 +109,7 @@ impl Switch {
             node,
             pulse: Pulse { heard: Instant::now(), intake: Intake::Fine },
             refused: None,
+            commands: 0,
             sent_bytes: 0,
             lanes,
             next_lane: 0,
@@ -275,8 +281,7 @@ impl Switch {
                 Kind::Refuse => self.refused = Some(self.pulse.heard),
                 Kind::Rest => {
                     let [micros] = frame.numbers()?;
-                    let time = Duration::from_micros(micros.into()).min(REST_MAX).saturating_sub(HEAD_START);
-                    rest::plan(Some(self.pulse.heard.into_std() + time));
+                    self.rest_with_node(Duration::from_micros(micros.into()));
                 }
                 Kind::Close => {}
                 Kind::Open | Kind::Finish => return Err(LinkError::Unexpected(frame.kind)),
@@ -292,6 +297,12 @@ impl Switch {
             }
         }
         Ok(input.len() - rest.len())
+    }
+
+    fn rest_with_node(&mut self, time: Duration) {
+        if std::mem::take(&mut self.commands) >= COMMANDS_FOR_A_REST {
+            rest::plan(Some(self.pulse.heard.into_std() + time.min(REST_MAX).saturating_sub(HEAD_START)));
+        }
     }
 
     fn take_state(&mut self, state: NodeState) {
@@ -340,5 +351,27 @@ impl Queues {
 
     fn wake(&self) {
         self.waker.iter().for_each(Waker::wake_by_ref);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each quiet sidecar of a busy node woke up twice for each of its turns.
+    #[test]
+    fn only_a_sidecar_with_commands_to_gather_rests_with_its_node() {
+        let (mut switch, mut frame) =
+            (Switch::new(NodeState::default(), SharedMemory::new(0).into()), Vec::new());
+        link::write(&mut frame, Kind::Rest, &[], &2000_u32.to_le_bytes());
+        // The rest counts from then, so it is not over when this thread is slow.
+        switch.pulse.heard += Duration::from_secs(600);
+        let rests = [0, 1, 1, 2, 0, 9].map(|commands| {
+            rest::plan(None);
+            switch.commands += commands;
+            switch.receive(&frame, false).unwrap();
+            rest::left().is_some()
+        });
+        assert_eq!(rests, [false, false, false, true, false, true]);
     }
 }
