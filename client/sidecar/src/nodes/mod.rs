@@ -119,11 +119,14 @@ impl Nodes {
         }
     }
 
-    async fn connect(self: Arc<Self>, endpoint: Endpoint) -> Result<Arc<Uplink>, ConnectError> {
-        let connecting = uplink::connect(&*self.resolver, endpoint.clone(), &self.link_tls, &self.memory);
-        let uplink = within(CONNECT_TIME_MAX, &endpoint, connecting).await?;
-        let admitted = self.admit(&uplink.node(|node| node.cluster.clone()));
-        admitted.map(|()| Arc::new(uplink)).map_err(|reply| ConnectError::Refused { endpoint, reply })
+    /// Boxed, because an `async fn` is compiled in the crate that awaits it. That one is not optimised, and neither would the link's TLS be.
+    fn connect(self: Arc<Self>, endpoint: Endpoint) -> Dial<Arc<Uplink>> {
+        Box::pin(async move {
+            let connecting = uplink::connect(&*self.resolver, endpoint.clone(), &self.link_tls, &self.memory);
+            let uplink = within(CONNECT_TIME_MAX, &endpoint, connecting).await?;
+            let admitted = self.admit(&uplink.node(|node| node.cluster.clone()));
+            admitted.map(|()| Arc::new(uplink)).map_err(|reply| ConnectError::Refused { endpoint, reply })
+        })
     }
 
     /// Fails if a rescue has replaced this cluster. If it is a rescued one, all clients move there.
