@@ -25,6 +25,9 @@ const PROBE_AFTER: u64 = 16;
 /// A client counts as waiting until it has stayed below its high-water mark for this many rounds.
 const WAITING_ROUNDS: u16 = 64;
 
+/// After this many of them, it can get a probe.
+const DOUBTFUL_ROUNDS: u16 = 16;
+
 /// A patient client counts as waiting when it has reached a new high-water mark in this many rounds in a row.
 const MARK_REPEATS: u8 = 2;
 
@@ -48,7 +51,7 @@ pub(super) struct Patience {
     repeats: u8,
     has_forgotten: bool,
     waits: bool,
-    /// Publishes in quick succession since one last came before the reply to another.
+    /// Single publishes in quick succession that could have got a probe, since the high-water mark last rose.
     singles: u64,
     /// The arrivals of the first and of the last publish.
     span: Option<(Instant, Instant)>,
@@ -81,8 +84,12 @@ impl Patience {
         let (first, last) = self.span.unwrap_or((came, came));
         self.span = Some((first, came));
         let is_quick = came < last + GAP_MAX && came >= first + AGE_MIN;
-        if self.high_water_mark > 1 || self.unanswered > 1 {
+        if self.unanswered > self.high_water_mark {
             self.singles = 0;
+        }
+        // Replies that the node has delayed can make a client reach its mark, too. It then falls below as soon as it counts as waiting.
+        let is_doubtful = self.high_water_mark == 1 || self.waits && self.rounds_below >= DOUBTFUL_ROUNDS;
+        if !is_doubtful || self.unanswered > 1 {
             return false;
         }
         self.singles += u64::from(is_quick);
@@ -149,6 +156,27 @@ mod tests {
     #[test]
     fn a_client_with_occasional_bursts_is_patient() {
         assert_eq!(patient_rounds([3, 1, 1, 2, 1].repeat(1000)), 4999);
+    }
+
+    /// The node's own delay made it reach its mark, so it counted as waiting. The quick replies then kept it below, and without a probe.
+    #[test]
+    fn a_steady_client_that_is_two_ahead_of_late_replies_is_found_by_a_probe() {
+        // It begins with a burst of two.
+        let (mut patience, mut now, mut patient, mut lag) = (Patience::default(), Instant::now(), 0, 2);
+        for _ in 0..10_000 {
+            now += Duration::from_millis(3);
+            let is_patient = patience.publish();
+            patient += usize::from(is_patient);
+            lag = match (patience.wants_probe(now), lag) {
+                (true, _) => 4,
+                (false, 0) => usize::from(is_patient),
+                (false, _) => lag - 1,
+            };
+            if lag == 0 {
+                patience.written(0);
+            }
+        }
+        assert!(patient > 9500, "{patient} patient");
     }
 
     /// The probes and the patient publishes of a client with this gap between its publishes. Other replies come before the next one.
