@@ -164,9 +164,8 @@ impl Listeners {
             let ends = Ends::named(&format!("{}:0", path.display()));
             acceptors.push(Acceptor::Unix(tokio::net::UnixListener::from_std(socket)?, ends));
         }
-        let accepting = future::join_all(acceptors.iter().map(|acceptor| accept_all(host, acceptor)));
         tokio::select! {
-            _ = accepting, if !acceptors.is_empty() => {}
+            _ = accept_at_each(host, &acceptors), if !acceptors.is_empty() => {}
             () = closed => {}
         }
         path.map_or(Ok(()), std::fs::remove_file)
@@ -243,6 +242,11 @@ impl Acceptor {
             }
         }
     }
+}
+
+/// Boxed, because an `async fn` is compiled in the crate that awaits it, which is not optimised.
+fn accept_at_each<'a>(host: &'a dyn Host, acceptors: &'a [Acceptor]) -> future::BoxFuture<'a, Vec<()>> {
+    Box::pin(future::join_all(acceptors.iter().map(|acceptor| accept_all(host, acceptor))))
 }
 
 /// Passes connections to their host. Errors of a connection do not stop the listener.
