@@ -61,11 +61,8 @@ pub enum ConnectError {
         /// The problem with its answer.
         error: ValueError,
     },
-    /// TLS failed: the server's certificate is not trusted or has another name, or the port does not use TLS.
-    #[error(
-        "TLS with {endpoint} failed: {error}; check the trusted \
-         authorities, the name, and that the port speaks TLS"
-    )]
+    /// TLS failed: the server's certificate is not trusted or has another name, it rejects the client's, or the port does not use TLS.
+    #[error("TLS with {endpoint} failed: {error}; {}", crate::tls::advice(error))]
     Tls {
         /// The server.
         endpoint: Endpoint,

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
     rustls::{
-        ClientConfig, Error, RootCertStore,
+        AlertDescription, ClientConfig, Error, RootCertStore,
         client::{WebPkiServerVerifier, danger::ServerCertVerifier},
         crypto::ring,
         pki_types::CertificateDer,
@@ -194,6 +194,25 @@ pub async fn speaks_tls(host: &str, port: u16) -> bool {
         connector.connect(host.to_owned().try_into().ok()?, stream).await.err()?.downcast().ok()
     };
     matches!(rejection.await, Some(Error::InvalidCertificate(_) | Error::AlertReceived(_)))
+}
+
+/// What to do about a failed handshake.
+pub(crate) fn advice(error: &io::Error) -> &'static str {
+    use AlertDescription::{
+        BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, DecryptError, UnknownCA,
+    };
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::AlertReceived(CertificateRequired)) => {
+            "the server requires a client certificate, so set the files of one and of its key"
+        }
+        // A wrong signature is a `DecryptError`: the authority has the trusted one's name, but not its key.
+        Some(Error::AlertReceived(
+            BadCertificate | CertificateExpired | CertificateUnknown | DecryptError | UnknownCA,
+        )) => {
+            "the server rejects the client's certificate, so check its dates, and that the server trusts its authority"
+        }
+        _ => "check the trusted authorities, the name, and that the port speaks TLS",
+    }
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {

@@ -119,6 +119,25 @@ fn tls_on_only_one_side_is_a_refusal() {
     }
 }
 
+/// The advice was to check the trusted authorities and the name.
+#[test]
+fn a_missing_or_rejected_certificate_of_the_sidecar_is_named() {
+    let (authority, stranger) = (authority(), authority());
+    let ([ca, cert, key], [_, other_cert, other_key]) = (files(&authority), files(&stranger));
+    let tls = ["--tls-only", "--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
+    let node = Server::carillon_tls_only(&[&tls[..], &["--tls-client-auth", "required"]].concat());
+    for (own, words) in [
+        (&[][..], "the server requires a client certificate"),
+        (
+            &["--cert-file", &other_cert, "--key-file", &other_key],
+            "the server rejects the client's certificate",
+        ),
+    ] {
+        let (_sidecar, _, admin) = logging(&[&["--to", &url(&node), "--ca-file", &ca], own].concat(), &[]);
+        wait_for_page(admin, "/startupz", 503, words);
+    }
+}
+
 #[test]
 fn sentinels_with_tls_can_announce_an_ip_address() {
     let (authority, node) = (authority(), guarded_node());
