@@ -98,7 +98,26 @@ fn a_connection_for_each_event_needs_none_to_the_node() {
 }
 
 #[test]
-fn after_the_loss_of_a_node_it_connects_once_for_all_clients() {
+fn the_death_of_a_node_costs_one_connection_and_that_of_a_redis_all() {
+    raise_open_files_limit();
+    let mut redis = Server::redis();
+    let of_redis = subscribers(&redis, 300);
+    redis.kill();
+    of_redis.into_iter().for_each(|mut subscriber| assert_eq!(subscriber.bytes_until_end(), b""));
+
+    let mut cluster = Cluster::form(ClusterSettings::of(3));
+    let (addrs, cable) = (cluster.client_addrs(), Cable::to(cluster.nodes[0].client));
+    let sidecar = Server::sidecar(&[cable.addr], &["--for-host", "host1"]);
+    let (mut subscribers, before) = (subscribers(&sidecar, 300), cable.accepted());
+    cable.lead_to(addrs[1]);
+    cluster.nodes[0].kill();
+    Wire::connect(addrs[2]).say("publish a x");
+    subscribers.iter_mut().for_each(|subscriber| expect_messages(subscriber, "x", 1));
+    assert!(cable.accepted() - before < 4, "{} connections", cable.accepted() - before);
+}
+
+#[test]
+fn after_the_loss_of_a_link_it_connects_once_for_all_clients() {
     let (node, cable, sidecar) = start();
     let (mut subscribers, before) = (subscribers(&sidecar, 300), cable.accepted());
     cable.drop_replies();
@@ -176,8 +195,8 @@ fn the_node_knows_each_client_and_does_not_count_the_link() {
 
 #[test]
 fn passwords_and_events_are_encrypted_by_default() {
-    let (node, cable, sidecar) = start();
-    let tap = Cable::to(node.addr);
+    let ((_node, cable, sidecar), redis) = (start(), Server::redis());
+    let tap = Cable::to(redis.addr);
     for (cable, addr, is_readable) in [(&tap, tap.addr, true), (&cable, sidecar.addr, false)] {
         cable.record();
         let mut client = Wire::connect(addr);
