@@ -54,8 +54,8 @@ async function startCarillon(name, { binary, hasSidecars = true } = {}) {
 }
 
 /** Returns the microseconds for each delivery. */
-const events = (subscribers, pace) => async ({ ports, pids }) => {
-  const load = ['--publishers', 3, '--subscribers', subscribers, '--patterns', '--size', 200, ...pace];
+const events = (subscribers, pace, size = 200) => async ({ ports, pids }) => {
+  const load = ['--publishers', 3, '--subscribers', subscribers, '--patterns', '--size', size, ...pace];
   return (await bench(ports, ['--pids', pids.join(), '--seconds', settings.seconds, ...load])).median.cpu_us_per_delivered;
 };
 
@@ -76,6 +76,7 @@ const rows = [
   ...[100, 1_000, 5_000].map((rate) => [`99 servers, ${rate} a second`, events(99, ['--rate', rate])]),
   ['99 servers, 16 in flight', events(99, ['--pipeline', 16])],
   ['3 servers, 1000 a second', events(3, ['--rate', 1_000])],
+  ['3 servers, 300 a second, 64 KiB', events(3, ['--rate', 300], '64KiB')],
   ['connect, PUBLISH and close', connections],
 ].filter(([title]) => new RegExp(settings.only).test(title));
 
