@@ -25,7 +25,7 @@ const PROBE_AFTER: u64 = 16;
 /// A client counts as waiting until it has stayed below its high-water mark for this many rounds.
 const WAITING_ROUNDS: u16 = 64;
 
-/// After this many of them, it can get a probe.
+/// If its mark is above one, it can get a probe after this many of those rounds.
 const DOUBTFUL_ROUNDS: u16 = 16;
 
 /// A patient client counts as waiting when it has reached a new high-water mark in this many rounds in a row.
@@ -51,7 +51,7 @@ pub(super) struct Patience {
     repeats: u8,
     has_forgotten: bool,
     waits: bool,
-    /// Single publishes in quick succession that could have got a probe, since the high-water mark last rose.
+    /// Single publishes in quick succession that could have got a probe, since the high-water mark last changed.
     singles: u64,
     /// The arrivals of the first and of the last publish.
     span: Option<(Instant, Instant)>,
@@ -84,9 +84,6 @@ impl Patience {
         let (first, last) = self.span.unwrap_or((came, came));
         self.span = Some((first, came));
         let is_quick = came < last + GAP_MAX && came >= first + AGE_MIN;
-        if self.unanswered > self.high_water_mark {
-            self.singles = 0;
-        }
         // Replies that the node has delayed can make a client reach its mark, too. It then falls below as soon as it counts as waiting.
         let is_doubtful = self.high_water_mark == 1 || self.waits && self.rounds_below >= DOUBTFUL_ROUNDS;
         if !is_doubtful || self.unanswered > 1 {
@@ -108,6 +105,7 @@ impl Patience {
         } else {
             let is_repeat = reached == self.high_water_mark;
             self.repeats = if is_repeat { self.repeats.saturating_add(1) } else { 1 };
+            self.singles = if is_repeat { self.singles } else { 0 };
             self.has_forgotten |= reached < self.high_water_mark;
             let needed = if self.has_forgotten { REPEATS_AFTER_FORGETTING } else { MARK_REPEATS };
             self.waits = is_repeat && (self.waits || self.repeats >= needed);
