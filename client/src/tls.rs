@@ -198,18 +198,23 @@ pub async fn speaks_tls(host: &str, port: u16) -> bool {
 
 /// What to do about a failed handshake.
 pub(crate) fn advice(error: &io::Error) -> &'static str {
-    use AlertDescription::{
-        BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, DecryptError, UnknownCA,
-    };
+    use AlertDescription as Alert;
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(Error::AlertReceived(CertificateRequired)) => {
-            "the server requires a client certificate, so set the files of one and of its key"
+        Some(Error::AlertReceived(Alert::CertificateRequired)) => {
+            "the server requires a client certificate, so set a certificate file and a key file"
         }
-        // A wrong signature is a `DecryptError`: the authority has the trusted one's name, but not its key.
         Some(Error::AlertReceived(
-            BadCertificate | CertificateExpired | CertificateUnknown | DecryptError | UnknownCA,
+            Alert::BadCertificate
+            | Alert::CertificateExpired
+            | Alert::CertificateRevoked
+            | Alert::CertificateUnknown
+            // A wrong signature: the authority has the trusted one's name, but not its key.
+            | Alert::DecryptError
+            | Alert::UnknownCA
+            | Alert::UnsupportedCertificate,
         )) => {
-            "the server rejects the client's certificate, so check its dates, and that the server trusts its authority"
+            "the server rejects the client's certificate, so check that it is valid, that it allows \
+             client authentication, and that the server trusts its authority"
         }
         _ => "check the trusted authorities, the name, and that the port speaks TLS",
     }
