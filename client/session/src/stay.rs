@@ -142,7 +142,7 @@ impl<L: NodeLink> Stay<L> {
             return Ok(());
         }
         self.heard = turn.now;
-        // Messages change nothing that another pass would have to follow.
+        // Messages need no further pass, unless more input may wait. For any other value, `take` asks for one.
         turn.has_progress |= !self.link.is_drained();
         let mut input = std::mem::take(self.link.buffers().0);
         while !input.is_empty() {

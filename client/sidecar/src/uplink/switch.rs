@@ -29,7 +29,7 @@ const REST_MAX: Duration = Duration::from_millis(2);
 /// It wakes this much earlier, so that its commands are there for the node's next turn.
 const HEAD_START: Duration = Duration::from_micros(300);
 
-/// The end of a rest is a wake-up, too. So the sidecar rests only if it has had this many commands since the node's previous rest.
+/// The end of a rest is a wake-up, too. So the sidecar rests only if it has sent this many commands since the previous `Rest`.
 const COMMANDS_FOR_A_REST: usize = 2;
 
 /// The capacity that the queue of an idle lane keeps.
@@ -44,7 +44,7 @@ pub(super) struct Switch {
     pub(super) pulse: Pulse,
     /// When the node has last refused a lane.
     pub(super) refused: Option<Instant>,
-    /// The commands of all lanes since the node's last rest.
+    /// The commands of all lanes since the last `Rest`.
     pub(super) commands: usize,
     sent_bytes: u64,
     lanes: HashMap<LaneId, Queues>,

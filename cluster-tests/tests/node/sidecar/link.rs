@@ -98,7 +98,7 @@ fn a_connection_for_each_event_needs_none_to_the_node() {
 }
 
 #[test]
-fn the_death_of_a_node_costs_one_connection_and_that_of_a_redis_all() {
+fn the_death_of_a_node_closes_no_client_and_that_of_a_redis_all() {
     raise_open_files_limit();
     let mut redis = Server::redis();
     let of_redis = subscribers(&redis, 300);
