@@ -196,7 +196,7 @@ impl Sidecar {
             )),
             never = self.reports.repeat(self) => never,
             never = silent_pods::watch(&self.clients) => never,
-            never = self.nodes.watch() => never,
+            never = self.nodes.watch(&self.survey) => never,
         }
     }
 

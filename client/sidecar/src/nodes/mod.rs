@@ -150,7 +150,7 @@ impl Nodes {
         lock(&self.silence).clone()
     }
 
-    pub(crate) async fn watch(self: &Arc<Self>) -> ! {
+    pub(crate) async fn watch(self: &Arc<Self>, survey: &Survey) -> ! {
         let mut failures = 0;
         loop {
             back_off(failures).await;
@@ -172,7 +172,10 @@ impl Nodes {
                             }
                             other => other.to_string(),
                         }));
-                        if lock(&self.silence).replace(errors.clone()).is_none_or(|before| before.is_empty())
+                        let before = lock(&self.silence).replace(errors.clone());
+                        // The survey has logged a refusal, with better advice.
+                        if before.is_none_or(|before| before.is_empty())
+                            && !matches!(survey.finding(self), Finding::Refusal(_))
                         {
                             log!(Trouble::NoNode { errors, delays_start: false });
                         }

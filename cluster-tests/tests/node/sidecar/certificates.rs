@@ -119,7 +119,7 @@ fn tls_on_only_one_side_is_a_refusal() {
     }
 }
 
-/// The advice was to check the trusted authorities and the name.
+/// The advice was to check the trusted authorities, the name, and whether the nodes have a majority.
 #[test]
 fn a_missing_or_rejected_certificate_of_the_sidecar_is_named() {
     let (authority, stranger) = (authority(), authority());
@@ -133,8 +133,13 @@ fn a_missing_or_rejected_certificate_of_the_sidecar_is_named() {
             "the server rejects the client's certificate",
         ),
     ] {
-        let (_sidecar, _, admin) = logging(&[&["--to", &url(&node), "--ca-file", &ca], own].concat(), &[]);
+        let flags = ["--to", &url(&node), "--ca-file", &ca, "--patience-s", "2"];
+        let (mut sidecar, addr, admin) = logging(&[&flags, own].concat(), &[]);
         wait_for_page(admin, "/startupz", 503, words);
+        let mut client = Wire::connect(addr);
+        client.tell("ping");
+        let log = sidecar.errors_until(&["connection closed"]);
+        assert!(log.contains(words) && !log.contains("majority"), "{log}");
     }
 }
 
