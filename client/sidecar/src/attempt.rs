@@ -43,12 +43,7 @@ pub(crate) enum Failure {
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        let is_refusal = match &error {
-            ConnectError::Refused { reply, .. } => !is_not_ready(reply.as_bytes()),
-            ConnectError::Tls { .. } | ConnectError::NotRedis { .. } => true,
-            other => other.is_permanent(),
-        };
-        if is_refusal { Self::Refusal(error.to_string()) } else { Self::Silence(error.to_string()) }
+        if is_refusal(&error) { Self::Refusal(error.to_string()) } else { Self::Silence(error.to_string()) }
     }
 }
 
@@ -77,6 +72,15 @@ impl Failure {
             Ok(Some(advice)) => Self::Refusal(format!("{endpoint} {advice}")),
             Ok(None) | Err(_) => self,
         }
+    }
+}
+
+/// Whether it is a [`Failure::Refusal`].
+pub(crate) fn is_refusal(error: &ConnectError) -> bool {
+    match error {
+        ConnectError::Refused { reply, .. } => !is_not_ready(reply.as_bytes()),
+        ConnectError::Tls { .. } | ConnectError::NotRedis { .. } => true,
+        other => other.is_permanent(),
     }
 }
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use self::{rescues::Rescues, resolver::Resolver, uplinks::Uplinks};
 use crate::{
     SidecarSettings,
-    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, back_off, within},
+    attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, back_off, is_refusal, within},
     tcp,
     uplink::{self, Lane, SharedMemory, Uplink},
 };
@@ -173,10 +173,10 @@ impl Nodes {
                             other => other.to_string(),
                         }));
                         let before = lock(&self.silence).replace(errors.clone());
-                        // The survey has logged a refusal, with better advice.
-                        if before.is_none_or(|before| before.is_empty())
-                            && !matches!(survey.finding(self), Finding::Refusal(_))
-                        {
+                        // The survey logs a refusal, with better advice. Only it finds out that a silent port wants TLS.
+                        let is_refused = failed.errors().all(is_refusal)
+                            || matches!(survey.finding(self), Finding::Refusal(_));
+                        if before.is_none_or(|before| before.is_empty()) && !is_refused {
                             log!(Trouble::NoNode { errors, delays_start: false });
                         }
                     }
