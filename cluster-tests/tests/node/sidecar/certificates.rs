@@ -29,7 +29,7 @@ fn redis_of(authority: &Authority, more: &str) -> Server {
     )
 }
 
-fn node_of(authority: &Authority) -> Server {
+fn node_of(authority: &Authority, client_auth: &str) -> Server {
     let [ca, cert, key] = files(authority);
     Server::carillon_tls_only(&[
         "--tls-only",
@@ -40,7 +40,7 @@ fn node_of(authority: &Authority) -> Server {
         "--tls-key-file",
         &key,
         "--tls-client-auth",
-        "optional",
+        client_auth,
     ])
 }
 
@@ -51,7 +51,7 @@ fn url(server: &Server) -> String {
 /// Its patience is for outages. The client reconnects to a new sidecar, which has TLS.
 #[test]
 fn clients_do_not_wait_for_nodes_that_have_turned_tls_on() {
-    let (mut plain, with_tls) = (Server::carillon(&[]), node_of(&authority()));
+    let (mut plain, with_tls) = (Server::carillon(&[]), node_of(&authority(), "optional"));
     let cable = Cable::to(plain.addr);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     let mut client = Wire::connect(sidecar.addr);
@@ -67,7 +67,7 @@ fn clients_do_not_wait_for_nodes_that_have_turned_tls_on() {
 fn the_redis_has_the_authorities_of_the_system_or_its_own() {
     let (ours, provider) = (authority(), authority());
     let (node, managed, inside) =
-        (node_of(&ours), redis_of(&provider, "tls-auth-clients no"), redis_of(&ours, ""));
+        (node_of(&ours, "optional"), redis_of(&provider, "tls-auth-clients no"), redis_of(&ours, ""));
     let ([ca, cert, key], [providers, ..]) = (files(&ours), files(&provider));
     for (redis, flags, system, reply) in [
         (&managed, &[][..], &*providers, "1"),
@@ -109,7 +109,8 @@ fn a_pinned_certificate_needs_no_name_and_no_version_3() {
 #[test]
 fn tls_on_only_one_side_is_a_refusal() {
     let (authority, node, plain) = (authority(), Server::carillon(&[]), Server::redis());
-    let (redis, tls_node, [ca, ..]) = (redis_of(&authority, ""), node_of(&authority), files(&authority));
+    let (redis, tls_node, [ca, ..]) =
+        (redis_of(&authority, ""), node_of(&authority, "optional"), files(&authority));
     expect_refusal(&node, &redis.addr.to_string(), &[], "needs TLS");
     expect_refusal(&node, &url(&plain), &["--keys-ca-file", &ca], "TLS");
     expect_refusal(&node, &url(&redis), &["--keys-ca-file", &ca], "CertificateRequired");
@@ -123,9 +124,8 @@ fn tls_on_only_one_side_is_a_refusal() {
 #[test]
 fn a_missing_or_rejected_certificate_of_the_sidecar_is_named() {
     let (authority, stranger) = (authority(), authority());
-    let ([ca, cert, key], [_, other_cert, other_key]) = (files(&authority), files(&stranger));
-    let tls = ["--tls-only", "--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
-    let node = Server::carillon_tls_only(&[&tls[..], &["--tls-client-auth", "required"]].concat());
+    let ([ca, ..], [_, other_cert, other_key]) = (files(&authority), files(&stranger));
+    let node = node_of(&authority, "required");
     for (own, words) in [
         (&[][..], "the server requires a client certificate"),
         (
@@ -187,7 +187,7 @@ fn renew(old: &Authority, servers: [&mut Server; 2]) {
 fn a_sidecar_reads_renewed_certificates_and_survives_broken_ones() {
     let authority = authority();
     let (mut node, mut redis, [ca, cert, key]) =
-        (node_of(&authority), redis_of(&authority, ""), files(&authority));
+        (node_of(&authority, "optional"), redis_of(&authority, ""), files(&authority));
     let flags = [
         "--to",
         &url(&node),
@@ -214,7 +214,7 @@ fn a_sidecar_reads_renewed_certificates_and_survives_broken_ones() {
 fn a_bridge_reads_renewed_authorities() {
     let authority = authority();
     let (mut node, mut redis, [ca, ..]) =
-        (node_of(&authority), redis_of(&authority, "tls-auth-clients no"), files(&authority));
+        (node_of(&authority, "optional"), redis_of(&authority, "tls-auth-clients no"), files(&authority));
     let (from, to) = (url(&redis), url(&node));
     let mut bridge = Running::start(&["bridge", "--from", &from, "--to", &to, "--ca-file", &ca]);
     (0..2).for_each(|_| drop(bridge.errors_until(&["connected"])));
