@@ -48,10 +48,10 @@ pub trait NodeLink: Display {
     /// Whether it takes more output.
     fn is_open(&self) -> bool;
 
-    /// The output has this many more commands of the client.
+    /// Counts the client's commands that the session has just added to the output.
     fn note_commands(&self, _count: usize) {}
 
-    /// Whether the last read has taken all input, and more causes another turn. A socket tells that only at the next read.
+    /// Whether the last read has taken all input, and new input will cause another turn. A socket shows that only at the next read.
     fn is_drained(&self) -> bool {
         false
     }
