@@ -16,7 +16,7 @@ use carillon_proto::{
 };
 
 use super::{Exchange, FromLog, NodeIncarnation, ORDERS_OF_AN_EPOCH, stored::Stored};
-use crate::{Inbound, Nanos, Place, Ring, ring::held_bytes};
+use crate::{Age, Inbound, Nanos, Place, Ring, ring::held_bytes};
 
 /// Messages in one step, so that a client that was away for long does not delay others.
 const FRAMES_MAX: usize = 1024;
@@ -184,8 +184,11 @@ impl<T> Exchange<T> {
     }
 
     /// Without such clients, drops recent messages after two to three leases. News of the first one takes two at most: one to the leader, and
-    /// one from it.
+    /// one from it. Outside of a view, no such news arrives.
     pub(super) fn forget_unwanted(&mut self, now: Nanos) {
+        if !self.is_complete() {
+            self.unwanted = Age::new(1, self.settings.lease);
+        }
         let old = self.unwanted.tick(now, self.clock + 1);
         if let Some(old) = old.filter(|_| now >= self.recent_until) {
             self.rings_mut().for_each(|ring| ring.forget_recent_before(old));

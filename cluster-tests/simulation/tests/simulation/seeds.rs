@@ -239,6 +239,12 @@ fn a_node_keeps_messages_for_its_own_resuming_client() {
     assert_kept(Mode::Mixed, 8005);
 }
 
+/// A node that had restarted during an outage dropped a message of the log, because no leader had told it of resuming clients.
+#[test]
+fn a_node_outside_of_the_view_keeps_recent_messages() {
+    assert_kept(Mode::Outages, 10_008);
+}
+
 /// While a subscriber had no node, the messages of its neighbours pushed one that it had got out of their common record.
 #[test]
 fn a_copy_is_recognised_after_a_long_absence() {
