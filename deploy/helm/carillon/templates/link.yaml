@@ -2,8 +2,8 @@
 {{- if and (not .Values.secret.link) (include "carillon.linkSecret" .) }}
 {{- $data := get (lookup "v1" "Secret" .Release.Namespace $name | default dict) "data" }}
 {{- if not $data }}
-{{- /* Sidecars compare the certificate itself, so its name and its dates do not count. */}}
-{{- $new := genSelfSignedCert "carillon" nil nil 36500 }}
+{{- /* Sidecars compare the certificate itself, so its name and its dates do not count. A key of RSA would make handshakes slower. */}}
+{{- $new := genSelfSignedCertWithKey "carillon" nil nil 36500 (genPrivateKey "ecdsa") }}
 {{- $data = dict "tls.crt" (b64enc $new.Cert) "tls.key" (b64enc $new.Key) }}
 {{- end }}
 apiVersion: v1

@@ -79,13 +79,14 @@ impl Tls {
     /// With a new key, which nobody can check. It only encrypts.
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but builds everywhere")]
     pub(crate) fn self_signed() -> io::Result<Self> {
-        let own = rcgen::generate_simple_self_signed(["carillon".to_owned()]).map_err(io::Error::other)?;
-        let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        // rcgen's default, P-384, needs milliseconds for each handshake.
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).map_err(io::Error::other)?;
+        let own = rcgen::CertificateParams::new(["carillon".to_owned()])
+            .and_then(|params| params.self_signed(&pair));
+        let (own, key) = (own.map_err(io::Error::other)?, PrivatePkcs8KeyDer::from(pair.serialize_der()));
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .and_then(|builder| {
-                builder.with_no_client_auth().with_single_cert(vec![own.cert.into()], key.into())
-            });
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(vec![own.into()], key.into()));
         Ok(Self { files: None, config: RwLock::new(Arc::new(config.map_err(io::Error::other)?)) })
     }
 
