@@ -34,6 +34,7 @@ labelled! {
         LongArgument "long_argument" "A sidecar has refused its command for an argument above `--payload-bytes-max`."
         BridgeLost "bridge_lost" "It was disconnected, because a bridge may have lost messages for it."
         Lonely "lonely_sidecar" "A sidecar reaches only one of its addresses."
+        Away "sidecar_away" "A sidecar uses another node than the home."
         WrongTo "sidecar_to" "A sidecar has a mistake in `--to`."
         NoRedis "sidecar_redis" "A sidecar cannot use the Redis of `--keys-at`."
         RedisDenied "redis_denied" "That Redis rejects its login, its database or its subscription."
@@ -79,7 +80,9 @@ impl Incident {
         match self {
             // A shard looks once a second.
             Self::Blocked => Duration::from_millis(1800),
-            Self::Stalled | Self::Lonely | Self::WrongTo | Self::NoRedis | Self::Replaced => REPORT_LIFETIME,
+            Self::Stalled | Self::Lonely | Self::Away | Self::WrongTo | Self::NoRedis | Self::Replaced => {
+                REPORT_LIFETIME
+            }
             _ => Duration::from_secs(60),
         }
     }

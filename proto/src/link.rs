@@ -1,6 +1,13 @@
 //! The frames of the link between a sidecar and a node. Each client of the sidecar has a *lane* in it, which carries the bytes of a
 //! connection. `client/sidecar/LINK.md` describes the protocol.
 
+use std::time::Duration;
+
+use crate::position::{Origin, Stamp};
+
+/// A node sends its [`NodeState`] this often, as a sign of life.
+pub const BEAT: Duration = Duration::from_millis(100);
+
 /// Limit for the content of a frame. Longer data is split, so that other lanes can come in between.
 pub const CONTENT_BYTES_MAX: usize = 32 * 1024;
 
@@ -48,11 +55,16 @@ pub enum Kind {
     State,
     /// From a node, without a lane: it reads nothing for some microseconds, because it is busy and no client waits.
     Rest,
+    /// From a node, without a lane: a peer lacks its messages up to a [stamp](write_stamp), although they have their replies. Without content,
+    /// that is over.
+    Lacked,
+    /// From the sidecar, without a lane: such a stamp of its previous node. The lanes publish nothing until all nodes have that message.
+    After,
 }
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::Open,
         Self::Data,
         Self::Payload,
@@ -63,6 +75,8 @@ impl Kind {
         Self::Refuse,
         Self::State,
         Self::Rest,
+        Self::Lacked,
+        Self::After,
     ];
 }
 
@@ -133,6 +147,18 @@ impl<'a> Frame<'a> {
         };
         numbers.map(|numbers| numbers.map(u32::from_le_bytes)).ok_or(LinkError::Unexpected(self.kind))
     }
+
+    /// The content, which must be a stamp or nothing.
+    pub fn stamp(&self) -> Result<Option<Stamp>, LinkError> {
+        match self.content.as_chunks() {
+            ([], []) => Ok(None),
+            (&[node, incarnation, number], []) => {
+                let [node, incarnation, number] = [node, incarnation, number].map(u64::from_le_bytes);
+                Ok(Some(Stamp { origin: Origin { node, incarnation }, number }))
+            }
+            _ => Err(LinkError::Unexpected(self.kind)),
+        }
+    }
 }
 
 /// Appends a frame. It becomes several if it has more than [`LANES_MAX`] lanes.
@@ -158,7 +184,41 @@ pub fn write_numbers<const N: usize>(out: &mut Vec<u8>, kind: Kind, lane: LaneId
     write(out, kind, &[lane], numbers.map(u32::to_le_bytes).as_flattened());
 }
 
-/// What a node says first, once a second, and before it answers a new lane if that has changed.
+/// Appends a frame without a lane, whose content is a stamp or nothing.
+pub fn write_stamp(out: &mut Vec<u8>, kind: Kind, stamp: Option<Stamp>) {
+    let numbers =
+        stamp.map(|Stamp { origin, number }| [origin.node, origin.incarnation, number].map(u64::to_le_bytes));
+    write(out, kind, &[], numbers.as_slice().as_flattened().as_flattened());
+}
+
+/// The place of a node in its cluster, by which sidecars find their *home*: the node at which they all meet.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Standing {
+    /// The node's id.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The term of the last leader that it has known. That leader is the home.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The id of that leader. Of two leaders in one term, the later one has the higher id.
+    #[prost(uint64, tag = "3")]
+    pub leader: u64,
+    /// 0 for the home, 1 for its successor, and so on.
+    #[prost(uint32, tag = "4")]
+    pub rank: u32,
+    /// The number of other nodes in its view.
+    #[prost(uint32, tag = "5")]
+    pub peers: u32,
+    /// Clients should not leave without need. A peer is out of reach or lacks messages, and their publishers would wait for it at the next
+    /// node; or the history is off, and their subscribers would miss messages.
+    #[prost(bool, tag = "6")]
+    pub keeps_clients: bool,
+    /// Only at the home: for how long the signs of life of a majority are overdue.
+    #[prost(uint32, tag = "7")]
+    pub overdue_ms: u32,
+}
+
+/// What a node says first, at each [`BEAT`], and before it answers a new lane if that has changed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NodeState {
     /// The id of its cluster.
@@ -176,6 +236,9 @@ pub struct NodeState {
     /// In a sign of life: the bytes that the node has read from the link, if it waits for more.
     #[prost(uint64, optional, tag = "5")]
     pub received_bytes: Option<u64>,
+    /// Its place in the cluster.
+    #[prost(message, required, tag = "6")]
+    pub standing: Standing,
 }
 
 impl NodeState {

@@ -13,7 +13,7 @@ mod shell;
 pub use self::{
     core::{
         Condition, Core, CoreSettings, Ended, Facts, Input, LeaseTimes, LogChange, LogPositions, Output,
-        PendingQuestion, PendingWrite, is_removed,
+        PendingQuestion, PendingWrite, TimedStanding, is_removed,
     },
     identity::{Identity, endpoint_keys, joined_name},
     own_addr::own_addr,

@@ -12,7 +12,10 @@ use bytes::Bytes;
 use carillon_cluster::{ClusterNode, Counted, number_of};
 use carillon_hub::SubscriptionKind;
 use carillon_mesh::quic::{Link, PeerError, Violation};
-use carillon_proto::peer::{Names, NamesPart, QueryRequest, query_request, reply, request};
+use carillon_proto::{
+    link::Standing,
+    peer::{Names, NamesPart, QueryRequest, query_request, reply, request},
+};
 use carillon_server::{Census, FutureAnswer, too_long};
 use carillon_system::lock::lock;
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
@@ -154,6 +157,10 @@ impl Census for ClusterCensus {
             }
             counts
         })
+    }
+
+    fn standing(&self) -> Standing {
+        lock(&self.cluster).as_deref().map_or_default(ClusterNode::standing)
     }
 
     fn gone(&self) -> FutureAnswer<Vec<u64>> {

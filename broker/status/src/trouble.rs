@@ -85,6 +85,8 @@ pub enum Trouble {
     NoNode { errors: Vec<String>, delays_start: bool },
     /// Only one address answers a sidecar. Unless that lasts, it can be a rolling update.
     OneNode { node: String, errors: Vec<String>, has_lasted: bool },
+    /// A sidecar has used another node than the home for long.
+    AwayFromHome { node: String, seconds: u64 },
     /// Some addresses of `--to` lead to a server that a sidecar cannot use.
     WrongAddresses { errors: Vec<String> },
     /// Something is wrong with the Redis of `--keys-at`.
@@ -291,6 +293,11 @@ impl Trouble {
                 words("lonely_sidecar", if *has_lasted { Warning } else { Note }, format!(
                     "only one address of --to answers, {node}, so clients cannot move: {}", errors.join("; ")))
                     .advice("start the other nodes, or correct their addresses"),
+            Self::AwayFromHome { node, seconds } =>
+                words("sidecar_away", Warning, format!(
+                    "for {seconds} s, the sidecar has used a node at {node} that is not the home, so its clients may see events in another order than others"))
+                    .advice("let --to lead to all nodes, without session affinity; 'carillon status' at a node shows whether the leader is full or unstable")
+                    .see("docs/CONNECTING.md#the-home"),
             Self::WrongAddresses { errors } =>
                 words("sidecar_to", Warning, format!("some addresses of --to are of no use: {}", errors.join("; ")))
                     .see("docs/CONNECTING.md#mistakes-and-outages"),
@@ -345,6 +352,8 @@ fn of_incident(incident: Incident) -> (&'static str, &'static str, Option<&'stat
             "keep a bridge running until all servers have moved; its log has the cause", Some("docs/RUNBOOKS.md#events-were-lost")),
         Incident::Lonely => ("sidecars reach only one address of --to, so their clients cannot move",
             "correct the other addresses; 'carillon status' at the sidecar has their errors", None),
+        Incident::Away => ("sidecars use another node than the home, so their clients may see events in another order than others",
+            "let --to lead to all nodes, without session affinity", Some("docs/CONNECTING.md#the-home")),
         Incident::WrongTo => ("sidecars have a mistake in --to, such as nodes of two clusters",
             "'carillon status' at the sidecar names it", Some("docs/CONNECTING.md#mistakes-and-outages")),
         Incident::NoRedis => ("sidecars cannot use the Redis of --keys-at",

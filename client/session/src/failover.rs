@@ -20,7 +20,7 @@ const REJECTIONS_MAX: u32 = 3;
 enum State<L> {
     /// The client has no node. The next one that answers leads to `At`.
     Searching,
-    /// The client has a node. The end of that connection leads to `Searching`. If the node is silent or drains, the answer of another one leads to
+    /// The client has a node. The end of that connection leads to `Searching`. If the node is silent, drains or is not the home, the answer of another one leads to
     /// `HandingOver`.
     At(Stay<L>),
     /// The client reads the last replies of its node, and sends nothing. The end of that connection, or silence, leads to `At` the next node.
@@ -127,7 +127,7 @@ impl<L: NodeLink> Failover<L> {
     fn search(&mut self, is_silent: bool, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>) {
         let present = match &self.state {
             State::Searching => None,
-            State::At(stay) if is_silent || stay.is_leaving => Some(&stay.link),
+            State::At(stay) if is_silent || stay.should_end(turn) => Some(&stay.link),
             State::At(stay) => {
                 if self.failures > 0 && stay.has_lasted() {
                     self.failures = 0;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A node reports once a second. Two reports that arrive within this time were delayed, and prove nothing.
+/// Two reports that arrive within this time prove nothing: they were delayed, or the bytes are on their way.
 const REPORTS_APART: Duration = Duration::from_millis(500);
 
 /// What the reports of a node say about the bytes that were sent to it.

@@ -14,6 +14,7 @@ mod dialogue;
 mod failover;
 mod gaps;
 mod generation;
+mod home;
 mod identity;
 mod intake;
 mod network;
@@ -36,6 +37,7 @@ pub use crate::{
     command::{Command, Kind, Replies, encode},
     dialogue::Dialogue,
     failover::Failover,
+    home::{Homing, Placement, Search, Serial, Sight, Signs},
     identity::{Identity, Setup},
     intake::Intake,
     network::{Greeted, NodeLink, NodeNetwork, Notice, Pulse},

@@ -61,6 +61,11 @@ pub trait NodeLink: Display {
         None
     }
 
+    /// Whether the other clients of its process are at a better node. The client follows them when that cannot harm it.
+    fn is_deserted(&self) -> bool {
+        false
+    }
+
     /// The parts of a long payload, with its line end, if the input ends with the head of its message. Other clients share them.
     fn take_payload(&mut self) -> Option<Vec<Bytes>> {
         None

@@ -26,6 +26,7 @@ labelled! {
         Drained "drained" "the node stops"
         Lost "lost" "the connection to the node has ended"
         Silent "silent" "the node is silent or receives nothing, and another one answers"
+        Home "home" "another node is the home, where all sidecars meet"
         Gap "gap" "the node lacks messages that the client has missed"
     }
 }

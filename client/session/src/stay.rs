@@ -45,7 +45,7 @@ enum Stage {
 pub(crate) struct Stay<L> {
     pub(crate) link: L,
     /// The node has announced that it drains.
-    pub(crate) is_leaving: bool,
+    is_leaving: bool,
     stage: Stage,
     scanner: FrameScanner,
     opened: Instant,
@@ -74,6 +74,14 @@ impl<L: NodeLink> Stay<L> {
         let shared = self.link.pulse().filter(|_| !turn.is_client_slow());
         let Pulse { heard, intake } = shared.unwrap_or(Pulse { heard: self.heard, intake: self.intake });
         turn.is_due(heard.max(self.heard) + SILENCE) || matches!(intake, Intake::Stuck(_))
+    }
+
+    /// Whether the client should move although its node works. A backlog is safer at this node than in the history.
+    pub(crate) fn should_end<Io>(&self, turn: &Turn<'_, Io>) -> bool {
+        let is_free = self.is_restored() && self.link.is_drained() && !turn.is_client_slow();
+        let dialogue = &turn.session.dialogue;
+        self.is_leaving
+            || is_free && dialogue.can_move() && !dialogue.is_watching() && self.link.is_deserted()
     }
 
     pub(crate) fn is_restored(&self) -> bool {

@@ -18,7 +18,8 @@ impl Sidecar {
     pub fn health(&self) -> Health {
         let of_nodes =
             of_nodes(self.survey.finding(&self.nodes), self.nodes.silence(), self.started.elapsed());
-        let of_nodes = of_nodes.or_else(|| self.survey.of_addresses());
+        let of_nodes =
+            of_nodes.or_else(|| self.survey.of_addresses()).or_else(|| self.nodes.trouble_of_home());
         let condition = self.redis.as_ref().map(|redis| (redis, redis.condition()));
         let redis = condition.as_ref().and_then(|(_, condition)| match condition {
             Condition::Answers(endpoint) => Some(endpoint.to_string()),

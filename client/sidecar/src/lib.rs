@@ -197,6 +197,7 @@ impl Sidecar {
             never = self.reports.repeat(self) => never,
             never = silent_pods::watch(&self.clients) => never,
             never = self.nodes.watch(&self.survey) => never,
+            never = self.nodes.keep_home() => never,
         }
     }
 
@@ -215,6 +216,11 @@ impl Sidecar {
     /// The sidecar's counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
+    }
+
+    /// Whether it uses the node at which all sidecars meet.
+    pub fn is_at_home(&self) -> bool {
+        self.nodes.is_home()
     }
 
     /// The number of clients.

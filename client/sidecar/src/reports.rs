@@ -117,6 +117,7 @@ fn faults(sidecar: &Sidecar) -> impl Iterator<Item = Incident> {
         |trouble| match trouble {
             Trouble::WrongTo { .. } => Some(Incident::WrongTo),
             Trouble::OneNode { .. } => Some(Incident::Lonely),
+            Trouble::AwayFromHome { .. } => Some(Incident::Away),
             Trouble::Redis(RedisTrouble::Unnamed { .. }) => None,
             Trouble::Redis(_) => Some(Incident::NoRedis),
             _ => None,

@@ -19,6 +19,7 @@ mod full_store;
 mod full_volumes;
 mod gathering;
 mod growth;
+mod home;
 mod hosts;
 mod joint_configurations;
 mod key_limits;

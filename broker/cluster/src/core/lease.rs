@@ -196,15 +196,23 @@ impl LeaderLeases {
     /// A time at which a majority of the voters certainly followed this leader. It must be a majority of each
     /// configuration, because each may have been able to elect another leader.
     fn authority(&self, voters: &Voters, now: Nanos) -> Option<Nanos> {
-        let echo = |voter: u64| {
+        Some(self.of_majority(voters, now, |member| member.echo)).filter(|echo| *echo >= self.started)
+    }
+
+    /// The time since which a majority of the voters has asked for a lease, or the start of the term.
+    pub(super) fn heard_by_majority(&self, voters: &Voters, now: Nanos) -> Nanos {
+        self.of_majority(voters, now, |member| member.heard).max(self.started)
+    }
+
+    fn of_majority(&self, voters: &Voters, now: Nanos, time: impl Fn(&Member) -> Nanos) -> Nanos {
+        voters.reached(|voter| {
             if voter == self.node {
                 return now;
             }
             // The vote is the same for every incarnation.
             let of_voter = self.members.range((voter, 0)..=(voter, u64::MAX));
-            of_voter.map(|(_, member)| member.echo).max().unwrap_or_default()
-        };
-        Some(voters.reached(echo)).filter(|echo| *echo >= self.started)
+            of_voter.map(|(_, member)| time(member)).max().unwrap_or_default()
+        })
     }
 
     /// Grants the member no more leases.

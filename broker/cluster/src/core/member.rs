@@ -11,7 +11,7 @@ use carillon_raft::lost_entries;
 
 use super::{
     Admission, Authority, ChangeTimes, Context, CoreSettings, Event, Facts, Input, Leader, LeaderTerm,
-    Output, PendingQuestion, PendingWrite, Question, SlowLeader, Views, answers,
+    Output, PendingQuestion, PendingWrite, Question, SlowLeader, TimedStanding, Views, answers,
     departure::Departure,
     forwarding::Forwarding,
     lifecycle::{Action, LeaseQuestion, Lifecycle},
@@ -42,6 +42,7 @@ pub struct Core {
     authority: Authority,
     departure: Departure,
     forwarding: Forwarding,
+    standing: TimedStanding,
 }
 
 impl Core {
@@ -62,6 +63,7 @@ impl Core {
             authority: Authority::default(),
             departure: Departure::default(),
             forwarding: Forwarding::default(),
+            standing: TimedStanding::default(),
         }
     }
 
@@ -99,6 +101,7 @@ impl Core {
         }
         self.departure.proceed(cx);
         self.forwarding.proceed(cx);
+        self.standing.follow(&settings, self.views.current(), self.leader.as_ref(), facts);
     }
 
     fn take<A>(&mut self, input: Input<A>, cx: &mut Context<'_, A>) {
@@ -321,6 +324,11 @@ impl Core {
     /// How long clients may read at this node without a question. It must take effect before the outputs of the same input.
     pub fn read_authority(&self, facts: &Facts<'_>) -> Option<ReadAuthority> {
         self.authority.get(facts)
+    }
+
+    /// What the node tells sidecars about its place in the cluster.
+    pub fn standing(&self) -> TimedStanding {
+        self.standing
     }
 
     /// The current incarnation; 0 for none.

@@ -25,6 +25,7 @@ mod member;
 mod questions;
 mod reports;
 mod slow_leader;
+mod standing;
 #[cfg(test)]
 mod tests;
 mod views;
@@ -53,6 +54,7 @@ pub use self::{
     lease::LeaseTimes,
     lifecycle::{Condition, Ended},
     member::Core,
+    standing::TimedStanding,
 };
 
 /// What stays the same while a member runs.

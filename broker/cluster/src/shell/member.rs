@@ -60,6 +60,7 @@ impl ClusterNode {
                 let mut core = lock(&membership.core);
                 core.handle(facts, input, &mut || rand::random_range(1..u64::MAX), &mut outputs);
                 facts.keys.set_authority(core.read_authority(facts));
+                *lock(&self.standing) = core.standing();
                 (facts.now, core.next_wake(facts), core.wants_keys())
             });
             let execute = |output| self.execute(&membership.raft, output, &results);

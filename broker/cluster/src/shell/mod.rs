@@ -40,11 +40,12 @@ use carillon_mesh::{
     Holdings, Lag, Links, PlaneCommand, PlaneInlet, PlaneProgress, View,
     quic::{Link, PeerEndpoint, PeerError},
 };
-use carillon_proto::peer::{
-    Hello, Refusal, VERSION, VERSION_OLDEST, VERSION_WITH_FIFTH_RULES, Welcome, reply, request,
+use carillon_proto::{
+    link::Standing,
+    peer::{Hello, Refusal, VERSION, VERSION_OLDEST, VERSION_WITH_FIFTH_RULES, Welcome, reply, request},
 };
 use carillon_raft::{ClusterState, Member, RaftNode, Role};
-use carillon_system::{Tasks, lock::lock};
+use carillon_system::{Tasks, clock, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
 pub use self::{
@@ -61,7 +62,7 @@ use self::{
     connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
     member::Asker, successor::Successor,
 };
-use crate::{Condition, Core, Identity, Input, LeaseTimes, census::Census, discovery};
+use crate::{Condition, Core, Identity, Input, LeaseTimes, TimedStanding, census::Census, discovery};
 pub use counts::Counted;
 
 /// Settings of a node's membership.
@@ -125,6 +126,8 @@ pub struct ClusterNode {
     holdings: watch::Receiver<Arc<Holdings>>,
     /// The view of the data plane. With a slow disk it is ahead of that in the replicated state.
     view: Mutex<View>,
+    /// A copy of the core's, whose thread must not be able to block a shard.
+    standing: Mutex<TimedStanding>,
     /// The lag of each peer.
     pub lags: watch::Receiver<BTreeMap<u64, Lag>>,
     /// Set once the node belongs to a cluster.
@@ -199,6 +202,7 @@ impl ClusterNode {
             progress: inlet.progress.clone(),
             holdings: inlet.holdings.clone(),
             view: Mutex::default(),
+            standing: Mutex::default(),
             lags: inlet.lags.clone(),
             membership: OnceLock::new(),
             own_data: OnceLock::new(),
@@ -269,6 +273,11 @@ impl ClusterNode {
     /// The nodes with which this one exchanges messages.
     pub fn view(&self) -> View {
         lock(&self.view).clone()
+    }
+
+    /// What the node tells sidecars about its place in the cluster.
+    pub fn standing(&self) -> Standing {
+        lock(&self.standing).at(clock::now_ns())
     }
 
     /// Links to the other nodes of the view.

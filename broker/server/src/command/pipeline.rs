@@ -1,7 +1,5 @@
 //! Which requests start while earlier ones of their connection are in flight, and so share an entry of the log and a sync.
 
-use std::sync::atomic::Ordering;
-
 use bytes::Bytes;
 use carillon_keys::{Rules, View};
 use carillon_proto::command::{Categories, CommandId as Id, CommandSpec};
@@ -19,7 +17,7 @@ const SCRIPT_RESULT_BYTES: usize = 32 * 1024;
 pub(crate) fn must_wait(call: &Call<'_>) -> bool {
     let Call { shard, connection, spec, .. } = *call;
     if spec.publishes() {
-        return shard.node.plane_is_full.load(Ordering::Relaxed) || connection.has_many_in_flight();
+        return connection.waits_for_peers(shard) || connection.has_many_in_flight();
     }
     connection.requests_in_flight() > 0 && (connection.has_many_in_flight() || !can_join(call))
 }

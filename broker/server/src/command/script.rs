@@ -1,6 +1,6 @@
 //! Runs scripts. Each publish of a script is a publish of its client.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_keys::{KeyError, NOSCRIPT, Proposal, database};
@@ -195,8 +195,10 @@ pub(crate) async fn wait_before_messages_in_log(reader: &Reader<'_>) {
 
 /// Waits until the connection may publish again: too many messages may be in flight, or other nodes behind.
 async fn wait_until_next_may_go(reader: &Reader<'_>) {
-    let is_plane_full = || reader.shard.node.plane_is_full.load(Ordering::Relaxed);
-    while !reader.connection.is_closing() && (reader.connection.has_many_in_flight() || is_plane_full()) {
+    let connection = reader.connection;
+    while !connection.is_closing()
+        && (connection.has_many_in_flight() || connection.waits_for_peers(reader.shard))
+    {
         reader.wait_for_room().await;
     }
 }

@@ -11,7 +11,7 @@ use super::{
     Connection,
     in_flight::{Kind, Pending, PendingResult},
 };
-use crate::{Shard, observe::trail::Fact, shard::memory_account::AccountedBytes};
+use crate::{Shard, link::Lane, observe::trail::Fact, shard::memory_account::AccountedBytes};
 
 /// In the order of their numbers. The limits for requests in flight include them.
 pub(super) type HeldPublishes = VecDeque<HeldPublish>;
@@ -66,15 +66,19 @@ impl Connection {
         }
     }
 
+    /// Whether the connection may publish nothing until other nodes have caught up. Its task is woken then.
+    pub(crate) fn waits_for_peers(&self, shard: &Shard) -> bool {
+        shard.node.plane_is_full.load(Ordering::Relaxed)
+            || self.stream.lane().is_some_and(Lane::holds_publishers)
+    }
+
     /// Starts those whose earlier requests are applied. The connection's task is woken when more can follow.
     pub(super) fn start_held_publishes(&self, shard: &Shard) {
         if !shard.serves(self) {
             self.drop_held_publishes();
         }
         let is_due = |held: &HeldPublish| !self.in_flight.borrow().waits_for_log_before(held.number);
-        while self.held.borrow().front().is_some_and(is_due)
-            && !shard.node.plane_is_full.load(Ordering::Relaxed)
-        {
+        while self.held.borrow().front().is_some_and(is_due) && !self.waits_for_peers(shard) {
             if shard.turn.get().is_over() {
                 shard.schedule_flush();
                 return self.wake();

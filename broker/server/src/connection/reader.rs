@@ -3,7 +3,6 @@
 use std::{
     io,
     rc::Rc,
-    sync::atomic::Ordering,
     task::Poll,
     time::{Duration, Instant},
 };
@@ -294,9 +293,7 @@ impl<'a> Reader<'a> {
     fn is_admission_blocked(&self) -> bool {
         match &self.admission {
             None => false,
-            Some(admission) if admission.is_for_publish => {
-                self.shard.node.plane_is_full.load(Ordering::Relaxed)
-            }
+            Some(admission) if admission.is_for_publish => self.connection.waits_for_peers(self.shard),
             Some(_) => self.connection.changes.get() > 0,
         }
     }

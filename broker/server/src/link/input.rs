@@ -4,7 +4,7 @@ use std::{io, rc::Rc, task::Context};
 
 use carillon_proto::link::{Frame, Kind, LaneId, LinkError, write, write_numbers};
 
-use super::{Lane, Link, lane::Backlog};
+use super::{Lane, Link, lane::Backlog, links::state_of};
 use crate::{
     CloseReason, Shard,
     transport::{Caller, Ends, Stream},
@@ -35,7 +35,7 @@ impl Link {
                 read => self.received_bytes.update(|before| before + read.unwrap_or(0) as u64),
             }
             if self.told.borrow().is_none() {
-                self.tell_state(shard, true);
+                self.tell_state(&state_of(shard), true);
             }
             let rest = self.take_frames(shard, &buffer).map_err(|error| {
                 tracing::info!(addr = self.ends.peer, %error, "closing a link");
@@ -54,6 +54,10 @@ impl Link {
         mut input: &'a [u8],
     ) -> Result<&'a [u8], LinkError> {
         while let Some(frame) = Frame::take(&mut input)? {
+            if frame.kind == Kind::After {
+                self.publish_after(shard, frame.stamp()?)?;
+                continue;
+            }
             let id = frame.lane()?;
             // A lane is found only in its own link. One that the node has closed may still get frames.
             let connection = self.lanes.borrow().get(&id).and_then(std::rc::Weak::upgrade);
@@ -82,7 +86,7 @@ impl Link {
     }
 
     fn open(self: &Rc<Self>, shard: &Rc<Shard>, id: LaneId, [pod, credit]: [u32; 2]) {
-        self.tell_state(shard, false);
+        self.tell_state(&state_of(shard), false);
         let ip = self.addrs.map(|(_, sidecar)| sidecar.ip());
         let Ok(address_slot) = shard.node.take_place(&self.ends.peer, ip) else {
             return self.send(|out| write(out, Kind::Refuse, &[id], b""));

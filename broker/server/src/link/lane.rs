@@ -78,6 +78,11 @@ impl Lane {
         self.link.addrs
     }
 
+    /// Whether its messages would overtake earlier ones of its sidecar.
+    pub(crate) fn holds_publishers(&self) -> bool {
+        self.link.order.holds_publishers()
+    }
+
     /// Input that the connection has not read.
     pub(crate) fn held_bytes(&self) -> usize {
         self.held.get()

@@ -1,6 +1,14 @@
 //! The links of a shard.
 
-use std::{cell::RefCell, rc::Rc, sync::atomic::Ordering::Relaxed, time::Duration, time::Instant};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
+
+use carillon_proto::link::{BEAT, NodeState};
+use carillon_system::{chores, lock::lock};
 
 use super::Link;
 use crate::{CloseReason, Shard};
@@ -10,6 +18,8 @@ pub(crate) struct Links {
     all: RefCell<Vec<Rc<Link>>>,
     /// Those with new output in this turn.
     pub(super) due: RefCell<Vec<Rc<Link>>>,
+    /// The task for the signs of life runs.
+    is_beating: Cell<bool>,
 }
 
 /// A link among those of its shard. Dropping it ends the lanes, however the link's task ends.
@@ -22,6 +32,9 @@ impl Links {
     pub(super) fn add(shard: &Rc<Shard>, link: Rc<Link>) -> Member {
         shard.links.all.borrow_mut().push(Rc::clone(&link));
         shard.node.links.fetch_add(1, Relaxed);
+        if !shard.links.is_beating.replace(true) {
+            shard.node.tasks.spawn_local("signs of life", beat(Rc::clone(shard)));
+        }
         Member { shard: Rc::clone(shard), link }
     }
 
@@ -53,6 +66,36 @@ impl Links {
             .into_iter()
             .find(|link| has_passwords && link.held.get() > 0 && !link.has_login(shard));
         link.inspect(|link| link.close(CloseReason::MemoryBudget)).is_some()
+    }
+}
+
+/// Sends the signs of life, until the shard has no link.
+async fn beat(shard: Rc<Shard>) {
+    let mut beats = chores::every(BEAT);
+    while !shard.links.all.borrow().is_empty() {
+        beats.tick().await;
+        let state = state_of(&shard);
+        for link in shard.links.all() {
+            // Behind blocked output, it would only be outdated.
+            let is_blocked = link.output.borrow().is_blocked();
+            link.tell_state(&state, !is_blocked);
+        }
+    }
+    shard.links.is_beating.set(false);
+}
+
+/// What the node says about itself.
+pub(super) fn state_of(shard: &Shard) -> NodeState {
+    let node = &shard.node;
+    let mut standing = node.census.get().map_or_default(|census| census.standing());
+    standing.keeps_clients |= node.lacked.get().is_some() || lock(&node.resumable).time_max.is_zero();
+    NodeState {
+        cluster: lock(&node.cluster_id).clone(),
+        period: node.keys.period(),
+        needs_login: !shard.users.borrow().default_user().is_open(),
+        is_leaving: shard.is_draining.get(),
+        received_bytes: None,
+        standing,
     }
 }
 

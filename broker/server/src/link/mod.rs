@@ -6,6 +6,7 @@
 mod input;
 mod lane;
 mod links;
+mod order;
 mod output;
 
 use std::{
@@ -21,10 +22,9 @@ use std::{
 
 use ahash::HashMap;
 use carillon_proto::link::{LaneId, NodeState};
-use carillon_system::lock::lock;
 
-use self::output::Output;
 pub(crate) use self::{lane::Lane, links::Links};
+use self::{order::Order, output::Output};
 use crate::{
     CloseReason, Shard, access,
     command::dispatch::{Call, Flow},
@@ -51,6 +51,7 @@ pub(crate) struct Link {
     unfinished: RefCell<Vec<u8>>,
     received_bytes: Cell<u64>,
     output: RefCell<Output>,
+    order: Order,
     /// The last state that the sidecar has got; none during the handshake.
     told: RefCell<Option<NodeState>>,
     /// When it last had a client that is logged in, to the second.
@@ -89,6 +90,7 @@ pub(crate) fn begin(call: &Call<'_>) -> Flow {
         unfinished: RefCell::default(),
         received_bytes: Cell::new(0),
         output: RefCell::default(),
+        order: Order::default(),
         told: RefCell::default(),
         used: Cell::new(Instant::now()),
         end: Cell::new(None),
@@ -173,21 +175,15 @@ impl Link {
     }
 
     /// Sends the node's state, unless the sidecar knows it and needs no sign of life.
-    fn tell_state(self: &Rc<Self>, shard: &Shard, is_sign_of_life: bool) {
-        if self.stream.is_handshaking() {
+    fn tell_state(self: &Rc<Self>, state: &NodeState, is_sign_of_life: bool) {
+        let is_new = self.told.borrow().as_ref() != Some(state);
+        if self.stream.is_handshaking() || !(is_new || is_sign_of_life) {
             return;
         }
-        let state = NodeState {
-            cluster: lock(&shard.node.cluster_id).clone(),
-            period: shard.node.keys.period(),
-            needs_login: !shard.users.borrow().default_user().is_open(),
-            is_leaving: shard.is_draining.get(),
-            received_bytes: None,
-        };
-        if is_sign_of_life || self.told.borrow().as_ref() != Some(&state) {
-            let received_bytes = is_sign_of_life.then(|| self.received_bytes.get());
-            self.send(|out| NodeState { received_bytes, ..state.clone() }.write(out));
-            self.told.replace(Some(state));
+        let received_bytes = is_sign_of_life.then(|| self.received_bytes.get());
+        self.send(|out| NodeState { received_bytes, ..state.clone() }.write(out));
+        if is_new {
+            self.told.replace(Some(state.clone()));
         }
     }
 
@@ -207,8 +203,6 @@ impl Link {
         }
         self.output.borrow_mut().shrink();
         self.lanes.borrow_mut().shrink_to_fit();
-        // Behind blocked output, it would only be outdated.
-        let is_blocked = self.output.borrow().is_blocked();
-        self.tell_state(shard, !is_blocked);
+        self.tell_state(&links::state_of(shard), false);
     }
 }

@@ -164,6 +164,7 @@ impl Link {
         waiting.retain(|one| lane(one).takes_output(one));
         let mut hub = shard.hub.borrow_mut();
         let mut served = 0;
+        self.order.tell_lacked(shard, frames);
         hub.write_round(waiting.iter().map(|connection| connection.seat), frames);
         waiting.retain(|connection| {
             let sent = hub.sent_in_round(connection.seat);

@@ -4,6 +4,7 @@ use std::{future::Future, pin::Pin};
 
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
+use carillon_proto::link::Standing;
 
 /// An answer that needs other nodes.
 pub type FutureAnswer<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -12,6 +13,9 @@ pub type FutureAnswer<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub trait Census: std::fmt::Debug + Send + Sync {
     /// The number of subscribers of each of these different names, on all nodes with this one.
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>>;
+
+    /// The place of this node in the cluster. It needs no question.
+    fn standing(&self) -> Standing;
 
     /// The nodes of the view whose process or lease has ended.
     fn gone(&self) -> FutureAnswer<Vec<u64>>;

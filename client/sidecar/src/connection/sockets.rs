@@ -10,14 +10,14 @@ use std::{
 
 use bytes::Bytes;
 use carillon_client::relay::{Failed, Link};
-use carillon_session::{Buffer, Greeted, NodeNetwork};
+use carillon_session::{Buffer, Greeted, NodeNetwork, Serial};
 use tokio::time::Instant;
 
 use super::router::Router;
 use crate::{
     CloseReason, MoveCause, Sidecar,
     attempt::{Dial, is_full},
-    nodes::{Finding, Serial},
+    nodes::Finding,
     pod::Pod,
     uplink::Lane,
 };
@@ -129,8 +129,13 @@ impl NodeNetwork for Sockets<'_, '_> {
             // All other clients move with this one. Otherwise a slow reader could keep the link, and old commands in it, for minutes.
             node.uplink.give_up();
         }
-        let cause =
-            if cause == MoveCause::Lost && node.uplink.is_given_up() { MoveCause::Silent } else { cause };
+        let cause = match cause {
+            MoveCause::Lost if node.uplink.is_given_up() => MoveCause::Silent,
+            MoveCause::Drained if !node.uplink.node(|node| node.is_leaving) && node.uplink.is_deserted() => {
+                MoveCause::Home
+            }
+            cause => cause,
+        };
         self.search.needs_another = cause == MoveCause::Gap;
         if self.search.needs_another || !node.uplink.is_usable() {
             self.sidecar.nodes.avoid(&node.uplink.endpoint);

@@ -1,5 +1,6 @@
-//! Opens the link to a node, and knows whether one answers.
+//! Opens the links to the nodes, and knows whether one answers.
 
+mod home;
 mod rescues;
 mod resolver;
 mod survey;
@@ -15,22 +16,21 @@ use carillon_client::{
     Address, ConnectError, ConnectionSettings, Endpoint, Tls,
     relay::{Dialer, Failed},
 };
+use carillon_proto::link::BEAT;
+use carillon_session::Serial;
 use carillon_status::{Trouble, log};
 use carillon_system::lock::lock;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use self::{rescues::Rescues, resolver::Resolver, uplinks::Uplinks};
+use self::{home::Away, rescues::Rescues, resolver::Resolver, uplinks::Uplinks};
 use crate::{
     SidecarSettings,
     attempt::{BACKOFF, CONNECT_TIME_MAX, Dial, back_off, is_refusal, within},
     tcp,
-    uplink::{self, Lane, SharedMemory, Uplink},
+    uplink::{self, Lane, Shared, SharedMemory, Uplink},
 };
 
-pub(crate) use self::{
-    survey::{Finding, Survey},
-    uplinks::Serial,
-};
+pub(crate) use self::survey::{Finding, Survey};
 
 /// After this many failures in a row, or a timeout, the sidecar reports that no node answers.
 const FAILURES_MAX: u32 = 6;
@@ -46,8 +46,9 @@ pub(crate) struct Nodes {
     dialer: Dialer,
     resolver: Arc<Resolver>,
     link_tls: Tls,
-    memory: Arc<SharedMemory>,
+    shared: Arc<Shared>,
     uplinks: Mutex<Uplinks>,
+    away: Mutex<Option<Away>>,
     /// Held during an attempt to connect. It has the last failure, and its time.
     attempt: tokio::sync::Mutex<Option<(Instant, Arc<Failed>)>>,
     rescues: Rescues,
@@ -69,7 +70,8 @@ impl Nodes {
             ),
             resolver,
             link_tls: settings.link_tls.clone(),
-            memory,
+            shared: Arc::new(Shared::new(memory)),
+            away: Mutex::default(),
             uplinks: Mutex::default(),
             attempt: tokio::sync::Mutex::default(),
             rescues: Rescues::default(),
@@ -107,7 +109,16 @@ impl Nodes {
             return Err(Arc::clone(failed));
         }
         let open = |Address { endpoint, .. }| Arc::clone(self).connect(endpoint);
-        match Box::pin(self.dialer.connect_with(open)).await {
+        let mut connecting = Box::pin(self.dialer.connect_with(open));
+        let connected = loop {
+            // A stalled node may speak again meanwhile.
+            match (timeout(BEAT, &mut connecting).await, usable()) {
+                (Ok(connected), _) => break connected,
+                (Err(_), Some(found)) => return Ok(found),
+                (Err(_), None) => {}
+            }
+        };
+        match connected {
             Ok(uplink) => {
                 // A rescued cluster may have answered meanwhile.
                 if self.admit(&uplink.node(|node| node.cluster.clone())).is_err() {
@@ -122,7 +133,7 @@ impl Nodes {
     /// Boxed, because an `async fn` is compiled in the crate that awaits it. That one is not optimised, and neither would the link's TLS be.
     fn connect(self: Arc<Self>, endpoint: Endpoint) -> Dial<Arc<Uplink>> {
         Box::pin(async move {
-            let connecting = uplink::connect(&*self.resolver, endpoint.clone(), &self.link_tls, &self.memory);
+            let connecting = uplink::connect(&*self.resolver, endpoint.clone(), &self.link_tls, &self.shared);
             let uplink = within(CONNECT_TIME_MAX, &endpoint, connecting).await?;
             let admitted = self.admit(&uplink.node(|node| node.cluster.clone()));
             admitted.map(|()| Arc::new(uplink)).map_err(|reply| ConnectError::Refused { endpoint, reply })

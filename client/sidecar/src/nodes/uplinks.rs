@@ -1,46 +1,65 @@
-//! Chooses the link for a new lane.
-//!
-//! All clients use one link while it works. A second one is made if the node is full, or lacks the messages that a client has missed.
+//! Holds the links of a sidecar, and does with them what [`Homing`] decides.
 
 use std::sync::{Arc, Weak};
 
-use crate::uplink::Uplink;
+use carillon_session::{Homing, Placement, Serial, Sight};
+use tokio::time::Instant;
 
-/// Links are numbered from 1, in the order in which they were made.
-pub(crate) type Serial = u64;
+use crate::uplink::Uplink;
 
 #[derive(Debug, Default)]
 pub(super) struct Uplinks {
-    main: Option<(Serial, Arc<Uplink>)>,
-    /// All links, the newest last. Those beside the main one last only as long as their lanes.
+    homing: Homing,
+    /// The main link, and then the spare one.
+    kept: Vec<(Serial, Arc<Uplink>)>,
+    /// All links, the newest last. Those that are not kept last only as long as their lanes.
     all: Vec<(Serial, Weak<Uplink>)>,
     made: Serial,
 }
 
 impl Uplinks {
-    /// A link that works, and is newer than `after`. A client that asks node after node therefore never returns to an earlier one.
-    pub(super) fn usable(&mut self, after: Serial) -> Option<(Serial, Arc<Uplink>)> {
-        let is_wanted = |after, (serial, link): &(Serial, Arc<Uplink>)| *serial > after && link.is_usable();
-        let newest = |after| {
-            let all = self.all.iter().rev().filter_map(|(serial, link)| Some((*serial, link.upgrade()?)));
-            all.into_iter().find(|found| is_wanted(after, found))
-        };
-        if !self.main.as_ref().is_some_and(|main| is_wanted(0, main)) {
-            // A silent link stays until another one works, because its node may only be stalled.
-            self.main = Some(newest(0)?);
+    /// Looks at the news of all links.
+    pub(super) fn place(&mut self) -> Placement {
+        let open: Vec<_> = self.open().collect();
+        let sights: Vec<Sight> = open.iter().filter_map(|(serial, link)| link.sight(*serial)).collect();
+        let placement = self.homing.place(&sights, Instant::now());
+        for (serial, link) in &open {
+            if placement.hung.contains(serial) {
+                link.give_up();
+            }
+            link.set_left(placement.is_home && placement.main != Some(*serial));
         }
-        self.main.clone().filter(|(serial, _)| *serial > after).or_else(|| newest(after))
+        let find = |wanted| open.iter().find(|(serial, _)| Some(*serial) == wanted).cloned();
+        self.kept = [placement.main, placement.spare].into_iter().filter_map(find).collect();
+        placement
+    }
+
+    fn open(&self) -> impl DoubleEndedIterator<Item = (Serial, Arc<Uplink>)> {
+        self.all.iter().filter_map(|(serial, link)| Some((*serial, link.upgrade()?)))
+    }
+
+    /// The main link, and then the spare one.
+    pub(super) fn kept(&self) -> impl Iterator<Item = &Arc<Uplink>> {
+        self.kept.iter().map(|(_, link)| link)
+    }
+
+    /// A link that works, and is newer than `after`. A client that asks node after node for missed messages therefore never returns to an
+    /// earlier one.
+    pub(super) fn usable(&mut self, after: Serial) -> Option<(Serial, Arc<Uplink>)> {
+        self.place();
+        let mut links = self.kept.first().cloned().into_iter().chain(self.open().rev());
+        links.find(|(serial, link)| *serial > after && link.is_usable())
     }
 
     pub(super) fn add(&mut self, link: &Arc<Uplink>) -> Serial {
         self.made += 1;
         self.all.retain(|(_, link)| link.strong_count() > 0);
         self.all.push((self.made, Arc::downgrade(link)));
-        self.usable(0);
+        self.place();
         self.made
     }
 
     pub(super) fn close_all(&self) {
-        self.all.iter().filter_map(|(_, link)| link.upgrade()).for_each(|link| link.close());
+        self.open().for_each(|(_, link)| link.close());
     }
 }

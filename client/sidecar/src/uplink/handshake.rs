@@ -6,7 +6,7 @@ use carillon_client::{ConnectError, Endpoint, Tls, Transport, relay::Link};
 use carillon_proto::link::{Frame, Kind, LinkError, NodeState};
 use carillon_session::{encode, shown};
 
-use super::{SharedMemory, Uplink};
+use super::{Shared, Uplink};
 use crate::attempt::{ask, open};
 
 const TOO_OLD: &str = "it does not know CARILLON LINK; --to needs nodes of the sidecar's version or newer, so upgrade them first";
@@ -21,7 +21,7 @@ pub(crate) async fn connect(
     network: &dyn Transport,
     endpoint: Endpoint,
     tls: &Tls,
-    memory: &Arc<SharedMemory>,
+    shared: &Arc<Shared>,
 ) -> Result<Uplink, ConnectError> {
     let refused = |reply: &str| ConnectError::Refused { endpoint: endpoint.clone(), reply: reply.to_owned() };
     let ended = |error| ConnectError::Ended { endpoint: endpoint.clone(), error };
@@ -39,7 +39,7 @@ pub(crate) async fn connect(
             .map_err(|error| if Tls::is_untrusted(&error) { refused(UNKNOWN_NODE) } else { ended(error) })?;
     }
     let node = first_state(&mut socket).await.map_err(ended)?;
-    Ok(Uplink::start(socket, endpoint, node, Arc::clone(memory)))
+    Ok(Uplink::start(socket, endpoint, node, Arc::clone(shared)))
 }
 
 async fn first_state(socket: &mut Link) -> io::Result<NodeState> {

@@ -155,7 +155,12 @@ impl NodeLink for Lane {
     }
 
     fn pulse(&self) -> Option<Pulse> {
-        Some(lock(&self.uplink.switch).pulse)
+        let switch = lock(&self.uplink.switch);
+        Some(Pulse { heard: switch.signs.heard, intake: switch.intake })
+    }
+
+    fn is_deserted(&self) -> bool {
+        self.uplink.is_deserted()
     }
 
     fn take_payload(&mut self) -> Option<Vec<Bytes>> {

@@ -5,6 +5,7 @@
 mod handshake;
 mod lane;
 mod memory;
+mod shared;
 mod switch;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
 
 use carillon_client::{Endpoint, relay::Link};
 use carillon_proto::link::NodeState;
-use carillon_session::{Intake, SILENCE};
+use carillon_session::{Intake, SILENCE, Serial, Sight};
 use carillon_system::lock::lock;
 
 use self::switch::Switch;
@@ -28,6 +29,7 @@ pub(crate) use self::{
     handshake::{connect, is_too_old},
     lane::Lane,
     memory::SharedMemory,
+    shared::Shared,
 };
 
 /// After this many reads or writes in a row, the clients get their turn.
@@ -45,8 +47,8 @@ pub(crate) struct Uplink {
 }
 
 impl Uplink {
-    fn start(socket: Link, endpoint: Endpoint, node: NodeState, memory: Arc<SharedMemory>) -> Self {
-        let switch = Arc::new(Mutex::new(Switch::new(node, memory)));
+    fn start(socket: Link, endpoint: Endpoint, node: NodeState, shared: Arc<Shared>) -> Self {
+        let switch = Arc::new(Mutex::new(Switch::new(node, shared)));
         tokio::spawn(run(socket, Ending(Arc::clone(&switch))));
         Self { endpoint, switch, is_given_up: AtomicBool::new(false) }
     }
@@ -59,10 +61,27 @@ impl Uplink {
     /// Whether it is the right place for a new lane.
     pub(crate) fn is_usable(&self) -> bool {
         let switch = lock(&self.switch);
-        let is_silent =
-            switch.pulse.heard.elapsed() >= SILENCE || matches!(switch.pulse.intake, Intake::Stuck(_));
+        let is_silent = switch.signs.heard.elapsed() >= SILENCE || matches!(switch.intake, Intake::Stuck(_));
         let is_full = switch.refused.is_some_and(|at| at.elapsed() < FULL_TIME);
         !(switch.is_closed() || switch.node.is_leaving || is_silent || is_full)
+    }
+
+    /// `None` if it has ended.
+    pub(crate) fn sight(&self, serial: Serial) -> Option<Sight> {
+        let is_usable = self.is_usable();
+        let switch = lock(&self.switch);
+        let (standing, signs, was_used) = (switch.node.standing, switch.signs, switch.was_used);
+        (!switch.is_closed()).then_some(Sight { serial, standing, signs, is_usable, was_used })
+    }
+
+    /// Notes whether another link leads to the home.
+    pub(crate) fn set_left(&self, is_left: bool) {
+        lock(&self.switch).set_left(is_left);
+    }
+
+    /// Whether its clients should move there.
+    pub(crate) fn is_deserted(&self) -> bool {
+        lock(&self.switch).is_deserted()
     }
 
     /// Closes it because it is silent.

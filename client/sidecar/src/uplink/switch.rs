@@ -9,15 +9,18 @@ use std::{
 
 use ahash::HashMap;
 use bytes::Bytes;
-use carillon_proto::link::{
-    self, CONTENT_BYTES_MAX, FIRST_WINDOW_BYTES, Frame, Kind, LaneId, LinkError, NodeState, POD_ROUND_BYTES,
-    Window,
+use carillon_proto::{
+    link::{
+        self, CONTENT_BYTES_MAX, FIRST_WINDOW_BYTES, Frame, Kind, LaneId, LinkError, NodeState,
+        POD_ROUND_BYTES, Window,
+    },
+    position::Stamp,
 };
-use carillon_session::{Buffer, Intake, Pulse};
+use carillon_session::{Buffer, Intake, Signs};
 use carillon_system::rest;
 use tokio::time::Instant;
 
-use super::SharedMemory;
+use super::Shared;
 use crate::clients::Held;
 
 /// One read of a lane takes frames up to this size.
@@ -41,7 +44,16 @@ const SHORT_BYTES: usize = 16 * 1024;
 #[derive(Debug)]
 pub(super) struct Switch {
     pub(super) node: NodeState,
-    pub(super) pulse: Pulse,
+    pub(super) signs: Signs,
+    pub(super) intake: Intake,
+    /// It has had a lane.
+    pub(super) was_used: bool,
+    /// Another link leads to the home.
+    is_left: bool,
+    /// The last message with a reply that a peer of the node lacks, until the other links know it.
+    lacked: Option<Stamp>,
+    /// For [`Shared::new_lacked`].
+    lacked_elsewhere: u64,
     /// When the node has last refused a lane.
     pub(super) refused: Option<Instant>,
     /// The commands of all lanes since the last `Rest`.
@@ -53,7 +65,7 @@ pub(super) struct Switch {
     frames: Vec<u8>,
     /// The lanes with something to send, by pod.
     ready: BTreeMap<u32, VecDeque<LaneId>>,
-    memory: Arc<SharedMemory>,
+    shared: Arc<Shared>,
     task: Option<Waker>,
     is_closed: bool,
 }
@@ -103,11 +115,16 @@ struct Queues {
 }
 
 impl Switch {
-    pub(super) fn new(node: NodeState, memory: Arc<SharedMemory>) -> Self {
+    pub(super) fn new(node: NodeState, shared: Arc<Shared>) -> Self {
         let (lanes, frames, ready) = Default::default();
         Self {
             node,
-            pulse: Pulse { heard: Instant::now(), intake: Intake::Fine },
+            signs: Signs::since(Instant::now()),
+            intake: Intake::Fine,
+            was_used: false,
+            is_left: false,
+            lacked: None,
+            lacked_elsewhere: 0,
             refused: None,
             commands: 0,
             sent_bytes: 0,
@@ -115,7 +132,7 @@ impl Switch {
             next_lane: 0,
             frames,
             ready,
-            memory,
+            shared,
             task: None,
             is_closed: false,
         }
@@ -130,6 +147,27 @@ impl Switch {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.lanes.values().for_each(Queues::wake);
             self.wake_task();
+            self.hand_on_lacked();
+            self.shared.news.notify_one();
+        }
+    }
+
+    pub(super) fn set_left(&mut self, is_left: bool) {
+        if std::mem::replace(&mut self.is_left, is_left) != is_left {
+            self.hand_on_lacked();
+            self.lanes.values().for_each(Queues::wake);
+        }
+    }
+
+    /// Whether its clients should move to the home.
+    pub(super) fn is_deserted(&self) -> bool {
+        self.is_left && !self.node.standing.keeps_clients
+    }
+
+    /// This must happen before a client gets the reply: its next message can take another link at once.
+    fn hand_on_lacked(&mut self) {
+        if let Some(stamp) = self.lacked.take_if(|_| self.is_closed || self.is_left || self.node.is_leaving) {
+            self.shared.note_lacked(stamp);
         }
     }
 
@@ -148,9 +186,9 @@ impl Switch {
         }
         let id = self.next_lane;
         // Frames for a lane that has just ended must not reach a new one.
-        self.next_lane = id.wrapping_add(1);
-        self.memory.lanes.fetch_add(1, Relaxed);
-        let credit = self.memory.window_bytes();
+        (self.next_lane, self.was_used) = (id.wrapping_add(1), true);
+        self.shared.memory.lanes.fetch_add(1, Relaxed);
+        let credit = self.shared.memory.window_bytes();
         self.lanes.insert(id, Queues::new(pod, credit));
         link::write_numbers(&mut self.frames, Kind::Open, id, [pod, credit]);
         self.wake_task();
@@ -159,7 +197,7 @@ impl Switch {
 
     /// Drops all that waits in both directions.
     pub(super) fn close_lane(&mut self, id: LaneId) {
-        self.memory.lanes.fetch_sub(1, Relaxed);
+        self.shared.memory.lanes.fetch_sub(1, Relaxed);
         if self.lanes.remove(&id).is_some_and(|lane| lane.end.is_none()) && !self.is_closed {
             link::write(&mut self.frames, Kind::Close, &[id], b"");
             self.wake_task();
@@ -193,7 +231,7 @@ impl Switch {
             lane.arrivals.shrink_to(KEPT_ARRIVALS);
         }
         let is_all = lane.arrivals.is_empty() && lane.end.is_none() && !self.is_closed;
-        if let Some(credit) = lane.window.consume(len, self.memory.window_bytes()) {
+        if let Some(credit) = lane.window.consume(len, self.shared.memory.window_bytes()) {
             link::write_numbers(&mut self.frames, Kind::Credit, id, [credit]);
             self.wake_task();
         }
@@ -247,6 +285,12 @@ impl Switch {
 
     /// Fills the empty `out` with the frames of the next write. Each pod gets the same share, in which its lanes take turns.
     pub(super) fn next_round(&mut self, out: &mut VecDeque<Bytes>) {
+        let lacked = self.shared.new_lacked(&mut self.lacked_elsewhere);
+        for stamp in lacked.into_iter().filter(|stamp| stamp.origin.node != self.node.standing.node) {
+            let mut frame = Vec::new();
+            link::write_stamp(&mut frame, Kind::After, Some(stamp));
+            out.push_back(frame.into());
+        }
         if !self.frames.is_empty() {
             out.push_back(std::mem::take(&mut self.frames).into());
         }
@@ -269,22 +313,31 @@ impl Switch {
     /// Hands out the complete frames, and returns their length.
     pub(super) fn receive(&mut self, input: &[u8], is_new: bool) -> Result<usize, LinkError> {
         if is_new {
-            self.pulse.heard = Instant::now();
+            self.signs.note(Instant::now());
         }
         let mut rest = input;
         while let Some(frame) = Frame::take(&mut rest)? {
             let (mut content, mut credit) = (Bytes::new(), 0);
             match frame.kind {
                 Kind::State => self.take_state(NodeState::read(frame.content)?),
-                Kind::Data | Kind::Payload | Kind::PayloadEnd => content = self.memory.keep(frame.content),
+                Kind::Data | Kind::Payload | Kind::PayloadEnd => {
+                    content = self.shared.memory.keep(frame.content);
+                }
                 Kind::Credit => [credit] = frame.numbers()?,
-                Kind::Refuse => self.refused = Some(self.pulse.heard),
+                Kind::Refuse => {
+                    (self.refused, self.signs) = (Some(self.signs.heard), Signs::since(self.signs.heard));
+                    self.shared.news.notify_one();
+                }
+                Kind::Lacked => {
+                    self.lacked = frame.stamp()?.filter(|_| self.was_used);
+                    self.hand_on_lacked();
+                }
                 Kind::Rest => {
                     let [micros] = frame.numbers()?;
                     self.rest_with_node(Duration::from_micros(micros.into()));
                 }
                 Kind::Close => {}
-                Kind::Open | Kind::Finish => return Err(LinkError::Unexpected(frame.kind)),
+                Kind::Open | Kind::Finish | Kind::After => return Err(LinkError::Unexpected(frame.kind)),
             }
             let sharers = frame.lanes().len();
             for id in frame.lanes() {
@@ -301,16 +354,21 @@ impl Switch {
 
     fn rest_with_node(&mut self, time: Duration) {
         if std::mem::take(&mut self.commands) >= COMMANDS_FOR_A_REST {
-            rest::plan(Some(self.pulse.heard.into_std() + time.min(REST_MAX).saturating_sub(HEAD_START)));
+            rest::plan(Some(self.signs.heard.into_std() + time.min(REST_MAX).saturating_sub(HEAD_START)));
         }
     }
 
     fn take_state(&mut self, state: NodeState) {
-        self.pulse.intake = self.pulse.intake.after(state.received_bytes, self.sent_bytes, self.pulse.heard);
-        if matches!(self.pulse.intake, Intake::Stuck(_)) {
+        if state.received_bytes.is_some() {
+            self.intake = self.intake.after(state.received_bytes, self.sent_bytes, self.signs.heard);
+        }
+        let was_deserted = self.is_deserted();
+        self.node = state;
+        self.hand_on_lacked();
+        if matches!(self.intake, Intake::Stuck(_)) || self.is_deserted() != was_deserted {
             self.lanes.values().for_each(Queues::wake);
         }
-        self.node = state;
+        self.shared.news.notify_one();
     }
 }
 
@@ -356,16 +414,16 @@ impl Queues {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::SharedMemory, *};
 
     /// Each quiet sidecar of a busy node woke up twice for each of its turns.
     #[test]
     fn only_a_sidecar_with_commands_to_gather_rests_with_its_node() {
         let (mut switch, mut frame) =
-            (Switch::new(NodeState::default(), SharedMemory::new(0).into()), Vec::new());
+            (Switch::new(NodeState::default(), Shared::new(SharedMemory::new(0).into()).into()), Vec::new());
         link::write(&mut frame, Kind::Rest, &[], &2000_u32.to_le_bytes());
         // The rest counts from then, so it is not over when this thread is slow.
-        switch.pulse.heard += Duration::from_secs(600);
+        switch.signs.heard += Duration::from_secs(600);
         let rests = [0, 1, 1, 2, 0, 9].map(|commands| {
             rest::plan(None);
             switch.commands += commands;

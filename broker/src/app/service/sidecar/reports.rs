@@ -36,6 +36,11 @@ impl Observed for Sidecar {
                 "Whether a node answers, and there is no mistake",
                 health.problem().is_none().into(),
             ),
+            Metric::gauge(
+                "sidecar_at_home",
+                "Whether it uses the node at which all sidecars meet",
+                self.is_at_home().into(),
+            ),
             Metric::family(
                 "sidecar_mistake",
                 "Whether `--to` or `--keys-at` is wrong; `/readyz` has the reason",
