@@ -71,6 +71,7 @@ fn main() -> ExitCode {
         total.entries += tally.entries;
         total.through_sidecar += tally.through_sidecar;
         total.gaps += tally.gaps;
+        total.moves += tally.moves;
         events += world.events;
         seconds += world.now() / SECOND;
         if let Some(violation) = world.judge.violation() {
@@ -88,7 +89,7 @@ fn main() -> ExitCode {
     let elapsed = start.elapsed().as_secs_f64();
     println!(
         "{} seeds: {} faults, {} messages published, {} answered, {} delivered, {} completions, {} entries, \
-         {} replies and messages through the sidecar, {} gaps; {} simulated hours, \
+         {} replies and messages through the sidecar, {} gaps, {} moves of sidecars; {} simulated hours, \
          {events} events in {elapsed:.1} s: {} failed{}",
         cli.seeds.end - cli.seeds.start,
         total.faults,
@@ -99,6 +100,7 @@ fn main() -> ExitCode {
         total.entries,
         total.through_sidecar,
         total.gaps,
+        total.moves,
         seconds / 3600,
         failed.len(),
         if failed.is_empty() {

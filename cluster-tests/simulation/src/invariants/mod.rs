@@ -8,6 +8,7 @@ mod entries;
 mod fencing;
 mod flapping;
 mod gaps;
+mod home;
 mod keeping_up;
 mod leases;
 mod links;
@@ -35,6 +36,8 @@ pub(crate) use entries::LATE;
 use flapping::Fences;
 use gaps::Gaps;
 pub(crate) use gaps::ReportedGap;
+use home::Home;
+pub(crate) use home::SIDECARS;
 use keeping_up::KeepingUp;
 use leases::Leases;
 use links::Links;
@@ -82,6 +85,8 @@ pub struct Tally {
     pub counts: u64,
     /// Gaps that nodes have reported to resuming clients.
     pub gaps: u64,
+    /// Times that a sidecar has changed its node.
+    pub moves: u64,
 }
 
 /// Checks all invariants. Stops with the first violation.
@@ -105,6 +110,7 @@ pub struct Judge {
     entries: Entries,
     keeping_up: KeepingUp,
     service: Service,
+    home: Home,
 }
 
 impl Judge {
@@ -126,6 +132,7 @@ impl Judge {
             entries: Entries::default(),
             keeping_up: KeepingUp::new(settings),
             service: Service::new(settings),
+            home: Home::default(),
         }
     }
 
@@ -227,6 +234,19 @@ impl Judge {
     /// A node has a fault, or does not run.
     pub(crate) fn troubled(&mut self, at: Nanos, node: u64) {
         self.gaps.troubled(at, node);
+        self.home.troubled(at);
+    }
+
+    /// A sidecar has a fault of its own, until this time.
+    pub(crate) fn sidecar_troubled(&mut self, until: Nanos) {
+        self.home.troubled(until);
+    }
+
+    /// Returns whether the sidecar has used another host before.
+    pub(crate) fn sidecar_uses(&mut self, at: Nanos, sidecar: usize, host: Option<usize>) -> bool {
+        let is_move = self.home.uses(at, sidecar, host);
+        self.tally.moves += u64::from(is_move && host.is_some());
+        is_move
     }
 
     pub(crate) fn reported_gap(&mut self, at: Nanos, reported: ReportedGap) {
@@ -254,6 +274,8 @@ impl Judge {
         self.tally.delivered += 1;
         let result = self.deliveries.delivered(host, origin, number);
         self.verdict(at, "order", result);
+        let result = self.home.delivered(at, host, (origin, number));
+        self.verdict(at, "home", result);
     }
 
     pub(crate) fn waited(&mut self, at: Nanos, node: u64, time: Nanos) {
@@ -368,6 +390,11 @@ impl Judge {
     pub(crate) fn recovery(&mut self, at: Nanos, all_serve: bool) {
         let result = self.recovery.seen(at, all_serve);
         self.verdict(at, "recovery", result);
+        if !all_serve {
+            self.home.troubled(at);
+        }
+        let result = self.home.look(at);
+        self.verdict(at, "home", result);
     }
 
     /// Called once a second.

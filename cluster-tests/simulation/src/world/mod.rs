@@ -14,6 +14,7 @@ mod modes;
 mod processes;
 mod script;
 mod sessions;
+mod sidecars;
 mod streams;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
@@ -206,6 +207,7 @@ enum Happening {
     Restore,
     Look,
     Sessions,
+    Sidecars,
 }
 
 /// A planned event of a node.
@@ -242,6 +244,7 @@ pub struct World {
     host_of: BTreeMap<u64, usize>,
     clients: Vec<clients::Client>,
     sessions: sessions::Sessions,
+    sidecars: sidecars::Sidecars,
     entries: keys::Entries,
     script: Rc<[Fault]>,
     active: faults::Active,
@@ -278,6 +281,7 @@ impl World {
             host_of: BTreeMap::new(),
             clients: Vec::new(),
             sessions: sessions::Sessions::new(),
+            sidecars: sidecars::Sidecars::new(seed),
             entries: keys::Entries::default(),
             script: script.into(),
             active: faults::Active::default(),
@@ -297,6 +301,7 @@ impl World {
         }
         world.queue.push(SETTLING + settings.faults, (None, Happening::Restore));
         world.queue.push(SECOND, (None, Happening::Look));
+        world.queue.push(SECOND, (None, Happening::Sidecars));
         for (from, to) in
             (0..settings.hosts).flat_map(|from| (0..from).flat_map(move |to| [(from, to), (to, from)]))
         {
@@ -371,6 +376,7 @@ impl World {
             // The fault may end before its second part.
             Happening::Die(host) if self.is_held_down(host) => self.take_down(host),
             Happening::Sessions => self.step_sessions(),
+            Happening::Sidecars => self.step_sidecars(),
             Happening::Restore => self.restore(),
             Happening::Look => {
                 self.look();

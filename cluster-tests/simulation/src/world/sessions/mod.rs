@@ -203,7 +203,7 @@ impl World {
     }
 
     /// Since when a host has served, if it may write to clients now.
-    fn serves(&self, host: usize) -> Option<Nanos> {
+    pub(super) fn serves(&self, host: usize) -> Option<Nanos> {
         let process = self.hosts[host].process.as_ref()?;
         (process.is_open && self.local(host) < process.lease_until).then_some(process.open_since)
     }
