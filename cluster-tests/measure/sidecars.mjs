@@ -41,11 +41,10 @@ async function startRedis() {
   return { name: 'Redis', ports: [ports[0]], pids, stop: async () => (await stop(), release()) };
 }
 
-/** Sidecars choose their nodes by chance. Here each has another one, so that all rounds and builds do the same work. */
 async function startCarillon(name, { binary, hasSidecars = true } = {}) {
   const cluster = await Cluster.start({ binary });
   const to = cluster.nodes.map(({ clientPort }) => clientPort);
-  const start = (port) => Sidecar.start([port], ['--for-host', `host${port}`], binary);
+  const start = (port) => Sidecar.start(to, ['--for-host', `host${port}`], binary);
   const sidecars = hasSidecars ? await Promise.all(to.map(start)) : [];
   const stop = () => Promise.all([cluster, ...sidecars].map((part) => part.stop()));
   // The first checks of a sidecar are over by then.
