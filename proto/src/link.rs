@@ -55,7 +55,7 @@ pub enum Kind {
     State,
     /// From a node, without a lane: it reads nothing for some microseconds, because it is busy and no client waits.
     Rest,
-    /// From a node, without a lane: a peer lacks its messages up to a [stamp](write_stamp), although they have their replies. Without content,
+    /// From a node, without a lane: a peer lacks messages of the lanes up to a [stamp](write_stamp), although they have their replies. Without content,
     /// that is over.
     Lacked,
     /// From the sidecar, without a lane: such a stamp of its previous node. The lanes publish nothing until all nodes have that message.
@@ -209,13 +209,25 @@ pub struct Standing {
     /// The number of other nodes in its view.
     #[prost(uint32, tag = "5")]
     pub peers: u32,
-    /// Clients should not leave without need. A peer is out of reach or lacks messages, and their publishers would wait for it at the next
-    /// node; or the history is off, and their subscribers would miss messages.
+    /// A peer is out of reach or lacks messages. Publishers that left this node now would wait for that peer.
     #[prost(bool, tag = "6")]
-    pub keeps_clients: bool,
+    pub misses_peer: bool,
     /// Only at the home: for how long the signs of life of a majority are overdue.
     #[prost(uint32, tag = "7")]
     pub overdue_ms: u32,
+    /// Its history is off, so subscribers miss messages in each move.
+    #[prost(bool, tag = "8")]
+    pub lacks_history: bool,
+    /// It has little room for further clients.
+    #[prost(bool, tag = "9")]
+    pub is_crowded: bool,
+}
+
+impl Standing {
+    /// Whether clients should leave only if they must.
+    pub fn keeps_clients(&self) -> bool {
+        self.misses_peer || self.lacks_history
+    }
 }
 
 /// What a node says first, at each [`BEAT`], and before it answers a new lane if that has changed.

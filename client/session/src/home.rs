@@ -124,11 +124,19 @@ impl Homing {
         let alarms = self.alarms.map_or(0, |(count, _)| count);
 
         let is_behind = |link: &Sight, time| usable().any(|other| other.steady_after(link.served()) >= time);
-        let is_hung = |link: &Sight| is_behind(link, BREAK * (1 << alarms.min(DOUBLINGS_MAX)));
+        let is_hung = |link: &Sight| {
+            is_behind(link, doubled(BREAK, if link.standing.lacks_history { DOUBLINGS_MAX } else { alarms }))
+        };
         let works = |link: &Sight| link.is_usable && !is_behind(link, BREAK);
         let leads = |link: &Sight| link.standing.rank == 0 && link.leadership() == leadership;
         let merit =
             |link: &&Sight| (works(link), leads(link), Reverse(link.standing.rank), Reverse(link.serial));
+        let probation = alarms.checked_sub(1).map_or(Duration::ZERO, |more| doubled(PROBATION, more));
+        let attracts = |link: &Sight| {
+            let is_proven =
+                link.standing.overdue_ms == 0 && link.steady_after(link.signs.steady_since) >= probation;
+            leads(link) && works(link) && is_proven && !link.standing.is_crowded
+        };
 
         let is_main = |link: &Sight| self.main.is_some_and(|main| main.serial == link.serial);
         let hung = links.iter().filter(|link| (link.was_used || is_main(link)) && is_hung(link));
@@ -136,18 +144,16 @@ impl Homing {
         let present = links.iter().find(|link| is_main(link));
         let main = match (present, usable().filter(|link| !is_hung(link)).max_by_key(merit)) {
             (Some(present), Some(best)) if present.is_usable && !is_hung(present) => {
-                let probation = alarms
-                    .checked_sub(1)
-                    .map_or(Duration::ZERO, |more| PROBATION * (1 << more.min(DOUBLINGS_MAX)));
-                let is_proven =
-                    best.standing.overdue_ms == 0 && best.steady_after(best.signs.steady_since) >= probation;
-                let may_leave = !(leads(present) || present.was_used && present.standing.keeps_clients);
-                Some(if may_leave && leads(best) && works(best) && is_proven { best } else { present })
+                let stays = leads(present) || present.was_used && present.standing.keeps_clients();
+                Some(if !stays && attracts(best) { best } else { present })
             }
             (_, Some(best)) => {
-                if self.main.is_some_and(|left| {
-                    leads(&left) || left.leadership() == leadership && hung.contains(&left.serial)
-                }) {
+                // Load balancers and nodes end old links now and then. That says nothing about the next one.
+                let is_alarm = |left: &Sight| {
+                    left.leadership() == leadership && hung.contains(&left.serial)
+                        || leads(left) && now < left.signs.steady_since + doubled(PROBATION, DOUBLINGS_MAX)
+                };
+                if present.or(self.main.as_ref()).is_some_and(is_alarm) {
                     self.alarms = Some((alarms + 1, now));
                 }
                 Some(best)
@@ -173,6 +179,10 @@ impl Homing {
             search: (nodes > 1 && !has_both).then_some(Search { nodes, leadership }),
         }
     }
+}
+
+fn doubled(time: Duration, times: u32) -> Duration {
+    time * (1 << times.min(DOUBLINGS_MAX))
 }
 
 #[cfg(test)]
@@ -265,10 +275,28 @@ mod tests {
     fn clients_follow_a_new_leader_when_their_node_lets_them() {
         let mut sidecar = Sidecar::new();
         sidecar.elect(3);
-        sidecar.links[0].standing.keeps_clients = true;
+        sidecar.links[0].standing.misses_peer = true;
         assert_eq!(sidecar.run(50, &[1, 2, 3]), [1]);
-        sidecar.links[0].standing.keeps_clients = false;
+        sidecar.links[0].standing.misses_peer = false;
         assert_eq!(sidecar.run(1, &[1, 2, 3]), [3]);
+    }
+
+    #[test]
+    fn a_full_home_attracts_nobody_until_it_has_room() {
+        let mut sidecar = Sidecar::new();
+        (sidecar.links[0].is_usable, sidecar.links[0].standing.is_crowded) = (false, true);
+        assert_eq!(sidecar.run(1, &[1, 2, 3]), [2]);
+        sidecar.links[0].is_usable = true;
+        assert_eq!(sidecar.run(1000, &[1, 2, 3]), [2]);
+        sidecar.links[0].standing.is_crowded = false;
+        assert_eq!(sidecar.run(1, &[1, 2, 3]), [1]);
+    }
+
+    #[test]
+    fn without_a_history_a_short_stall_moves_nobody() {
+        let mut sidecar = Sidecar::new();
+        sidecar.links[0].standing.lacks_history = true;
+        assert_eq!(sidecar.run(19, &[2, 3]), [1]);
     }
 
     #[test]

@@ -17,6 +17,9 @@ pub const SILENCE: Duration = Duration::from_secs(2);
 /// A shorter connection counts as a failure: a server may accept connections and close them again.
 const LASTING_TIME: Duration = Duration::from_secs(1);
 
+/// A client that was slow within this time may have a backlog at its node. That is safer there than in the history, which all channels share.
+const BACKLOG_TIME: Duration = Duration::from_secs(1);
+
 /// Why a stay ends.
 pub(crate) enum End {
     Move(MoveCause),
@@ -50,6 +53,7 @@ pub(crate) struct Stay<L> {
     scanner: FrameScanner,
     opened: Instant,
     heard: Instant,
+    was_slow: Option<Instant>,
     sent_bytes: u64,
     intake: Intake,
 }
@@ -64,6 +68,7 @@ impl<L: NodeLink> Stay<L> {
             scanner: FrameScanner::default(),
             opened: turn.now,
             heard: turn.now,
+            was_slow: None,
             sent_bytes,
             intake: Intake::Fine,
         }
@@ -76,12 +81,14 @@ impl<L: NodeLink> Stay<L> {
         turn.is_due(heard.max(self.heard) + SILENCE) || matches!(intake, Intake::Stuck(_))
     }
 
-    /// Whether the client should move although its node works. A backlog is safer at this node than in the history.
-    pub(crate) fn should_end<Io>(&self, turn: &Turn<'_, Io>) -> bool {
-        let is_free = self.is_restored() && self.link.is_drained() && !turn.is_client_slow();
+    /// Whether the client should move although its node works.
+    pub(crate) fn should_end<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
         let dialogue = &turn.session.dialogue;
+        let is_free = self.is_restored() && dialogue.can_move() && !dialogue.is_watching();
         self.is_leaving
-            || is_free && dialogue.can_move() && !dialogue.is_watching() && self.link.is_deserted()
+            || is_free
+                && self.link.is_deserted()
+                && self.was_slow.is_none_or(|at| turn.is_due(at + BACKLOG_TIME))
     }
 
     pub(crate) fn is_restored(&self) -> bool {
@@ -143,7 +150,7 @@ impl<L: NodeLink> Stay<L> {
     ) -> Result<(), End> {
         if turn.is_client_slow() {
             // A node that is not read is not silent, and its reports are old.
-            (self.heard, self.intake) = (turn.now, Intake::Fine);
+            (self.heard, self.was_slow, self.intake) = (turn.now, Some(turn.now), Intake::Fine);
             return Ok(());
         }
         if turn.io.read(&mut self.link)?.is_pending() {

@@ -98,13 +98,19 @@ struct Stage {
 const COUNT: &str = "pubsub numsub all";
 
 fn start() -> Stage {
+    let stage = start_without_spare();
+    stage.cable.lead_to(stage.cluster.nodes[2].client);
+    stage
+}
+
+/// The load balancer still leads to the second node, so the sidecar has no link to another one.
+fn start_without_spare() -> Stage {
     let cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let addrs = cluster.client_addrs();
     let cable = Cable::to(addrs[1]);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     let mut subscribers = [addrs[0], sidecar.addr, addrs[2]].map(Wire::connect);
     subscribers.iter_mut().for_each(|wire| drop(wire.say("subscribe all")));
-    cable.lead_to(addrs[2]);
     let mut asker = Wire::connect(addrs[0]);
     assert_eq!(asker.say(COUNT), "all 3");
     Stage { cluster, cable, sidecar, subscribers, asker }
@@ -280,9 +286,8 @@ fn a_silent_subscriber_is_given_up_and_keeps_its_messages() {
 /// As when a host is drained, and its node and an application stop together.
 #[test]
 fn a_subscriber_that_ends_without_a_node_is_not_counted() {
-    let mut stage = start();
+    let mut stage = start_without_spare();
     wait_for_rosters();
-    stage.cable.lead_to(stage.cluster.nodes[1].client);
     stage.cluster.nodes[1].kill();
     stage.subscribers[1].socket.shutdown(std::net::Shutdown::Both).expect("a socket");
     stage
@@ -310,7 +315,7 @@ fn a_subscriber_that_ends_just_before_its_node_stops_is_not_counted() {
 /// The attempts came one after the other, and four of them took longer than a count waited.
 #[test]
 fn attempts_at_one_address_overlap() {
-    let mut stage = start();
+    let mut stage = start_without_spare();
     let hung = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     stage.cable.balance(&[hung.local_addr().expect("an address")]);
     stage.cluster.nodes[1].kill();

@@ -270,3 +270,48 @@ fn status_names_a_sidecar_that_cannot_reach_the_home() {
     balancer.balance(&cluster.client_addrs());
     cluster.wait("it has found the home", || (!is_away(sidecar.admin)).then_some(()));
 }
+
+#[test]
+fn clients_that_a_full_home_has_refused_stay_at_their_node() {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes.iter_mut().for_each(|node| node.add_flag("--clients-max", "20"));
+    cluster.start();
+    let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
+    cluster.wait("it is at the home", || (sidecar.metric("carillon_sidecar_at_home") > 0.0).then_some(()));
+    let mut subscribers: Vec<_> = (0..30).map(|_| subscriber(sidecar.addr, "a")).collect();
+    let mut publisher = Wire::connect(sidecar.addr);
+    // Longer than the first probations.
+    for round in 0..40 {
+        publisher.say(&format!("publish a {round}"));
+        subscribers.iter_mut().for_each(|wire| assert_eq!(wire.hear(1), format!("message a {round}")));
+        thread::sleep(ms(100));
+    }
+    assert_eq!(sidecar.metric("carillon_sidecar_moves_total{cause=\"home\"}"), 0.0);
+}
+
+/// The node that the sidecar had left named the messages of a direct client as lacked, and the home then held those of the sidecar.
+#[test]
+fn other_clients_of_the_spare_node_delay_nobody_beside_a_hung_node() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (home, addrs) = (cluster.wait_for_leader(&[0, 1, 2]), cluster.client_addrs());
+    let (spare, hung) = ((home + 1) % 3, (home + 2) % 3);
+    let balancer = Cable::to(addrs[spare]);
+    let sidecar = Server::sidecar(&[balancer.addr], &[]);
+    let [mut publisher, mut direct] = [sidecar.addr, addrs[spare]].map(Wire::connect);
+    publisher.say("publish a x");
+    balancer.lead_to(addrs[home]);
+    let moves = || sidecar.metric("carillon_sidecar_moves_total{cause=\"home\"}");
+    cluster.wait("the client is at the home", || (moves() > 0.0).then_some(()));
+
+    cluster.stop(hung);
+    for _ in 0..3 {
+        direct.say("publish a x");
+        thread::sleep(ms(120));
+        publisher.say("publish a x");
+    }
+    assert_eq!(
+        cluster.status(home).expect("it runs").view().len(),
+        3,
+        "no reply has waited for the eviction"
+    );
+}

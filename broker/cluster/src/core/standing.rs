@@ -46,8 +46,8 @@ impl TimedStanding {
             leader: home,
             rank: u32::from(node != home) + before as u32,
             peers: peers.clone().count() as u32,
-            keeps_clients: peers.into_iter().any(|peer| !links.contains_key(&peer)),
-            overdue_ms: 0,
+            misses_peer: peers.into_iter().any(|peer| !links.contains_key(&peer)),
+            ..Standing::default()
         };
         let heard = leader.map(|leader| leader.leases().heard_by_majority(&role.voters, now));
         let due = heard.map(|heard| heard + settings.renewal + facts.renewal_slack + TOLERANCE);

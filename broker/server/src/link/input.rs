@@ -55,7 +55,7 @@ impl Link {
     ) -> Result<&'a [u8], LinkError> {
         while let Some(frame) = Frame::take(&mut input)? {
             if frame.kind == Kind::After {
-                self.publish_after(shard, frame.stamp()?)?;
+                self.order.publish_after(frame.stamp()?)?;
                 continue;
             }
             let id = frame.lane()?;

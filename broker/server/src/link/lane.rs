@@ -9,7 +9,10 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use carillon_proto::link::{self, FIRST_WINDOW_BYTES, Kind, LaneId, LinkError, Window};
+use carillon_proto::{
+    link::{self, FIRST_WINDOW_BYTES, Kind, LaneId, LinkError, Window},
+    position::Stamp,
+};
 
 use super::Link;
 use crate::{Shard, connection::Connection, shard::memory_account::AccountedBytes, transport::Stream};
@@ -76,6 +79,11 @@ impl Lane {
 
     pub(crate) fn addrs(&self) -> Option<(SocketAddr, SocketAddr)> {
         self.link.addrs
+    }
+
+    /// A publish gets its reply, while a peer lacks the node's messages up to this one.
+    pub(crate) fn note_published(&self, lacked: Option<Stamp>) {
+        self.link.order.note_published(lacked);
     }
 
     /// Whether its messages would overtake earlier ones of its sidecar.

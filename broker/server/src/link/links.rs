@@ -13,6 +13,9 @@ use carillon_system::{chores, lock::lock};
 use super::Link;
 use crate::{CloseReason, Shard};
 
+/// From this share of `--clients-max` on, a home attracts no clients of other nodes. They would leave their place, and be refused.
+const CROWDED_PERCENT: u64 = 90;
+
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     all: RefCell<Vec<Rc<Link>>>,
@@ -88,7 +91,10 @@ async fn beat(shard: Rc<Shard>) {
 pub(super) fn state_of(shard: &Shard) -> NodeState {
     let node = &shard.node;
     let mut standing = node.census.get().map_or_default(|census| census.standing());
-    standing.keeps_clients |= node.lacked.get().is_some() || lock(&node.resumable).time_max.is_zero();
+    standing.misses_peer |= node.lacked.get().is_some();
+    standing.lacks_history = lock(&node.resumable).time_max.is_zero();
+    standing.is_crowded =
+        node.clients() as u64 * 100 >= node.settings.live.clients_max.get() * CROWDED_PERCENT;
     NodeState {
         cluster: lock(&node.cluster_id).clone(),
         period: node.keys.period(),

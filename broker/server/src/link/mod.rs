@@ -138,6 +138,9 @@ impl Link {
         if !self.output.borrow().is_flooded() {
             has_more |= self.read(shard, context)?;
         }
+        if self.order.poll(shard, context) {
+            self.connections().iter().for_each(|connection| connection.wake());
+        }
         if has_more { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 

@@ -96,6 +96,7 @@ pub(crate) fn note_published(shard: &Shard, connection: &Connection) {
     let Some(relay) = connection.relay.get() else { return };
     let lacked = shard.node.lacked.get();
     if lacked != relay.lacked {
+        connection.stream.lane().inspect(|lane| lane.note_published(lacked));
         tell_lacked(shard, connection, lacked);
     }
 }

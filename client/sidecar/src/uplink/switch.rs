@@ -161,7 +161,7 @@ impl Switch {
 
     /// Whether its clients should move to the home.
     pub(super) fn is_deserted(&self) -> bool {
-        self.is_left && !self.node.standing.keeps_clients
+        self.is_left && !self.node.standing.keeps_clients()
     }
 
     /// This must happen before a client gets the reply: its next message can take another link at once.
@@ -329,7 +329,7 @@ impl Switch {
                     self.shared.news.notify_one();
                 }
                 Kind::Lacked => {
-                    self.lacked = frame.stamp()?.filter(|_| self.was_used);
+                    self.lacked = frame.stamp()?;
                     self.hand_on_lacked();
                 }
                 Kind::Rest => {

@@ -120,7 +120,7 @@ impl World {
     fn standing(&self, host: usize) -> Standing {
         self.hosts[host].process.as_ref().map_or_default(|process| {
             let mut standing = process.core.standing().at(self.local(host));
-            standing.keeps_clients |= process.exchange.outbound().lacked().is_some();
+            standing.misses_peer |= process.exchange.outbound().lacked().is_some();
             standing
         })
     }
