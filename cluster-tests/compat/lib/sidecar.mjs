@@ -35,6 +35,11 @@ export class Sidecar extends Program {
     return this.#sumOf('moves_total');
   }
 
+  /** Whether it uses the node at which all sidecars meet. */
+  async isAtHome() {
+    return (await this.#sumOf('at_home')) > 0;
+  }
+
   /** How many subscribers it has closed because they had missed messages. */
   gaps() {
     return this.#sumOf('closed_total{reason="gap"}');

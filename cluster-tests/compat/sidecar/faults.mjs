@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 
 /** A killed node is usually back before its eviction. */
 const KILLED_MS_MAX = 1_500;
-/** On both sides of the 2 s after which a sidecar gives up a silent node, and below the eviction. */
+/** On both sides of the times after which a sidecar gives up a silent node, and below the eviction. */
 const SHORT_PAUSE_MS = { min: 200, max: 2_400 };
 /** On both sides of the time that the cluster needs to notice the cut, and to evict one end of the link 3.5 s later. */
 const CUT_LINK_MS = { min: 2_500, max: 5_500 };

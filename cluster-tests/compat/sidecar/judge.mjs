@@ -28,6 +28,8 @@ const STOREFRONT = 'limiter, sessions, lock';
 const LOGS = new URL('../results/sidecar-faults.log', import.meta.url);
 /** An election and an eviction take about half of it. */
 const STALL_MS_MAX = 10_000;
+/** After false alarms, sidecars wait for up to 8 s before they return, and a load balancer may hide the home for some rounds. */
+const MEETING_MS_MAX = 30_000;
 /** Pause between the end of a fault and the next one. */
 const CALM_MS = { min: 200, max: 400 };
 
@@ -35,8 +37,6 @@ export class Judge {
   #applications = Object.entries(APPLICATIONS).map(([name, newInstance]) => new Application(name, newInstance));
   /** By the name of their instance. */
   #sidecars = new Map();
-  /** The nodes whose connections have had to move. */
-  #emptied = new Set();
   #unmoved = [];
   #storefront;
   #network;
@@ -90,7 +90,7 @@ export class Judge {
   async #strike(number, kind) {
     const { cluster, routes } = this.#network;
     const fault = faults[kind];
-    const node = await this.#victim();
+    const node = await this.#victim(fault);
     const name = `fault ${number}, ${kind} of ${node.name}${node === (await cluster.leader()) ? ' (leader)' : ''}`;
     const movesBefore = await this.#moves();
     const flows = async () => {
@@ -106,20 +106,24 @@ export class Judge {
     await this.#flows(`after ${name}`);
 
     const moves = (await this.#moves()) - movesBefore;
-    if (fault.moves) this.#emptied.add(node);
     if (fault.moves && moves === 0) this.#unmoved.push(name);
     const pauses = this.#applications.map((application) => `${application.takePauseMs()} (${application.name})`);
     return `${name}: ${moves} moves, longest pauses in ms: ${pauses.join(', ')}`;
   }
 
-  /** A node with connections. Each node is emptied once before any is hit again, so that a short run moves every sidecar. */
-  async #victim() {
+  /** A fault that must move clients hits the home. Others, and all without sidecars, hit any node with connections. */
+  async #victim({ moves }) {
     const { cluster, routes } = this.#network;
     // Sidecars also open short connections, to check their addresses. Only those count that outlast the pause.
     const clients = cluster.nodes.map((node) => routes.get(node).clients);
     await pause(CALM_MS.min + this.#random(CALM_MS.max - CALM_MS.min));
+    if (moves && this.#sidecars.size > 0) {
+      const areAtHome = async () => (await Promise.all([...this.#sidecars.values()].map((sidecar) => sidecar.isAtHome()))).every(Boolean);
+      await eventually('all sidecars are at the home', areAtHome, { timeoutMs: MEETING_MS_MAX });
+      return cluster.leader();
+    }
     const used = cluster.nodes.filter((_, index) => clients[index].some(({ readable }) => readable));
-    const candidates = [used.filter((node) => !this.#emptied.has(node)), used, cluster.nodes].find((nodes) => nodes.length > 0);
+    const candidates = used.length > 0 ? used : cluster.nodes;
     return candidates[this.#random(candidates.length)];
   }
 

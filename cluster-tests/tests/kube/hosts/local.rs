@@ -33,24 +33,29 @@ fn isolate_hosts(state: &str) {
     }
 }
 
+fn import_application(host: &str) {
+    let image = std::env::var("IMAGES").expect("run.sh sets it") + "/carillon-chat.tar";
+    on_host(host, &["ctr", "--namespace", "k8s.io", "images", "import", &image]);
+}
+
 /// Users of all three libraries, and the sidecars, which count reconnects that a library does not report.
 struct Witnesses<'a> {
     unchanged: Unchanged<'a>,
     _python: Vec<Program>,
     /// Each with its closed connections at the start.
-    sidecars: [(Pod, Value); 2],
+    sidecars: Vec<(Pod, Value)>,
 }
 
 impl<'a> Witnesses<'a> {
     fn start(stage: &'a Stage, pods: &[Pod], python_options: &str) -> Self {
         let python = pods.iter().map(|pod| add_python(stage, pod, python_options)).collect();
         let unchanged = Unchanged::in_pods(stage, pods.to_vec(), &[("redis-py", 3002)]);
-        let sidecars = APPLICATION_HOSTS.map(|host| {
-            let sidecar = sidecars_on(stage, host).remove(0);
+        let sidecars = pods.iter().map(|pod| {
+            let sidecar = sidecars_on(stage, pod.host()).remove(0);
             let closed = status_of(&sidecar)["closed"].take();
             (sidecar, closed)
         });
-        Self { unchanged, _python: python, sidecars }
+        Self { unchanged, _python: python, sidecars: sidecars.collect() }
     }
 
     fn judge(&mut self, fault: &str, pause_min: Duration) {
@@ -65,9 +70,8 @@ impl<'a> Witnesses<'a> {
 #[ignore = "./test.sh release runs it"]
 fn only_the_address_changes_and_nothing_is_lost() {
     let stage = Stage::with_volumes(3);
-    let (new_host, image) =
-        (APPLICATION_HOSTS[0], std::env::var("IMAGES").expect("run.sh sets it") + "/carillon-chat.tar");
-    on_host(new_host, &["ctr", "--namespace", "k8s.io", "images", "import", &image]);
+    let new_host = APPLICATION_HOSTS[0];
+    import_application(new_host);
     deploy(&stage, &format!("install --wait {VALUES}"));
 
     // One pod waits for a host that joins, and starts there together with the sidecar.
@@ -128,4 +132,39 @@ fn only_the_address_changes_and_nothing_is_lost() {
         assert!(both.iter().any(Pod::is_terminating) && both.iter().any(Pod::is_ready), "{both:?}");
     }
     stage.assert_probes_killed_nothing();
+}
+
+/// The sidecars know only the address of the Service. It prints the pauses.
+#[test]
+#[ignore = "./test.sh release runs it"]
+fn sidecars_behind_a_service_leave_a_dead_or_hung_home() {
+    let stage = Stage::with_volumes(3);
+    deploy(&stage, &format!("install --wait {VALUES}"));
+    let (home, other) = (stage.pod(stage.leader()), stage.pod((stage.leader() + 1) % 3));
+    import_application(other.host());
+    apply_application(&stage, &[other.host(), "host4"]);
+    let mut witnesses = Witnesses::start(&stage, &stage.kube.wait_for_rollout("deployments/unchanged"), "");
+    witnesses.judge("no fault", Duration::ZERO);
+
+    let dead = DeadHost::kill(&stage, home.host());
+    witnesses.judge("the death of the home's host", Duration::ZERO);
+    drop(dead);
+    wait_until("the node starts again", || {
+        stage
+            .kube
+            .pod(home.name())
+            .is_some_and(|now| now.uid() != home.uid() || now.restarts() > home.restarts())
+    });
+    stage.wait_for_rollout();
+
+    let home = stage.pod(stage.leader());
+    home.signal(Signal::STOP);
+    witnesses.judge("a hang of the home", Duration::ZERO);
+    home.signal(Signal::CONT);
+    stage.wait_for_rollout();
+    witnesses.judge("its return", Duration::ZERO);
+    for (sidecar, _) in &witnesses.sidecars {
+        let moves = &status_of(sidecar)["moves"];
+        assert!(moves["silent"].as_u64() > Some(0), "it was not at the home: {moves}");
+    }
 }
