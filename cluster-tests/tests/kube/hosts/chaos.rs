@@ -19,7 +19,7 @@ enum Victim {
 }
 
 /// Each round kills one victim of each kind, at a random node. Only the first victim is fixed: the host with a
-/// DNS server, and with all connections of one sidecar.
+/// DNS server, at which one sidecar has begun. `local.rs` has a scenario that always hits the home.
 #[test]
 fn users_miss_no_event_while_pods_and_hosts_die() {
     let rounds =
@@ -39,12 +39,7 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
     let mut audience = Audience::start(&stage);
     unchanged.judge("no fault", Duration::ZERO..PAUSE_MAX);
     for (index, victim) in victims.into_iter().enumerate() {
-        // The pause shows that the sidecar was connected to that host.
-        let (ordinal, pause_min) = if index == 0 {
-            (beside_dns, Duration::from_secs(1))
-        } else {
-            (random.usize(..3), Duration::ZERO)
-        };
+        let ordinal = if index == 0 { beside_dns } else { random.usize(..3) };
         let pod = stage.pod(ordinal);
         eprintln!("killing the {victim:?} of {} on {}", pod.name(), pod.host());
         let mut host = None;
@@ -56,7 +51,7 @@ fn users_miss_no_event_while_pods_and_hosts_die() {
         let pauses: Vec<_> =
             audience.count().into_iter().map(|(name, count)| (name, count.pause_ms)).collect();
         eprintln!("longest pauses in ms: {pauses:?}");
-        unchanged.judge(&format!("a dead {victim:?}"), pause_min..PAUSE_MAX);
+        unchanged.judge(&format!("a dead {victim:?}"), Duration::ZERO..PAUSE_MAX);
         drop(host);
         wait_until("the node starts again", || {
             let now = stage.pod(ordinal);
