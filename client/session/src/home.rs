@@ -17,6 +17,9 @@ const PROBATION: Duration = Duration::from_secs(1);
 /// Each false alarm doubles the silence for the next move, and the probation, up to this many times.
 const DOUBLINGS_MAX: u32 = 3;
 
+/// After an election, the nodes need this long to [miss](Standing::misses_peer) a dead leader. A move before that could wait for its eviction.
+const SETTLING_TIME: Duration = Duration::from_secs(1);
+
 /// False alarms are forgotten after this time without one.
 const ALARM_TIME: Duration = Duration::from_secs(60);
 
@@ -109,6 +112,8 @@ pub struct Homing {
     main: Option<Sight>,
     /// The newest leadership so far.
     leadership: (u64, u64),
+    /// When it has replaced another one.
+    elected: Option<Instant>,
     /// How often the clients had to leave a node under that leadership, and when they last did.
     alarms: Option<(u32, Instant)>,
 }
@@ -120,6 +125,7 @@ impl Homing {
         let leadership = usable().map(Sight::leadership).max().unwrap_or(self.leadership);
         // With a new leader, the alarms were not false.
         let is_new = std::mem::replace(&mut self.leadership, leadership) != leadership;
+        self.elected = if is_new && self.main.is_some() { Some(now) } else { self.elected };
         self.alarms.take_if(|(_, last)| is_new || now >= *last + ALARM_TIME);
         let alarms = self.alarms.map_or(0, |(count, _)| count);
 
@@ -144,7 +150,9 @@ impl Homing {
         let present = links.iter().find(|link| is_main(link));
         let main = match (present, usable().filter(|link| !is_hung(link)).max_by_key(merit)) {
             (Some(present), Some(best)) if present.is_usable && !is_hung(present) => {
-                let stays = leads(present) || present.was_used && present.standing.keeps_clients();
+                let is_settling = self.elected.is_some_and(|at| now < at + SETTLING_TIME);
+                let stays =
+                    leads(present) || present.was_used && (is_settling || present.standing.keeps_clients());
                 Some(if !stays && attracts(best) { best } else { present })
             }
             (_, Some(best)) => {
@@ -275,6 +283,7 @@ mod tests {
     fn clients_follow_a_new_leader_when_their_node_lets_them() {
         let mut sidecar = Sidecar::new();
         sidecar.elect(3);
+        assert_eq!(sidecar.run(7, &[1, 2, 3]), [1], "their node may not have missed the old leader yet");
         sidecar.links[0].standing.misses_peer = true;
         assert_eq!(sidecar.run(50, &[1, 2, 3]), [1]);
         sidecar.links[0].standing.misses_peer = false;
