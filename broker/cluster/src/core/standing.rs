@@ -10,7 +10,7 @@ use super::{CoreSettings, Facts, Leader};
 /// How much later than usual a request for a lease may come, before the home counts it as overdue.
 const TOLERANCE: Nanos = 150_000_000;
 
-/// A [`Standing`] that grows older by itself, because the core may sleep or be blocked when it is needed.
+/// A [`Standing`] with a deadline. The reader computes the overdue time from it, because the core may be asleep or blocked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimedStanding {
     standing: Standing,
