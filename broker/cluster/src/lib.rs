@@ -2,7 +2,6 @@
 //!
 //! [`Core`] makes the decisions. [`ClusterNode`] executes them with real links and Raft, and the simulation with simulated ones.
 
-pub mod census;
 mod core;
 mod discovery;
 mod identity;
@@ -19,6 +18,6 @@ pub use self::{
     own_addr::own_addr,
     shell::{
         ClientPort, ClusterNode, ClusterSettings, Counted, Counters, Delays, LocalNode, PeerChecks,
-        StartError, Subscriptions, Unconfirmed, UsersError, number_of, status_of_keys,
+        StartError, Subscriptions, Unconfirmed, UsersError, status_of_keys,
     },
 };

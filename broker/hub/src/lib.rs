@@ -15,10 +15,12 @@ mod numbered;
 mod outbox;
 mod patterns;
 mod reply_first;
+mod rosters;
 mod subscriptions;
 mod tables;
 mod topics;
 mod traffic;
+mod withheld;
 
 #[cfg(test)]
 mod model;
@@ -34,22 +36,24 @@ use carillon_proto::{
 use slab::Slab;
 
 pub use self::{
-    digest::{digest, subscription_digest},
+    digest::digest,
     frame::{SHARED_BYTES_MIN, Sharer},
     glob::Glob,
     outbox::Outbox,
+    rosters::{Owner, Presence, Rosters, Subscriber, Tally},
     subscriptions::SubscriptionCounts,
     traffic::Traffic,
 };
 use self::{
     frame::MessageFrame, outbox::BufferPool, subscriptions::Subscriptions, tables::Tables, topics::TopicId,
+    withheld::Withheld,
 };
 
 /// A connection's index in the hub of its shard. Reused after the connection has ended.
 pub type Seat = usize;
 
 /// The kinds of subscriptions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SubscriptionKind {
     /// One channel.
     Channel,
@@ -72,6 +76,16 @@ impl From<SubscriptionKind> for Space {
 impl SubscriptionKind {
     /// Every kind.
     pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::ShardChannel];
+
+    /// Its number in the protocol between nodes.
+    pub fn number(self) -> u32 {
+        self as u32
+    }
+
+    /// The kind with this number.
+    pub fn of_number(number: u32) -> Self {
+        Self::ALL.get(number as usize).copied().unwrap_or(Self::Channel)
+    }
 }
 
 /// The hub's state of a connection.
@@ -81,6 +95,7 @@ struct Client {
     /// While messages wait for the end of a command: the earlier output, and the reply. Only this is written
     /// then.
     replies: Option<Box<Outbox>>,
+    withheld: Option<Box<Withheld>>,
     /// The client gets no more messages: see [`Hub::silence`].
     is_silenced: bool,
     protocol: Protocol,
@@ -237,7 +252,7 @@ impl Hub {
         let client = &mut self.clients[seat];
         mark_replied(client, seat, &mut self.dirty);
         let protocol = client.protocol;
-        client.writable().append(&mut self.pool, |buffer| write(&mut Encoder::new(buffer, protocol)))
+        client.for_replies().append(&mut self.pool, |buffer| write(&mut Encoder::new(buffer, protocol)))
     }
 
     /// Appends an encoded reply.
@@ -248,14 +263,14 @@ impl Hub {
         }
         let client = &mut self.clients[seat];
         mark_replied(client, seat, &mut self.dirty);
-        client.writable().append(&mut self.pool, |buffer| buffer.extend_from_slice(bytes));
+        client.for_replies().append(&mut self.pool, |buffer| buffer.extend_from_slice(bytes));
     }
 
     /// Appends a reply that is shared with other outboxes.
     pub fn append_shared(&mut self, seat: Seat, bytes: Bytes) {
         let client = &mut self.clients[seat];
         mark_replied(client, seat, &mut self.dirty);
-        client.writable().append_shared(bytes);
+        client.for_replies().append_shared(bytes);
     }
 
     /// Creates shared replies for [`append_shared`](Self::append_shared), on any thread.
@@ -308,7 +323,9 @@ impl Hub {
     /// The part of it that `seat` has not read.
     pub fn unread_by(&self, seat: Seat) -> usize {
         let client = &self.clients[seat];
-        client.outbox.pending_bytes() + client.replies.as_ref().map_or(0, |replies| replies.pending_bytes())
+        client.withheld_bytes()
+            + client.outbox.pending_bytes()
+            + client.replies.as_ref().map_or(0, |replies| replies.pending_bytes())
     }
 
     /// Memory of all subscriptions, except those of connections that are being closed.
@@ -328,6 +345,7 @@ impl Hub {
 
     /// Drops the outbox of `seat`, whose connection is being closed.
     pub fn discard_outbox(&mut self, seat: Seat) {
+        self.stop_withholding(seat);
         let client = &mut self.clients[seat];
         client.outbox.discard(&mut self.pool);
         if let Some(mut replies) = client.replies.take() {
@@ -341,14 +359,24 @@ impl Client {
         (self.is_dirty, self.has_reply) = (false, false);
     }
 
-    /// The outbox for replies, which is written first.
+    /// The outbox that is written now.
     #[inline]
     fn written_first(&self) -> &Outbox {
-        self.replies.as_deref().unwrap_or(&self.outbox)
+        match &self.withheld {
+            Some(withheld) => &withheld.free,
+            None => self.replies.as_deref().unwrap_or(&self.outbox),
+        }
     }
 
     /// The same, to change it.
     fn writable(&mut self) -> &mut Outbox {
+        match &mut self.withheld {
+            Some(withheld) => &mut withheld.free,
+            None => self.replies.as_deref_mut().unwrap_or(&mut self.outbox),
+        }
+    }
+
+    fn for_replies(&mut self) -> &mut Outbox {
         self.replies.as_deref_mut().unwrap_or(&mut self.outbox)
     }
 }

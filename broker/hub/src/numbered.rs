@@ -107,18 +107,6 @@ impl Hub {
         self.clients[seat].numbered != Numbered::No
     }
 
-    /// The number of connections that have subscribed to exactly this name, and those of them that get numbers.
-    pub fn subscribers_of_name(
-        &self,
-        kind: SubscriptionKind,
-        name: &[u8],
-    ) -> (u64, impl Iterator<Item = Seat>) {
-        let [plain, numbered] = [&self.tables, &self.numbered]
-            .map(|tables| tables.find(kind, name).map(|id| tables.names(kind).subscribers(id)));
-        let count = plain.iter().chain(&numbered).map(|seats| seats.len() as u64).sum();
-        (count, numbered.into_iter().flat_map(|seats| seats.iter().map(|seat| seat as Seat)))
-    }
-
     /// Whether `seat` has subscribed to exactly this name.
     pub fn has_name(&self, seat: Seat, kind: SubscriptionKind, name: &[u8]) -> bool {
         let tables = if self.is_numbered(seat) { &self.numbered } else { &self.tables };
@@ -312,7 +300,7 @@ impl Hub {
 
     /// Whether all output of `seat` is written, and no reply has begun.
     pub fn is_between_replies(&self, seat: Seat) -> bool {
-        self.clients[seat].replies.is_none() && self.clients[seat].outbox.is_empty()
+        self.clients[seat].replies.is_none() && self.unsent_bytes(seat) == 0
     }
 
     /// Whether the protocol of `seat` supports numbers, which need pushes.

@@ -13,6 +13,7 @@ use std::{
 };
 
 use ahash::RandomState;
+use carillon_hub::Rosters;
 use carillon_keys::NodeKeys;
 use carillon_mesh::ExchangeSettings;
 use carillon_proto::peer::TraceClient;
@@ -82,6 +83,10 @@ pub struct Node {
     pub tasks: Tasks,
     /// The subscriptions of all shards.
     pub directory: Directory,
+    /// The subscribers of all nodes, on a member of a cluster.
+    pub rosters: Mutex<Rosters>,
+    /// Whether its own roster may have a session whose connection has ended. The messages of other nodes need no lock otherwise.
+    pub(crate) has_just_left: AtomicBool,
     /// Counters of each shard.
     pub stats: Box<[ShardStats]>,
     /// When the node started.
@@ -160,6 +165,8 @@ impl Node {
         let shards = settings.shards;
         Arc::new_cyclic(|node: &Weak<Self>| Self {
             directory: Directory::new(shards, &hasher),
+            rosters: Mutex::new(Rosters::new(&hasher)),
+            has_just_left: AtomicBool::new(false),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             started: Instant::now(),
             cluster_id: Mutex::new(run_id.clone()),

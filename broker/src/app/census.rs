@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use carillon_cluster::{ClusterNode, Counted, number_of};
+use carillon_cluster::{ClusterNode, Counted};
 use carillon_hub::SubscriptionKind;
 use carillon_mesh::quic::{Link, PeerError, Violation};
 use carillon_proto::{
@@ -69,20 +69,12 @@ impl ClusterCensus {
         })
     }
 
-    /// The list of every other member that is not gone. A list has no safe side, so it becomes an error if one stays out of reach.
+    /// The list of every other member with subscribers. A list has no safe side, so it becomes an error if one stays out of reach.
     fn list(&self, query: QueryRequest, bytes_max: usize) -> FutureAnswer<Result<Vec<NamesPart>, String>> {
         let (cluster, began) = (lock(&self.cluster).clone(), Instant::now());
         Box::pin(async move {
             let cluster = cluster.ok_or("this node is in no cluster")?;
             loop {
-                let gone = cluster
-                    .count_everywhere(SubscriptionKind::Channel, Vec::new())
-                    .await
-                    .gone
-                    .unwrap_or_default();
-                let is_asked = |node: &u64| {
-                    !gone.contains(node) && cluster.identity().is_some_and(|own| own.node != *node)
-                };
                 let ask = async |node| {
                     let link =
                         cluster.links.get(node).ok_or_else(|| format!("there is no link to node {node}"))?;
@@ -91,7 +83,7 @@ impl ClusterCensus {
                         format!("node '{}' did not send its subscriptions: {error}", link.peer.name)
                     })
                 };
-                let lists = join_all(cluster.view().members.into_keys().filter(is_asked).map(ask)).await;
+                let lists = join_all(cluster.nodes_with_subscribers().await.into_iter().map(ask)).await;
                 match lists.into_iter().collect::<Result<Option<Vec<_>>, String>>() {
                     Ok(lists) => return lists.ok_or_else(|| too_long(bytes_max)),
                     Err(why) if began.elapsed() >= cluster.count_time_max() => return Err(why),
@@ -104,7 +96,7 @@ impl ClusterCensus {
 
 fn list_query(kind: SubscriptionKind, pattern: Bytes, as_digests: bool) -> QueryRequest {
     let what = Some(query_request::What::Matching(pattern));
-    QueryRequest { kind: number_of(kind), what, as_digests, ..QueryRequest::default() }
+    QueryRequest { kind: kind.number(), what, as_digests, ..QueryRequest::default() }
 }
 
 /// All parts of a node's list; `None` if it is too long.
@@ -156,6 +148,15 @@ impl Census for ClusterCensus {
                 );
             }
             counts
+        })
+    }
+
+    fn exchange_rosters(&self) -> FutureAnswer<()> {
+        let cluster = lock(&self.cluster).clone();
+        Box::pin(async move {
+            if let Some(cluster) = cluster {
+                cluster.exchange_rosters().await;
+            }
         })
     }
 

@@ -1,14 +1,15 @@
 //! Connects the client plane with the membership.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use carillon_cluster::{ClientPort, LocalNode, Subscriptions};
-use carillon_hub::{ChannelKind, SubscriptionKind};
+use carillon_hub::{ChannelKind, Rosters, SubscriptionKind};
 use carillon_keys::NodeKeys;
 use carillon_proto::{
-    peer::{Counts, TracePage, TraceRequest},
+    peer::{TracePage, TraceRequest},
     pipe::{ClientEnd, Form},
+    session::MOVE_TIME_MAX,
 };
 use carillon_server::{FutureAnswer, Node};
 use carillon_status::Trouble;
@@ -88,13 +89,12 @@ impl ClientPort for NodeClients {
 }
 
 impl Subscriptions for NodeClients {
-    fn subscribers(
-        &self,
-        kind: SubscriptionKind,
-        names: Vec<Bytes>,
-        wants_roster: bool,
-    ) -> BoxFuture<'_, Option<Counts>> {
-        Box::pin(self.node.count_subscribers(kind, names, wants_roster))
+    fn rosters(&self) -> &Mutex<Rosters> {
+        &self.node.rosters
+    }
+
+    fn is_settled(&self) -> bool {
+        self.node.gate.admits() && self.node.gate.admitting_time() >= MOVE_TIME_MAX
     }
 
     fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>> {

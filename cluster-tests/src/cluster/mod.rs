@@ -111,12 +111,6 @@ impl ClusterSettings {
             ..Self::of(size)
         }
     }
-
-    /// The count of PUBLISH omits a node that misses the grace period, as nodes on a busy machine do with the default.
-    #[must_use]
-    pub fn for_exact_counts(self) -> Self {
-        Self { grace: Duration::from_secs(2), ..self }
-    }
 }
 
 /// The seed of this run: `CARILLON_TEST_SEED`, or a random one.

@@ -5,7 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire, eventually};
+use carillon_cluster_tests::{
+    Cable, Cluster, ClusterSettings, Node, PATIENCE, Path, Server, Signal, Wire, eventually,
+};
 use carillon_proto::{resp::Value, session::ABSENCE_MAX};
 
 use crate::ms;
@@ -116,15 +118,9 @@ fn start_without_spare() -> Stage {
     Stage { cluster, cable, sidecar, subscribers, asker }
 }
 
-/// Nodes ask for each other's sessions once a second. Nothing shows that.
-fn wait_for_rosters() {
-    std::thread::sleep(ms(2000));
-}
-
 /// Counts until the failed node has left the view. Returns the longest wait.
 fn count_during(fault: impl Fn(&mut Node)) -> Duration {
     let mut stage = start();
-    wait_for_rosters();
     fault(&mut stage.cluster.nodes[1]);
     let (end, mut longest) = (Instant::now() + stage.cluster.settings.eviction + ms(1000), Duration::ZERO);
     while Instant::now() < end {
@@ -179,7 +175,6 @@ fn a_moving_subscriber_counts_once() {
 fn the_first_count_waits_for_a_slow_subscriber_of_a_dead_node() {
     let mut stage = start();
     let mut asker = Wire::connect(stage.cluster.nodes[2].client);
-    wait_for_rosters();
     stage.sidecar.signal(Signal::STOP);
     stage.cluster.nodes[1].kill();
     asker.tell(COUNT);
@@ -202,16 +197,14 @@ fn assert_counted_meanwhile(node: &Node) {
 #[test]
 fn a_subscriber_of_a_dead_node_counts_until_it_is_back() {
     let mut stage = start();
-    wait_for_rosters();
     stage.sidecar.signal(Signal::STOP);
     stage.cluster.nodes[1].kill();
     assert_counted_meanwhile(&stage.cluster.nodes[0]);
-    stage.asker.say("publish all question");
+    assert_eq!(stage.asker.say("publish all question"), "3");
     stage.sidecar.signal(Signal::CONT);
     assert_eq!(stage.subscribers[1].hear(1), "message all question");
     assert_eq!(stage.asker.say(COUNT), "all 3");
     stage.subscribers[1].say("quit");
-    wait_for_rosters();
     assert_eq!(stage.asker.say(COUNT), "all 2");
     assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
 }
@@ -227,13 +220,12 @@ fn a_slow_subscriber_counts_when_its_node_dies_during_the_replay() {
     (0..250).for_each(|_| drop(stage.asker.ask(&["publish", "all", &payload])));
     stage.sidecar.signal(Signal::CONT);
     assert!(stage.subscribers[1].hear(1).starts_with("message all x"));
-    wait_for_rosters();
     stage.sidecar.signal(Signal::STOP);
     stage.cluster.nodes[1].kill();
     assert_counted_meanwhile(&stage.cluster.nodes[0]);
 }
 
-/// The subscriber is too new for the regular rosters, and the restarted node has never heard of it.
+/// The restarted node has never heard of it.
 #[test]
 fn a_subscriber_that_does_not_read_during_a_restart_counts_at_every_node() {
     let mut stage = start();
@@ -254,7 +246,6 @@ fn assert_given_up_after_50_s(asker: &mut Wire, since: Instant, [before, after]:
 #[test]
 fn a_subscriber_that_dies_with_its_node_is_given_up() {
     let mut stage = start();
-    wait_for_rosters();
     // Otherwise it could reach another node between the two kills.
     stage.sidecar.signal(Signal::STOP);
     let since = Instant::now();
@@ -287,7 +278,6 @@ fn a_silent_subscriber_is_given_up_and_keeps_its_messages() {
 #[test]
 fn a_subscriber_that_ends_without_a_node_is_not_counted() {
     let mut stage = start_without_spare();
-    wait_for_rosters();
     stage.cluster.nodes[1].kill();
     stage.subscribers[1].socket.shutdown(std::net::Shutdown::Both).expect("a socket");
     stage
@@ -299,11 +289,10 @@ fn a_subscriber_that_ends_without_a_node_is_not_counted() {
     assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
 }
 
-/// As when a host is drained: the last regular roster of the node still has the subscriber.
+/// As when a host is drained.
 #[test]
 fn a_subscriber_that_ends_just_before_its_node_stops_is_not_counted() {
     let mut stage = start();
-    wait_for_rosters();
     stage.sidecar.kill();
     // The cable passes the end on later. A node that already drains would take it for a move.
     let clients = || stage.cluster.nodes[1].metric("carillon_clients");
@@ -359,7 +348,6 @@ fn a_count_from_an_outage_waits_at_a_node_that_starts_late() {
     assert_count_waits_after_outage(|cluster| {
         cluster.nodes[..2].iter_mut().for_each(Node::start);
         cluster.wait_until_serving(&[0, 1]);
-        wait_for_rosters();
         cluster.nodes[2].start();
     });
 }
@@ -371,7 +359,6 @@ fn count_after_pause(before: impl Fn(&Stage)) -> (String, Duration) {
     let other = Server::sidecar(&[cable.addr], &[]);
     let mut asker = Wire::connect(other.addr);
     asker.say("ping");
-    wait_for_rosters();
     before(&stage);
     stage.cluster.nodes[1].stop();
     stage.cluster.wait_until_serving(&[0, 2]);
@@ -409,8 +396,7 @@ fn counts_are_whole_at_a_distance() {
     let mut stage = start();
     stage.cluster.network.set_all(Path { delay: ms(40), ..Path::default() });
     (0..10).for_each(|_| assert_eq!(stage.asker.say(COUNT), "all 3"));
-    let is_whole = || (0..5).all(|_| stage.asker.say("publish all x") == "3").then_some(());
-    stage.cluster.wait("the grace period of a PUBLISH begins after the round trip", is_whole);
+    (0..10).for_each(|_| assert_eq!(stage.asker.say("publish all x"), "3"));
 }
 
 #[test]
@@ -422,6 +408,8 @@ fn counts_are_whole_beside_a_throttled_node() {
         // No earlier answer can stand in for this one.
         stage.subscribers[2].say(&format!("subscribe {number}"));
         assert_eq!(stage.asker.say(&format!("{COUNT} {number}")), format!("all 3 {number} 1"));
+        assert_eq!(stage.asker.say(&format!("publish {number} x")), "1");
+        stage.subscribers[2].hear(1);
     }
 }
 
@@ -431,4 +419,68 @@ fn a_count_goes_around_a_cut_link() {
     stage.cluster.network.set_both(0, 2, Path::CUT);
     assert_eq!(stage.asker.say(COUNT), "all 3");
     assert_eq!(stage.cluster.nodes[0].metric("carillon_counts_incomplete_total"), Some(0.0));
+}
+
+/// The publisher's node learns of this subscription only from the third node.
+#[test]
+fn a_publish_counts_a_subscriber_behind_a_cut_link() {
+    let mut stage = start();
+    stage.cluster.network.set_both(0, 2, Path::CUT);
+    stage.subscribers[2].say("psubscribe new*");
+    assert_eq!(stage.asker.say("publish news x;publish all x;publish other x"), "1;3;0");
+}
+
+/// Its node has missed the grace period, so the reply was 0.
+#[test]
+fn a_publish_counts_the_subscribers_of_a_stalled_node() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let stalled = (leader + 1) % 3;
+    let [mut publisher, mut subscriber] =
+        [leader, stalled].map(|node| Wire::connect(cluster.nodes[node].client));
+    subscriber.say("subscribe a;psubscribe a*;ssubscribe shard");
+    cluster.stop(stalled);
+    assert_eq!(publisher.say("publish a x;spublish shard y;publish shard z"), "2;1;0");
+    assert_eq!(publisher.say("multi;incr n;publish ab w;exec"), "OK;QUEUED;QUEUED;1 1");
+    cluster.go_on(stalled);
+    assert_eq!(subscriber.hear(4), "message a x;pmessage a* a x;smessage shard y;pmessage a* ab w");
+}
+
+#[test]
+fn a_publish_soon_leaves_out_the_direct_subscribers_of_a_killed_node() {
+    let mut stage = start();
+    stage.cluster.nodes[2].kill();
+    stage.cluster.wait("it is gone", || (stage.asker.say("publish all x") == "2").then_some(()));
+    assert_eq!(stage.cluster.nodes[0].metric("carillon_view_members"), Some(3.0));
+}
+
+#[test]
+fn a_subscription_is_confirmed_when_a_majority_knows_it() {
+    let mut stage = start();
+    [0, 1].into_iter().for_each(|node| stage.cluster.stop(node));
+    let subscriber = &mut stage.subscribers[2];
+    subscriber.tell("subscribe new");
+    subscriber.socket.set_read_timeout(Some(ms(200))).expect("a socket");
+    assert_eq!(subscriber.try_receive().expect_err("no other node answers").kind(), ErrorKind::WouldBlock);
+    subscriber.socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stage.cluster.go_on(0);
+    assert_eq!(subscriber.hear(1), "subscribe new 2");
+}
+
+/// More names than fit into one exchange, for a node that begins with none.
+#[test]
+fn a_restarted_node_counts_a_subscriber_with_many_names() {
+    let mut stage = start();
+    let names: Vec<String> = (0..20_000).map(|number| format!("room-{number}")).collect();
+    for some in names.chunks(1000) {
+        stage.subscribers[1].tell(&format!("subscribe {}", some.join(" ")));
+        stage.subscribers[1].hear(some.len());
+    }
+    stage.sidecar.signal(Signal::STOP);
+    assert_eq!(stage.cluster.nodes[1].terminate(), Some(0));
+    stage.cluster.nodes[1].start();
+    stage.cluster.wait_until_serving(&[0, 1, 2]);
+    let mut asker = Wire::connect(stage.cluster.nodes[1].client);
+    assert_eq!(asker.say("pubsub numsub room-0 room-19999 room-20000"), "room-0 1 room-19999 1 room-20000 0");
+    assert_eq!(asker.say("publish room-19999 x;publish room-20000 x"), "1;0");
 }

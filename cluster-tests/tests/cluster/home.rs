@@ -1,8 +1,12 @@
 //! All sidecars meet at one node, and there give the answers of one Redis.
 
-use std::{net::SocketAddr, thread};
+use std::{
+    net::SocketAddr,
+    thread,
+    time::{Duration, Instant},
+};
 
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Path, Server, Signal, Wire, http, run};
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire, http, run};
 
 use crate::ms;
 
@@ -314,4 +318,43 @@ fn other_clients_of_the_spare_node_delay_nobody_beside_a_hung_node() {
         3,
         "no reply has waited for the eviction"
     );
+}
+
+/// Counts and publishes through a sidecar, from a fault until the eviction. Returns the longest wait of a count.
+fn count_during(site: &mut Site, fault: impl FnOnce(&mut Cluster)) -> Duration {
+    let (_subscribers, mut asker) = (site.subscribers(), Wire::connect(site.addrs()[0]));
+    let end = Instant::now() + site.cluster.settings.eviction + ms(1000);
+    let count = || {
+        assert_eq!(asker.say("publish a x"), "3");
+        let began = Instant::now();
+        assert_eq!(asker.say("pubsub numsub a;pubsub channels"), "a 3;a");
+        began.elapsed()
+    };
+    thread::scope(|scope| {
+        let longest =
+            scope.spawn(|| std::iter::repeat_with(count).take_while(|_| Instant::now() < end).max());
+        fault(&mut site.cluster);
+        longest.join().expect("all counts are whole").expect("a count has ended")
+    })
+}
+
+/// A count waited for the lease of the silent node, and PUBLISH left out those that had not arrived yet.
+#[test]
+fn counts_are_whole_without_a_wait_for_a_hung_node() {
+    for distance in 0..2 {
+        let mut site = Site::start();
+        let node = (site.home() + distance) % 3;
+        let longest = count_during(&mut site, |cluster| cluster.stop(node));
+        assert!(longest < site.cluster.settings.lease, "{longest:?}");
+    }
+}
+
+#[test]
+fn counts_are_whole_when_the_home_is_killed_or_stopped() {
+    let faults: [fn(&mut Node); 2] = [Node::kill, |node| assert_eq!(node.terminate(), Some(0))];
+    for fault in faults {
+        let mut site = Site::start();
+        let home = site.home();
+        count_during(&mut site, |cluster| fault(&mut cluster.nodes[home]));
+    }
 }

@@ -401,8 +401,7 @@ fn shown_and_contained(node: &Node, payload: &str) -> (bool, bool) {
 /// The payloads lay in `history` in clear text, for ever if the node was removed.
 #[test]
 fn payloads_reach_a_disk_only_without_a_majority_and_encrypted() {
-    let mut cluster =
-        Cluster::form(ClusterSettings { has_secret: true, ..default_times() }.for_exact_counts());
+    let mut cluster = Cluster::form(ClusterSettings { has_secret: true, ..default_times() });
     let sidecar = Server::sidecar(&cluster.client_addrs(), &[]);
     let mut subscriber = Wire::connect(sidecar.addr);
     subscriber.say("subscribe a");

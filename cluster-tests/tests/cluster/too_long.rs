@@ -16,7 +16,7 @@ fn subscribed(addr: SocketAddr, request: &str) -> Wire {
 /// It vanished, and all connections stayed open.
 #[test]
 fn a_message_of_33_mib_closes_its_subscribers_as_at_a_redis() {
-    let cluster = Cluster::form(ClusterSettings::with_default_times(3).for_exact_counts());
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
     let redis = Server::redis();
     let (nodes, sidecar) = (cluster.client_addrs(), Server::sidecar(&cluster.client_addrs(), &[]));
     let long = command(&["publish", "news", &"x".repeat(33 << 20)]);

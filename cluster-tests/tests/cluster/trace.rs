@@ -18,7 +18,7 @@ const STEP_MS: usize = 10;
 /// Each server has a thousand rooms. A tenth as many are empty, and get events, too.
 fn trace_of(servers: usize, events_a_second: usize, seconds: usize) {
     // The trace takes its receivers from the counts.
-    let settings = ClusterSettings::with_default_times(3).for_exact_counts();
+    let settings = ClusterSettings::with_default_times(3);
     let cluster = Cluster::form(ClusterSettings { is_direct: true, ..settings });
     let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid().expect("it runs")).collect();
     let connect = |index: usize| Wire::connect(cluster.nodes[index % 3].client);

@@ -14,7 +14,7 @@ fn with_shards(settings: ClusterSettings) -> Cluster {
 
 /// Runs a test with three addresses each of a Redis, of a single node, of a cluster, and of a sidecar.
 fn at_each_server(test: fn([SocketAddr; 3])) {
-    let cluster = with_shards(ClusterSettings::with_default_times(3).for_exact_counts());
+    let cluster = with_shards(ClusterSettings::with_default_times(3));
     let (redis, single) = (Server::redis(), Server::carillon(&["--shards", "2"]));
     let (nodes, sidecar) = (cluster.client_addrs(), Server::sidecar(&cluster.client_addrs(), &[]));
     for addrs in [[redis.addr; 3], [single.addr; 3], [nodes[0], nodes[1], nodes[2]], [sidecar.addr; 3]] {

@@ -11,6 +11,7 @@ mod history;
 mod keys;
 mod leases;
 mod raft;
+mod rosters;
 mod rpc;
 #[cfg(test)]
 mod schema;
@@ -26,12 +27,14 @@ pub use history::{
 pub use keys::{KeysReply, KeysRequest};
 pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
 pub use raft::{AppendReply, AppendRequest, AppendedEntry, EntryId, RaftPayload, RaftRequest, RaftVote};
+pub use rosters::{
+    RosterChange, RosterExchange, RosterPart, RosterVersion, SubscribedName, SubscriberState, roster_change,
+};
 pub use rpc::{
     AccuseRequest, ClientBytes, ClientOpen, CompletionFetchReply, CompletionFetchRequest,
     CompletionQueryReply, CompletionQueryRequest, Counts, DoneReply, JoinReply, JoinRequest, LeaseReply,
     LeaseRequest, Names, NamesPart, NodeStatus, Nodes, PeerRequest, QueryRequest, Refusal, Reply, StreamHead,
-    SubscribedSessions, SubscriberRecord, SubscriberRecords, ViewChangeRequest, WhoReply, query_request,
-    reply, request, stream_head,
+    SubscribedSessions, ViewChangeRequest, WhoReply, query_request, reply, request, stream_head,
 };
 pub use trace::{Checkup, IncidentRecord, TraceClient, TracePage, TraceRecord, TraceRequest, TrailPart};
 pub use users::{UsersReply, UsersRequest};
@@ -41,6 +44,9 @@ pub const VERSION: u32 = 13;
 
 /// The first version with the fifth rules for keys.
 pub const VERSION_WITH_FIFTH_RULES: u32 = 13;
+
+/// The first version that exchanges its roster.
+pub const VERSION_WITH_ROSTERS: u32 = 13;
 
 /// The first version that answers questions about its history.
 pub const VERSION_WITH_HISTORY: u32 = 12;

@@ -126,7 +126,7 @@ pub struct Reply {
     /// The content.
     #[prost(
         oneof = "reply::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub kind: Option<reply::Kind>,
 }
@@ -193,6 +193,9 @@ pub mod reply {
         /// Messages of its history.
         #[prost(message, tag = "19")]
         Stored(crate::peer::StoredMessages),
+        /// The changes of rosters that the asking node lacks.
+        #[prost(message, tag = "20")]
+        Rosters(crate::peer::RosterExchange),
     }
 }
 
@@ -471,7 +474,7 @@ pub struct QueryRequest {
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The question.
-    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 14, 15, 16")]
+    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 15, 16, 17")]
     pub what: Option<query_request::What>,
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
@@ -479,7 +482,7 @@ pub struct QueryRequest {
     /// The member whose subscribers to count. If it is another one than the asked node, that asks it.
     #[prost(message, optional, tag = "12")]
     pub of: Option<super::Incarnation>,
-    /// Whether the counts need their roster.
+    /// Whether the counts need all sessions. Only a node of 0.4.0 asks for them.
     #[prost(bool, tag = "13")]
     pub wants_roster: bool,
 }
@@ -492,9 +495,6 @@ pub mod query_request {
         /// The number of subscribers of each of these names.
         #[prost(message, tag = "2")]
         Counts(super::Names),
-        /// No question: the last records of the member in `of`, which stops.
-        #[prost(message, tag = "14")]
-        LastRecords(super::SubscriberRecords),
         /// All names that match this pattern, or all names if it is empty.
         #[prost(bytes = "bytes", tag = "3")]
         Matching(bytes::Bytes),
@@ -517,6 +517,9 @@ pub mod query_request {
         /// Closes the clients that match these filters of CLIENT KILL. The answer has their number.
         #[prost(message, tag = "16")]
         Kill(super::Names),
+        /// Changes of the sender's roster. The answer has those of all rosters.
+        #[prost(message, tag = "17")]
+        Rosters(crate::peer::RosterExchange),
     }
 }
 
@@ -535,46 +538,9 @@ pub struct Counts {
     /// All subscribers with a session, whatever their names.
     #[prost(message, optional, tag = "4")]
     pub roster: Option<SubscribedSessions>,
-    /// The number of its clients.
-    #[prost(uint64, tag = "5")]
-    pub clients: u64,
-    /// With each roster, from version 12 on. They have names only if the question has none.
-    #[prost(message, optional, tag = "6")]
-    pub records: Option<SubscriberRecords>,
-    /// The stranded subscribers that the node knows of, if they have any of the names. Their `names` are indexes, and empty for all.
-    #[prost(message, repeated, tag = "7")]
-    pub stranded: Vec<SubscriberRecord>,
     /// The node has served for so long that subscribers have had their time to return from an outage.
     #[prost(bool, tag = "8")]
     pub is_settled: bool,
-}
-
-/// The subscribers with a session that a node has, or has recently had.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct SubscriberRecords {
-    /// The records.
-    #[prost(message, repeated, tag = "1")]
-    pub all: Vec<SubscriberRecord>,
-}
-
-/// One connection of a subscriber with a session.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct SubscriberRecord {
-    /// Its number as a publisher.
-    #[prost(fixed64, tag = "1")]
-    pub session: u64,
-    /// The generation of the connection.
-    #[prost(uint64, tag = "2")]
-    pub generation: u64,
-    /// Digests of its channels and shard channels. Empty if it has left by itself.
-    #[prost(fixed64, repeated, tag = "3")]
-    pub names: Vec<u64>,
-    /// Its node has ended the connection, or has failed.
-    #[prost(bool, tag = "4")]
-    pub is_stranded: bool,
-    /// The time since its last sign of life.
-    #[prost(uint64, tag = "5")]
-    pub absent_ms: u64,
 }
 
 /// Subscribers that can move between nodes, by their numbers as publishers.

@@ -20,13 +20,14 @@ package carillon.peer;
 import \"google/protobuf/empty.proto\";
 ";
 
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     include_str!("hello.rs"),
     include_str!("rpc.rs"),
     include_str!("raft.rs"),
     include_str!("leases.rs"),
     include_str!("data.rs"),
     include_str!("history.rs"),
+    include_str!("rosters.rs"),
     include_str!("users.rs"),
     include_str!("keys.rs"),
     include_str!("trace.rs"),

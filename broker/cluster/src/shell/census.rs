@@ -23,22 +23,6 @@ const PART_TIME: Duration = Duration::from_millis(10);
 /// Highest overhead of a name in a frame.
 const NAME_OVERHEAD: usize = 8;
 
-/// The number of a kind in a [`QueryRequest`](carillon_proto::peer::QueryRequest).
-pub fn number_of(kind: SubscriptionKind) -> u32 {
-    match kind {
-        SubscriptionKind::Channel => 0,
-        SubscriptionKind::Pattern => 1,
-        SubscriptionKind::ShardChannel => 2,
-    }
-}
-
-pub(super) fn kind_of(number: u32) -> SubscriptionKind {
-    SubscriptionKind::ALL
-        .into_iter()
-        .find(|kind| number_of(*kind) == number)
-        .unwrap_or(SubscriptionKind::Channel)
-}
-
 /// A list of names for another node.
 #[derive(Debug)]
 pub(super) struct DirectoryCursor {

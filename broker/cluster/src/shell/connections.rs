@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use carillon_hub::SubscriptionKind;
 use carillon_mesh::{
     PlaneCommand,
     quic::{
@@ -20,11 +21,7 @@ use carillon_raft::serve_rpc;
 use carillon_status::Trouble;
 use carillon_system::{lending::lendable, lock::lock};
 
-use super::{
-    ClusterNode,
-    census::{DirectoryCursor, kind_of},
-    reads, remote_clients,
-};
+use super::{ClusterNode, census::DirectoryCursor, reads, remote_clients};
 use crate::{Input, core::older_rules, discovery, is_removed};
 
 /// Interval of the checks for missing links, while there are some.
@@ -300,8 +297,12 @@ impl ClusterNode {
         }) = &request
             && self.is_member(peer)
         {
-            let cursor =
-                DirectoryCursor::new(Arc::clone(&self.clients) as _, kind_of(*kind), pattern, *as_digests);
+            let cursor = DirectoryCursor::new(
+                Arc::clone(&self.clients) as _,
+                SubscriptionKind::of_number(*kind),
+                pattern,
+                *as_digests,
+            );
             return self.reply_in_parts(cursor, channel).await;
         }
         // A hung disk never answers Raft. The streams of abandoned requests would use up all that the peer may open.

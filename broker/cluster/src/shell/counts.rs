@@ -1,19 +1,17 @@
-//! Counts the subscribers of the cluster: asks each member until it has answered or is gone. [`Census`](crate::census::Census) adds the answers.
+//! Counts the subscribers of the cluster. The [rosters](super::rosters) have those with a session. Any other ends with its node, so
+//! a count asks that node until it has answered or is gone.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_hub::SubscriptionKind;
-use carillon_mesh::{Nanos, NodeIncarnation, quic::Link};
+use carillon_hub::{SubscriptionKind, Tally};
+use carillon_mesh::{NodeIncarnation, quic::Link};
 use carillon_proto::peer::{Counts, Incarnation, Names, QueryRequest, query_request, reply, request};
 use carillon_system::{clock, lock::lock};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{sleep, timeout};
 
-use super::{ClusterNode, census::number_of};
+use super::ClusterNode;
 
 /// Counts that run at the same time. Each needs one of the 256 streams to each peer, and leases need some, too.
 pub(super) const COUNTS_AT_ONCE: usize = 64;
@@ -25,16 +23,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 const LONG_ROUND: Duration = Duration::from_millis(400);
 
 /// The interval at which a count checks a silent member: its link, its port, and the view.
-const CHECK_INTERVAL: Duration = Duration::from_millis(40);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
 /// How much longer than a lease a count waits: a silent member first loses its links, and at the end its subscribers move.
 const BEYOND_LEASE: Duration = Duration::from_secs(2);
-
-/// Sidecars leave a silent member about this long before the nodes know that its lease has ended.
-const HEAD_START: Nanos = 900_000_000;
-
-/// The age at which the rosters are replaced.
-const ROSTER_INTERVAL: Nanos = 1_000_000_000;
 
 /// What a member is asked.
 #[derive(Clone, Copy)]
@@ -44,9 +36,12 @@ pub(super) struct CountQuestion<'a> {
     pub(super) wants_roster: bool,
 }
 
-/// The question for a roster with all names.
-const ROSTER: CountQuestion<'_> =
-    CountQuestion { kind: SubscriptionKind::Channel, names: &[], wants_roster: true };
+/// Asks only whether a member is gone.
+pub(super) const IS_THERE: CountQuestion<'_> =
+    CountQuestion { kind: SubscriptionKind::Channel, names: &[], wants_roster: false };
+
+/// The answer of each member that was asked; `None` if it is silent.
+type Answers = [(NodeIncarnation, Option<Counts>)];
 
 /// The result of a count.
 #[derive(Debug)]
@@ -69,99 +64,112 @@ impl ClusterNode {
         Duration::from_nanos(self.settings.times.lease) + BEYOND_LEASE
     }
 
-    /// Learns which sessions each member has, while it can still tell. Called often in a cluster with resuming clients.
-    pub(super) fn refresh_rosters(self: &Arc<Self>) {
-        let now = clock::now_ns();
-        if now < self.rosters_due.load(Relaxed) {
-            return;
-        }
-        self.rosters_due.store(now + ROSTER_INTERVAL, Relaxed);
-        for member in self.view().members {
-            let own = Arc::clone(self);
-            self.tasks().spawn("roster of a member", async move {
-                let asked =
-                    timeout(Duration::from_nanos(ROSTER_INTERVAL), own.ask_member(member, ROSTER)).await;
-                if let Ok(answer @ Counts { is_gone: false, .. }) = asked {
-                    lock(&own.census).note_records(member, &answer, clock::now_ns());
-                }
-            });
-        }
-    }
-
-    /// Tells the other members which subscribers this node has left behind. It may have ended before they ask again.
-    pub(super) async fn send_last_records(&self) {
-        if !self.clients.has_resuming_clients() {
-            return;
-        }
-        let Some(records) = self.own_counts(ROSTER).await.and_then(|counts| counts.records) else { return };
-        let query = QueryRequest {
-            what: Some(query_request::What::LastRecords(records)),
-            of: Some(Incarnation { node: self.node(), incarnation: self.incarnation() }),
-            ..QueryRequest::default()
-        };
-        let peers = self.peers_in_view();
-        join_all(peers.iter().map(|link| link.call(request::Kind::Query(query.clone()), LONG_ROUND))).await;
-    }
-
     /// How many subscribers have lost their node and not returned in time.
     pub fn subscribers_given_up(&self) -> u64 {
-        lock(&self.census).given_up(clock::now_ns())
+        self.rosters().given_up(clock::now_ns())
     }
 
-    /// Counts the subscribers of these different names on all nodes.
+    /// Counts the subscribers of these different names on all nodes. Without names, it asks every member whether it is there.
     pub fn count_everywhere(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> BoxFuture<'_, Counted> {
         Box::pin(async move {
             let (until, mut is_first) = (Instant::now() + self.count_time_max(), true);
             loop {
-                let turn = self.counts_at_once.acquire().await;
-                let left = until.saturating_duration_since(Instant::now());
-                let (view, began) = (self.view(), clock::now_ns());
-                let wants_roster = lock(&self.census).needs_rosters(began);
-                let question = CountQuestion { kind, names: &names, wants_roster };
-                let ask = async |member| {
-                    (member, timeout(left.max(LONG_ROUND), self.ask_member(member, question)).await.ok())
-                };
-                let asked = join_all(view.members.clone().into_iter().map(ask)).await;
-                drop(turn);
-                let time = Duration::from_nanos(clock::now_ns() - began);
-                let has_all = asked.iter().all(|(_, answer)| answer.is_some());
-                let (gone, answers): (Vec<_>, Vec<_>) = asked
-                    .into_iter()
-                    .filter_map(|(member, answer)| Some((member, answer?)))
-                    .partition(|(_, answer)| answer.is_gone);
-                let is_settled = answers.iter().any(|(_, answer)| answer.is_settled);
+                self.exchange_rosters().await;
+                let (view, began, now) = (self.view(), Instant::now(), clock::now_ns());
+                let tallies: Vec<Tally> =
+                    names.iter().map(|name| self.rosters().tally(kind, name, now)).collect();
+                let is_bound =
+                    |member: &NodeIncarnation| tallies.iter().any(|one| one.bound_to.contains(member));
+                let mut members: Vec<NodeIncarnation> = view.members.clone().into_iter().collect();
+                if !names.is_empty() && members.iter().all(|member| self.rosters().knows(*member)) {
+                    members.retain(is_bound);
+                }
+                let question = CountQuestion { kind, names: &names, wants_roster: false };
+                let answers =
+                    self.ask_members(members, question, until.saturating_duration_since(began)).await;
+                let (counts, is_whole) = self.sum(&tallies, &answers);
+                let gone =
+                    answers.iter().filter(|(_, answer)| answer.as_ref().is_some_and(|one| one.is_gone));
+                let gone: Vec<NodeIncarnation> = gone.map(|(member, _)| *member).collect();
+                let is_settled =
+                    answers.iter().flat_map(|(_, answer)| answer).any(|answer| answer.is_settled);
 
                 // During a long wait for one node, subscribers may have moved to those that had answered.
-                let is_outdated =
-                    std::mem::take(&mut is_first) && time >= LONG_ROUND || self.view().epoch != view.epoch;
-                if has_all
-                    && !is_outdated
-                    && let Some(counts) = lock(&self.census).sum(names.len(), began, &answers)
-                {
-                    return Counted {
-                        counts,
-                        gone: Some(gone.into_iter().map(|((node, _), _)| node).collect()),
-                        is_settled,
-                    };
-                }
-                if Instant::now() >= until && !is_outdated {
-                    return Counted {
-                        counts: lock(&self.census).at_most(names.len(), began, &answers),
-                        gone: None,
-                        is_settled,
-                    };
+                let is_outdated = std::mem::take(&mut is_first) && began.elapsed() >= LONG_ROUND
+                    || self.view().epoch != view.epoch
+                    || gone.iter().any(is_bound);
+                if !is_outdated && (is_whole || Instant::now() >= until) {
+                    let gone = is_whole.then(|| gone.into_iter().map(|(node, _)| node).collect());
+                    return Counted { counts, gone, is_settled };
                 }
                 sleep(PAUSE).await;
             }
         })
     }
 
+    /// The number for each name, and whether nothing is open. Otherwise all count that may be there. Too high is the safe side: the
+    /// application's request then times out, which it can see.
+    fn sum(&self, tallies: &[Tally], answers: &Answers) -> (Vec<u64>, bool) {
+        let silent = || answers.iter().filter(|(_, answer)| answer.is_none()).map(|(member, _)| *member);
+        let unknown = silent().filter(|member| !self.rosters().knows(*member)).count();
+        let mut is_whole = silent().next().is_none() && !self.rosters().awaits_strangers(clock::now_ns());
+        let of_name = |(index, tally): (usize, &Tally)| {
+            let answers = answers.iter().flat_map(|(_, answer)| answer);
+            let (count, moving) =
+                tally.sum(answers.filter_map(|one| Some((*one.counts.get(index)?, one.sessions.get(index)))));
+            is_whole &= moving == 0 && !tally.is_reconnecting;
+            let bound =
+                tally.bound_to.iter().filter(|owner| silent().any(|member| member == **owner)).count();
+            count + moving + (bound + unknown) as u64
+        };
+        (tallies.iter().enumerate().map(of_name).collect(), is_whole)
+    }
+
+    /// The other nodes that have subscribers, when those of a member that is gone have had their time to arrive.
+    pub async fn nodes_with_subscribers(&self) -> Vec<u64> {
+        let until = Instant::now() + self.count_time_max();
+        let members = || {
+            let others = self.view().members.into_iter().filter(|(node, _)| *node != self.node());
+            others.filter(|member| self.rosters().may_have_subscribers(*member)).collect::<Vec<_>>()
+        };
+        loop {
+            self.exchange_rosters().await;
+            let asked = members();
+            let answers = self.ask_members(asked.clone(), IS_THERE, Duration::ZERO).await;
+            let is_sure = answers.iter().all(|(_, answer)| answer.is_some())
+                && !self.rosters().awaits_any(clock::now_ns())
+                && members().iter().all(|member| asked.contains(member));
+            if is_sure || Instant::now() >= until {
+                let there =
+                    answers.iter().filter(|(_, answer)| answer.as_ref().is_none_or(|one| !one.is_gone));
+                return there.map(|((node, _), _)| *node).collect();
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Waits for this time, and at least for a long round.
+    async fn ask_members(
+        &self,
+        members: Vec<NodeIncarnation>,
+        question: CountQuestion<'_>,
+        time: Duration,
+    ) -> Vec<(NodeIncarnation, Option<Counts>)> {
+        // A count that asks nobody must not wait behind those that ask a silent node.
+        let asks_others = members.iter().any(|(node, _)| *node != self.node());
+        let (began, _turn) =
+            (Instant::now(), if asks_others { Some(self.counts_at_once.acquire().await) } else { None });
+        let time = time.saturating_sub(began.elapsed()).max(LONG_ROUND);
+        let ask = async |member| (member, timeout(time, self.ask_member(member, question)).await.ok());
+        join_all(members.into_iter().map(ask)).await
+    }
+
     /// Waits for the answer of a member, or until it is gone.
-    async fn ask_member(&self, member: NodeIncarnation, question: CountQuestion<'_>) -> Counts {
+    pub(super) async fn ask_member(&self, member: NodeIncarnation, question: CountQuestion<'_>) -> Counts {
         let (node, incarnation) = member;
         if node == self.node() {
             // Without a look at the core, whose thread must not be able to block a shard.
-            return self.own_counts(question).await.unwrap_or_else(gone);
+            return self.own_counts(question);
         }
         let asked = async {
             loop {
@@ -170,6 +178,7 @@ impl ClusterNode {
                 }
                 let own = self.counts_of(member, question).await;
                 if let Some(counts) = own.as_ref().filter(|counts| !counts.is_gone) {
+                    self.rosters().note_alive(member);
                     return counts.clone();
                 }
                 // The fault may be between this node and the member only.
@@ -177,14 +186,11 @@ impl ClusterNode {
                 others.retain(|link| link.peer.node != node);
                 let answers = join_all(others.iter().map(|link| self.ask_peer(link, member, question))).await;
                 if let Some(counts) = answers.iter().flatten().find(|counts| !counts.is_gone) {
+                    self.rosters().note_alive(member);
                     return counts.clone();
                 }
-                let is_silent = self.links.lost(node).is_some_and(|(_, at)| self.is_lease_over(at));
                 if own.is_some() && answers.iter().all(Option::is_some) {
-                    lock(&self.census).note_gone(
-                        member,
-                        clock::now_ns().saturating_sub(if is_silent { HEAD_START } else { 0 }),
-                    );
+                    self.rosters().note_ended(member, clock::now_ns());
                     return gone();
                 }
                 sleep(CHECK_INTERVAL).await;
@@ -204,7 +210,7 @@ impl ClusterNode {
 
     /// Whether an earlier count has found a member gone, and nothing has changed since.
     async fn is_still_gone(&self, member: NodeIncarnation) -> bool {
-        let was_gone = lock(&self.census).is_gone(member);
+        let was_gone = self.rosters().has_ended(member);
         match self.links.get(member.0) {
             Some(link) => was_gone && link.port().is_closed(PAUSE).await,
             None => was_gone,
@@ -219,8 +225,7 @@ impl ClusterNode {
     ) -> Option<Counts> {
         let (node, incarnation) = member;
         if node == self.node() {
-            let counts = self.own_counts(question).await?;
-            return Some(if incarnation == self.incarnation() { counts } else { gone() });
+            return Some(if incarnation == self.incarnation() { self.own_counts(question) } else { gone() });
         }
         if let Some(link) = self.links.get(node) {
             return self.ask_peer(&link, member, question).await;
@@ -229,11 +234,9 @@ impl ClusterNode {
         (self.is_lease_over(since) || port.is_closed(PAUSE).await).then(gone)
     }
 
-    async fn own_counts(&self, question: CountQuestion<'_>) -> Option<Counts> {
-        let CountQuestion { kind, names, wants_roster } = question;
-        let mut counts = self.clients.subscribers(kind, names.to_vec(), wants_roster).await?;
-        lock(&self.census).add_stranded(&mut counts, kind, names, clock::now_ns());
-        Some(counts)
+    fn own_counts(&self, CountQuestion { kind, names, wants_roster }: CountQuestion<'_>) -> Counts {
+        let counts = self.rosters().own_counts(kind, names, wants_roster, clock::now_ns());
+        Counts { is_settled: self.clients.is_settled(), ..counts }
     }
 
     /// Nobody extends the lease of a member without any link.
@@ -250,7 +253,7 @@ impl ClusterNode {
     ) -> Option<Counts> {
         let what = Some(query_request::What::Counts(Names { names: question.names.to_vec() }));
         let query = QueryRequest {
-            kind: number_of(question.kind),
+            kind: question.kind.number(),
             wants_roster: question.wants_roster,
             what,
             of: Some(Incarnation { node, incarnation }),

@@ -1,12 +1,12 @@
 //! What the membership needs from the rest of its node.
 
-use std::fmt::Debug;
+use std::{fmt::Debug, sync::Mutex};
 
 use bytes::Bytes;
-use carillon_hub::SubscriptionKind;
+use carillon_hub::{Rosters, SubscriptionKind};
 use carillon_keys::NodeKeys;
 use carillon_proto::{
-    peer::{Counts, TracePage, TraceRequest},
+    peer::{TracePage, TraceRequest},
     pipe::ClientEnd,
 };
 use carillon_status::Trouble;
@@ -44,13 +44,10 @@ pub trait ClientPort {
 
 /// What a census of another node can ask.
 pub trait Subscriptions: Debug + Send + Sync {
-    /// The subscribers of each name on this node; `None` if it stops.
-    fn subscribers(
-        &self,
-        kind: SubscriptionKind,
-        names: Vec<Bytes>,
-        wants_roster: bool,
-    ) -> BoxFuture<'_, Option<Counts>>;
+    /// The subscribers of all nodes, as far as this one knows them.
+    fn rosters(&self) -> &Mutex<Rosters>;
+    /// Whether the node has served for so long that subscribers have had their time to return from an outage.
+    fn is_settled(&self) -> bool;
     /// A part of the names with subscribers on this node; `None` after the last part.
     fn names(&self, kind: SubscriptionKind, part: usize) -> Option<Vec<Box<[u8]>>>;
     /// The clients of this node that get messages of a channel, as JSON.

@@ -127,23 +127,25 @@ impl ClusterNode {
         match output {
             Output::Begin(incarnation) => {
                 self.clients.keys().begin(self.node(), incarnation);
+                self.rosters().begin((self.node(), incarnation), clock::now_ns());
                 let _ = self.plane.send(PlaneCommand::Begin { node: self.node(), incarnation });
             }
             Output::Install { view, voters, voters_at_entry } => {
-                lock(&self.census).follow_view(&view, clock::now_ns());
+                self.rosters().follow_view(view.members.clone(), clock::now_ns());
                 if std::mem::replace(&mut *lock(&self.view), view.clone()) != view {
                     Self::count(&self.counters.views);
                     let members = self.state().unwrap_or_default().names_of(view.members.keys());
                     tracing::info!(epoch = view.epoch, members, "view");
                 }
+                self.rounds.follow(voters.clone());
                 let _ = self.plane.send(PlaneCommand::Install { view, voters, voters_at_entry });
             }
             Output::GiveUp(peer) => drop(self.plane.send(PlaneCommand::GiveUp(peer))),
-            Output::Prolong(until) => self.clients.prolong(until),
-            Output::KeepRecent => {
-                self.clients.expect_resuming_clients();
-                self.refresh_rosters();
+            Output::Prolong(until) => {
+                self.clients.prolong(until);
+                self.rosters().note_lease(until);
             }
+            Output::KeepRecent => self.clients.expect_resuming_clients(),
             Output::Open => {
                 self.clients.open();
                 let view = self.view();
@@ -254,7 +256,8 @@ impl ClusterNode {
         if self.incarnation() == 0 {
             return;
         }
-        self.send_last_records().await;
+        // The others must know which subscribers it leaves behind.
+        let _ = tokio::time::timeout(STAYING_TIME_MAX, self.exchange_rosters()).await;
         self.input(Input::Leave { is_final: self.settings.is_ephemeral });
         tokio::select! {
             () = self.left.notified() => {}

@@ -18,6 +18,7 @@ mod member;
 mod peer_checks;
 mod reads;
 mod remote_clients;
+mod rosters;
 mod rpc_server;
 mod slow_links;
 mod start;
@@ -48,8 +49,11 @@ use carillon_raft::{ClusterState, Member, RaftNode, Role};
 use carillon_system::{Tasks, clock, lock::lock};
 use tokio::sync::{Notify, mpsc, watch};
 
+use self::{
+    connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
+    member::Asker, rosters::Rounds, successor::Successor,
+};
 pub use self::{
-    census::number_of,
     delays::Delays,
     everywhere::Unconfirmed,
     local_node::{ClientPort, LocalNode, Subscriptions},
@@ -58,11 +62,7 @@ pub use self::{
     status::status_of_keys,
     users::UsersError,
 };
-use self::{
-    connections::KnownPeers, consent::Consent, foreign_clusters::ForeignClusters, majority::LostMajority,
-    member::Asker, successor::Successor,
-};
-use crate::{Condition, Core, Identity, Input, LeaseTimes, TimedStanding, census::Census, discovery};
+use crate::{Condition, Core, Identity, Input, LeaseTimes, TimedStanding, discovery};
 pub use counts::Counted;
 
 /// Settings of a node's membership.
@@ -162,9 +162,7 @@ pub struct ClusterNode {
     given_up: Notify,
     /// Held while names are listed for another node.
     listing: tokio::sync::Mutex<()>,
-    census: Mutex<Census>,
-    /// When to ask for the rosters again, on the clock of leases.
-    rosters_due: AtomicU64,
+    rounds: Rounds,
     counts_at_once: tokio::sync::Semaphore,
     /// Chooses the other nodes in turn that serve clients of this process.
     next_host: AtomicUsize,
@@ -192,6 +190,7 @@ impl ClusterNode {
         inlet: &PlaneInlet,
     ) -> Arc<Self> {
         let (inputs, inbox) = mpsc::unbounded_channel();
+        lock(clients.rosters()).clear();
         Arc::new(Self {
             settings,
             run,
@@ -223,8 +222,7 @@ impl ClusterNode {
             successor: Successor::default(),
             given_up: Notify::new(),
             listing: tokio::sync::Mutex::default(),
-            census: Mutex::default(),
-            rosters_due: AtomicU64::new(0),
+            rounds: Rounds::default(),
             counts_at_once: tokio::sync::Semaphore::new(counts::COUNTS_AT_ONCE),
             next_host: AtomicUsize::default(),
         })

@@ -2,19 +2,17 @@
 
 use std::time::{Duration, Instant};
 
+use carillon_hub::SubscriptionKind;
 use carillon_mesh::{PlaneCommand, epoch_of, quic::PeerIdentity};
 use carillon_proto::peer::{
     Counts, DoneReply, HistoryRequest, JoinRequest, Names, NodeStatus, QueryRequest, RaftPayload, Refusal,
     WhoReply, query_request, reply, request,
 };
 use carillon_raft::serve_rpc;
-use carillon_system::{
-    clock::{self, unix_ms},
-    lock::lock,
-};
+use carillon_system::clock::{self, unix_ms};
 use tokio::sync::oneshot;
 
-use super::{ClusterNode, census, counts::CountQuestion};
+use super::{ClusterNode, counts::CountQuestion};
 use crate::core::{Condition, Input};
 
 /// How long the node waits for the view of a question.
@@ -121,14 +119,12 @@ impl ClusterNode {
     }
 
     async fn answer_query(&self, query: QueryRequest) -> reply::Kind {
-        let kind = census::kind_of(query.kind);
+        let kind = SubscriptionKind::of_number(query.kind);
         let member =
             || query.of.map_or_else(|| (self.node(), self.incarnation()), |of| (of.node, of.incarnation));
         match query.what {
-            Some(query_request::What::LastRecords(records)) => {
-                let (member, answer) = (member(), Counts { records: Some(records), ..Counts::default() });
-                lock(&self.census).note_records(member, &answer, clock::now_ns());
-                reply::Kind::Done(DoneReply::default())
+            Some(query_request::What::Rosters(request)) => {
+                reply::Kind::Rosters(self.rosters().answer(&request, clock::now_ns()))
             }
             Some(query_request::What::Counts(Names { names })) => {
                 let counts = self

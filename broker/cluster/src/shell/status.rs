@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::{ClusterNode, Condition, number_of};
+use super::{ClusterNode, Condition};
 
 /// Timeout for the status of another node.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
@@ -69,7 +69,7 @@ impl ClusterNode {
     /// The clients on the other nodes of the view that get messages of a channel.
     pub async fn listeners(&self, kind: SubscriptionKind, channel: Bytes) -> Vec<NodeSubscribers> {
         let (state, view) = (self.state().unwrap_or_default(), self.view());
-        let kind = number_of(kind);
+        let kind = kind.number();
         let others = view.members.keys().filter(|node| **node != self.node());
         let asked = others.map(|node| {
             let what = Some(query_request::What::Listeners(channel.clone()));

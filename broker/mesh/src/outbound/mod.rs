@@ -21,8 +21,20 @@ use super::{Age, ExchangeSettings, NodeIncarnation, Place, Ring, View, Voters};
 /// Nanoseconds on a monotonic clock of the caller.
 pub type Nanos = u64;
 
-/// A complete publish: its ticket, and the number of receivers on other nodes.
-pub type Answered<T> = (T, u64);
+/// A complete publish.
+#[derive(Debug)]
+pub struct Answered<T> {
+    /// Who waits for it.
+    pub ticket: T,
+    /// The receivers on the other nodes that have acknowledged it.
+    pub receivers: u64,
+    /// Whether all have.
+    pub is_everywhere: bool,
+    /// When it was published.
+    pub published: Nanos,
+    /// The encoded message.
+    pub frame: Bytes,
+}
 
 /// Publishers do not wait for the round trip to a peer that is farther away than this.
 const ROUND_TRIP_MAX: Nanos = 200_000_000;
@@ -315,6 +327,7 @@ impl<T> Outbound<T> {
     }
 
     fn take_complete(&mut self, now: Nanos, answered: &mut Vec<Answered<T>>) {
+        let everywhere = self.acked_by_all();
         if self.pending.is_empty() {
             return;
         }
@@ -324,8 +337,15 @@ impl<T> Outbound<T> {
             let through = kept_up.map_or(held_by_majority, |acked| acked.min(held_by_majority));
             let mut number = self.first_unanswered();
             while number <= through {
-                let Some(done) = self.pending.pop_front() else { return };
-                answered.push((done.ticket, done.receivers));
+                let Some(Pending { ticket, receivers, published }) = self.pending.pop_front() else { return };
+                let frame = self.ring.get(number).cloned().unwrap_or_default();
+                answered.push(Answered {
+                    ticket,
+                    receivers,
+                    is_everywhere: number <= everywhere,
+                    published,
+                    frame,
+                });
                 number += 1;
             }
             let Some(oldest) = self.pending.front() else { return };
@@ -450,6 +470,10 @@ impl<T> Outbound<T> {
 
     fn keys(&self, is_wanted: impl Fn(&Peer) -> bool) -> impl Iterator<Item = NodeIncarnation> {
         self.peers.iter().filter(move |peer| is_wanted(peer)).map(|peer| (peer.node, peer.incarnation))
+    }
+
+    fn acked_by_all(&self) -> u64 {
+        self.peers.iter().map(|peer| peer.acked).min().unwrap_or(u64::MAX)
     }
 
     /// The peers for which publishers wait.

@@ -28,10 +28,10 @@ fn install(outbound: &mut Outbound<u32>, peers: &[u64], voters: &[u64]) {
     outbound.install(&View { epoch: 1, members }, voters.iter().copied().collect(), 0);
 }
 
-fn completed(outbound: &mut Outbound<u32>, now: Nanos) -> Vec<Answered<u32>> {
+fn completed(outbound: &mut Outbound<u32>, now: Nanos) -> Vec<(u32, u64)> {
     let mut answered = Vec::new();
     outbound.complete(now, &mut answered);
-    answered
+    answered.iter().map(|one| (one.ticket, one.receivers)).collect()
 }
 
 #[test]

@@ -66,8 +66,8 @@ pub trait FirstShard: Debug + 'static {
     /// Sends the node's position to those clients.
     fn tell_position(self: &Rc<Self>, position: Position);
 
-    /// The other nodes have a message, with this number of subscribers.
-    fn complete(self: &Rc<Self>, ticket: Self::Ticket, receivers: u64);
+    /// A majority has a message, and so has every node that keeps up.
+    fn complete(self: &Rc<Self>, answered: Answered<Self::Ticket>);
 
     /// Calls [`Plane::flush`] soon, together with other output of this thread.
     fn schedule_flush(&self);
@@ -360,9 +360,7 @@ impl<S: FirstShard> Plane<S> {
                 self.shard.set_full(false);
             }
         }
-        for (ticket, receivers) in answered.drain(..) {
-            self.shard.complete(ticket, receivers);
-        }
+        answered.drain(..).for_each(|one| self.shard.complete(one));
         *self.answered.borrow_mut() = answered;
     }
 

@@ -55,8 +55,8 @@ impl FirstShard for Clients {
 
     fn tell_position(self: &Rc<Self>, _position: Position) {}
 
-    fn complete(self: &Rc<Self>, ticket: u32, _receivers: u64) {
-        self.answered.borrow_mut().push(ticket);
+    fn complete(self: &Rc<Self>, answered: crate::Answered<u32>) {
+        self.answered.borrow_mut().push(answered.ticket);
     }
 
     fn schedule_flush(&self) {}

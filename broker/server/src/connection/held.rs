@@ -38,7 +38,7 @@ impl Connection {
         in_flight.push(Pending {
             parts_left: 1,
             kind: Kind::Publish,
-            result: PendingResult::Receivers(0),
+            result: PendingResult::Receivers { counted: 0, promised: 0 },
             wants_reply: self.state.borrow().wants_reply(),
             bytes: bytes.get(),
             began: None,
@@ -93,7 +93,8 @@ impl Connection {
             let record = shard.trails.borrow_mut().published(self, message.as_message(), when, Fact::Sent);
             self.complete(shard, number, |request| {
                 request.record = Some(record);
-                (request.result, request.parts_left) = (PendingResult::Receivers(receivers), parts);
+                (request.result, request.parts_left) =
+                    (PendingResult::Receivers { counted: receivers, promised: 0 }, parts);
             });
             if is_subscriber {
                 shard.hub.borrow_mut().release_messages(self.seat);

@@ -44,8 +44,8 @@ pub(crate) enum Kind {
 /// The result of a request in flight, as far as it is known.
 #[derive(Debug)]
 pub(super) enum PendingResult {
-    /// The receivers of a publish.
-    Receivers(u64),
+    /// The receivers of a publish: those that their nodes have counted, and those that get it later.
+    Receivers { counted: u64, promised: u64 },
     /// None yet: requests of this size wait for the log.
     Proposed(usize),
     /// None yet: a task counts, until this is dropped.
@@ -138,11 +138,13 @@ impl InFlight {
         self.requests.push_back(request);
     }
 
+    pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Pending> {
+        self.requests.get_mut(number.checked_sub(self.first)? as usize)
+    }
+
     /// A shard or the other nodes have done their part of a request. `add` records their result.
     pub(super) fn complete_part(&mut self, number: u64, add: impl FnOnce(&mut Pending)) {
-        if let Some(request) =
-            number.checked_sub(self.first).and_then(|at| self.requests.get_mut(at as usize))
-        {
+        if let Some(request) = self.get_mut(number) {
             request.parts_left -= 1;
             add(request);
         }
@@ -176,7 +178,7 @@ mod tests {
         Pending {
             parts_left,
             kind: Kind::Publish,
-            result: PendingResult::Receivers(0),
+            result: PendingResult::Receivers { counted: 0, promised: 0 },
             wants_reply: true,
             bytes,
             began: None,

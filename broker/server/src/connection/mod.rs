@@ -325,7 +325,7 @@ impl Connection {
         in_flight.push(Pending {
             parts_left,
             kind: Kind::Publish,
-            result: PendingResult::Receivers(receivers),
+            result: PendingResult::Receivers { counted: receivers, promised: 0 },
             wants_reply,
             bytes: message.payload.len(),
             began,
@@ -431,10 +431,19 @@ impl Connection {
     pub(crate) fn delivered(&self, shard: &Shard, number: u64, more: u64) {
         relay::note_published(shard, self);
         self.complete(shard, number, |request| {
-            if let PendingResult::Receivers(receivers) = &mut request.result {
-                *receivers += more;
+            if let PendingResult::Receivers { counted, .. } = &mut request.result {
+                *counted += more;
             }
         });
+    }
+
+    /// This many further subscribers will get the message of a publish. Its last part must follow.
+    pub(crate) fn promise(&self, number: u64, receivers: u64) {
+        if let Some(Pending { result: PendingResult::Receivers { promised, .. }, .. }) =
+            self.in_flight.borrow_mut().get_mut(number)
+        {
+            *promised = receivers;
+        }
     }
 
     /// A change of keys or a count has this reply. It waits for this many parts of the publishes of a script.
@@ -464,10 +473,10 @@ impl Connection {
             }
             if let Some(record) = request.record {
                 let fact = match &request.result {
-                    PendingResult::Receivers(receivers) if shard.node.lacked.get().is_some() => {
-                        Fact::ReceivedAtLeast(*receivers as u32)
+                    PendingResult::Receivers { counted, .. } if shard.node.lacked.get().is_some() => {
+                        Fact::ReceivedAtLeast(*counted as u32)
                     }
-                    PendingResult::Receivers(receivers) => Fact::Received(*receivers as u32),
+                    PendingResult::Receivers { counted, .. } => Fact::Received(*counted as u32),
                     // The reply to XADD is an id, unless it is an error or null.
                     PendingResult::Reply(reply) if matches!(reply[..], [b'$', b'1'..=b'9', ..]) => {
                         Fact::Stored
@@ -477,7 +486,8 @@ impl Connection {
                 shard.trails.borrow_mut().settle(record, fact);
             }
             match request.result {
-                PendingResult::Receivers(receivers) => {
+                PendingResult::Receivers { counted, promised } => {
+                    let receivers = counted + promised;
                     self.last_receivers.set(receivers);
                     self.lacked_publish.set(shard.node.lacked.get());
                     if request.wants_reply {
@@ -561,7 +571,7 @@ impl Connection {
             && self.waiting.is_idle()
             && self.requests_in_flight() == 0
             && self.state.borrow().transaction.is_none()
-            && shard.hub.borrow().outbox(self.seat).is_empty()
+            && shard.hub.borrow().unsent_bytes(self.seat) == 0
         {
             pipe.set_answered();
         }

@@ -547,7 +547,7 @@ impl<'a> Reader<'a> {
     }
 
     fn unread_bytes(&self) -> usize {
-        self.shard.hub.borrow().outbox(self.connection.seat).pending_bytes()
+        self.shard.hub.borrow().unsent_bytes(self.connection.seat)
     }
 
     fn is_much(&self, unread: usize) -> bool {

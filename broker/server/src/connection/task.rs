@@ -34,12 +34,10 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     }
     // The kernel repeats the last data and the close for as long as the node would have waited.
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
-    shard.record_end(&connection, reason);
+    shard.note_end(&connection, reason);
+    shard.hub.borrow_mut().stop_withholding(connection.seat);
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
     shard.hub.borrow_mut().silence(connection.seat);
-    if reason.lets_relay_move() || reason == CloseReason::ClientClosed {
-        change::unsubscribe_for_move(&shard, &connection).await;
-    }
     change::unsubscribe_from_everything_in_turns(&shard, &connection).await;
     end_subscriptions(&shard, &connection);
     if matches!(reason, CloseReason::ClientClosed | CloseReason::ClientReset) {
@@ -68,6 +66,7 @@ impl Drop for Departure<'_> {
             let (client, addr) = (self.connection.id, &self.connection.peer);
             tracing::error!(client, addr, "a command caused a panic; closed its connection");
             self.shard.stats().closed[CloseReason::Panic.index()].add(1);
+            self.shard.note_end(self.connection, CloseReason::Panic);
         }
         end_subscriptions(self.shard, self.connection);
         self.connection.stream.lane().inspect(|lane| lane.close());

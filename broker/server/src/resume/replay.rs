@@ -57,7 +57,7 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
         if has_missed_bridged && is_strict {
             break Some(1);
         }
-        while shard.hub.borrow().outbox(connection.seat).pending_bytes() > WAITING_BYTES_MAX {
+        while shard.hub.borrow().unsent_bytes(connection.seat) > WAITING_BYTES_MAX {
             if connection.is_closing() {
                 return None;
             }
@@ -83,7 +83,7 @@ pub(crate) async fn run(reader: &Reader<'_>, replay: Replay) -> Option<Vec<u8>> 
             ReplayProgress::Missing(origins) => break Some(origins as u64),
         }
     };
-    change::unsubscribe_for_move(shard, connection).await;
+    shard.note_sent_away(connection);
     change::unsubscribe_from_everything_in_turns(shard, connection).await;
     Some(format!("-{}\r\n", GapError { origins }.text()).into_bytes())
 }

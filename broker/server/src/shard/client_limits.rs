@@ -183,8 +183,6 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
         // Also without output, and if the thread that should fence the node is blocked.
         shard.check_gate();
         let now = Instant::now();
-        shard.moving.borrow_mut().expire(now);
-        shard.ended_records.borrow_mut().expire(now);
         shard.trails.borrow_mut().expire(now);
         if let Some(plane) = shard.plane.borrow().as_ref() {
             lock(&shard.node.resumable).sample(now, plane.total_bytes());

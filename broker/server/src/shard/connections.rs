@@ -44,16 +44,6 @@ impl Connections {
         older.filter_map(|(.., seat)| self.get(*seat)).collect()
     }
 
-    /// The publishers of the sessions at some seats.
-    pub(crate) fn publishers(&self, is_wanted: impl Fn(Seat) -> bool) -> Vec<u64> {
-        self.publishers
-            .borrow()
-            .iter()
-            .filter(|(.., seat)| is_wanted(*seat))
-            .map(|(publisher, ..)| *publisher)
-            .collect()
-    }
-
     /// All connections.
     pub(crate) fn all(&self) -> Vec<Rc<Connection>> {
         self.seats.borrow().iter().flatten().cloned().collect()

@@ -12,7 +12,10 @@ use crate::{
     connection::Connection,
     observe::{fill, trail::Fact},
     settings::key_limits,
-    shard::inbox::{Envelope, Ticket},
+    shard::{
+        inbox::{Envelope, Ticket},
+        receivers::channels_of,
+    },
 };
 
 impl Node {
@@ -21,7 +24,10 @@ impl Node {
         match applied {
             Some(mut applied) if !applied.published.is_empty() || applied.open_counts.is_some() => {
                 self.on_shard(0, move |first| {
-                    let open_counts = applied.open_counts.take();
+                    let open_counts = applied
+                        .open_counts
+                        .take()
+                        .map(|reply| (channels_of(&reply, &applied.published), reply));
                     let parts =
                         first.publish_from_log(&applied.published, ticket) + u32::from(open_counts.is_some());
                     // Not at the end of the turn: it must arrive before the results of these parts.
@@ -31,7 +37,9 @@ impl Node {
                             first.node.inboxes[other].push(Envelope::Changed(ticket, Some(applied), parts));
                         }
                     }
-                    open_counts.into_iter().for_each(|reply| first.count_receivers(reply, ticket));
+                    open_counts
+                        .into_iter()
+                        .for_each(|(channels, reply)| first.count_receivers(reply, channels, ticket));
                 });
             }
             applied => self.inboxes[ticket.shard()].push(Envelope::Changed(ticket, applied, 0)),

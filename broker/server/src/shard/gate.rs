@@ -71,7 +71,7 @@ impl Gate {
     }
 
     /// How long the node has accepted connections.
-    pub(crate) fn admitting_time(&self) -> Duration {
+    pub fn admitting_time(&self) -> Duration {
         Duration::from_nanos(clock::now_ns().saturating_sub(self.admits_since_ns.load(Ordering::SeqCst)))
     }
 

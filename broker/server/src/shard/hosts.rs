@@ -94,6 +94,7 @@ impl Shard {
             };
             let since = state.silent_since(connection.outflow.host_silent_since(), now);
             connection.outflow.note_host(state.queued > 0 || since.is_some(), since);
+            self.note_host(connection, now);
             if !timeout.is_zero() && connection.outflow.host_silence(now) >= timeout {
                 self.cut_off(connection, CloseReason::ClientSilent);
             }

@@ -57,7 +57,10 @@ use crate::{
         turn::{COPIED_IN_A_TURN_MAX, READ_BYTES, Turn, Waiting},
         write::Written,
     },
-    subscriptions::{counts::Moving, records::EndedRecords},
+    subscriptions::{
+        roster,
+        rounds::{self, Rounds},
+    },
     transport::{Caller, Socket, Stream},
 };
 
@@ -79,8 +82,7 @@ pub struct Shard {
     has_proposed: Cell<bool>,
     pub(crate) connections: Connections,
     pub(crate) links: Links,
-    pub(crate) moving: RefCell<Moving>,
-    pub(crate) ended_records: RefCell<EndedRecords>,
+    pub(crate) rounds: Rounds,
     /// The seats and ids of the clients that counts leave out, because their hosts are silent.
     pub(crate) given_up: RefCell<Vec<(Seat, u64)>>,
     pub(crate) monitors: Monitors,
@@ -148,8 +150,7 @@ impl Shard {
             has_proposed: Cell::new(false),
             connections: Connections::default(),
             links: Links::default(),
-            moving: RefCell::default(),
-            ended_records: RefCell::default(),
+            rounds: Rounds::default(),
             given_up: RefCell::default(),
             monitors: Monitors::default(),
             trails: RefCell::new(Trails::new(&node.settings)),
@@ -177,6 +178,12 @@ impl Shard {
             tasks.spawn_local_endless("client limits", client_limits::tick(Rc::clone(&shard)));
             if shard.index == 0 {
                 tasks.spawn_local_endless("bridges", crate::bridges::watch(Rc::clone(&shard)));
+            }
+            if shard.node.is_member {
+                tasks.spawn_local_endless("rounds of rosters", rounds::run(Rc::clone(&shard)));
+            }
+            if shard.node.is_member && shard.index == 0 {
+                tasks.spawn_local_endless("absent subscribers", roster::expire(Rc::clone(&shard)));
             }
             tasks.spawn_local("hosts of clients", hosts::watch(Rc::clone(&shard)));
             receive(&shard).await;

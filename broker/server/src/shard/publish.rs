@@ -8,8 +8,8 @@ use std::{
 
 use carillon_hub::{Message, OwnedMessage, Seat};
 use carillon_mesh::{
-    ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions, SavedHistory,
-    Staying,
+    Answered, ExchangeSettings, FirstShard, Links, Plane, PlaneCommand, PlaneOutlet, PublishOptions,
+    SavedHistory, Staying,
 };
 use carillon_proto::{
     notice::Notice,
@@ -232,7 +232,7 @@ impl FirstShard for Shard {
         self.node.hear_bridges(message);
         let in_log = stamp.origin.is_log().then_some(stamp.number);
         (
-            self.deliver_here(message, in_log),
+            self.deliver_here(message, in_log) + self.receivers_just_left(message),
             self.hand_to_shards(message, in_log, Ticket::Peer { slot, number }),
         )
     }
@@ -299,8 +299,8 @@ impl FirstShard for Shard {
         }
     }
 
-    fn complete(self: &Rc<Self>, ticket: Ticket, receivers: u64) {
-        self.complete_part(ticket, receivers, self.backpressure.deadline());
+    fn complete(self: &Rc<Self>, answered: Answered<Ticket>) {
+        self.complete_publish(&answered);
     }
 
     fn schedule_flush(&self) {

@@ -8,14 +8,27 @@ use std::{
     rc::Rc,
 };
 
-use carillon_keys::OpenCounts;
+use bytes::Bytes;
+use carillon_hub::ChannelKind;
+use carillon_keys::{OpenCounts, ScriptMessage};
 use carillon_mesh::PublishOptions;
 use carillon_proto::notice::Notice;
 
-use crate::{Shard, shard::inbox::Ticket};
+use crate::{Shard, shard::inbox::Ticket, subscriptions::rounds::channel_of};
 
 /// Twice the messages of the largest transaction. They need 2 MiB.
 const REMEMBERED_MAX: usize = 128 * 1024;
+
+/// The channel of each count of a reply, unless its message is from an earlier attempt of the command.
+type Channels = Vec<Option<(ChannelKind, Bytes)>>;
+
+pub(super) fn channels_of(reply: &OpenCounts, published: &[ScriptMessage]) -> Channels {
+    let channel = |number: u64| {
+        let at = published.binary_search_by_key(&Some(number), |one| one.stamp.map(|stamp| stamp.number));
+        Some(channel_of(published[at.ok()?].publish.as_message()))
+    };
+    reply.messages().map(channel).collect()
+}
 
 /// A reply that waits for its counts.
 #[derive(Debug)]
@@ -23,6 +36,7 @@ struct OpenReply {
     ticket: Ticket,
     reply: OpenCounts,
     counts: Vec<u64>,
+    channels: Channels,
     parts_left: u32,
 }
 
@@ -61,13 +75,13 @@ impl Receivers {
 
 impl Shard {
     /// Asks all shards and nodes for the counts of a reply, and then gives it to its client. Only on the first shard, after its messages.
-    pub(super) fn count_receivers(self: &Rc<Self>, reply: OpenCounts, ticket: Ticket) {
+    pub(super) fn count_receivers(self: &Rc<Self>, reply: OpenCounts, channels: Channels, ticket: Ticket) {
         let messages: Vec<u64> = reply.messages().collect();
         let first = {
             let Receivers { open, next_place, .. } = &mut *self.receivers.borrow_mut();
             let first = std::mem::replace(next_place, *next_place + messages.len() as u64);
             let (counts, parts_left) = (vec![0; messages.len()], messages.len() as u32);
-            open.insert(first, OpenReply { ticket, reply, counts, parts_left });
+            open.insert(first, OpenReply { ticket, reply, counts, channels, parts_left });
             first
         };
         for (place, message) in (first..).zip(messages) {
@@ -76,6 +90,13 @@ impl Shard {
                 self.spread(Notice::message(&payload), None, PublishOptions::default(), Ticket::Count(place));
             self.add_receivers(place, receivers, parts);
         }
+    }
+
+    /// The channel of the message whose receivers belong to this place.
+    pub(crate) fn counted_channel(&self, place: u64) -> Option<(ChannelKind, Bytes)> {
+        let all = self.receivers.borrow();
+        let (first, open) = all.open.range(..=place).next_back()?;
+        open.channels.get((place - first) as usize)?.clone()
     }
 
     /// A part of a count is complete, and has begun this many further ones.

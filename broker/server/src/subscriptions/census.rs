@@ -14,6 +14,9 @@ pub trait Census: std::fmt::Debug + Send + Sync {
     /// The number of subscribers of each of these different names, on all nodes with this one.
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>>;
 
+    /// Ends when a majority has this node's roster, and this node has all that the majority knew at the call; or when it is fenced.
+    fn exchange_rosters(&self) -> FutureAnswer<()>;
+
     /// The place of this node in the cluster. It needs no question.
     fn standing(&self) -> Standing;
 

@@ -1,4 +1,4 @@
-//! Adds and removes the subscriptions of a connection, in its hub and in the node's directory.
+//! Adds and removes the subscriptions of a connection, in its hub, and in the node's directory and roster.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,9 @@ use crate::{Shard, connection::Connection, observe::trail::Fact};
 pub(crate) fn subscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
     if shard.hub.borrow_mut().subscribe(seat, kind, name) {
         shard.node.directory.add(kind, name, shard.index);
-        record(shard, seat, (kind.into(), name), Fact::Subscribed);
+        let Some(connection) = shard.connections.get(seat) else { return };
+        shard.enter_name(&connection, kind, name);
+        record(shard, &connection, (kind.into(), name), Fact::Subscribed);
     }
 }
 
@@ -20,16 +22,17 @@ pub(crate) fn subscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name:
 pub(crate) fn unsubscribe(shard: &Shard, seat: Seat, kind: SubscriptionKind, name: &[u8]) {
     if shard.hub.borrow_mut().unsubscribe(seat, kind, name) {
         shard.node.directory.remove(kind, name, shard.index);
-        record(shard, seat, (kind.into(), name), Fact::Unsubscribed);
+        let Some(connection) = shard.connections.get(seat) else { return };
+        shard.strike_name(&connection, kind, name);
+        record(shard, &connection, (kind.into(), name), Fact::Unsubscribed);
     }
 }
 
 /// Tells traces of a change. A session that has lost its connection gets the missed messages at its next node.
-fn record(shard: &Shard, seat: Seat, name: (Space, &[u8]), fact: Fact) {
-    let Some(connection) = shard.connections.get(seat) else { return };
-    let hub = shard.hub.borrow();
+fn record(shard: &Shard, connection: &Connection, name: (Space, &[u8]), fact: Fact) {
+    let (hub, seat) = (shard.hub.borrow(), connection.seat);
     let is_move = hub.is_replaying(seat) || hub.is_silenced(seat) && connection.publisher.get().is_some();
-    shard.trails.borrow_mut().changed(&connection, name, fact, is_move);
+    shard.trails.borrow_mut().changed(connection, name, fact, is_move);
 }
 
 /// Removes any subscription of a kind and returns its name.
@@ -66,17 +69,6 @@ pub(crate) async fn unsubscribe_in_turns(
 pub(crate) async fn unsubscribe_from_everything_in_turns(shard: &Shard, connection: &Connection) {
     unsubscribe_in_turns(shard, connection.seat, &SubscriptionKind::ALL, |_| {}).await;
     shard.set_numbered(connection, false);
-}
-
-/// Removes the subscriptions of a session whose connection has failed. Counts wait until it has them at another node.
-pub(crate) async fn unsubscribe_for_move(shard: &Shard, connection: &Connection) {
-    let Some((session, _)) = connection.publisher.get().filter(|_| shard.node.is_member) else { return };
-    for kind in SubscriptionKind::ALL {
-        unsubscribe_in_turns(shard, connection.seat, &[kind], |name| {
-            shard.moving.borrow_mut().add(kind, name, session);
-        })
-        .await;
-    }
 }
 
 /// Removes all subscriptions of a connection, with and without message numbers.

@@ -2,7 +2,8 @@
 
 pub(crate) mod census;
 pub(crate) mod change;
-pub(crate) mod counts;
+mod counts;
 pub(crate) mod directory;
 pub(crate) mod lists;
-pub(crate) mod records;
+pub(crate) mod roster;
+pub(crate) mod rounds;

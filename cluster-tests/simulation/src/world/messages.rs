@@ -139,9 +139,9 @@ impl World {
         let Some(process) = &self.hosts[host].process else { return };
         let last = process.exchange.outbound().first_unanswered() - 1;
         let first = last + 1 - completions.len() as u64;
-        for (number, (sent, _)) in (first..).zip(completions) {
+        for (number, answered) in (first..).zip(completions) {
             self.judge.answered(now, host, origin, number);
-            self.check_wait(host, sent);
+            self.check_wait(host, answered.ticket);
         }
     }
 

@@ -248,6 +248,7 @@ pub(super) fn subscribe(call: &Call<'_>) -> Flow {
     try_subscribe(call).unwrap_or_else(|error| {
         // Earlier commands with MORE may have held back its messages, and the client may not send the last one again.
         call.shard.hub.borrow_mut().set_replaying(call.connection.seat, false);
+        call.shard.note_restored(call.connection);
         call.error(error)
     })
 }
@@ -270,6 +271,7 @@ fn try_subscribe(call: &Call<'_>) -> Result<Flow, String> {
     if wanted.has_more {
         return Ok(call.ok());
     }
+    shard.note_restored(connection);
     Ok(Flow::Replay(Replay { cursor: wanted.position.map(Cursor::from), is_strict: wanted.is_strict }))
 }
 

@@ -78,8 +78,7 @@ pub(super) fn numsub(call: &Call<'_>, kind: SubscriptionKind) -> Flow {
             (asked, rest) = rest.split_at(question_len(rest));
             let answers = match node.census.get() {
                 Some(census) => census.counts(kind, asked.to_vec()).await,
-                // Without an answer the node stops, and no client gets this.
-                None => node.count_subscribers(kind, asked.to_vec(), false).await.unwrap_or_default().counts,
+                None => node.count_subscribers(kind, asked).await,
             };
             counts.extend(asked.iter().cloned().zip(answers));
         }

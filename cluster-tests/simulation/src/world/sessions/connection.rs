@@ -105,14 +105,10 @@ impl Connection {
         world.serves(self.host) == Some(self.open_since)
     }
 
-    pub(super) fn is_in_lobby(&self) -> bool {
-        self.rooms.contains(room_of(0))
-    }
-
-    /// Its generation, if it is the subscriber's and gets messages.
+    /// Its generation, if it is the subscriber's and has all its names.
     pub(super) fn generation_of_subscriber(&self) -> Option<u64> {
-        let gets_messages = !self.is_replaying || self.cursor.as_ref().is_some_and(|cursor| cursor.has_begun);
-        self.numbering.as_ref().filter(|_| self.is_in_lobby() && gets_messages).map(Numbering::generation)
+        let is_restored = self.rooms.contains(room_of(0)) && (!self.is_replaying || self.cursor.is_some());
+        self.numbering.as_ref().filter(|_| is_restored).map(Numbering::generation)
     }
 
     /// Does what its task would do now. Returns false when it ends.

@@ -1,160 +1,198 @@
-//! The first host counts the subscribers of the lobby again and again, with the real [`Census`]. There is one, wherever it is.
+//! The hosts exchange their real [`Rosters`], and take turns at counting the subscribers of the lobby. There is one, wherever it is.
 
-use carillon_cluster::census::Census;
-use carillon_hub::{SubscriptionKind::Channel, subscription_digest};
-use carillon_mesh::{NodeIncarnation, View};
+use std::collections::{BTreeMap, BTreeSet};
+
+use ahash::RandomState;
+use carillon_hub::{Owner, Presence, Rosters, Subscriber, SubscriptionKind::Channel};
 use carillon_proto::{
-    peer::{Counts, SubscribedSessions, SubscriberRecord, SubscriberRecords},
+    peer::RosterVersion,
     session::{ABSENCE_MAX, MOVE_TIME_MAX},
 };
 use fastrand::Rng;
 
 use super::{Connection, STEP, World, applications::room_of};
-use crate::{MILLISECOND, Nanos, SECOND};
+use crate::{Nanos, SECOND, world::host::Process};
 
-const ASKER: usize = 0;
 const SESSION: u64 = 1;
 
-/// How long a count must wait for a subscriber without a node: if the asker has seen it in that node's roster, and otherwise.
-const KNOWN_TIME: Nanos = MOVE_TIME_MAX.as_nanos() as Nanos;
-const UNKNOWN_TIME: Nanos = 120 * MILLISECOND;
+/// How long the subscriber must count after its node has ended, and how long counts must wait after it has left a working one.
+const ABSENCE: Nanos = ABSENCE_MAX.as_nanos() as Nanos;
+const MOVE_TIME: Nanos = MOVE_TIME_MAX.as_nanos() as Nanos;
 
-/// One question to all members, which answer at different times.
+/// What a process keeps for counts.
+#[derive(Debug)]
+struct Counting {
+    rosters: Rosters,
+    own: Owner,
+    epoch: u64,
+    /// The generations of the subscriber's connections.
+    connections: BTreeSet<u64>,
+    /// The copies that each host had at its last answer.
+    held: BTreeMap<usize, Vec<RosterVersion>>,
+    round: Option<Round>,
+    needs_round: bool,
+}
+
 #[derive(Debug)]
 struct Round {
     began: Nanos,
-    epoch: u64,
-    wants_roster: bool,
-    unanswered: Vec<NodeIncarnation>,
-    answers: Vec<(NodeIncarnation, Counts)>,
+    /// The newest connection that it confirms.
+    confirms: Option<u64>,
+    answered: BTreeSet<u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Counter {
-    census: Census,
-    round: Option<Round>,
-    /// The members at which the subscriber has been, each with the last time, and whether a roster has shown it.
-    stays: Vec<(NodeIncarnation, Nanos, bool)>,
-    /// The last time at which a count could be 0.
-    excused: Nanos,
-    /// The member whose last roster has the subscriber's newest connection, with its generation and the time.
-    recorded: Option<(NodeIncarnation, u64, Nanos)>,
+    hosts: BTreeMap<usize, Counting>,
+    /// The subscriber's newest connection, and until when it must count.
+    newest: (u64, Nanos),
+    /// Since when a majority has known of the subscriber without a break.
+    confirmed: Option<Nanos>,
+    /// A round from before this time may rely on a process that has ended since.
+    last_crash: Nanos,
 }
 
 impl Counter {
     /// Fails if a count ends with a wrong result.
     pub(super) fn step(&mut self, world: &mut World) -> Result<(), String> {
-        let now = world.now;
-        if world.serves(ASKER).is_none() || world.hosts[ASKER].pause.since().is_some() {
-            *self = Self::default();
-            return Ok(());
+        let (now, mut rng) = (world.now, Rng::with_seed(world.trace.hash()));
+        if self.hosts.extract_if(.., |host, _| world.hosts[*host].process.is_none()).count() > 0 {
+            (self.confirmed, self.last_crash) = (None, now);
+            self.hosts.values_mut().for_each(|counting| counting.needs_round = true);
         }
-        let view = world.hosts[ASKER].running().exchange.view().clone();
-        self.census.follow_view(&view, now);
-        self.follow_subscriber(&view, world);
-        let mut round =
-            self.round.take().filter(|round| round.epoch == view.epoch).unwrap_or_else(|| Round {
-                began: now,
-                epoch: view.epoch,
-                wants_roster: self.census.needs_rosters(now),
-                unanswered: view.members.clone().into_iter().collect(),
-                answers: Vec::new(),
-            });
-        let mut rng = Rng::with_seed(world.trace.hash());
-        for member in std::mem::take(&mut round.unanswered) {
-            match self.answer(member, round.wants_roster, world).filter(|_| rng.u32(..4) == 0) {
-                None => round.unanswered.push(member),
-                Some(answer) if answer.is_gone => self.census.note_gone(member, now),
-                Some(mut answer) => {
-                    self.census.add_stranded(&mut answer, Channel, &[room_of(0).into()], now);
-                    round.answers.push((member, answer));
-                }
+        let running: Vec<usize> = (0..world.hosts.len()).filter(|host| world.runs(*host)).collect();
+        running.iter().for_each(|host| self.follow(*host, world));
+        self.confirmed.take_if(|_| now + 2 * STEP >= self.newest.1);
+        for &host in &running {
+            for &peer in running.iter().filter(|_| rng.u32(..3) == 0) {
+                self.exchange(host, peer, world);
             }
-        }
-        if !round.unanswered.is_empty() {
-            self.round = Some(round);
-            return Ok(());
-        }
-        let is_stranded = self.recorded.is_some_and(|(member, _, at)| {
-            world.serving_host(member).is_none() && now < at + ABSENCE_MAX.as_nanos() as Nanos
-        });
-        match self.census.sum(1, round.began, &round.answers).as_deref() {
-            Some([1]) => world.judge.tally.counts += 1,
-            Some([0]) if self.excused >= round.began && !is_stranded => {}
-            Some(count) => return Err(format!("the count of one subscriber is {count:?}: {round:?}")),
-            None => {}
+            let is_asker = (now / SECOND) as usize % world.hosts.len() == host;
+            self.end_round(host, is_asker, world)?;
         }
         Ok(())
     }
 
-    fn follow_subscriber(&mut self, view: &View, world: &World) {
-        let now = world.now;
-        for member in view.members.clone() {
-            let roster =
-                self.answer(member, true, world).filter(|answer| !answer.is_gone && now % SECOND < STEP);
-            if let Some(answer) = &roster {
-                self.census.note_records(member, answer, now);
-                self.recorded.take_if(|(at, ..)| *at == member);
-                for record in answer.records.iter().flat_map(|records| &records.all) {
-                    if self.recorded.is_none_or(|(_, newest, _)| newest <= record.generation) {
-                        self.recorded = Some((member, record.generation, now));
-                    }
-                }
-            }
-            if world.serving_host(member).is_some_and(|host| world.in_lobby(host) > 0) {
-                let earlier = self.stays.extract_if(.., |(at, ..)| *at == member).next();
-                self.stays.push((
-                    member,
-                    now,
-                    roster.is_some() || earlier.is_some_and(|(.., is_known)| is_known),
-                ));
-            }
+    /// Does what a node does for its own roster.
+    fn follow(&mut self, host: usize, world: &World) {
+        let (now, process) = (world.now, world.process_of(host));
+        let counting = self.hosts.entry(host).or_insert_with(Counting::new);
+        let (own, view, serves) =
+            (process.exchange.me(), process.exchange.view(), world.serves(host).is_some());
+        if std::mem::replace(&mut counting.own, own) != own {
+            counting.rosters.begin(own, now);
+            counting.connections.clear();
         }
-        // The next node may have answered before the subscriber arrived, so the time of a round counts as absence.
-        let has_expired = self.stays.extract_if(.., |(_, last, _)| now >= *last + KNOWN_TIME).count() > 0;
-        let is_awaited = |(member, last, is_known): &(NodeIncarnation, Nanos, bool)| {
-            *is_known || world.serving_host(*member).is_some() || now < last + UNKNOWN_TIME
-        };
-        if has_expired || !self.stays.iter().any(is_awaited) {
-            self.excused = now;
+        if std::mem::replace(&mut counting.epoch, view.epoch) != view.epoch {
+            counting.rosters.follow_view(view.members.clone(), now);
+            counting.needs_round = true;
+        }
+        if serves {
+            counting.rosters.note_lease(now + STEP);
+        }
+        let present: BTreeSet<u64> =
+            world.connections_at(host).filter_map(Connection::generation_of_subscriber).collect();
+        for &generation in present.symmetric_difference(&counting.connections) {
+            let presence = match (present.contains(&generation), serves) {
+                (true, _) => Presence::Present,
+                (false, true) => Presence::Moving,
+                (false, false) => Presence::Stranded,
+            };
+            let who = Subscriber { session: SESSION, generation, outlives_node: true, presence, since: now };
+            counting.rosters.set(generation, who, now);
+            if presence == Presence::Present {
+                self.newest.0 = self.newest.0.max(generation);
+                counting.rosters.subscribe(generation, Channel, room_of(0).as_bytes());
+            } else if presence == Presence::Moving {
+                // The others may not learn of the next connection, if its node is cut off at once.
+                self.newest.1 = self.newest.1.min(now + MOVE_TIME);
+            }
+            counting.needs_round = true;
+        }
+        counting.connections = present;
+        if now % SECOND < STEP {
+            counting.rosters.expire(now);
+            counting.needs_round = true;
+            while counting.rosters.free_some() {}
         }
     }
 
-    /// `None` while the member is paused, and has a lease.
-    fn answer(&self, member: NodeIncarnation, wants_roster: bool, world: &World) -> Option<Counts> {
-        let Some(host) = world.serving_host(member) else {
-            return Some(Counts { is_gone: true, ..Counts::default() });
-        };
-        let present = vec![SESSION; world.in_lobby(host)];
-        let has_left = present.is_empty() && self.stays.iter().any(|(at, ..)| *at == member);
-        let sessions = SubscribedSessions { present, moving: Vec::from_iter(has_left.then_some(SESSION)) };
-        let record = |generation| SubscriberRecord {
-            session: SESSION,
-            generation,
-            names: vec![subscription_digest(Channel, Some(room_of(0).as_bytes()))],
-            ..SubscriberRecord::default()
-        };
-        let all = world.connections_at(host).filter_map(Connection::generation_of_subscriber).map(record);
-        world.hosts[host].pause.since().is_none().then(|| Counts {
-            records: wants_roster.then(|| SubscriberRecords { all: all.collect() }),
-            counts: vec![sessions.present.len() as u64],
-            roster: wants_roster.then(|| sessions.clone()),
-            sessions: vec![sessions],
-            ..Counts::default()
-        })
+    fn exchange(&mut self, host: usize, peer: usize, world: &World) {
+        let (own, (node, incarnation)) = (&self.hosts[&host], self.hosts[&peer].own);
+        let is_wanted = own.round.as_ref().is_some_and(|round| !round.answered.contains(&node));
+        let is_member = world.process_of(host).exchange.view().has(node, incarnation);
+        if !(is_wanted && is_member && world.network.reaches(host, peer) && world.network.reaches(peer, host))
+        {
+            return;
+        }
+        let request = own.rosters.request(own.held.get(&peer).map_or(&[], Vec::as_slice), world.now);
+        let answer = self.counting(peer).rosters.answer(&request, world.now);
+        let own = self.counting(host);
+        own.rosters.apply(&answer, world.now);
+        let sent = own.rosters.own_version();
+        if answer.held.iter().any(|one| {
+            (one.node, one.incarnation, one.version) == (sent.node, sent.incarnation, sent.version)
+        }) {
+            own.round.iter_mut().for_each(|round| _ = round.answered.insert(node));
+        }
+        own.held.insert(peer, answer.held);
+    }
+
+    /// Ends the round of a host if a majority has answered, and begins the next one.
+    fn end_round(&mut self, host: usize, is_asker: bool, world: &mut World) -> Result<(), String> {
+        let (now, voters) = (world.now, world.process_of(host).exchange.voters());
+        let counting = self.hosts.get_mut(&host).expect("it runs");
+        if world.serves(host).is_none() {
+            counting.round = None;
+            return Ok(());
+        }
+        let ended =
+            counting.round.take_if(|round| voters.have_majority(|voter| round.answered.contains(&voter)));
+        if counting.round.is_none() && (std::mem::take(&mut counting.needs_round) || is_asker) {
+            let (confirms, answered) =
+                (counting.connections.last().copied(), BTreeSet::from([counting.own.0]));
+            counting.round = Some(Round { began: now, confirms, answered });
+        }
+        let Some(Round { began, confirms, .. }) = ended else { return Ok(()) };
+        let tally = counting.rosters.tally(Channel, room_of(0).as_bytes(), now);
+        match tally.sum(std::iter::empty()) {
+            (1, 0) => world.judge.tally.counts += 1,
+            (0, 1) => {}
+            (0, 0) if self.confirmed.is_none_or(|since| since >= began) => {}
+            count => {
+                return Err(format!("host {host} counts {count:?} for one subscriber: {:?}", self.newest));
+            }
+        }
+        if let Some(generation) =
+            confirms.filter(|one| *one >= self.newest.0 && counting.connections.contains(one))
+            && began > self.last_crash
+        {
+            self.newest = (generation, began + ABSENCE);
+            self.confirmed.get_or_insert(now);
+        }
+        Ok(())
+    }
+
+    fn counting(&mut self, host: usize) -> &mut Counting {
+        self.hosts.get_mut(&host).expect("it runs")
+    }
+}
+
+impl Counting {
+    fn new() -> Self {
+        let rosters = Rosters::new(&RandomState::with_seeds(1, 2, 3, 4));
+        let (own, epoch, connections, held, round, needs_round) = Default::default();
+        Self { rosters, own, epoch, connections, held, round, needs_round }
     }
 }
 
 impl World {
-    fn serving_host(&self, (node, incarnation): NodeIncarnation) -> Option<usize> {
-        let host = self.host_with(node)?;
-        (self.serves(host).is_some() && self.hosts[host].process.as_ref()?.core.incarnation() == incarnation)
-            .then_some(host)
+    fn runs(&self, host: usize) -> bool {
+        self.hosts[host].process.is_some() && self.hosts[host].pause.since().is_none()
     }
 
-    /// The number of the subscriber's connections to a host.
-    fn in_lobby(&self, host: usize) -> usize {
-        self.connections_at(host).filter(|one| one.is_in_lobby()).count()
+    fn process_of(&self, host: usize) -> &Process {
+        self.hosts[host].process.as_ref().expect("it runs")
     }
 
     fn connections_at(&self, host: usize) -> impl Iterator<Item = &Connection> {
