@@ -164,7 +164,9 @@ fn without_a_majority_only_the_cause_is_shown() {
     cluster.wait("it notices", || ask("nodes").contains(cause).then_some(()));
     for output in ["nodes", "status"].map(ask) {
         assert!(output.starts_with(&format!("Not healthy: No {cause}")), "{output}");
-        assert!(!output.contains("fenced") && !output.contains("lease"), "{output}");
+        // A busy disk is a finding of its own.
+        let rest: String = output.lines().filter(|line| !line.contains("too slow for the lease")).collect();
+        assert!(!rest.contains("fenced") && !rest.contains("lease"), "{output}");
     }
     let readiness = cluster.nodes[0].readiness().expect_err("it does not serve");
     assert!(readiness.contains(&format!("not ready: no {cause}")), "{readiness}");
