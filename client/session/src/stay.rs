@@ -96,7 +96,12 @@ impl<L: NodeLink> Stay<L> {
     }
 
     pub(crate) fn has_lasted(&self) -> bool {
-        self.heard >= self.opened + LASTING_TIME
+        self.has_spoken_after(LASTING_TIME)
+    }
+
+    fn has_spoken_after(&self, time: Duration) -> bool {
+        let then = self.opened + time;
+        self.heard >= then || self.link.pulse().is_some_and(|pulse| pulse.heard >= then)
     }
 
     /// Whether the node has done something for the client. Each node may close the connection at the same command.
@@ -104,7 +109,7 @@ impl<L: NodeLink> Stay<L> {
         match self.stage {
             Stage::Restoring(_) => false,
             Stage::Restored | Stage::Finishing => {
-                !has_commands || self.heard >= self.opened + SILENCE && self.intake == Intake::Fine
+                !has_commands || self.has_spoken_after(SILENCE) && self.intake == Intake::Fine
             }
             Stage::Replying => true,
         }

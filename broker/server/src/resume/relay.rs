@@ -45,11 +45,17 @@ pub(crate) struct Relay {
     pub(crate) has_session: bool,
     /// The relay has sent CARILLON RELAY RIGHTS.
     wants_rights: bool,
+    /// The period in the last push.
+    pub(super) told_period: u64,
 }
 
 impl Relay {
     pub(crate) fn with_session(self) -> Self {
         Self { has_session: true, ..self }
+    }
+
+    pub(super) fn with_period(self, told_period: u64) -> Self {
+        Self { told_period, ..self }
     }
 
     pub(crate) fn with_rights(self) -> Self {
@@ -84,10 +90,12 @@ pub(crate) fn is_on_socket(connection: &Connection) -> bool {
     connection.relay.get().is_some() && !matches!(connection.stream, Stream::Pipe(_))
 }
 
-/// Shows that the node is alive, whatever the connection waits for.
+/// Shows that the node is alive, whatever the connection waits for. A link does that for its lanes, which get only news.
 pub(crate) fn tell_alive(shard: &Shard, connection: &Connection) {
-    if let Some(relay) = connection.relay.get() {
-        tell_lacked(shard, connection, shard.node.lacked.get().and(relay.lacked));
+    let Some(relay) = connection.relay.get() else { return };
+    let lacked = shard.node.lacked.get().and(relay.lacked);
+    if connection.stream.lane().is_none() || lacked != relay.lacked {
+        tell_lacked(shard, connection, lacked);
     }
 }
 

@@ -109,20 +109,24 @@ impl Shard {
 
 /// Tells a relay the period, and how much input has arrived if the node waits for more. Called once a second.
 pub(crate) fn tick(shard: &Shard, connection: &Connection, now: Instant) {
-    if !connection.relay.get().is_some_and(|relay| relay.has_session) {
-        return;
-    }
+    let Some(relay) = connection.relay.get().filter(|relay| relay.has_session) else { return };
     let state = &mut *connection.state.borrow_mut();
     if let Some(movable) = state.movable.as_mut().filter(|_| now >= state.last_active + CONFIRMATION_TIME) {
         movable.numbering.drop_replies();
         movable.account(shard);
     }
+    let period = shard.node.keys.period();
+    // A link reports the input of all its lanes.
+    if connection.stream.lane().is_some() && relay.told_period == period {
+        return;
+    }
+    connection.relay.set(Some(relay.with_period(period)));
     // Behind much output, the number would be outdated when the relay reads it.
     let is_current = connection.waiting.is_listening() && !connection.outflow.is_blocked();
     relay::notify(shard, connection, |push| {
         push.push(2 + usize::from(is_current));
         push.bulk("carillon-session");
-        push.integer(shard.node.keys.period());
+        push.integer(period);
         if is_current {
             push.integer(connection.inflow.bytes());
         }

@@ -8,6 +8,7 @@
 //! notices it at the next probe. That can take as long as the client has already paused.
 
 use std::{
+    collections::BTreeMap,
     net::SocketAddr,
     rc::Rc,
     sync::atomic::Ordering::Relaxed,
@@ -26,6 +27,9 @@ use crate::{CloseReason, Shard, connection::Connection, transport::Liveness};
 
 /// The seconds between two looks at a subscriber that gets no data.
 const IDLE_LOOK_S: u64 = 5;
+
+/// The two ends of a socket.
+type Addrs = (SocketAddr, SocketAddr);
 
 /// Finds the clients whose hosts acknowledge nothing, and disconnects them after the configured time.
 pub(crate) async fn watch(shard: Rc<Shard>) {
@@ -52,7 +56,16 @@ pub(crate) async fn watch(shard: Rc<Shard>) {
             !one.is_closing() && (one.outflow.may_be_unacknowledged() || is_due())
         };
         let watched: Vec<_> = shard.connections.all().into_iter().filter(is_watched).collect();
-        for some in watched.chunks(QUESTIONS_MAX) {
+        // The lanes of a link share its socket.
+        let mut sockets: BTreeMap<Addrs, Vec<&Connection>> = BTreeMap::new();
+        for connection in &watched {
+            connection
+                .stream
+                .addrs()
+                .into_iter()
+                .for_each(|addrs| sockets.entry(addrs).or_default().push(connection));
+        }
+        for some in Vec::from_iter(sockets).chunks(QUESTIONS_MAX) {
             shard.look_at_hosts(&diag, some);
             // Checking thousands at once would delay messages.
             tokio::task::yield_now().await;
@@ -75,17 +88,19 @@ impl Shard {
         }
     }
 
-    fn look_at_hosts(&self, diag: &SockDiag, connections: &[Rc<Connection>]) {
+    fn look_at_hosts(&self, diag: &SockDiag, sockets: &[(Addrs, Vec<&Connection>)]) {
         let timeout = Duration::from_millis(self.node.settings.user_timeout_ms);
-        let with_addrs = |one: &Rc<Connection>| Some((Rc::clone(one), one.stream.addrs()?));
-        let (connections, addrs): (Vec<Rc<Connection>>, Vec<(SocketAddr, SocketAddr)>) =
-            connections.iter().filter_map(with_addrs).unzip();
+        let addrs: Vec<Addrs> = sockets.iter().map(|(addrs, _)| *addrs).collect();
         let states = diag.ask(&addrs).unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot get the state of connections from the kernel");
             vec![None; addrs.len()]
         });
         let now = Instant::now();
-        for (connection, state) in connections.iter().zip(states) {
+        let all = sockets
+            .iter()
+            .zip(&states)
+            .flat_map(|((_, all), state)| all.iter().map(move |one| (*one, state)));
+        for (connection, state) in all {
             let Some(state) = state else {
                 // The connection has ended, or belongs to another network namespace: use the kernel's
                 // timeout.
