@@ -40,7 +40,7 @@ pub use self::{
     frame::{SHARED_BYTES_MIN, Sharer},
     glob::Glob,
     outbox::Outbox,
-    rosters::{Owner, Presence, Rosters, Subscriber, Tally},
+    rosters::{Acknowledgements, Owner, Presence, Rosters, Subscriber, Tally},
     subscriptions::SubscriptionCounts,
     traffic::Traffic,
 };

@@ -69,7 +69,7 @@ impl ClusterCensus {
         })
     }
 
-    /// The list of every other member with subscribers. A list has no safe side, so it becomes an error if one stays out of reach.
+    /// The list of every member without a roster. A list has no safe side, so it becomes an error if one stays out of reach.
     fn list(&self, query: QueryRequest, bytes_max: usize) -> FutureAnswer<Result<Vec<NamesPart>, String>> {
         let (cluster, began) = (lock(&self.cluster).clone(), Instant::now());
         Box::pin(async move {
@@ -83,7 +83,7 @@ impl ClusterCensus {
                         format!("node '{}' did not send its subscriptions: {error}", link.peer.name)
                     })
                 };
-                let lists = join_all(cluster.nodes_with_subscribers().await.into_iter().map(ask)).await;
+                let lists = join_all(cluster.prepare_list().await.into_iter().map(ask)).await;
                 match lists.into_iter().collect::<Result<Option<Vec<_>>, String>>() {
                     Ok(lists) => return lists.ok_or_else(|| too_long(bytes_max)),
                     Err(why) if began.elapsed() >= cluster.count_time_max() => return Err(why),

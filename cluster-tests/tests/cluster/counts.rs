@@ -440,10 +440,10 @@ fn a_publish_counts_the_subscribers_of_a_stalled_node() {
         [leader, stalled].map(|node| Wire::connect(cluster.nodes[node].client));
     subscriber.say("subscribe a;psubscribe a*;ssubscribe shard");
     cluster.stop(stalled);
-    assert_eq!(publisher.say("publish a x;spublish shard y;publish shard z"), "2;1;0");
     assert_eq!(publisher.say("multi;incr n;publish ab w;exec"), "OK;QUEUED;QUEUED;1 1");
+    assert_eq!(publisher.say("publish a x;spublish shard y;publish shard z"), "2;1;0");
     cluster.go_on(stalled);
-    assert_eq!(subscriber.hear(4), "message a x;pmessage a* a x;smessage shard y;pmessage a* ab w");
+    assert_eq!(subscriber.hear(4), "pmessage a* ab w;message a x;pmessage a* a x;smessage shard y");
 }
 
 #[test]
@@ -483,4 +483,27 @@ fn a_restarted_node_counts_a_subscriber_with_many_names() {
     let mut asker = Wire::connect(stage.cluster.nodes[1].client);
     assert_eq!(asker.say("pubsub numsub room-0 room-19999 room-20000"), "room-0 1 room-19999 1 room-20000 0");
     assert_eq!(asker.say("publish room-19999 x;publish room-20000 x"), "1;0");
+}
+
+#[test]
+fn a_publish_counts_a_subscriber_that_leaves_while_another_node_is_awaited() {
+    let mut stage = start();
+    stage.subscribers[1].say("subscribe answer");
+    stage.cluster.stop(2);
+    stage.asker.tell("publish answer x");
+    assert_eq!(stage.subscribers[1].hear(1), "message answer x");
+    stage.subscribers[1].say("unsubscribe answer");
+    assert_eq!(stage.asker.hear(1), "1");
+}
+
+/// Meanwhile it has taken the others for gone.
+#[test]
+fn a_node_that_was_cut_off_counts_the_subscribers_of_the_others() {
+    let mut stage = start();
+    [1, 2].into_iter().for_each(|other| stage.cluster.network.set_both(0, other, Path::CUT));
+    stage.asker.tell(COUNT);
+    stage.cluster.wait_until_serving(&[1, 2]);
+    stage.cluster.network.set_all(Path::default());
+    stage.cluster.wait_until_serving(&[0, 1, 2]);
+    assert_eq!(Wire::connect(stage.cluster.nodes[0].client).say(COUNT), "all 2");
 }

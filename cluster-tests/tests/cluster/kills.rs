@@ -82,7 +82,7 @@ fn survivors_complete_answered_messages_of_a_crashed_node() {
     publisher
         .send(&numbers.iter().flat_map(|number| command(&["publish", "news", number])).collect::<Vec<u8>>());
     for _ in 0..MESSAGES {
-        assert_eq!(publisher.receive(), Value::Integer(1), "a majority has it, and the grace is over");
+        assert_eq!(publisher.receive(), Value::Integer(2), "a majority has it, and the grace is over");
     }
     cluster.nodes[dead].kill();
     for (subscriber, node) in subscribers.iter_mut().zip([with, without]) {

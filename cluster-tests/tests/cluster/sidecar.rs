@@ -44,7 +44,7 @@ fn a_moved_publisher_does_not_overtake_what_a_cut_link_delays() {
 
     // The message has its reply, but the subscriber's node gets it only when the first one is evicted.
     cluster.network.set_both(first, behind, Path::CUT);
-    assert_eq!(publisher.say("publish a 1"), "0");
+    assert_eq!(publisher.say("publish a 1"), "1");
     cable.lead_to(addrs[leader]);
     cluster.nodes[first].vanish();
     publisher.say("publish a 2");

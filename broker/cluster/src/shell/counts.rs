@@ -97,7 +97,7 @@ impl ClusterNode {
                 // During a long wait for one node, subscribers may have moved to those that had answered.
                 let is_outdated = std::mem::take(&mut is_first) && began.elapsed() >= LONG_ROUND
                     || self.view().epoch != view.epoch
-                    || gone.iter().any(is_bound);
+                    || gone.iter().any(is_bound) && Instant::now() < until;
                 if !is_outdated && (is_whole || Instant::now() >= until) {
                     let gone = is_whole.then(|| gone.into_iter().map(|(node, _)| node).collect());
                     return Counted { counts, gone, is_settled };
@@ -125,24 +125,28 @@ impl ClusterNode {
         (tallies.iter().enumerate().map(of_name).collect(), is_whole)
     }
 
-    /// The other nodes that have subscribers, when those of a member that is gone have had their time to arrive.
-    pub async fn nodes_with_subscribers(&self) -> Vec<u64> {
+    /// Brings the rosters up to date for a list of names. Returns the nodes of 0.4.0, whose names they lack.
+    pub async fn prepare_list(&self) -> Vec<u64> {
         let until = Instant::now() + self.count_time_max();
-        let members = || {
-            let others = self.view().members.into_iter().filter(|(node, _)| *node != self.node());
-            others.filter(|member| self.rosters().may_have_subscribers(*member)).collect::<Vec<_>>()
-        };
         loop {
             self.exchange_rosters().await;
-            let asked = members();
-            let answers = self.ask_members(asked.clone(), IS_THERE, Duration::ZERO).await;
-            let is_sure = answers.iter().all(|(_, answer)| answer.is_some())
-                && !self.rosters().awaits_any(clock::now_ns())
-                && members().iter().all(|member| asked.contains(member));
-            if is_sure || Instant::now() >= until {
+            let is_asked = |member: &NodeIncarnation| {
+                let rosters = self.rosters();
+                !rosters.knows(*member) || rosters.has_bound(*member)
+            };
+            let members = self.view().members.into_iter().filter(is_asked).collect();
+            let answers = self.ask_members(members, IS_THERE, Duration::ZERO).await;
+            let (rosters, now) = (|| self.rosters(), clock::now_ns());
+            let must_wait = answers.iter().any(|(_, answer)| answer.is_none())
+                || rosters().awaits_strangers(now)
+                || rosters().awaits_reconnects(now);
+            if !must_wait || Instant::now() >= until {
                 let there =
                     answers.iter().filter(|(_, answer)| answer.as_ref().is_none_or(|one| !one.is_gone));
-                return there.map(|((node, _), _)| *node).collect();
+                return there
+                    .filter(|(member, _)| !rosters().knows(*member))
+                    .map(|((node, _), _)| *node)
+                    .collect();
             }
             sleep(PAUSE).await;
         }
@@ -190,7 +194,10 @@ impl ClusterNode {
                     return counts.clone();
                 }
                 if own.is_some() && answers.iter().all(Option::is_some) {
-                    self.rosters().note_ended(member, clock::now_ns());
+                    // A node without a lease may be the one that is cut off.
+                    if self.clients.has_lease() {
+                        self.rosters().note_ended(member, clock::now_ns());
+                    }
                     return gone();
                 }
                 sleep(CHECK_INTERVAL).await;

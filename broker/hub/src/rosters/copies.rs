@@ -110,10 +110,8 @@ impl Rosters {
     fn apply_part(&mut self, part: &RosterPart, now: Nanos) {
         let Some(theirs) = part.of else { return };
         let owner = (theirs.node, theirs.incarnation);
-        let (version, floor, ended, is_in_view) = match self.all.get(&owner) {
-            Some(own) => (own.version, own.floor, own.ended, own.is_in_view),
-            None => (0, 0, None, false),
-        };
+        let (version, floor, is_in_view) =
+            self.all.get(&owner).map_or_default(|own| (own.version, own.floor, own.is_in_view));
         let begins_anew = version == 0 || theirs.floor > version.max(floor);
         let after = if begins_anew { 0 } else { version };
         if owner == self.own || theirs.version < floor || part.after > after {
@@ -121,8 +119,7 @@ impl Rosters {
         }
         let time_of = |age_ms: u64| now.saturating_sub(age_ms.saturating_mul(MILLISECOND));
         if begins_anew {
-            self.drop_roster(owner);
-            self.all.insert(owner, Roster { floor: theirs.version, ended, is_in_view, ..Roster::default() });
+            self.begin_anew(owner, theirs.version);
         }
         if !is_in_view {
             self.note_ended(owner, time_of(part.ended_ms));

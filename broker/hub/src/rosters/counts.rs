@@ -14,6 +14,9 @@ use crate::{ChannelKind, SubscriptionKind, id_set::IdSet};
 /// How long a count waits for the subscribers without a session of a node that has ended. A library needs a few milliseconds to return.
 const RECONNECT_TIME: Nanos = 120_000_000;
 
+/// The size of a part of a list. Shards wait for the rosters meanwhile.
+const LISTED_BYTES: usize = 32 * 1024;
+
 /// What the rosters say about the subscribers of a name.
 #[derive(Debug, Default, PartialEq)]
 pub struct Tally {
@@ -23,6 +26,17 @@ pub struct Tally {
     pub bound_to: Vec<Owner>,
     /// Such a subscriber has just lost its node, and may return as another.
     pub is_reconnecting: bool,
+}
+
+/// What the other nodes have said about a message.
+#[derive(Debug, Default)]
+pub struct Acknowledgements {
+    /// When it was published.
+    pub published: Nanos,
+    /// The sum of their receivers.
+    pub receivers: u64,
+    /// The nodes that have said nothing.
+    pub silent: Vec<u64>,
 }
 
 impl Rosters {
@@ -36,24 +50,36 @@ impl Rosters {
         self.all.values().any(|roster| roster.is_older && roster.ended.is_some_and(|at| now < at + MOVE_TIME))
     }
 
-    /// The same for any node whose subscribers have not all arrived.
-    pub fn awaits_any(&self, now: Nanos) -> bool {
-        let awaits = |roster: &Roster, ended: Nanos| {
-            let time = |entry: &RosterEntry| if entry.who.outlives_node { MOVE_TIME } else { RECONNECT_TIME };
-            now < ended + MOVE_TIME && self.remaining(roster).any(|entry| now < ended + time(entry))
+    /// The same for a node with subscribers that end with it.
+    pub fn awaits_reconnects(&self, now: Nanos) -> bool {
+        let has_just_ended = |roster: &Roster| roster.ended.is_some_and(|at| now < at + RECONNECT_TIME);
+        self.all.iter().any(|(owner, roster)| has_just_ended(roster) && self.has_bound(*owner))
+    }
+
+    /// Whether a node has a subscriber that ends with it.
+    pub fn has_bound(&self, owner: Owner) -> bool {
+        let slots = self.all.get(&owner).into_iter().flat_map(|roster| roster.clients.values());
+        slots
+            .map(|slot| &self.entries[*slot])
+            .any(|entry| !entry.who.outlives_node && !entry.names.is_empty())
+    }
+
+    /// Some names with subscribers, and where to continue. A list that begins at 0 has each name that lasts until its end.
+    pub fn names(&self, kind: SubscriptionKind, from: usize, now: Nanos) -> Option<(Vec<Box<[u8]>>, usize)> {
+        let (topics, mut names, mut bytes) = (self.tables.names(kind), Vec::new(), 0);
+        let counts = |slot: Slot| {
+            let entry = &self.entries[slot];
+            !entry.is_removed && self.receives(entry, now)
         };
-        self.awaits_strangers(now)
-            || self.all.values().any(|one| one.ended.is_some_and(|ended| awaits(one, ended)))
-    }
-
-    /// Whether a node may have a subscriber that has not moved away.
-    pub fn may_have_subscribers(&self, owner: Owner) -> bool {
-        !self.knows(owner) || self.remaining(&self.all[&owner]).next().is_some()
-    }
-
-    fn remaining(&self, roster: &Roster) -> impl Iterator<Item = &RosterEntry> {
-        let entries = roster.clients.values().map(|slot| &self.entries[*slot]);
-        entries.filter(|entry| !entry.names.is_empty() && entry.replaced.is_none())
+        let mut next = from;
+        while next < topics.ids_end() && bytes < LISTED_BYTES {
+            if let Some((name, _)) = topics.get(next).filter(|(_, slots)| slots.iter().any(counts)) {
+                bytes += name.len();
+                names.push(name.into());
+            }
+            (next, bytes) = (next + 1, bytes + size_of::<Box<[u8]>>());
+        }
+        (next > from).then_some((names, next))
     }
 
     /// The subscribers of exactly this name.
@@ -118,46 +144,41 @@ impl Rosters {
         self.hearing(kind, channel).any(|slot| self.unsettled.contains(&slot))
     }
 
-    /// The receivers of a message of this time, except those that had a connection to this node then. The other nodes have
-    /// `acknowledged` this many, which matters only if a roster is missing.
-    pub fn receivers_elsewhere(
-        &self,
-        kind: ChannelKind,
-        channel: &[u8],
-        published: Nanos,
-        acknowledged: u64,
-    ) -> u64 {
-        let entries = self.hearing(kind, channel).map(|slot| &self.entries[slot]);
-        let is_elsewhere = |entry: &&RosterEntry| {
-            if entry.owner == self.own {
-                entry.who.presence.is_absent() && entry.who.since <= published
+    /// The receivers of a message, except those that had a connection to this node at its time.
+    pub fn receivers_elsewhere(&self, kind: ChannelKind, channel: &[u8], acks: &Acknowledgements) -> u64 {
+        let (mut uncounted, mut counted, mut surplus) = (0, 0, 0);
+        for entry in self.hearing(kind, channel).map(|slot| &self.entries[slot]) {
+            let is_elsewhere = if entry.owner == self.own {
+                entry.who.presence.is_absent() && entry.who.since <= acks.published
             } else {
-                entry.arrived <= published || !entry.has_predecessor
+                entry.arrived <= acks.published || !entry.has_predecessor
+            };
+            let is_acknowledged = entry.owner != self.own
+                && self.all[&entry.owner].is_in_view
+                && !acks.silent.contains(&entry.owner.0);
+            match (is_acknowledged, is_elsewhere && self.receives(entry, acks.published)) {
+                (true, true) => counted += 1,
+                (true, false) => surplus += 1,
+                (false, receives) => uncounted += u64::from(receives),
             }
-        };
-        let known =
-            entries.filter(is_elsewhere).filter(|entry| self.receives(entry, published)).count() as u64;
-        if self.all.values().any(|one| one.is_in_view && !one.is_whole()) {
-            known.max(acknowledged)
-        } else {
-            known
         }
+        // The rosters lack a subscriber that has left since, and the acknowledgements one that was on its way between two nodes.
+        uncounted + acks.receivers.saturating_sub(surplus).max(counted)
     }
 
     /// The receivers whose connection to this node has just ended. The node of the publisher may not know that yet.
     pub fn receivers_just_left(&self, kind: ChannelKind, channel: &[u8], now: Nanos) -> u64 {
         let entries = self.hearing(kind, channel).map(|slot| &self.entries[slot]);
-        let has_left = |entry: &&RosterEntry| entry.owner == self.own && entry.who.presence.is_absent();
-        entries.filter(has_left).filter(|entry| self.receives(entry, now)).count() as u64
+        entries.filter(|entry| self.has_left(entry) && self.receives(entry, now)).count() as u64
     }
 
     /// Whether there can be any.
     pub fn has_just_left(&self) -> bool {
-        let has_left = |entry: &RosterEntry| entry.owner == self.own && entry.who.presence.is_absent();
-        self.unsettled
-            .iter()
-            .map(|slot| &self.entries[*slot])
-            .any(|one| has_left(one) && !one.names.is_empty())
+        self.unsettled.iter().any(|slot| self.has_left(&self.entries[*slot]))
+    }
+
+    fn has_left(&self, entry: &RosterEntry) -> bool {
+        entry.owner == self.own && entry.who.presence.is_absent() && !entry.names.is_empty()
     }
 
     fn receives(&self, entry: &RosterEntry, time: Nanos) -> bool {

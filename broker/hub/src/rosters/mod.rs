@@ -16,7 +16,7 @@ use slab::Slab;
 
 use self::subscriber::{ABSENCE, RosterEntry};
 pub use self::{
-    counts::Tally,
+    counts::{Acknowledgements, Tally},
     subscriber::{Presence, Subscriber},
 };
 use crate::{SubscriptionKind, tables::Tables, topics::TopicId};
@@ -128,7 +128,9 @@ impl Rosters {
         let before = std::mem::replace(&mut self.own, own);
         self.note_ended(before, self.last_served(now));
         if own.1 != 0 {
-            self.all.entry(own).or_default().version = 1;
+            // A node can return to an incarnation whose entry into the view it had taken for failed.
+            let roster = self.all.entry(own).or_default();
+            (roster.version, roster.ended) = (roster.version.max(1), None);
         }
     }
 
@@ -163,6 +165,10 @@ impl Rosters {
 
     /// The process or the lease of a member has ended, although the view may still have it.
     pub fn note_ended(&mut self, owner: Owner, since: Nanos) {
+        // Nobody else may have the version that a partial copy needs.
+        if self.all.get(&owner).is_some_and(|one| one.ended.is_none() && one.version > 0 && !one.is_whole()) {
+            self.begin_anew(owner, 0);
+        }
         let Some(roster) = self.all.get_mut(&owner) else { return };
         if roster.ended.is_none() {
             self.unsettled
@@ -322,21 +328,17 @@ impl Rosters {
         self.sessions.range((session, 0)..=(session, Slot::MAX)).map(|(_, slot)| *slot)
     }
 
-    /// The roster of a change, and the entry of its client. Its state can follow its names.
-    fn entry_of(&mut self, owner: Owner, client: u64) -> (&mut Roster, Slot) {
-        let roster = self.all.entry(owner).or_default();
-        let slot = *roster
-            .clients
-            .entry(client)
-            .or_insert_with(|| self.entries.insert(RosterEntry::new(owner, client)));
-        (roster, slot)
+    /// The entry of a client. Its state can follow its names.
+    fn slot_of(&mut self, owner: Owner, client: u64) -> Slot {
+        let clients = &mut self.all.entry(owner).or_default().clients;
+        *clients.entry(client).or_insert_with(|| self.entries.insert(RosterEntry::new(owner, client)))
     }
 
     fn apply_state(&mut self, owner: Owner, version: u64, client: u64, who: Subscriber, now: Nanos) {
-        let (roster, slot) = self.entry_of(owner, client);
-        roster.facts.insert(version, Fact::State(slot));
+        let slot = self.slot_of(owner, client);
         let (entry, roster) = (&mut self.entries[slot], self.all.entry(owner).or_default());
         roster.facts.remove(&std::mem::replace(&mut entry.version, version));
+        roster.facts.insert(version, Fact::State(slot));
         self.sessions.remove(&(entry.who.session, slot));
         if entry.who.presence == Presence::Restoring {
             entry.arrived = now;
@@ -368,8 +370,8 @@ impl Rosters {
         name: &[u8],
     ) {
         let topic = self.tables.intern(kind, name);
-        let (roster, slot) = self.entry_of(owner, client);
-        roster.facts.insert(version, Fact::Subscribed(slot, kind, topic));
+        let slot = self.slot_of(owner, client);
+        self.all.entry(owner).or_default().facts.insert(version, Fact::Subscribed(slot, kind, topic));
         self.tables.add(kind, topic, slot);
         self.entries[slot].names.insert((kind, topic), version);
     }
@@ -390,6 +392,13 @@ impl Rosters {
             roster.facts.remove(&self.entries[slot].version);
             self.detach(slot);
         }
+    }
+
+    /// Empties a copy, for one that will be whole at this version.
+    fn begin_anew(&mut self, owner: Owner, floor: u64) {
+        let (ended, is_in_view) = self.all.get(&owner).map_or_default(|one| (one.ended, one.is_in_view));
+        self.drop_roster(owner);
+        self.all.insert(owner, Roster { floor, ended, is_in_view, ..Roster::default() });
     }
 
     fn drop_roster(&mut self, owner: Owner) {

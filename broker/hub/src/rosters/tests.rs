@@ -54,7 +54,11 @@ fn count(rosters: &Rosters, now: Nanos) -> (u64, u64) {
 }
 
 fn receivers(rosters: &Rosters, published: Nanos) -> u64 {
-    rosters.receivers_elsewhere(ChannelKind::Channel, b"a", published, 0)
+    rosters.receivers_elsewhere(
+        ChannelKind::Channel,
+        b"a",
+        &Acknowledgements { published, receivers: 0, silent: vec![1, 2, 3] },
+    )
 }
 
 #[test]
@@ -88,11 +92,49 @@ fn a_session_counts_once_at_each_moment_of_a_move() {
 }
 
 #[test]
+fn acknowledged_receivers_count_once_although_they_have_left_or_moved() {
+    let [mut a, mut b, mut c] = three();
+    let of_b = |c: &Rosters, receivers, silent: &[u64]| {
+        let acks = Acknowledgements { published: 10, receivers, silent: silent.to_vec() };
+        c.receivers_elsewhere(ChannelKind::Channel, b"a", &acks)
+    };
+    arrive(&mut a, 1, 0);
+    round(&mut c, &mut a, 0);
+    assert_eq!(of_b(&c, 1, &[1]), 2, "another subscriber has got it, and left");
+    arrive(&mut b, 2, 20);
+    round(&mut c, &mut b, 20);
+    assert_eq!([of_b(&c, 1, &[1]), of_b(&c, 2, &[]), of_b(&c, 0, &[])], [1; 3]);
+}
+
+#[test]
+fn a_node_can_return_to_an_earlier_incarnation() {
+    let [mut a, mut b, _] = three();
+    a.begin((1, 11), 0);
+    a.begin(OWNERS[0], 0);
+    arrive(&mut a, 1, 2 * ABSENCE);
+    round(&mut a, &mut b, 2 * ABSENCE);
+    assert_eq!([count(&a, 2 * ABSENCE), count(&b, 2 * ABSENCE)], [(1, 0); 2]);
+}
+
+#[test]
+fn an_older_copy_replaces_a_partial_one_when_the_owner_ends() {
+    let [mut a, mut b, mut c] = OWNERS.map(node);
+    arrive(&mut a, 1, 0);
+    round(&mut a, &mut b, 0);
+    (0..5000_u32).for_each(|number| a.subscribe(1, Channel, &number.to_le_bytes()));
+    assert!(call(&mut c, &mut a, 0));
+    c.note_ended(OWNERS[0], 0);
+    round(&mut c, &mut b, 0);
+    assert!(c.knows(OWNERS[0]) && count(&c, 0) == (1, 0));
+}
+
+#[test]
 fn a_count_waits_for_a_session_that_has_left_without_a_word() {
     let [mut a, ..] = three();
     arrive(&mut a, 1, 0);
     a.set(1, session(1, Presence::Moving, 10), 10);
     assert!(!a.unsubscribe(1, Channel, b"a"));
+    assert_eq!([9, 10].map(|time| a.names(Channel, 0, time + MOVE_TIME).expect("a part").0.len()), [1, 0]);
     assert_eq!([9, 10].map(|time| count(&a, time + MOVE_TIME)), [(0, 1), (0, 0)]);
     assert_eq!([9, 10].map(|published| receivers(&a, published)), [0, 1]);
     assert_eq!(a.receivers_just_left(ChannelKind::Channel, b"a", 10), 1);
@@ -144,7 +186,7 @@ fn a_subscriber_without_a_session_ends_with_its_node() {
     round(&mut a, &mut b, 0);
     assert_eq!((b.tally(Channel, b"a", 0).bound_to, receivers(&b, 0)), (vec![OWNERS[0]], 1));
     b.note_ended(OWNERS[0], 0);
-    assert!(b.tally(Channel, b"a", 0).is_reconnecting && b.awaits_any(0));
+    assert!(b.tally(Channel, b"a", 0).is_reconnecting && b.awaits_reconnects(0));
     assert_eq!((b.tally(Channel, b"a", MOVE_TIME), receivers(&b, 0)), (Tally::default(), 0));
 }
 

@@ -28,8 +28,8 @@ pub struct Answered<T> {
     pub ticket: T,
     /// The receivers on the other nodes that have acknowledged it.
     pub receivers: u64,
-    /// Whether all have.
-    pub is_everywhere: bool,
+    /// The nodes that have not.
+    pub silent: Vec<u64>,
     /// When it was published.
     pub published: Nanos,
     /// The encoded message.
@@ -327,7 +327,6 @@ impl<T> Outbound<T> {
     }
 
     fn take_complete(&mut self, now: Nanos, answered: &mut Vec<Answered<T>>) {
-        let everywhere = self.acked_by_all();
         if self.pending.is_empty() {
             return;
         }
@@ -339,13 +338,9 @@ impl<T> Outbound<T> {
             while number <= through {
                 let Some(Pending { ticket, receivers, published }) = self.pending.pop_front() else { return };
                 let frame = self.ring.get(number).cloned().unwrap_or_default();
-                answered.push(Answered {
-                    ticket,
-                    receivers,
-                    is_everywhere: number <= everywhere,
-                    published,
-                    frame,
-                });
+                let silent =
+                    self.peers.iter().filter(|peer| peer.acked < number).map(|peer| peer.node).collect();
+                answered.push(Answered { ticket, receivers, silent, published, frame });
                 number += 1;
             }
             let Some(oldest) = self.pending.front() else { return };
@@ -470,10 +465,6 @@ impl<T> Outbound<T> {
 
     fn keys(&self, is_wanted: impl Fn(&Peer) -> bool) -> impl Iterator<Item = NodeIncarnation> {
         self.peers.iter().filter(move |peer| is_wanted(peer)).map(|peer| (peer.node, peer.incarnation))
-    }
-
-    fn acked_by_all(&self) -> u64 {
-        self.peers.iter().map(|peer| peer.acked).min().unwrap_or(u64::MAX)
     }
 
     /// The peers for which publishers wait.

@@ -25,6 +25,7 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     let _departure = Departure { shard: &shard, connection: &connection };
     let mut reader = Reader::new(&shard, &connection);
     let reason = reader.run().await;
+    shard.note_end(&connection, reason);
     if connection.has_become_link.get() {
         return;
     }
@@ -34,7 +35,6 @@ pub(crate) async fn serve(shard: Rc<Shard>, connection: Rc<Connection>) {
     }
     // The kernel repeats the last data and the close for as long as the node would have waited.
     connection.stream.give_up_after(Duration::from_millis(shard.node.settings.user_timeout_ms));
-    shard.note_end(&connection, reason);
     shard.hub.borrow_mut().stop_withholding(connection.seat);
     // Removing subscriptions can take a while. A client that gets only some messages meanwhile would resume after the last of them.
     shard.hub.borrow_mut().silence(connection.seat);

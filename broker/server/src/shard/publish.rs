@@ -300,7 +300,7 @@ impl FirstShard for Shard {
     }
 
     fn complete(self: &Rc<Self>, answered: Answered<Ticket>) {
-        self.complete_publish(&answered);
+        self.complete_publish(answered);
     }
 
     fn schedule_flush(&self) {

@@ -26,7 +26,7 @@ pub trait Census: std::fmt::Debug + Send + Sync {
     /// Whether all members answer, and one has served for so long that subscribers have had their time to return from an outage.
     fn is_settled(&self) -> FutureAnswer<bool>;
 
-    /// Names with subscribers on other nodes that match `pattern`, if it is set. The result may contain
+    /// Brings the rosters up to date. Returns the names that they lack and that match `pattern`, if it is set. The result may contain
     /// duplicates. Each node may return `bytes_max`.
     fn names(
         &self,
@@ -35,7 +35,7 @@ pub trait Census: std::fmt::Debug + Send + Sync {
         bytes_max: usize,
     ) -> FutureAnswer<Result<Vec<Bytes>, String>>;
 
-    /// Digests of the patterns with subscribers on other nodes. The result may contain duplicates.
+    /// The same with digests of all patterns.
     fn patterns(&self) -> FutureAnswer<Result<Vec<u64>, String>>;
 
     /// Closes the clients of other nodes that match these filters of CLIENT KILL. Returns their number.

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use carillon_hub::{Glob, Sharer, SubscriptionKind, digest};
 use carillon_proto::resp::{Encoder, Protocol};
-use carillon_system::lock::lock;
+use carillon_system::{clock, lock::lock};
 use futures_util::{
     FutureExt as _,
     future::{Shared, WeakShared},
@@ -116,7 +116,7 @@ impl Node {
             let len = |name: &[u8]| name.len() + ELEMENT_OVERHEAD;
             let (mut all, mut bytes) = (elsewhere, 0);
             let is_alone = all.is_empty();
-            for part in (0..).map_while(|part| node.directory.part(kind, part)) {
+            for part in node.parts_of_names(kind) {
                 for name in part.into_iter().filter(|name| is_wanted(name)) {
                     bytes += len(&name);
                     if bytes > bytes_max {
@@ -142,6 +142,20 @@ impl Node {
         .await
     }
 
+    /// The names with subscribers: in the rosters, or on a node that runs alone.
+    fn parts_of_names(&self, kind: SubscriptionKind) -> impl Iterator<Item = Vec<Box<[u8]>>> {
+        let mut next = 0;
+        std::iter::from_fn(move || {
+            let part;
+            (part, next) = if self.is_member {
+                lock(&self.rosters).names(kind, next, clock::now_ns())?
+            } else {
+                (self.directory.part(kind, next)?, next + 1)
+            };
+            Some(part)
+        })
+    }
+
     async fn patterns(self: &Arc<Self>) -> Result<Vec<u8>, String> {
         let mut all = match self.census.get() {
             Some(census) => census.patterns().await?,
@@ -149,8 +163,8 @@ impl Node {
         };
         let node = Arc::clone(self);
         on_another_thread(move || {
-            let own = (0..).map_while(|part| node.directory.part(SubscriptionKind::Pattern, part));
-            own.for_each(|part| all.extend(part.iter().map(|name| digest(name))));
+            node.parts_of_names(SubscriptionKind::Pattern)
+                .for_each(|part| all.extend(part.iter().map(|name| digest(name))));
             all.sort_unstable();
             all.dedup();
             Ok(encoded(PROTOCOL, |reply| reply.integer(all.len())))

@@ -4,8 +4,8 @@
 use std::{cell::RefCell, rc::Rc, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use bytes::Bytes;
-use carillon_hub::{ChannelKind, Message, Seat};
-use carillon_mesh::{Answered, Nanos};
+use carillon_hub::{Acknowledgements, ChannelKind, Message, Seat};
+use carillon_mesh::Answered;
 use carillon_proto::{notice::Notice, peer::PublishRef};
 use carillon_system::{clock, lock::lock};
 use tokio::sync::Notify;
@@ -18,9 +18,7 @@ struct Doubt {
     ticket: Ticket,
     kind: ChannelKind,
     channel: Bytes,
-    published: Nanos,
-    /// The receivers in the acknowledgements.
-    acknowledged: u64,
+    acks: Acknowledgements,
     /// Until when its publisher waits for subscribers that are far behind.
     until: Option<Instant>,
 }
@@ -53,44 +51,38 @@ impl Shard {
     /// Passes on the receivers of a message on the other nodes. Each node counts its connections, so the sum is right unless a node
     /// has not answered, or a session moves.
     #[inline]
-    pub(crate) fn complete_publish(self: &Rc<Self>, answered: &Answered<Ticket>) {
+    pub(crate) fn complete_publish(self: &Rc<Self>, answered: Answered<Ticket>) {
         let until = self.backpressure.deadline();
         let is_sure =
-            !self.node.is_member || answered.is_everywhere && !lock(&self.node.rosters).has_unsettled();
-        if !is_sure && let Some(doubt) = self.doubt(answered, until) {
-            self.rounds.doubts.borrow_mut().push(doubt);
+            !self.node.is_member || answered.silent.is_empty() && !lock(&self.node.rosters).has_unsettled();
+        if !is_sure && let Some((kind, channel)) = self.channel_in_doubt(&answered) {
+            let Answered { ticket, receivers, silent, published, .. } = answered;
+            let acks = Acknowledgements { published, receivers, silent };
+            self.rounds.doubts.borrow_mut().push(Doubt { ticket, kind, channel, acks, until });
             return self.rounds.ask();
         }
         self.complete_part(answered.ticket, answered.receivers, until);
     }
 
     #[cold]
-    fn doubt(&self, answered: &Answered<Ticket>, until: Option<Instant>) -> Option<Doubt> {
-        let &Answered { ticket, receivers: acknowledged, is_everywhere, published, ref frame } = answered;
-        let (kind, channel) = match ticket {
+    fn channel_in_doubt(&self, answered: &Answered<Ticket>) -> Option<(ChannelKind, Bytes)> {
+        let (kind, channel) = match answered.ticket {
             Ticket::Count(place) => self.counted_channel(place)?,
-            Ticket::Client { .. } => channel_of(PublishRef::of_frame(frame).ok()?.message),
+            Ticket::Client { .. } => channel_of(PublishRef::of_frame(&answered.frame).ok()?.message),
             Ticket::Log | Ticket::Peer { .. } => return None,
         };
-        (!is_everywhere || lock(&self.node.rosters).is_unsettled(kind, &channel)).then_some(Doubt {
-            ticket,
-            kind,
-            channel,
-            published,
-            acknowledged,
-            until,
-        })
+        (!answered.silent.is_empty() || lock(&self.node.rosters).is_unsettled(kind, &channel))
+            .then_some((kind, channel))
     }
 
     /// A trace shows only the receivers that a node has counted, because the others may never get the message.
     fn settle(self: &Rc<Self>, doubt: &Doubt) {
-        let &Doubt { ticket, kind, ref channel, published, acknowledged, until } = doubt;
-        let mut receivers =
-            lock(&self.node.rosters).receivers_elsewhere(kind, channel, published, acknowledged);
+        let &Doubt { ticket, kind, ref channel, ref acks, until } = doubt;
+        let mut receivers = lock(&self.node.rosters).receivers_elsewhere(kind, channel, acks);
         if let Ticket::Client { shard, seat, client, number } = ticket
-            && receivers > acknowledged
+            && receivers > acks.receivers
         {
-            let promised = std::mem::replace(&mut receivers, acknowledged) - acknowledged;
+            let promised = std::mem::replace(&mut receivers, acks.receivers) - acks.receivers;
             self.run_on(shard, move |shard| {
                 shard.connections.of_client(seat, client).inspect(|one| one.promise(number, promised));
             });
