@@ -292,6 +292,12 @@ impl RaftNode {
         matches!(tokio::time::timeout(time_max, reached).await, Ok(Ok(_)))
     }
 
+    /// The same for all that is committed now, as far as this node knows.
+    pub async fn has_applied_commits(&self, time_max: Duration) -> bool {
+        let committed = self.raft.watch_commit_progress().get();
+        self.has_applied(committed.map_or(0, |last| last.index()), time_max).await
+    }
+
     /// Replicates the log to another node, which gets no vote.
     pub fn add_learner(&self, node: NodeId, name: String) -> BoxFuture<'_, Result<(), WriteError>> {
         Box::pin(async move {

@@ -11,10 +11,11 @@ use std::{
 use bytes::Bytes;
 use carillon_cluster::{ClusterNode, Counted};
 use carillon_hub::SubscriptionKind;
+use carillon_keys::StreamId;
 use carillon_mesh::quic::{Link, PeerError, Violation};
 use carillon_proto::{
     link::Standing,
-    peer::{Names, NamesPart, QueryRequest, query_request, reply, request},
+    peer::{Names, NamesPart, QueryRequest, StreamNames, query_request, reply, request},
 };
 use carillon_server::{Census, FutureAnswer, too_long};
 use carillon_system::lock::lock;
@@ -167,6 +168,11 @@ impl Census for ClusterCensus {
     fn gone(&self) -> FutureAnswer<Vec<u64>> {
         let counted = self.count(SubscriptionKind::Channel, Vec::new());
         Box::pin(async move { counted.await.gone.unwrap_or_default() })
+    }
+
+    fn stream_ends(&self, streams: StreamNames) -> FutureAnswer<Vec<StreamId>> {
+        let cluster = lock(&self.cluster).clone();
+        Box::pin(async move { async { cluster?.stream_ends(streams).await }.await.unwrap_or_default() })
     }
 
     fn script(&self, digest: String) -> FutureAnswer<Option<Bytes>> {

@@ -216,6 +216,21 @@ fn a_read_finds_the_change_that_another_node_has_answered() {
     }
 }
 
+#[test]
+fn a_new_reader_begins_behind_the_entry_that_another_node_has_answered() {
+    let cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let addrs = cluster.client_addrs();
+    let mut writers: Vec<Wire> = addrs.iter().copied().map(Wire::connect).collect();
+    for round in 0..180 {
+        let mut reader = Wire::connect(addrs[round / 3 % 3]);
+        reader.say("ping");
+        writers[round % 3].say("xadd s * f earlier");
+        assert_eq!(reader.say("xread block 5 streams s $"), "null");
+        let later = writers[round % 3].say("xadd s * f later");
+        assert_eq!(reader.say("xread block 0 streams s $"), format!("s {later} f later"));
+    }
+}
+
 /// An election takes at least 0.8 s with these timeouts.
 #[test]
 fn changes_hardly_wait_when_the_leader_is_killed() {

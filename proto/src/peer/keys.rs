@@ -23,3 +23,14 @@ pub struct KeysReply {
     #[prost(uint64, tag = "3")]
     pub rest_percent: u64,
 }
+
+/// Streams of one database.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct StreamNames {
+    /// The database.
+    #[prost(uint32, tag = "1")]
+    pub database: u32,
+    /// Their keys.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: Vec<Bytes>,
+}

@@ -24,7 +24,7 @@ pub use hello::{Hello, Verdict, Welcome, verdict};
 pub use history::{
     HistoryFetchRequest, HistoryReply, HistoryRequest, MessageRange, OriginRecord, StoredMessages,
 };
-pub use keys::{KeysReply, KeysRequest};
+pub use keys::{KeysReply, KeysRequest, StreamNames};
 pub use leases::{CommittedView, Incarnation, LastMessage, LastVouchReply, VouchReply, VouchRequest};
 pub use raft::{AppendReply, AppendRequest, AppendedEntry, EntryId, RaftPayload, RaftRequest, RaftVote};
 pub use rosters::{

@@ -474,7 +474,7 @@ pub struct QueryRequest {
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The question.
-    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 15, 16, 17")]
+    #[prost(oneof = "query_request::What", tags = "2, 3, 4, 5, 6, 7, 15, 16, 17, 18")]
     pub what: Option<query_request::What>,
     /// Whether the answer may contain digests instead of names, to count them.
     #[prost(bool, tag = "11")]
@@ -520,6 +520,9 @@ pub mod query_request {
         /// Changes of the sender's roster. The answer has those of all rosters.
         #[prost(message, tag = "17")]
         Rosters(crate::peer::RosterExchange),
+        /// The last ids of these streams. The answer has two numbers for each.
+        #[prost(message, tag = "18")]
+        StreamEnds(crate::peer::StreamNames),
     }
 }
 

@@ -23,6 +23,7 @@ mod rpc_server;
 mod slow_links;
 mod start;
 mod status;
+mod stream_ends;
 mod successor;
 mod trace;
 mod users;

@@ -126,6 +126,11 @@ impl ClusterNode {
             Some(query_request::What::Rosters(request)) => {
                 reply::Kind::Rosters(self.rosters().answer(&request, clock::now_ns()))
             }
+            Some(query_request::What::StreamEnds(streams)) => {
+                let counts =
+                    self.own_stream_ends(&streams).await.iter().flat_map(|id| [id.ms, id.seq]).collect();
+                reply::Kind::Counts(Counts { counts, ..Counts::default() })
+            }
             Some(query_request::What::Counts(Names { names })) => {
                 let counts = self
                     .counts_of(

@@ -94,6 +94,21 @@ impl Reading {
         Ok(Self { block_ms, count, has_many_copies, streams, restore: 0 })
     }
 
+    /// The places and names of the streams at which it begins with `$`, and continues no earlier reading.
+    pub fn new_ends(&self, before: Option<&Self>) -> impl Iterator<Item = (usize, &[u8])> {
+        let is_new = move |key: &[u8]| before.is_none_or(|before| before.position(key).is_none());
+        let all = self.streams.iter().enumerate();
+        all.filter(move |(_, (key, start))| *start == Start::End && is_new(key))
+            .map(|(at, (key, _))| (at, &key[..]))
+    }
+
+    /// Leaves out the entries up to this id from the stream at this place, after [`View::resolve`].
+    pub fn skip_to(&mut self, at: usize, last: StreamId) {
+        if let (_, Start::After(id)) = &mut self.streams[at] {
+            *id = last.max(*id);
+        }
+    }
+
     /// The id after which it continues to read a stream.
     fn position(&self, key: &[u8]) -> Option<StreamId> {
         let (_, start) = self.streams.iter().find(|(other, _)| **other == *key)?;
@@ -102,6 +117,11 @@ impl Reading {
 }
 
 impl View<'_> {
+    /// What `$` means for a stream now.
+    pub fn end_of(&self, key: &[u8]) -> StreamId {
+        self.stream(key).ok().flatten().map_or(StreamId::MIN, |stream| stream.last)
+    }
+
     /// Checks the ids and the types of the keys, and replaces `$`: by the position of an earlier reading of the stream, or by the last id.
     /// Do it once, before the first [`read_streams`](Self::read_streams).
     pub fn resolve(&self, reading: &mut Reading, before: Option<&Reading>) -> Result<(), KeyError> {

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use carillon_keys::{Reading, View};
-use carillon_proto::{command, resp::Encoder};
+use carillon_proto::{command, peer::StreamNames, resp::Encoder};
 use carillon_status::Trouble;
 use carillon_system::clock::unix_ms;
 use tokio::{sync::oneshot, time::Instant};
@@ -47,6 +48,8 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     let mut grown = keys.grown();
     let mut reply = Vec::new();
     let has_end = connection.relay.get().is_some() && reading.ids().any(|id| id == "$");
+    let new_ends: (Vec<usize>, Vec<Bytes>) =
+        reading.new_ends(before.as_ref()).map(|(at, key)| (at, Bytes::copy_from_slice(key))).unzip();
     let mut resolve =
         || keys.read(|keys| keys.at(database, unix_ms()).resolve(&mut reading, before.as_ref()));
     let mut resolved = resolve();
@@ -64,6 +67,9 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     }
     if has_end {
         relay::tell_reading(shard, connection, &reading);
+    }
+    if skip_earlier_entries(reader, &mut reading, database, new_ends).await.is_none() {
+        return connection.ending.reason();
     }
     let mut has_waited = false;
     let has_reply = loop {
@@ -147,6 +153,20 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     }
     reader.answer(reply.into());
     None
+}
+
+/// Moves `$` behind the entries that only the leader has applied. `None` if the connection ends.
+async fn skip_earlier_entries(
+    reader: &Reader<'_>,
+    reading: &mut Reading,
+    database: u8,
+    (places, keys): (Vec<usize>, Vec<Bytes>),
+) -> Option<()> {
+    let Some(census) = reader.shard.node.census.get().filter(|_| !keys.is_empty()) else { return Some(()) };
+    let ends = census.stream_ends(StreamNames { database: database.into(), keys });
+    let ends = reader.connection.unless_closing(async { Some(ends.await) }).await?;
+    places.into_iter().zip(ends).for_each(|(at, last)| reading.skip_to(at, last));
+    Some(())
 }
 
 /// Closes a reader that lacks entries which a limit has removed. Its next connection gets the remaining ones, so the first request of a

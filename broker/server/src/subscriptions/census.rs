@@ -4,7 +4,8 @@ use std::{future::Future, pin::Pin};
 
 use bytes::Bytes;
 use carillon_hub::SubscriptionKind;
-use carillon_proto::link::Standing;
+use carillon_keys::StreamId;
+use carillon_proto::{link::Standing, peer::StreamNames};
 
 /// An answer that needs other nodes.
 pub type FutureAnswer<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -40,6 +41,9 @@ pub trait Census: std::fmt::Debug + Send + Sync {
 
     /// Closes the clients of other nodes that match these filters of CLIENT KILL. Returns their number.
     fn kill(&self, filters: Vec<Bytes>) -> FutureAnswer<Result<u64, String>>;
+
+    /// The last id of each of these streams at the leader; none if it does not answer.
+    fn stream_ends(&self, streams: StreamNames) -> FutureAnswer<Vec<StreamId>>;
 
     /// The text of the script with this digest, if another node has it.
     fn script(&self, digest: String) -> FutureAnswer<Option<Bytes>>;
