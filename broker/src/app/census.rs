@@ -152,11 +152,11 @@ impl Census for ClusterCensus {
         })
     }
 
-    fn exchange_rosters(&self) -> FutureAnswer<()> {
+    fn exchange_rosters(&self, all_but: Option<Vec<u64>>) -> FutureAnswer<()> {
         let cluster = lock(&self.cluster).clone();
         Box::pin(async move {
             if let Some(cluster) = cluster {
-                cluster.exchange_rosters().await;
+                cluster.exchange_rosters(all_but.as_deref()).await;
             }
         })
     }

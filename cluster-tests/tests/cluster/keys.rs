@@ -231,6 +231,22 @@ fn a_new_reader_begins_behind_the_entry_that_another_node_has_answered() {
     }
 }
 
+/// The stall has cost its node the link to the leader.
+#[test]
+fn a_new_reader_begins_behind_an_entry_that_its_stalled_node_has_missed() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let leader = cluster.wait_for_leader(&[0, 1, 2]);
+    let stalled = (leader + 1) % 3;
+    let [mut writer, mut reader] = [leader, stalled].map(|node| Wire::connect(cluster.nodes[node].client));
+    reader.say("ping");
+    cluster.stop(stalled);
+    writer.say("xadd s * f earlier");
+    reader.tell("xread block 300 streams s $");
+    thread::sleep(cluster.settings.link_idle + Duration::from_millis(100));
+    cluster.go_on(stalled);
+    assert_eq!(reader.hear(1), "null");
+}
+
 /// An election takes at least 0.8 s with these timeouts.
 #[test]
 fn changes_hardly_wait_when_the_leader_is_killed() {

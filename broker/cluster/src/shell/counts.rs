@@ -74,7 +74,7 @@ impl ClusterNode {
         Box::pin(async move {
             let (until, mut is_first) = (Instant::now() + self.count_time_max(), true);
             loop {
-                self.exchange_rosters().await;
+                self.exchange_rosters(None).await;
                 let (view, began, now) = (self.view(), Instant::now(), clock::now_ns());
                 let tallies: Vec<Tally> =
                     names.iter().map(|name| self.rosters().tally(kind, name, now)).collect();
@@ -129,7 +129,7 @@ impl ClusterNode {
     pub async fn prepare_list(&self) -> Vec<u64> {
         let until = Instant::now() + self.count_time_max();
         loop {
-            self.exchange_rosters().await;
+            self.exchange_rosters(None).await;
             let is_asked = |member: &NodeIncarnation| {
                 let rosters = self.rosters();
                 !rosters.knows(*member) || rosters.has_bound(*member)

@@ -257,7 +257,7 @@ impl ClusterNode {
             return;
         }
         // The others must know which subscribers it leaves behind.
-        let _ = tokio::time::timeout(STAYING_TIME_MAX, self.exchange_rosters()).await;
+        let _ = tokio::time::timeout(STAYING_TIME_MAX, self.exchange_rosters(None)).await;
         self.input(Input::Leave { is_final: self.settings.is_ephemeral });
         tokio::select! {
             () = self.left.notified() => {}

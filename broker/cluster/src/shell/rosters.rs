@@ -56,13 +56,26 @@ impl ClusterNode {
 
     /// Ends when a majority has this node's roster, and this node has all that the majority knew at the call. Without a lease it ends
     /// at once: no client gets anything then.
-    pub async fn exchange_rosters(&self) {
+    ///
+    /// With `all_but`, it also waits briefly for every other member. A session that has just arrived there is not confirmed yet.
+    pub async fn exchange_rosters(&self, all_but: Option<&[u64]>) {
         let (round, me, mut done) = (self.rounds.ask(), self.node(), self.rounds.done.subscribe());
         let has_majority = |done: &BTreeMap<u64, u64>| {
             lock(&self.rounds.voters).have_majority(|voter| voter == me || done.get(&voter) >= Some(&round))
         };
         while timeout(CHECK_INTERVAL, done.wait_for(has_majority)).await.is_err() && self.clients.has_lease()
         {
+        }
+        if let Some(silent) = all_but {
+            let awaited: Vec<u64> = self
+                .view()
+                .members
+                .into_keys()
+                .filter(|node| *node != me && !silent.contains(node))
+                .collect();
+            let has_all =
+                |done: &BTreeMap<u64, u64>| awaited.iter().all(|node| done.get(node) >= Some(&round));
+            let _ = timeout(CHECK_INTERVAL, done.wait_for(has_all)).await;
         }
     }
 

@@ -6,13 +6,18 @@
 use std::time::Duration;
 
 use carillon_keys::StreamId;
+use carillon_mesh::quic::PeerError;
 use carillon_proto::peer::{QueryRequest, StreamNames, query_request::What, reply, request};
 use carillon_system::clock;
+use tokio::time::{sleep, timeout};
 
 use super::ClusterNode;
 
 /// After this time the reader begins with what its node has.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(5);
 
 impl ClusterNode {
     /// The last id of each stream at the leader; `None` if no leader answers.
@@ -23,13 +28,21 @@ impl ClusterNode {
             return Some(self.own_stream_ends(&streams).await);
         }
         let query = QueryRequest { what: Some(What::StreamEnds(streams)), ..QueryRequest::default() };
-        tokio::select! {
-            answer = self.call(leader, request::Kind::Query(query), ANSWER_TIME_MAX) => {
-                let Ok(reply::Kind::Counts(numbers)) = answer else { return None };
-                Some(numbers.counts.as_chunks().0.iter().map(|&[ms, seq]| StreamId { ms, seq }).collect())
+        // After a stall, the link must first return.
+        let asked = async {
+            loop {
+                match self.call(leader, request::Kind::Query(query.clone()), ANSWER_TIME_MAX).await {
+                    Ok(reply::Kind::Counts(numbers)) => return Some(numbers.counts),
+                    Ok(_) | Err(PeerError::Refused(_)) => return None,
+                    Err(_) => sleep(PAUSE).await,
+                }
             }
-            _ = role.wait_for(|role| role.leader != Some(leader)) => None,
-        }
+        };
+        let numbers = tokio::select! {
+            numbers = timeout(ANSWER_TIME_MAX, asked) => numbers.ok()??,
+            _ = role.wait_for(|role| role.leader.is_some_and(|next| next != leader)) => return None,
+        };
+        Some(numbers.as_chunks().0.iter().map(|&[ms, seq]| StreamId { ms, seq }).collect())
     }
 
     /// A follower can apply a commit, and reply, before the leader does.

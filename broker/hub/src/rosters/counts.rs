@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carillon_proto::peer::{Counts, SubscribedSessions};
 
 use super::{
-    Nanos, Owner, Presence, Roster, Rosters, Slot,
+    Nanos, Owner, Presence, Roster, Rosters, Slot, Subscriber,
     subscriber::{ABSENCE, MOVE_TIME, RosterEntry},
 };
 use crate::{ChannelKind, SubscriptionKind, id_set::IdSet};
@@ -146,12 +146,22 @@ impl Rosters {
 
     /// The receivers of a message, except those that had a connection to this node at its time.
     pub fn receivers_elsewhere(&self, kind: ChannelKind, channel: &[u8], acks: &Acknowledgements) -> u64 {
+        let entries = || self.hearing(kind, channel).map(|slot| &self.entries[slot]);
+        // This node has learned of their next connections after the message.
+        let has_counted = |entry: &&RosterEntry| {
+            entry.replaced.is_some()
+                && entry.subscribed <= acks.published
+                && self.receives(entry, acks.published)
+        };
+        let moved: BTreeSet<(u64, u64)> =
+            entries().filter(has_counted).map(|one| (one.who.session, one.who.generation)).collect();
         let (mut uncounted, mut counted, mut surplus) = (0, 0, 0);
-        for entry in self.hearing(kind, channel).map(|slot| &self.entries[slot]) {
+        for entry in entries() {
+            let Subscriber { session, generation, presence, since, .. } = entry.who;
             let is_elsewhere = if entry.owner == self.own {
-                entry.who.presence.is_absent() && entry.who.since <= acks.published
+                presence.is_absent() && since <= acks.published
             } else {
-                entry.arrived <= acks.published || !entry.has_predecessor
+                moved.range((session, 0)..(session, generation)).next().is_none()
             };
             let is_acknowledged = entry.owner != self.own
                 && self.all[&entry.owner].is_in_view

@@ -87,7 +87,7 @@ impl Roster {
 #[derive(Debug)]
 pub struct Rosters {
     own: Owner,
-    /// The end of this node's last lease. What has ended since may have ended long ago.
+    /// The end of this node's last lease.
     lease_until: Option<Nanos>,
     all: BTreeMap<Owner, Roster>,
     entries: Slab<RosterEntry>,
@@ -127,6 +127,10 @@ impl Rosters {
     pub fn begin(&mut self, own: Owner, now: Nanos) {
         let before = std::mem::replace(&mut self.own, own);
         self.note_ended(before, self.last_served(now));
+        // A node can make hundreds of attempts to enter the view.
+        if self.all.get(&before).is_some_and(|roster| !roster.is_in_view && roster.version <= 1) {
+            self.drop_roster(before);
+        }
         if own.1 != 0 {
             // A node can return to an incarnation whose entry into the view it had taken for failed.
             let roster = self.all.entry(own).or_default();
@@ -155,7 +159,16 @@ impl Rosters {
             roster.is_in_view = false;
             *owner
         });
-        left.collect::<Vec<_>>().into_iter().for_each(|owner| self.note_ended(owner, self.last_served(now)));
+        let left: Vec<Owner> = left.collect();
+        // After a long absence, only the other nodes know whether that was recent.
+        let was_away = now >= self.last_served(now) + ABSENCE;
+        for owner in left {
+            if was_away && owner != self.own {
+                self.drop_roster(owner);
+            } else {
+                self.note_ended(owner, now);
+            }
+        }
     }
 
     /// A member has 0.4.0.
@@ -210,9 +223,11 @@ impl Rosters {
     }
 
     /// A client of this node has a further name.
-    pub fn subscribe(&mut self, client: u64, kind: SubscriptionKind, name: &[u8]) {
+    pub fn subscribe(&mut self, client: u64, kind: SubscriptionKind, name: &[u8], now: Nanos) {
         if let Some(version) = self.next_version() {
             self.apply_subscribed(self.own, version, client, kind, name);
+            let slot = self.slot_of(self.own, client);
+            self.entries[slot].subscribed = now;
         }
     }
 

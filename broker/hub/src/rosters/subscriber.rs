@@ -66,8 +66,8 @@ pub(super) struct RosterEntry {
     pub(super) arrived: Nanos,
     /// The same for the next connection of its session.
     pub(super) replaced: Option<Nanos>,
-    /// Until its arrival, an earlier connection has counted for it.
-    pub(super) has_predecessor: bool,
+    /// On its own node: when it has last subscribed.
+    pub(super) subscribed: Nanos,
     pub(super) is_removed: bool,
 }
 
@@ -77,12 +77,12 @@ impl RosterEntry {
     }
 
     /// Lets another connection of its session count instead, if that is a later one with all its names. Returns whether that is new.
-    pub(super) fn replace_by(&mut self, next: &mut Self) -> bool {
+    pub(super) fn replace_by(&mut self, next: &Self) -> bool {
         let replaces = self.replaced.is_none()
             && next.who.generation > self.who.generation
             && next.who.presence != Presence::Restoring;
         if replaces {
-            (self.replaced, next.has_predecessor) = (Some(next.arrived), true);
+            self.replaced = Some(next.arrived);
         }
         replaces
     }

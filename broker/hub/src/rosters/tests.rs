@@ -46,7 +46,7 @@ fn session(generation: u64, presence: Presence, since: Nanos) -> Subscriber {
 
 fn arrive(rosters: &mut Rosters, generation: u64, now: Nanos) {
     rosters.set(generation, session(generation, Presence::Present, now), now);
-    rosters.subscribe(generation, Channel, b"a");
+    rosters.subscribe(generation, Channel, b"a", now);
 }
 
 fn count(rosters: &Rosters, now: Nanos) -> (u64, u64) {
@@ -65,7 +65,7 @@ fn receivers(rosters: &Rosters, published: Nanos) -> u64 {
 fn a_third_node_passes_on_the_roster_of_a_silent_one() {
     let [mut a, mut b, mut c] = three();
     arrive(&mut a, 1, 0);
-    a.subscribe(1, Pattern, b"*");
+    a.subscribe(1, Pattern, b"*", 0);
     round(&mut a, &mut b, 0);
     assert_eq!(count(&c, 0), (0, 0));
     round(&mut c, &mut b, 5);
@@ -106,11 +106,27 @@ fn acknowledged_receivers_count_once_although_they_have_left_or_moved() {
     assert_eq!([of_b(&c, 1, &[1]), of_b(&c, 2, &[]), of_b(&c, 0, &[])], [1; 3]);
 }
 
+/// It has repeated its SUBSCRIBE at the next node. The stalled one runs the first attempt after the message.
+#[test]
+fn a_session_counts_although_its_earlier_connection_has_lacked_the_name() {
+    for subscribes_late in [false, true] {
+        let [mut a, mut b, _] = three();
+        a.set(1, session(1, Presence::Present, 0), 0);
+        arrive(&mut b, 2, 0);
+        if subscribes_late {
+            a.subscribe(1, Channel, b"a", 20);
+        }
+        round(&mut a, &mut b, 30);
+        assert_eq!(receivers(&a, 10), 1);
+    }
+}
+
 #[test]
 fn a_node_can_return_to_an_earlier_incarnation() {
     let [mut a, mut b, _] = three();
     a.begin((1, 11), 0);
     a.begin(OWNERS[0], 0);
+    assert_eq!(a.all.len(), OWNERS.len(), "the failed attempt leaves nothing");
     arrive(&mut a, 1, 2 * ABSENCE);
     round(&mut a, &mut b, 2 * ABSENCE);
     assert_eq!([count(&a, 2 * ABSENCE), count(&b, 2 * ABSENCE)], [(1, 0); 2]);
@@ -121,7 +137,7 @@ fn an_older_copy_replaces_a_partial_one_when_the_owner_ends() {
     let [mut a, mut b, mut c] = OWNERS.map(node);
     arrive(&mut a, 1, 0);
     round(&mut a, &mut b, 0);
-    (0..5000_u32).for_each(|number| a.subscribe(1, Channel, &number.to_le_bytes()));
+    (0..5000_u32).for_each(|number| a.subscribe(1, Channel, &number.to_le_bytes(), 0));
     assert!(call(&mut c, &mut a, 0));
     c.note_ended(OWNERS[0], 0);
     round(&mut c, &mut b, 0);
@@ -179,10 +195,24 @@ fn a_node_that_was_paused_for_long_brings_back_nobody() {
 }
 
 #[test]
+fn a_node_that_was_away_does_not_shorten_the_time_of_a_stranded_subscriber() {
+    for away in [ABSENCE / 2, 2 * ABSENCE] {
+        let [mut a, mut b, mut c] = three();
+        arrive(&mut a, 1, 0);
+        round(&mut a, &mut b, 0);
+        round(&mut a, &mut c, 0);
+        c.note_lease(1);
+        [&mut b, &mut c].into_iter().for_each(|one| one.follow_view(OWNERS[1..].iter().copied(), away));
+        round(&mut c, &mut b, away);
+        assert_eq!(count(&c, away + ABSENCE - 1), (1, 0));
+    }
+}
+
+#[test]
 fn a_subscriber_without_a_session_ends_with_its_node() {
     let [mut a, mut b, _] = three();
     a.set(1, Subscriber { presence: Presence::Present, ..Subscriber::default() }, 0);
-    a.subscribe(1, Channel, b"a");
+    a.subscribe(1, Channel, b"a", 0);
     round(&mut a, &mut b, 0);
     assert_eq!((b.tally(Channel, b"a", 0).bound_to, receivers(&b, 0)), (vec![OWNERS[0]], 1));
     b.note_ended(OWNERS[0], 0);
@@ -203,7 +233,7 @@ fn a_copy_that_is_too_far_behind_begins_anew_in_parts() {
     let [mut a, mut b, _] = three();
     let names = || (0..2 * REMOVALS_MAX).map(|number| number.to_string().into_bytes());
     arrive(&mut a, 1, 0);
-    names().for_each(|name| a.subscribe(1, Channel, &name));
+    names().for_each(|name| a.subscribe(1, Channel, &name, 0));
     round(&mut a, &mut b, 0);
     names().skip(REMOVALS_MAX / 2).for_each(|name| assert!(a.unsubscribe(1, Channel, &name)));
     assert!(call(&mut b, &mut a, 0) && !b.knows(OWNERS[0]));
@@ -225,7 +255,7 @@ proptest! {
             match what {
                 0..3 if !nodes[at].unsubscribe(client, Channel, &name) => {
                     nodes[at].set(client, who, 0);
-                    nodes[at].subscribe(client, Channel, &name);
+                    nodes[at].subscribe(client, Channel, &name, 0);
                 }
                 3 => nodes[at].quit(client, who, 0),
                 4 => {

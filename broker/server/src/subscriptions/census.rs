@@ -16,7 +16,8 @@ pub trait Census: std::fmt::Debug + Send + Sync {
     fn counts(&self, kind: SubscriptionKind, names: Vec<Bytes>) -> FutureAnswer<Vec<u64>>;
 
     /// Ends when a majority has this node's roster, and this node has all that the majority knew at the call; or when it is fenced.
-    fn exchange_rosters(&self) -> FutureAnswer<()>;
+    /// With `all_but`, it also waits briefly for every other member.
+    fn exchange_rosters(&self, all_but: Option<Vec<u64>>) -> FutureAnswer<()>;
 
     /// The place of this node in the cluster. It needs no question.
     fn standing(&self) -> Standing;

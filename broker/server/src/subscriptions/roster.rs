@@ -21,7 +21,7 @@ impl Shard {
         let is_restoring =
             self.hub.borrow().is_replaying(connection.seat) && connection.publisher.get().is_some();
         set(&mut rosters, connection, if is_restoring { Presence::Restoring } else { Presence::Present });
-        rosters.subscribe(connection.id, kind, name);
+        rosters.subscribe(connection.id, kind, name, clock::now_ns());
         self.withhold_for_round(connection);
     }
 

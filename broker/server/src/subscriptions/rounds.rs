@@ -118,7 +118,7 @@ pub(crate) async fn run(shard: Rc<Shard>) {
         withheld.retain(is_open);
         withheld.iter().for_each(|(seat, _)| shard.hub.borrow_mut().begin_round(*seat));
         if let Some(census) = shard.node.census.get() {
-            census.exchange_rosters().await;
+            census.exchange_rosters(doubts.last().map(|doubt| doubt.acks.silent.clone())).await;
         }
         withheld.retain(is_open);
         withheld.iter().for_each(|(seat, _)| shard.hub.borrow_mut().end_round(*seat));

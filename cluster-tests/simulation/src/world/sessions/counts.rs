@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ahash::RandomState;
 use carillon_hub::{Owner, Presence, Rosters, Subscriber, SubscriptionKind::Channel};
+use carillon_mesh::Voters;
 use carillon_proto::{
     peer::RosterVersion,
     session::{ABSENCE_MAX, MOVE_TIME_MAX},
@@ -50,6 +51,8 @@ pub(super) struct Counter {
     confirmed: Option<Nanos>,
     /// A round from before this time may rely on a process that has ended since.
     last_crash: Nanos,
+    /// The voters of the last confirmation. After an outage, nodes that have never heard of it can be a majority of later ones.
+    voters: Voters,
 }
 
 impl Counter {
@@ -102,7 +105,7 @@ impl Counter {
             counting.rosters.set(generation, who, now);
             if presence == Presence::Present {
                 self.newest.0 = self.newest.0.max(generation);
-                counting.rosters.subscribe(generation, Channel, room_of(0).as_bytes());
+                counting.rosters.subscribe(generation, Channel, room_of(0).as_bytes(), now);
             } else if presence == Presence::Moving {
                 // The others may not learn of the next connection, if its node is cut off at once.
                 self.newest.1 = self.newest.1.min(now + MOVE_TIME);
@@ -140,7 +143,7 @@ impl Counter {
 
     /// Ends the round of a host if a majority has answered, and begins the next one.
     fn end_round(&mut self, host: usize, is_asker: bool, world: &mut World) -> Result<(), String> {
-        let (now, voters) = (world.now, world.process_of(host).exchange.voters());
+        let (now, voters) = (world.now, world.process_of(host).exchange.voters().clone());
         let counting = self.hosts.get_mut(&host).expect("it runs");
         if world.serves(host).is_none() {
             counting.round = None;
@@ -154,11 +157,12 @@ impl Counter {
             counting.round = Some(Round { began: now, confirms, answered });
         }
         let Some(Round { began, confirms, .. }) = ended else { return Ok(()) };
+        let is_foreign = voters != self.voters;
         let tally = counting.rosters.tally(Channel, room_of(0).as_bytes(), now);
         match tally.sum(std::iter::empty()) {
             (1, 0) => world.judge.tally.counts += 1,
             (0, 1) => {}
-            (0, 0) if self.confirmed.is_none_or(|since| since >= began) => {}
+            (0, 0) if self.confirmed.is_none_or(|since| since >= began) || is_foreign => {}
             count => {
                 return Err(format!("host {host} counts {count:?} for one subscriber: {:?}", self.newest));
             }
@@ -169,6 +173,7 @@ impl Counter {
         {
             self.newest = (generation, began + ABSENCE);
             self.confirmed.get_or_insert(now);
+            self.voters = voters;
         }
         Ok(())
     }
