@@ -93,6 +93,9 @@ impl<T> Exchange<T> {
             bytes += frame.len();
             if self.repeats.is_empty() || !self.is_late(frame, cursor) {
                 recent.frames.push(RecentFrame { stamp, frame: frame.clone(), arrived_ns: place.arrived });
+            } else if !recent.frames.is_empty() {
+                // The caller may turn the cursor back to one of these frames. It could not do that for a skipped one.
+                break;
             }
             cursor.next.insert(stamp.origin, stamp.number + 1);
         }

@@ -263,6 +263,41 @@ fn a_slow_subscriber_counts_after_a_crash_during_its_replay() {
     assert_kept(Mode::Sessions, 1402);
 }
 
+/// A step of its replay had skipped late copies beyond the place at which the next step began. The originals then looked like copies.
+#[test]
+fn a_slow_subscriber_gets_a_message_that_was_published_three_times() {
+    let faults = [
+        (93_703_787, None, 2_869_219_096, Kill(vec![2, 1])),
+        (10_566_655_268, Some(Cue { moment: Moment::Enters(2), after: 76_903 }), 4_109_365_346, Leave(2)),
+        (19_915_476_231, None, 4_279_052_383, FaultKind::Bad(1, 82_637_564, 0.076_274_404_720_465_05)),
+        (23_462_563_583, None, 15_000_000_000, FaultKind::Bad(1, 100_000_000, 0.0)),
+        (23_462_563_583, None, 5_000_000_000, Link(0, 1)),
+        (25_457_091_121, None, 11_982_994_989, Kill(vec![0])),
+        (
+            25_457_091_121,
+            Some(Cue { moment: Moment::Leaves, after: 344_749_739 }),
+            3_064_437_453,
+            Partition(vec![1]),
+        ),
+        (34_609_566_211, None, 3_993_851_257, OneWay(2, 1)),
+        (42_060_451_174, None, 2_127_004_784, Kill(vec![0])),
+        (48_042_481_574, None, 2_460_459_301, Partition(vec![1])),
+        (54_504_063_236, None, 44_023_283_616, FaultKind::Thin(2, 3998)),
+        (57_370_837_751, None, 26_709_999_067, ThinLink(0, 1, 1529)),
+        (57_370_837_751, None, 26_709_999_067, FaultKind::Busy(0)),
+    ]
+    .map(|(at, cue, lasts, kind)| Fault { at, cue, lasts, kind });
+    let mut world = World::new(Mode::Sessions.plan(550, None).0, 550, &faults, Keep::Nothing);
+    world.run();
+    assert_eq!(world.judge.violation().map(ToString::to_string), None);
+}
+
+/// A node that had been out of the view gave it up too early.
+#[test]
+fn a_stranded_subscriber_counts_for_its_whole_time() {
+    assert_kept(Mode::Sessions, 121);
+}
+
 /// A snapshot replaced six views, and the node ended the completion before its fence.
 #[test]
 fn a_node_that_skips_views_completes_no_origin() {
