@@ -1,5 +1,6 @@
 //! XREAD.
 
+use bytes::Bytes;
 use carillon_proto::resp::{Encoder, Protocol, Request};
 
 use super::{Done, View, id, integer, is, write_entry};
@@ -94,14 +95,6 @@ impl Reading {
         Ok(Self { block_ms, count, has_many_copies, streams, restore: 0 })
     }
 
-    /// The places and names of the streams at which it begins with `$`, and continues no earlier reading.
-    pub fn new_ends(&self, before: Option<&Self>) -> impl Iterator<Item = (usize, &[u8])> {
-        let is_new = move |key: &[u8]| before.is_none_or(|before| before.position(key).is_none());
-        let all = self.streams.iter().enumerate();
-        all.filter(move |(_, (key, start))| *start == Start::End && is_new(key))
-            .map(|(at, (key, _))| (at, &key[..]))
-    }
-
     /// Leaves out the entries up to this id from the stream at this place, after [`View::resolve`].
     pub fn skip_to(&mut self, at: usize, last: StreamId) {
         if let (_, Start::After(id)) = &mut self.streams[at] {
@@ -120,6 +113,20 @@ impl View<'_> {
     /// What `$` means for a stream now.
     pub fn end_of(&self, key: &[u8]) -> StreamId {
         self.stream(key).ok().flatten().map_or(StreamId::MIN, |stream| stream.last)
+    }
+
+    /// The streams whose `$` may lie beyond what this node has: their places, their names, and where an earlier reading has waited.
+    pub fn open_ends(
+        &self,
+        reading: &Reading,
+        before: Option<&Reading>,
+    ) -> Vec<(usize, Bytes, Option<StreamId>)> {
+        let ends = reading.streams.iter().enumerate().filter(|(_, (_, start))| *start == Start::End);
+        let open = ends.filter_map(|(at, (key, _))| {
+            let earlier = before.and_then(|before| before.position(key));
+            earlier.is_none_or(|id| id > self.end_of(key)).then(|| (at, Bytes::copy_from_slice(key), earlier))
+        });
+        open.collect()
     }
 
     /// Checks the ids and the types of the keys, and replaces `$`: by the position of an earlier reading of the stream, or by the last id.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_keys::{Reading, View};
+use carillon_keys::{Reading, StreamId, View};
 use carillon_proto::{command, peer::StreamNames, resp::Encoder};
 use carillon_status::Trouble;
 use carillon_system::clock::unix_ms;
@@ -48,8 +48,7 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     let mut grown = keys.grown();
     let mut reply = Vec::new();
     let has_end = connection.relay.get().is_some() && reading.ids().any(|id| id == "$");
-    let new_ends: (Vec<usize>, Vec<Bytes>) =
-        reading.new_ends(before.as_ref()).map(|(at, key)| (at, Bytes::copy_from_slice(key))).unzip();
+    let open_ends = keys.read(|keys| keys.at(database, unix_ms()).open_ends(&reading, before.as_ref()));
     let mut resolve =
         || keys.read(|keys| keys.at(database, unix_ms()).resolve(&mut reading, before.as_ref()));
     let mut resolved = resolve();
@@ -68,7 +67,7 @@ pub(crate) async fn run(reader: &mut Reader<'_>, mut reading: Reading) -> Option
     if has_end {
         relay::tell_reading(shard, connection, &reading);
     }
-    if skip_earlier_entries(reader, &mut reading, database, new_ends).await.is_none() {
+    if skip_earlier_entries(reader, &mut reading, database, &open_ends).await.is_none() {
         return connection.ending.reason();
     }
     let mut has_waited = false;
@@ -160,12 +159,15 @@ async fn skip_earlier_entries(
     reader: &Reader<'_>,
     reading: &mut Reading,
     database: u8,
-    (places, keys): (Vec<usize>, Vec<Bytes>),
+    open: &[(usize, Bytes, Option<StreamId>)],
 ) -> Option<()> {
-    let Some(census) = reader.shard.node.census.get().filter(|_| !keys.is_empty()) else { return Some(()) };
+    let Some(census) = reader.shard.node.census.get().filter(|_| !open.is_empty()) else { return Some(()) };
+    let keys = open.iter().map(|(_, key, _)| key.clone()).collect();
     let ends = census.stream_ends(StreamNames { database: database.into(), keys });
     let ends = reader.connection.unless_closing(async { Some(ends.await) }).await?;
-    places.into_iter().zip(ends).for_each(|(at, last)| reading.skip_to(at, last));
+    for ((at, _, earlier), last) in open.iter().zip(ends) {
+        reading.skip_to(*at, earlier.map_or(last, |earlier| earlier.min(last)));
+    }
     Some(())
 }
 
