@@ -325,7 +325,11 @@ fn count_during(site: &mut Site, fault: impl FnOnce(&mut Cluster)) -> Duration {
     let (_subscribers, mut asker) = (site.subscribers(), Wire::connect(site.addrs()[0]));
     let end = Instant::now() + site.cluster.settings.eviction + ms(1000);
     let count = || {
-        assert_eq!(asker.say("publish a x"), "3");
+        let receivers = asker.say("publish a x");
+        assert!(
+            ("3"..="6").contains(&&receivers[..]),
+            "{receivers}: only a moving subscriber may count twice"
+        );
         let began = Instant::now();
         assert_eq!(asker.say("pubsub numsub a;pubsub channels"), "a 3;a");
         began.elapsed()

@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use carillon_hub::Rosters;
@@ -23,6 +24,9 @@ use super::{
     ClusterNode,
     counts::{CHECK_INTERVAL, IS_THERE},
 };
+
+/// How long a round waits for members beyond the majority. Without one of them, a moving session can count twice.
+const OTHERS_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// The rounds of a node. All who ask while a peer answers share its next one.
 #[derive(Debug, Default)]
@@ -75,7 +79,7 @@ impl ClusterNode {
                 .collect();
             let has_all =
                 |done: &BTreeMap<u64, u64>| awaited.iter().all(|node| done.get(node) >= Some(&round));
-            let _ = timeout(CHECK_INTERVAL, done.wait_for(has_all)).await;
+            let _ = timeout(OTHERS_TIME_MAX, done.wait_for(has_all)).await;
         }
     }
 

@@ -147,22 +147,28 @@ impl Rosters {
     /// The receivers of a message, except those that had a connection to this node at its time.
     pub fn receivers_elsewhere(&self, kind: ChannelKind, channel: &[u8], acks: &Acknowledgements) -> u64 {
         let entries = || self.hearing(kind, channel).map(|slot| &self.entries[slot]);
+        let connection = |entry: &RosterEntry| (entry.who.session, entry.who.generation);
+        let had_name = |entry: &&RosterEntry| entry.subscribed <= acks.published;
         // This node has learned of their next connections after the message.
-        let has_counted = |entry: &&RosterEntry| {
-            entry.replaced.is_some()
-                && entry.subscribed <= acks.published
-                && self.receives(entry, acks.published)
+        let has_moved =
+            |entry: &&RosterEntry| entry.replaced.is_some() && self.receives(entry, acks.published);
+        let moved: BTreeSet<_> = entries().filter(had_name).filter(has_moved).map(connection).collect();
+        // The hub counts a name as soon as it has it, before the session has arrived with all.
+        let was_arriving = |entry: &&RosterEntry| {
+            entry.owner == self.own
+                && (entry.who.presence == Presence::Restoring || entry.arrived > acks.published)
         };
-        let moved: BTreeSet<(u64, u64)> =
-            entries().filter(has_counted).map(|one| (one.who.session, one.who.generation)).collect();
+        let arriving: BTreeSet<_> = entries().filter(had_name).filter(was_arriving).map(connection).collect();
         let (mut uncounted, mut counted, mut surplus) = (0, 0, 0);
         for entry in entries() {
             let Subscriber { session, generation, presence, since, .. } = entry.who;
-            let is_elsewhere = if entry.owner == self.own {
+            let is_away = if entry.owner == self.own {
                 presence.is_absent() && since <= acks.published
             } else {
                 moved.range((session, 0)..(session, generation)).next().is_none()
             };
+            let mut later = arriving.range((session, generation.saturating_add(1))..=(session, u64::MAX));
+            let is_elsewhere = is_away && later.next().is_none();
             let is_acknowledged = entry.owner != self.own
                 && self.all[&entry.owner].is_in_view
                 && !acks.silent.contains(&entry.owner.0);

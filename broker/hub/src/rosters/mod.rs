@@ -362,7 +362,7 @@ impl Rosters {
         if who.generation == 0 {
             return;
         }
-        if who.presence.is_absent() || roster.ended.is_some() {
+        if who.presence.is_absent() || who.presence == Presence::Restoring || roster.ended.is_some() {
             self.unsettled.insert(slot);
         }
         for other in self.of_session(who.session).collect::<Vec<_>>() {

@@ -122,6 +122,17 @@ fn a_session_counts_although_its_earlier_connection_has_lacked_the_name() {
 }
 
 #[test]
+fn a_session_that_is_being_restored_counts_once() {
+    let [mut a, mut b, _] = three();
+    arrive(&mut a, 1, 0);
+    round(&mut a, &mut b, 0);
+    b.set(2, session(2, Presence::Restoring, 10), 10);
+    b.subscribe(2, Channel, b"a", 10);
+    assert!(b.is_unsettled(ChannelKind::Channel, b"a"));
+    assert_eq!([9, 10].map(|published| receivers(&b, published)), [1, 0]);
+}
+
+#[test]
 fn a_node_can_return_to_an_earlier_incarnation() {
     let [mut a, mut b, _] = three();
     a.begin((1, 11), 0);
