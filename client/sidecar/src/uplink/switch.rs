@@ -23,6 +23,9 @@ use tokio::time::Instant;
 use super::Shared;
 use crate::clients::Held;
 
+/// A node that has got no further byte for this long gets none. A thin or lossy network pauses for several beats.
+const STUCK_AFTER: Duration = Duration::from_millis(1500);
+
 /// One read of a lane takes frames up to this size.
 const READ_BYTES: usize = 16 * 1024;
 
@@ -359,7 +362,9 @@ impl Switch {
     }
 
     fn take_state(&mut self, state: NodeState) {
-        if state.received_bytes.is_some() {
+        let is_early = matches!(self.intake, Intake::Behind(bytes, since)
+            if state.received_bytes == Some(bytes) && self.signs.heard < since + STUCK_AFTER);
+        if state.received_bytes.is_some() && !is_early {
             self.intake = self.intake.after(state.received_bytes, self.sent_bytes, self.signs.heard);
         }
         let was_deserted = self.is_deserted();
