@@ -77,10 +77,13 @@ impl RosterEntry {
     }
 
     /// Lets another connection of its session count instead, if that is a later one with all its names. Returns whether that is new.
+    ///
+    /// Counts go on waiting for one that ends in a move: its sidecar may have closed it for a gap, and its library then subscribes again.
     pub(super) fn replace_by(&mut self, next: &Self) -> bool {
         let replaces = self.replaced.is_none()
             && next.who.generation > self.who.generation
-            && next.who.presence != Presence::Restoring;
+            && next.who.presence != Presence::Restoring
+            && (self.who.presence, next.who.presence) != (Presence::Moving, Presence::Quit);
         if replaces {
             self.replaced = Some(next.arrived);
         }

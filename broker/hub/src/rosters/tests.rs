@@ -161,6 +161,7 @@ fn a_count_waits_for_a_session_that_has_left_without_a_word() {
     arrive(&mut a, 1, 0);
     a.set(1, session(1, Presence::Moving, 10), 10);
     assert!(!a.unsubscribe(1, Channel, b"a"));
+    a.quit(2, session(2, Presence::Quit, 10), 10);
     assert_eq!([9, 10].map(|time| a.names(Channel, 0, time + MOVE_TIME).expect("a part").0.len()), [1, 0]);
     assert_eq!([9, 10].map(|time| count(&a, time + MOVE_TIME)), [(0, 1), (0, 0)]);
     assert_eq!([9, 10].map(|published| receivers(&a, published)), [0, 1]);

@@ -37,8 +37,9 @@ impl Shard {
         self.change_presence(connection, &[Presence::Restoring], Presence::Present);
     }
 
-    /// The node cannot continue a session, which tries another one.
+    /// The node cannot continue a session, which tries another one. The refusal confirms nothing, so it needs no round.
     pub(crate) fn note_sent_away(&self, connection: &Connection) {
+        self.hub.borrow_mut().stop_withholding(connection.seat);
         if connection.publisher.get().is_some() {
             self.change_presence(connection, &[Presence::Present, Presence::Silent], Presence::Moving);
         }
@@ -69,6 +70,8 @@ impl Shard {
         };
         match rosters.presence(connection.id) {
             None if !is_farewell() => return,
+            // After a gap, its library returns with a new session.
+            Some(Presence::Moving) => return,
             Some(Presence::Restoring) if may_move => rosters.remove_entry(connection.id),
             Some(_) if may_move => {
                 let is_stranded = is_stranded && relay::is_on_socket(connection);
