@@ -1,6 +1,7 @@
 // The facts that `carillon doctor` and `carillon trace` show, and the set-ups that they must not accuse. doctor.test.mjs has the findings.
 
 import assert from 'node:assert/strict';
+import { readFileSync, readdirSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { describe, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -227,10 +228,11 @@ describe('the table of the doctor', { concurrency: true, skip: brokerName === 'r
     await pause(STEP_MS);
     const trace = await Trace.start(context, nodes[0], '--event', 'order');
 
-    await servers[2].subscriber.subscribe('probe');
+    const threads = `/proc/${nodes[2].pid}/task`;
+    const isStopped = (thread) => /^State:\sT/m.test(readFileSync(`${threads}/${thread}/status`, 'utf8'));
     process.kill(nodes[2].pid, 'SIGSTOP');
     try {
-      await eventually('the signal has stopped the node', async () => (await servers[0].publisher.publish('probe', '')) === 0);
+      await eventually('the signal has stopped the node', () => readdirSync(threads).every(isStopped));
       servers[0].emit('order');
       // This reply follows that of the event.
       await Promise.all([servers[0].publisher.ping(), pause(300)]);
