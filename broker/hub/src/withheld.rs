@@ -31,7 +31,7 @@ impl Hub {
         let Client { withheld: Some(withheld), replies, outbox, .. } = &mut self.clients[seat] else {
             return;
         };
-        withheld.in_round = std::mem::take(replies.as_deref_mut().unwrap_or(outbox));
+        withheld.in_round.join(std::mem::take(replies.as_deref_mut().unwrap_or(outbox)));
         withheld.needs_round = false;
     }
 
@@ -87,6 +87,20 @@ mod tests {
         let text: String = slices[..filled].iter().map(|slice| String::from_utf8_lossy(slice)).collect();
         hub.advance(seat, text.len());
         text
+    }
+
+    /// A session that is refused, and tries again on its connection, has asked for the same round twice.
+    #[test]
+    fn a_round_that_begins_twice_loses_nothing() {
+        let mut hub = Hub::new(RandomState::with_seeds(1, 2, 3, 4));
+        let seat = hub.connect();
+        assert!(hub.withhold(seat));
+        hub.stop_withholding(seat);
+        assert!(hub.withhold(seat));
+        hub.append(seat, b"gap");
+        (0..2).for_each(|_| hub.begin_round(seat));
+        (0..2).for_each(|_| hub.end_round(seat));
+        assert_eq!(write(&mut hub, seat), "gap");
     }
 
     #[test]
