@@ -67,10 +67,19 @@ impl Nodes {
         if all.len() < nodes {
             return all.cycle().take(nodes.saturating_sub(pending.len())).collect();
         }
+        let mut endpoints: Vec<_> = all.filter(|endpoint| !pending.contains(&endpoint)).collect();
+        self.take_linked(&mut endpoints);
+        endpoints
+    }
+
+    /// Removes the addresses to which a link works, and returns these links.
+    pub(super) fn take_linked(&self, endpoints: &mut Vec<Endpoint>) -> Vec<Arc<Uplink>> {
         let uplinks = lock(&self.uplinks);
-        let has_link =
-            |endpoint: &Endpoint| uplinks.kept().any(|link| link.endpoint == *endpoint && link.is_usable());
-        all.filter(|endpoint| !has_link(endpoint) && !pending.contains(&endpoint)).collect()
+        let link_to =
+            |endpoint: &Endpoint| uplinks.kept().find(|link| link.endpoint == *endpoint && link.is_usable());
+        let linked = endpoints.iter().filter_map(link_to).cloned().collect();
+        endpoints.retain(|endpoint| link_to(endpoint).is_none());
+        linked
     }
 
     /// A link to another cluster is a matter for the survey.

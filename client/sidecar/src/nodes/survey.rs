@@ -54,6 +54,13 @@ struct Sighting {
     needs_login: bool,
 }
 
+impl Sighting {
+    fn of(node: Arc<Uplink>) -> Self {
+        let (cluster, needs_login) = node.node(|state| (state.cluster.clone(), state.needs_login));
+        Self { node, cluster, needs_login }
+    }
+}
+
 impl Survey {
     pub(crate) fn finding(&self, nodes: &Nodes) -> Finding {
         if nodes.resolver.has_only_unknown_names() {
@@ -70,7 +77,7 @@ impl Survey {
         lock(&self.of_addresses).clone()
     }
 
-    /// Greets every address now and then. With `needs_password`, it ends if the first nodes that answer have none, and names one.
+    /// Greets every address without a link now and then. With `needs_password`, it ends if the first nodes that answer have none, and names one.
     pub(crate) async fn repeat(
         &self,
         nodes: &Arc<Nodes>,
@@ -83,8 +90,12 @@ impl Survey {
             let (addresses, unresolved) = nodes.dialer.candidates().await;
             let is_new = !matches!(known, Finding::Cluster(_));
             let doubts_protocol = is_new || nodes.silence().is_some();
-            let (living, mut failures) =
-                visit(nodes, addresses.into_iter().map(|one| one.endpoint), doubts_protocol).await;
+            let mut endpoints: Vec<_> = addresses.into_iter().map(|one| one.endpoint).collect();
+            // A handshake costs a node more than the signs of life of ten seconds. But a lone address can be a load balancer, which may
+            // lead to another cluster next time.
+            let linked = if endpoints.len() > 1 { nodes.take_linked(&mut endpoints) } else { Vec::new() };
+            let (mut living, mut failures) = visit(nodes, endpoints.into_iter(), doubts_protocol).await;
+            living.extend(linked.into_iter().map(Sighting::of));
             if let Some(open) = living.iter().find(|one| needs_password && is_new && !one.needs_login) {
                 return open.node.endpoint.clone();
             }
@@ -156,11 +167,7 @@ async fn visit(
         let nodes = Arc::clone(nodes);
         visits.spawn(async move {
             match Arc::clone(&nodes).connect(endpoint.clone()).await {
-                Ok(node) => {
-                    let (cluster, needs_login) =
-                        node.node(|state| (state.cluster.clone(), state.needs_login));
-                    Ok(Sighting { node, cluster, needs_login })
-                }
+                Ok(node) => Ok(Sighting::of(node)),
                 // The nodes are being upgraded.
                 Err(error) if is_too_old(&error) && nodes.has_link() => {
                     Err(Failure::Silence(error.to_string()))
