@@ -17,7 +17,7 @@ use crate::{
     Address, ConnectError, ConnectionLost, ConnectionSettings, Endpoint, LossCause, RequestError,
     dialer::Dialer,
     driver::Driver,
-    handshake::{self, Opened, Server},
+    handshake::{self, Inquiry, Opened, Server},
     line::{Direct, Line},
     order::Order,
     roaming::{Outage, Roaming},
@@ -123,7 +123,7 @@ impl Connection {
     ) -> Result<Self, ConnectError> {
         let settings = settings.bounded();
         let (connection, driver) =
-            Self::new(handshake::open(transport, address, settings, false).await?, settings, None);
+            Self::new(handshake::open(transport, address, settings, Inquiry::Nothing).await?, settings, None);
         tokio::spawn(driver.run());
         Ok(connection)
     }

@@ -15,7 +15,8 @@ use tokio::{
 use crate::{
     Address, ConnectError, Connection, ConnectionSettings, Endpoint, Transport,
     driver::Driver,
-    handshake::{self, Opened},
+    handshake::{self, Inquiry, Opened},
+    home,
 };
 
 /// After this time without an answer, the client also tries the next server. A dead address never answers.
@@ -137,15 +138,23 @@ impl Dialer {
         self: &Arc<Self>,
         patience: Option<Duration>,
     ) -> Result<(Connection, Driver), Failed> {
-        let opened = self.open(patience.is_some()).await?;
+        let opened = if patience.is_some() { home::open(self, &[]).await } else { self.open(false).await }?;
         Ok(Connection::new(opened, self.settings, patience.map(|patience| (self, patience))))
     }
 
     /// The same for a stream.
     pub(crate) async fn open(&self, may_roam: bool) -> Result<Opened, Failed> {
+        // A node in this process needs no network, so its clients stay there.
+        let is_embedded =
+            self.addresses.iter().any(|address| matches!(address.endpoint, Endpoint::InProcess(_)));
+        let inquiry = match (may_roam, is_embedded) {
+            (false, _) => Inquiry::Nothing,
+            (true, true) => Inquiry::Session,
+            (true, false) => Inquiry::Home,
+        };
         self.connect_with(|address| {
             let (transport, settings) = (Arc::clone(&self.transport), self.settings);
-            async move { handshake::open(&*transport, &address, settings, may_roam).await }
+            async move { handshake::open(&*transport, &address, settings, inquiry).await }
         })
         .await
     }

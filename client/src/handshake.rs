@@ -9,7 +9,7 @@ use carillon_proto::{
 };
 use carillon_session::encode;
 
-use crate::{Address, ConnectError, ConnectionSettings, Endpoint, Socket, Transport};
+use crate::{Address, ConnectError, ConnectionSettings, Endpoint, Socket, Transport, home::Place};
 
 /// Limit for the server's answer, in bytes. Real ones have a few hundred.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
@@ -25,6 +25,18 @@ pub(crate) struct Opened {
     /// Why the database of the address is not selected.
     pub(crate) select_error: Option<String>,
     pub(crate) server: Server,
+    /// Set if the client has asked a node for it.
+    pub(crate) place: Option<Place>,
+}
+
+/// What a client asks a server, besides its protocol.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Inquiry {
+    Nothing,
+    /// Whether it is a node.
+    Session,
+    /// That, and its [`Place`].
+    Home,
 }
 
 /// What a server can do for a client that loses it.
@@ -36,12 +48,12 @@ pub(crate) enum Server {
     Node { period: Option<u64> },
 }
 
-/// Connects, negotiates the protocol and authenticates. `may_roam` also asks whether the server is a node.
+/// Connects, negotiates the protocol and authenticates.
 pub(crate) async fn open(
     transport: &dyn Transport,
     address: &Address,
     settings: ConnectionSettings,
-    may_roam: bool,
+    inquiry: Inquiry,
 ) -> Result<Opened, ConnectError> {
     let endpoint = || address.endpoint.clone();
     let opening = async {
@@ -61,13 +73,15 @@ pub(crate) async fn open(
             Protocol::Resp2
         };
         let select_error = greeting.select().await?;
-        let server = if may_roam && protocol == Protocol::Resp3 {
+        let server = if inquiry >= Inquiry::Session && protocol == Protocol::Resp3 {
             greeting.ask_for_session().await?
         } else {
             Server::Plain
         };
+        let has_place = inquiry == Inquiry::Home && server != Server::Plain;
+        let place = if has_place { greeting.ask_for_place().await? } else { None };
         let Greeting { socket, input, sent_bytes, .. } = greeting;
-        Ok(Opened { endpoint: endpoint(), socket, input, sent_bytes, protocol, select_error, server })
+        Ok(Opened { endpoint: endpoint(), socket, input, sent_bytes, protocol, select_error, server, place })
     };
     let after = settings.connect_time_max;
     tokio::time::timeout(after, opening)
@@ -139,6 +153,15 @@ impl Greeting<'_> {
             }
             _ => Server::Plain,
         })
+    }
+
+    /// `None` at a node of 0.4.0.
+    async fn ask_for_place(&mut self) -> Result<Option<Place>, ConnectError> {
+        let Value::Array(items) = self.ask(&["carillon", "home"]).await? else { return Ok(None) };
+        let Ok([Value::Integer(rank), Value::Bulk(node)]) = <[Value; 2]>::try_from(items) else {
+            return Ok(None);
+        };
+        Ok(Some(Place { rank, node }))
     }
 
     async fn say(&mut self, words: &[&str]) -> io::Result<()> {

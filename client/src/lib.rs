@@ -34,6 +34,9 @@
 //! seconds, so a client that reconnects in time, to any node, misses nothing. A stream never ends without an
 //! error.
 //!
+//! All clients meet at the cluster's leader, so that they see one order of messages. The move to a new leader is such an
+//! interruption, too.
+//!
 //! # Slow readers
 //!
 //! Each subscription has a buffer of [`unread_bytes_max`](ClientSettings::unread_bytes_max). When it is full,
@@ -79,6 +82,7 @@ mod driver;
 mod error;
 mod event;
 mod handshake;
+mod home;
 mod known_nodes;
 mod line;
 mod link;

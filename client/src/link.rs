@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     Endpoint, LossCause, Socket, Tls,
+    home::Place,
     line::end_of,
     socket::{Reader, Writer},
 };
@@ -249,6 +250,7 @@ impl Link {
 pub(crate) struct NodeSocket {
     pub(crate) link: Link,
     pub(crate) endpoint: Endpoint,
+    pub(crate) place: Option<Place>,
 }
 
 impl fmt::Display for NodeSocket {

@@ -7,6 +7,7 @@ import type { Address } from './address.js';
 import type { Connection } from './connection.js';
 import { Dialer, backoffMs } from './dialer.js';
 import { CarillonError, type ErrorCode, handled, textOf } from './error.js';
+import { Home } from './home.js';
 import type { Settings } from './options.js';
 import type { Position } from './position.js';
 import { Requests } from './requests.js';
@@ -204,8 +205,10 @@ export abstract class Client extends EventEmitter {
 
   async #run(): Promise<void> {
     const dialer = new Dialer(this.addresses, this.settings);
+    const home = new Home(dialer);
     const { signal } = this.#closing;
     let failures = 0;
+    let hasGap = false;
     let next: Connection | undefined;
     while (!signal.aborted) {
       const delay = next ? 0 : backoffMs(failures, this.settings);
@@ -213,16 +216,18 @@ export abstract class Client extends EventEmitter {
       if (!next) await pause(delay, undefined, { signal }).catch(() => {});
       if (signal.aborted) break;
       try {
-        const connection = next ?? (await dialer.connect(signal));
+        // After a gap or a short connection, the home may be the very node that cannot serve this client.
+        const connection = next ?? (await (hasGap || failures > 0 ? dialer : home).connect(signal));
         const since = performance.now();
-        const successor = successorOf(connection, dialer, this.settings);
+        const successor = successorOf(connection, { dialer, home, settings: this.settings, requests: this.requests });
         const reason = await this.#serve(connection, dialer);
         next = await successor;
+        hasGap = reason.code === 'GAP';
         // A connection that ends soon counts as a failure, so that the next attempt waits.
         const hasLasted = performance.now() - since >= this.settings.backoffMsMax;
         if (hasLasted || reason.code === 'LAG') failures = 0;
         // After a gap, the client looks for a server that has the missed messages, before they expire there.
-        else failures = reason.code === 'GAP' ? Math.min(failures, 1) : failures + 1;
+        else failures = hasGap ? Math.min(failures, 1) : failures + 1;
       } catch (error) {
         if (signal.aborted) break;
         failures += 1;

@@ -29,7 +29,7 @@ const PROGRESS_BYTES = 1024;
 const JOINED_BYTES_MAX = 64 * 1024;
 
 const CONFIRMATIONS = new Set(['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe']);
-const NOTICES = new Set(['carillon-alive', 'carillon-leaving', 'carillon-reading', 'carillon-script', 'carillon-session']);
+const NOTICES = new Set(['carillon-alive', 'carillon-away', 'carillon-leaving', 'carillon-reading', 'carillon-script', 'carillon-session']);
 
 export class Connection {
   /** The server's address. */
@@ -50,6 +50,8 @@ export class Connection {
   selectError: CarillonError | undefined;
   /** Set if the server is a node that knows sessions. */
   vitals: Vitals | undefined;
+  /** Set if the client has asked a node: its id, and its rank, which is 0 for the home and 1 for its successor. */
+  place: { rank: number; node: string } | undefined;
   /** The cluster's period; 0 if it keeps no sessions. */
   period = 0;
   /** The number that such a node gives to the next command. */
@@ -64,6 +66,8 @@ export class Connection {
   #sentBytes = 0;
   /** The sending side is closed. */
   #isEnding = false;
+  /** What it means if the server closes the connection. */
+  #closeReason = 'the server closed the connection; its log says why';
   #end: CarillonError | undefined;
   #resolveEnded!: (reason: CarillonError) => void;
   /** A complete value or a large packet has arrived since the last check. */
@@ -75,7 +79,7 @@ export class Connection {
   #pingedAt: number | undefined;
 
   /** Connects and logs in. The signal aborts the attempt. */
-  static async open(address: Address, settings: Settings, signal: AbortSignal): Promise<Connection> {
+  static async open(address: Address, settings: Settings, signal: AbortSignal, seeksHome: boolean): Promise<Connection> {
     let connection: Connection | undefined;
     const dialing = new AbortController();
     const end = (reason: CarillonError) => (connection ? connection.close(reason) : dialing.abort(reason));
@@ -86,7 +90,7 @@ export class Connection {
     try {
       const socket = address.inside?.open() ?? (await socketTo(address, dialing.signal)).setNoDelay(true).setKeepAlive(true, PING_MS);
       connection = new Connection(socket, address, settings);
-      await connection.#greet(address);
+      await connection.#greet(address, seeksHome);
       return connection;
     } catch (error) {
       connection?.close(new CarillonError('UNREACHABLE', textOf(error)));
@@ -106,7 +110,7 @@ export class Connection {
     this.#socket.on('data', (packet: Buffer) => this.#read(packet));
     this.#socket.on('drain', () => this.onDrain());
     this.#socket.on('error', (error) => this.close(new CarillonError('LOST', textOf(error))));
-    this.#socket.on('close', () => this.close(new CarillonError('LOST', 'the server closed the connection; its log says why')));
+    this.#socket.on('close', () => this.close(new CarillonError('LOST', this.#closeReason)));
     this.#timer = setInterval(() => this.#check(), Math.min(PING_MS, settings.silenceMsMax / 4)).unref();
   }
 
@@ -151,7 +155,8 @@ export class Connection {
   }
 
   /** Closes the sending side. The server replies to the earlier commands, and then closes the other side. */
-  async end(): Promise<void> {
+  async end(reason?: string): Promise<void> {
+    this.#closeReason = reason ?? this.#closeReason;
     clearInterval(this.#timer);
     this.flush();
     this.#isEnding = true;
@@ -175,7 +180,7 @@ export class Connection {
     this.#resolveEnded(reason);
   }
 
-  async #greet(address: Address): Promise<void> {
+  async #greet(address: Address, seeksHome: boolean): Promise<void> {
     const hello = ['HELLO', '3'];
     if (address.password !== undefined) hello.push('AUTH', address.username || 'default', address.password);
     if (this.#settings.name !== undefined) hello.push('SETNAME', this.#settings.name);
@@ -188,6 +193,10 @@ export class Connection {
     if (greeting instanceof Error) throw new Error(greeting.message.replace(/, with args .*/s, ''));
     if (ping instanceof Error && !/^NOPERM/.test(ping.message)) throw ping;
     if (typeof period === 'number') [this.period, this.vitals] = [period, new Vitals()];
+    // A node of 0.4.0 replies with an error.
+    const place = this.vitals && seeksHome ? await ask(['CARILLON', 'HOME']) : undefined;
+    if (this.#end) throw this.#end;
+    if (Array.isArray(place)) this.place = { rank: numberOf(place[0]), node: String(place[1]) };
     const selected = address.database ? await ask(['SELECT', String(address.database)]) : 'OK';
     if (!(selected instanceof Error)) return;
     if (!/^(ERR|NOPERM) /.test(selected.message)) throw selected;
@@ -246,6 +255,7 @@ export class Connection {
 
   #takeNotice(type: string, items: Reply[]): void {
     if (type === 'carillon-leaving') return this.vitals?.leaves();
+    if (type === 'carillon-away') return this.vitals?.remindsOfHome();
     if (type !== 'carillon-session') return this.onNotice(type, items);
     if (!this.vitals) return;
     this.period = numberOf(items[1]);

@@ -17,6 +17,8 @@ const CANDIDATES_MAX = 64;
 export class Dialer {
   readonly #addresses: readonly Address[];
   readonly #settings: Settings;
+  /** A node in this process needs no network, so its clients stay there. */
+  readonly #seeksHome: boolean;
   /** Servers that have failed since their last success, in the order of their failures. */
   readonly #failures = new Set<string>();
   /** The last addresses of each name, for use while DNS fails. */
@@ -30,6 +32,7 @@ export class Dialer {
   constructor(addresses: readonly Address[], settings: Settings) {
     this.#addresses = addresses;
     this.#settings = settings;
+    this.#seeksHome = !addresses.some((address) => address.inside);
   }
 
   /** Connects to one of the servers. Rejects if none can be reached. */
@@ -45,7 +48,7 @@ export class Dialer {
       while (!closed.aborted) {
         const next = candidates.shift();
         if (next) {
-          const attempt = Connection.open(next, this.#settings, signal).catch((error: unknown) => {
+          const attempt = Connection.open(next, this.#settings, signal, this.#seeksHome).catch((error: unknown) => {
             this.failed(nameOf(next));
             errors.push(textOf(error));
             attempts.delete(next);
@@ -78,7 +81,7 @@ export class Dialer {
   /** Never settles if it fails: only the first attempt at an address counts as a failure. */
   #repeat(address: Address, signal: AbortSignal): Promise<Connection> {
     const settings = { ...this.#settings, connectMsMax: Math.min(REPETITION_MS, this.#settings.connectMsMax) };
-    return new Promise((resolve) => void Connection.open(address, settings, signal).then(resolve, () => {}));
+    return new Promise((resolve) => void Connection.open(address, settings, signal, this.#seeksHome).then(resolve, () => {}));
   }
 
   /**

@@ -210,6 +210,11 @@ export class Requests {
       });
   }
 
+  /** Whether a transaction would fail after a move. */
+  get isInTransaction(): boolean {
+    return this.#watching !== undefined || this.#isAfterMulti;
+  }
+
   /** The connection is gone, and has failed all that it had not answered. */
   detach(reason: CarillonError): void {
     this.#connection = undefined;

@@ -5,41 +5,49 @@ import type { Connection } from './connection.js';
 import { resultWithin } from './deadline.js';
 import { type Dialer, backoffMs } from './dialer.js';
 import { CarillonError } from './error.js';
+import type { Home } from './home.js';
 import type { Settings } from './options.js';
+import type { Requests } from './requests.js';
 import { SILENCE_MS } from './vitals.js';
 
-/** Replaces a connection when its node fails. Resolves with undefined if it ends by itself, or does not lead to a node. */
-export async function successorOf(present: Connection, dialer: Dialer, settings: Settings): Promise<Connection | undefined> {
+/** The parts of a client that a move needs. */
+interface Mover {
+  dialer: Dialer;
+  home: Home;
+  settings: Settings;
+  requests: Requests;
+}
+
+/**
+ * Replaces a connection when its node fails, or is not the home. Resolves with undefined if it ends by itself, or does not lead to a node.
+ */
+export async function successorOf(present: Connection, { dialer, home, settings, requests }: Mover): Promise<Connection | undefined> {
   const { vitals } = present;
   if (!vitals) return undefined;
-  let attempt: AbortController | undefined;
-  void present.ended.then(() => attempt?.abort());
+  const ended = new AbortController();
+  void present.ended.then(() => ended.abort());
+  const { signal } = ended;
   for (let failures = 0; !present.hasEnded;) {
-    if (!vitals.isFailing) {
-      failures = 0;
-      await new Promise<void>((resolve) => (vitals.onFailing = resolve));
+    if (!vitals.isFailing) failures = 0;
+    if (!vitals.isFailing && !vitals.isAway) {
+      await new Promise<void>((resolve) => (vitals.onNews = resolve));
       continue;
     }
     dialer.failed(present.server);
-    attempt = new AbortController();
-    const next = await dial(dialer, attempt.signal, backoffMs(failures, settings));
+    // The client reports unreachable servers when it has none left.
+    const next = await pause(backoffMs(failures, settings), undefined, { signal })
+      .then(() => home.connect(signal, present))
+      .catch(() => undefined);
     failures += 1;
-    if (next && vitals.isFailing) {
-      if (!vitals.isSilent) await resultWithin(SILENCE_MS, present.end());
+    const goesHome = vitals.isAway && next !== undefined && home.isAt(next) && !requests.isInTransaction;
+    vitals.isAway = false;
+    if (next && (vitals.isFailing || goesHome)) {
+      if (vitals.isSilent) home.distrust(present);
+      else await resultWithin(SILENCE_MS, present.end(vitals.isLeaving ? 'the node stops' : 'another node is the home'));
       present.close(new CarillonError('LOST', 'the node is silent, receives nothing or stops, and another one answers'));
       return next;
     }
-    next?.close(new CarillonError('CLOSED', 'the previous node works again'));
+    next?.close(new CarillonError('CLOSED', 'the client stays at its node'));
   }
   return undefined;
-}
-
-async function dial(dialer: Dialer, signal: AbortSignal, delayMs: number): Promise<Connection | undefined> {
-  try {
-    await pause(delayMs, undefined, { signal });
-    return await dialer.connect(signal);
-  } catch {
-    // The client reports unreachable servers when it has none left.
-    return undefined;
-  }
 }

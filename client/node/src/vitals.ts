@@ -7,8 +7,10 @@ const IDLE_MS_MIN = 250;
 export class Vitals {
   /** The node has announced that it stops. */
   isLeaving = false;
-  /** Called when the client should look for another node. */
-  onFailing: () => void = () => {};
+  /** The node has said that another one is the home, and the client has not looked for that yet. */
+  isAway = false;
+  /** Called when the client should look for another node, and at the end. */
+  onNews: () => void = () => {};
 
   #isQuiet = false;
   /** The bytes that the node had when it waited for more, and the idle time of this process then. */
@@ -17,7 +19,7 @@ export class Vitals {
   readonly #timer = setTimeout(() => {
     this.#isQuiet = true;
     // Reads waiting packets first: this process may have been busy itself.
-    setImmediate(() => this.#isQuiet && this.onFailing());
+    setImmediate(() => this.#isQuiet && this.onNews());
   }, SILENCE_MS).unref();
 
   /** Whether one of the two directions has stopped. */
@@ -40,17 +42,22 @@ export class Vitals {
     if (bytes === undefined || bytes >= sentBytes) this.#behind = undefined;
     else if (bytes !== this.#behind?.bytes) this.#behind = { bytes, idleMs };
     this.#isStuck = this.#behind !== undefined && idleMs - this.#behind.idleMs >= IDLE_MS_MIN;
-    if (this.#isStuck) this.onFailing();
+    if (this.#isStuck) this.onNews();
   }
 
   leaves(): void {
     this.isLeaving = true;
-    this.onFailing();
+    this.onNews();
+  }
+
+  remindsOfHome(): void {
+    this.isAway = true;
+    this.onNews();
   }
 
   /** The connection has ended. */
   stop(): void {
     clearTimeout(this.#timer);
-    this.onFailing();
+    this.onNews();
   }
 }

@@ -125,9 +125,16 @@ impl<L: NodeLink> Failover<L> {
 
     /// Looks for a node if the client needs one.
     fn search(&mut self, is_silent: bool, turn: &mut Turn<'_, impl NodeNetwork<Link = L>>) {
-        let present = match &self.state {
-            State::Searching => None,
-            State::At(stay) if is_silent || stay.should_end(turn) => Some(&stay.link),
+        let found = match &mut self.state {
+            State::Searching => turn.io.search(self.failures, None),
+            State::At(stay) if is_silent || stay.should_end(turn) => {
+                turn.io.search(self.failures, Some(&stay.link))
+            }
+            State::At(stay) if stay.is_away && stay.is_free(turn) => {
+                let found = turn.io.search_home(&stay.link);
+                stay.is_away = found.is_pending();
+                found
+            }
             State::At(stay) => {
                 if self.failures > 0 && stay.has_lasted() {
                     self.failures = 0;
@@ -136,7 +143,7 @@ impl<L: NodeLink> Failover<L> {
             }
             State::HandingOver(..) => return,
         };
-        let Poll::Ready(found) = turn.io.search(self.failures, present) else { return };
+        let Poll::Ready(found) = found else { return };
         turn.has_progress = true;
         let Some(next) = found else {
             self.failures = self.failures.saturating_add(1);

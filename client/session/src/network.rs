@@ -83,6 +83,11 @@ pub trait NodeNetwork {
     /// Starts or continues an attempt to reach a node, after the backoff for this many failures. `present` is the last choice.
     fn search(&mut self, failures: u32, present: Option<&Self::Link>) -> Poll<Option<Greeted<Self::Link>>>;
 
+    /// The same for a client whose node works, but has said that it is not the home. Any other node counts as a failure.
+    fn search_home(&mut self, _present: &Self::Link) -> Poll<Option<Greeted<Self::Link>>> {
+        Poll::Ready(None)
+    }
+
     /// Ends that attempt, if there is one.
     fn stop_search(&mut self);
 

@@ -49,6 +49,8 @@ pub(crate) struct Stay<L> {
     pub(crate) link: L,
     /// The node has announced that it drains.
     is_leaving: bool,
+    /// The node has said that another one is the home, and the client has not looked for that yet.
+    pub(crate) is_away: bool,
     stage: Stage,
     scanner: FrameScanner,
     opened: Instant,
@@ -64,6 +66,7 @@ impl<L: NodeLink> Stay<L> {
         Self {
             link,
             is_leaving: false,
+            is_away: false,
             stage: Stage::Restoring(Box::default()),
             scanner: FrameScanner::default(),
             opened: turn.now,
@@ -83,12 +86,16 @@ impl<L: NodeLink> Stay<L> {
 
     /// Whether the client should move although its node works.
     pub(crate) fn should_end<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
+        self.is_leaving || self.link.is_deserted() && self.is_free(turn)
+    }
+
+    /// Whether a move cannot harm the client.
+    pub(crate) fn is_free<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
         let dialogue = &turn.session.dialogue;
-        let is_free = self.is_restored() && dialogue.can_move() && !dialogue.is_watching();
-        self.is_leaving
-            || is_free
-                && self.link.is_deserted()
-                && self.was_slow.is_none_or(|at| turn.is_due(at + BACKLOG_TIME))
+        self.is_restored()
+            && dialogue.can_move()
+            && !dialogue.is_watching()
+            && self.was_slow.is_none_or(|at| turn.is_due(at + BACKLOG_TIME))
     }
 
     pub(crate) fn is_restored(&self) -> bool {
@@ -240,6 +247,7 @@ impl<L: NodeLink> Stay<L> {
                     self.intake.after(fields.integer().map(|bytes| bytes as u64), self.sent_bytes, turn.now);
             }
             b"carillon-leaving" => self.is_leaving = true,
+            b"carillon-away" => self.is_away = true,
             b"carillon-gap" => {
                 gaps.pass::<Io>(1, turn.now)?;
                 turn.io.notify(Notice::Gap, turn.output);

@@ -6,12 +6,12 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use carillon_proto::resp::ValueDecoder;
 use carillon_session::{Buffer, Greeted, MoveCause, NodeLink as _, NodeNetwork, Notice, SILENCE};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Arrival, Outage};
 use crate::{
@@ -19,9 +19,13 @@ use crate::{
     connection::Shared,
     dialer::{Dialer, Failed},
     handshake::{Opened, Server},
+    home::{self, Place},
     link::{Link, NodeSocket},
     message::Pushed,
 };
+
+/// A silent node is the last choice for this long. It may still be the home, and fail only for this client.
+const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
 /// An attempt to reach a server.
 type Attempt = Pin<Box<dyn Future<Output = Result<Opened, Failed>> + Send>>;
@@ -34,6 +38,8 @@ pub(super) struct Nodes {
     successor: Option<Endpoint>,
     /// The last node lacked missed messages. They expire at the others, so the next attempt does not wait.
     is_urgent: bool,
+    /// The last node that was silent, and when the client left it.
+    silent: Option<(Place, Instant)>,
     last_heard: SystemTime,
     /// Why the connection to the present node ends.
     pub(super) failure: Option<LossCause>,
@@ -50,6 +56,7 @@ impl Nodes {
             attempt: Some(Box::pin(async { Ok(first) })),
             successor: None,
             is_urgent: false,
+            silent: None,
             last_heard: SystemTime::now(),
             failure: None,
             arrivals: VecDeque::new(),
@@ -77,17 +84,42 @@ impl Nodes {
         present.iter().for_each(|node| self.dialer.failed(&node.to_string()));
         let dialer = Arc::clone(&self.dialer);
         let pause = dialer.backoff.after(if std::mem::take(&mut self.is_urgent) { 0 } else { failures });
+        // After a gap or a short connection, the home may be the very node that cannot serve this client.
+        let avoided = (failures == 0 || present.is_some()).then(|| self.avoided(present));
         Box::pin(async move {
             sleep(pause).await;
-            dialer.open(true).await
+            match avoided {
+                Some(avoided) => home::open(&dialer, &avoided).await,
+                None => dialer.open(true).await,
+            }
         })
+    }
+
+    /// The nodes that are the last choice.
+    fn avoided(&self, present: Option<&NodeSocket>) -> Vec<Place> {
+        let silent =
+            self.silent.iter().filter(|(_, left)| left.elapsed() < DISTRUST_TIME).map(|(place, _)| place);
+        silent.chain(present.and_then(|node| node.place.as_ref())).cloned().collect()
+    }
+
+    /// Starts or continues an attempt.
+    fn poll_attempt(
+        &mut self,
+        context: &mut Context<'_>,
+        failures: u32,
+        present: Option<&NodeSocket>,
+    ) -> Poll<Result<Opened, Failed>> {
+        let attempt = self.attempt.take().unwrap_or_else(|| self.start_attempt(failures, present));
+        let result = ready!(self.attempt.insert(attempt).as_mut().poll(context));
+        self.attempt = None;
+        Poll::Ready(result)
     }
 
     /// `None` if the server cannot continue the session.
     fn greeted(&self, opened: Opened) -> Option<Greeted<NodeSocket>> {
-        let Opened { endpoint, socket, input, sent_bytes, select_error, server, .. } = opened;
+        let Opened { endpoint, socket, input, sent_bytes, select_error, server, place, .. } = opened;
         let Server::Node { period } = server else { return None };
-        let mut link = NodeSocket { link: Link::new(socket), endpoint };
+        let mut link = NodeSocket { link: Link::new(socket), endpoint, place };
         link.buffers().0.push(&input);
         let has_same_database = select_error.is_some() == self.shared.select_error.is_some();
         has_same_database.then_some(Greeted { link, period, sent_bytes })
@@ -122,10 +154,7 @@ impl NodeNetwork for Polled<'_, '_> {
 
     fn search(&mut self, failures: u32, present: Option<&NodeSocket>) -> Poll<Option<Greeted<NodeSocket>>> {
         let nodes = &mut *self.nodes;
-        let attempt = nodes.attempt.take().unwrap_or_else(|| nodes.start_attempt(failures, present));
-        let result = ready!(nodes.attempt.insert(attempt).as_mut().poll(self.context));
-        nodes.attempt = None;
-        let next = match result {
+        let next = match ready!(nodes.poll_attempt(self.context, failures, present)) {
             Ok(opened) => nodes.greeted(opened),
             Err(failed) if present.is_none() => {
                 nodes.note_unreachable(failed);
@@ -138,6 +167,15 @@ impl NodeNetwork for Polled<'_, '_> {
             (Some(endpoint), None) => nodes.arrive(endpoint),
             (None, None) => nodes.is_over = true,
         }
+        Poll::Ready(next)
+    }
+
+    fn search_home(&mut self, present: &NodeSocket) -> Poll<Option<Greeted<NodeSocket>>> {
+        let nodes = &mut *self.nodes;
+        let found = ready!(nodes.poll_attempt(self.context, 0, Some(present))).ok();
+        let home = found.filter(|opened| home::rank_of(opened, &nodes.avoided(Some(present))) == Some(0));
+        let next = home.and_then(|opened| nodes.greeted(opened));
+        nodes.successor = next.as_ref().map(|next| next.link.endpoint.clone());
         Poll::Ready(next)
     }
 
@@ -169,10 +207,13 @@ impl NodeNetwork for Polled<'_, '_> {
         node.link.write(self.context);
     }
 
-    fn leave(&mut self, NodeSocket { endpoint, .. }: NodeSocket, cause: MoveCause) {
+    fn leave(&mut self, NodeSocket { endpoint, place, .. }: NodeSocket, cause: MoveCause) {
         let nodes = &mut *self.nodes;
         nodes.dialer.failed(&endpoint.to_string());
         nodes.is_urgent = cause == MoveCause::Gap;
+        if cause == MoveCause::Silent {
+            nodes.silent = place.map(|place| (place, Instant::now()));
+        }
         let usual = if cause == MoveCause::Silent { LossCause::Silent(SILENCE) } else { LossCause::Closed };
         let (cause, last_heard) = (nodes.failure.take().unwrap_or(usual), nodes.last_heard);
         // Only the driver knows which PING was answered.

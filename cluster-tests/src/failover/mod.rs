@@ -54,12 +54,11 @@ pub struct Traffic {
     answered: Arc<AtomicUsize>,
 }
 
-/// The network, which also records where the last connection went.
+/// The network of the subscriber.
 #[derive(Debug, Default)]
 struct WhereTo {
     network: Network,
     partition: Partition,
-    last: Mutex<Option<Endpoint>>,
     is_down: AtomicBool,
 }
 
@@ -69,15 +68,7 @@ impl Transport for WhereTo {
             if self.is_down.load(Ordering::SeqCst) {
                 return Err(std::io::ErrorKind::NetworkUnreachable.into());
             }
-            let socket = match endpoint {
-                Endpoint::Tcp { host, port } => match host.parse() {
-                    Ok(host) => self.partition.connect(SocketAddr::new(host, *port)).await?,
-                    Err(_) => self.network.open(endpoint).await?,
-                },
-                _ => self.network.open(endpoint).await?,
-            };
-            *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(endpoint.clone());
-            Ok(socket)
+            self.partition.connect(endpoint.to_string().parse().expect("an IP address and a port")).await
         })
     }
 
@@ -145,13 +136,9 @@ impl Traffic {
         self.where_to.partition.find(server);
     }
 
-    /// The server that the subscriber is connected to, or was connected to last.
+    /// Waits until the subscriber has a connection, and returns its server.
     pub fn subscribed_at(&self) -> SocketAddr {
-        let last = self.where_to.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(Endpoint::Tcp { host, port }) = &*last else {
-            panic!("the subscriber is somewhere: {last:?}")
-        };
-        SocketAddr::new(host.parse().expect("an address"), *port)
+        eventually(LAST_TIME_MAX, || self.where_to.partition.present()).expect("the subscriber is somewhere")
     }
 
     /// What the subscriber has received so far.

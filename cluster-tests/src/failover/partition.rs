@@ -57,6 +57,11 @@ impl Partition {
         });
     }
 
+    /// The server of the oldest connection that the client still has. Its search for the home opens further ones.
+    pub(super) fn present(&self) -> Option<SocketAddr> {
+        self.state().open.iter().find(|(_, is_lost)| Arc::strong_count(is_lost) > 1).map(|(to, _)| *to)
+    }
+
     /// Lets clients connect to it again.
     pub(super) fn find(&self, addr: SocketAddr) {
         self.state().lost.remove(&addr);

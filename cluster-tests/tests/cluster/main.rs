@@ -20,6 +20,7 @@ mod full_volumes;
 mod gathering;
 mod growth;
 mod home;
+mod home_of_clients;
 mod hosts;
 mod joint_configurations;
 mod key_limits;

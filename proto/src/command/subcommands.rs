@@ -81,6 +81,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Lets the cluster forget the replies that a session has received.",
     ),
+    row(CommandId::CarillonHome, "carillon|home", 2, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
+        "pubsub",
+        "7.2.0",
+        "Tells whether this is the node at which all clients meet, and reminds the client while it is not.",
+    ),
     row(CommandId::CarillonHost, "carillon|host", -3, SUBSCRIBING.and(F::NO_MULTI).and(F::NO_AUTH)).doc(
         "pubsub",
         "7.2.0",

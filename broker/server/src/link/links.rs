@@ -11,10 +11,7 @@ use carillon_proto::link::{BEAT, NodeState};
 use carillon_system::{chores, lock::lock};
 
 use super::Link;
-use crate::{CloseReason, Shard};
-
-/// From this share of `--clients-max` on, a home attracts no clients of other nodes. They would leave their place, and be refused.
-const CROWDED_PERCENT: u64 = 90;
+use crate::{CloseReason, Shard, resume::home};
 
 #[derive(Debug, Default)]
 pub(crate) struct Links {
@@ -54,7 +51,8 @@ impl Links {
 
     /// Called once a second, and when the node begins to drain.
     pub(crate) fn tick(&self, shard: &Shard, now: Instant) {
-        self.all().iter().for_each(|link| link.tick(shard, now));
+        let state = state_of(shard);
+        self.all().iter().for_each(|link| link.tick(shard, &state, now));
     }
 
     pub(crate) fn close_all(&self, reason: CloseReason) {
@@ -90,18 +88,13 @@ async fn beat(shard: Rc<Shard>) {
 /// What the node says about itself.
 pub(super) fn state_of(shard: &Shard) -> NodeState {
     let node = &shard.node;
-    let mut standing = node.census.get().map_or_default(|census| census.standing());
-    standing.misses_peer |= node.lacked.get().is_some();
-    standing.lacks_history = lock(&node.resumable).time_max.is_zero();
-    standing.is_crowded =
-        node.clients() as u64 * 100 >= node.settings.live.clients_max.get() * CROWDED_PERCENT;
     NodeState {
         cluster: lock(&node.cluster_id).clone(),
         period: node.keys.period(),
         needs_login: !shard.users.borrow().default_user().is_open(),
         is_leaving: shard.is_draining.get(),
         received_bytes: None,
-        standing,
+        standing: home::standing(node),
     }
 }
 

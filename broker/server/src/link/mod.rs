@@ -191,7 +191,7 @@ impl Link {
     }
 
     /// Called once a second, and when the node begins to drain.
-    fn tick(self: &Rc<Self>, shard: &Shard, now: Instant) {
+    fn tick(self: &Rc<Self>, shard: &Shard, state: &NodeState, now: Instant) {
         if self.has_login(shard) {
             self.used.set(now);
         }
@@ -206,6 +206,6 @@ impl Link {
         }
         self.output.borrow_mut().shrink();
         self.lanes.borrow_mut().shrink_to_fit();
-        self.tell_state(&links::state_of(shard), false);
+        self.tell_state(state, false);
     }
 }

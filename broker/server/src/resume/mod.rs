@@ -1,6 +1,7 @@
 //! Message numbers, with which clients resume after a reconnect.
 
 pub(crate) mod demand;
+pub(crate) mod home;
 pub(crate) mod joins;
 pub(crate) mod numbered;
 pub(crate) mod relay;

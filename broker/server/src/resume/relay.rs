@@ -23,6 +23,7 @@ use carillon_proto::{
 use carillon_system::lock::lock;
 use tokio::sync::oneshot;
 
+use super::home::Absence;
 use crate::{
     Census, CloseReason, Shard,
     command::{
@@ -47,6 +48,8 @@ pub(crate) struct Relay {
     wants_rights: bool,
     /// The period in the last push.
     pub(super) told_period: u64,
+    /// Set if the relay has sent CARILLON HOME.
+    pub(super) absence: Option<Absence>,
 }
 
 impl Relay {
@@ -56,6 +59,10 @@ impl Relay {
 
     pub(super) fn with_period(self, told_period: u64) -> Self {
         Self { told_period, ..self }
+    }
+
+    pub(crate) fn with_home(self) -> Self {
+        Self { absence: Some(Absence::default()), ..self }
     }
 
     pub(crate) fn with_rights(self) -> Self {

@@ -12,7 +12,7 @@ use carillon_system::{chores, lock::lock};
 use crate::{
     CloseReason, Shard, access,
     connection::Connection,
-    resume::{relay, session},
+    resume::{home, relay, session},
     shard::drain,
 };
 
@@ -188,6 +188,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             lock(&shard.node.resumable).sample(now, plane.total_bytes());
         }
         let (mut blocked, mut largest, mut subscriptions) = (0, 0, 0);
+        let standing = home::standing(&shard.node);
         for connection in shard.connections.all() {
             shard.close_if_slow(&connection, now);
             shard.close_if_idle(&connection, now);
@@ -196,6 +197,7 @@ pub(crate) async fn tick(shard: Rc<Shard>) {
             connection.report_answered(&shard);
             relay::tell_alive(&shard, &connection);
             session::tick(&shard, &connection, now);
+            home::tick(&shard, &connection, &standing);
             let hub = shard.hub.borrow();
             if connection.outflow.is_blocked() && hub.counts(connection.seat).any() {
                 shard.node.incidents.note(Incident::Blocked, &connection, &connection.peer);

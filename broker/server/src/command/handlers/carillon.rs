@@ -175,6 +175,20 @@ pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
 }
 
+/// Replies with the node's rank and id, and turns on the reminders.
+pub(super) fn home(call: &Call<'_>) -> Flow {
+    let Some(relay) = call.connection.relay.get() else {
+        return call.error("ERR CARILLON HOME needs CARILLON RELAY or CARILLON SESSION first");
+    };
+    call.connection.relay.set(Some(relay.with_home()));
+    let standing = crate::resume::home::standing(&call.shard.node);
+    call.reply(|reply| {
+        reply.array(2);
+        reply.integer(standing.rank);
+        reply.bulk(standing.node.to_string());
+    })
+}
+
 /// Names the client's pod or machine, and takes the reports of a sidecar.
 pub(super) fn host(call: &Call<'_>) -> Flow {
     let name = call.arg(2);

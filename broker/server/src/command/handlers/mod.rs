@@ -65,6 +65,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::CarillonConfirm => call.error("ERR CARILLON CONFIRM needs a session, a number and a period"),
         Id::CarillonPublisher => carillon::publisher(call),
         Id::CarillonCluster => carillon::cluster(call),
+        Id::CarillonHome => carillon::home(call),
         Id::CarillonHost => carillon::host(call),
         Id::CarillonJoined => carillon::joined(call),
         Id::CarillonLink => crate::link::begin(call),

@@ -1,0 +1,57 @@
+// Finds the home: the node at which all clients meet, so that their subscribers see one order.
+// A node cannot name the home's address, because there may be only a load balancer. The client therefore connects until it is there.
+
+import type { Connection } from './connection.js';
+import type { Dialer } from './dialer.js';
+import { CarillonError } from './error.js';
+
+/** Limit for the connections of one search. A load balancer that chooses among three nodes at random hides the home in 1 of 130 searches. */
+const CONNECTIONS_MAX = 12;
+/** A search takes at most this long, besides the time of three connections. That is enough to pass one dead host. */
+const SEARCH_MS = 400;
+/** A silent node is the last choice for this long. It may still be the home, and fail only for this client. */
+const DISTRUST_MS = 60_000;
+
+export class Home {
+  readonly #dialer: Dialer;
+  #silent: { node: string; until: number } | undefined;
+
+  constructor(dialer: Dialer) {
+    this.#dialer = dialer;
+  }
+
+  /** Connects to the home. Otherwise, takes the node that is next in line, because it probably becomes the home. `present` is the last choice. */
+  async connect(closed: AbortSignal, present?: Connection): Promise<Connection> {
+    const rankOf = (connection: Connection) => (connection.place?.node === present?.place?.node ? Infinity : this.#rankOf(connection));
+    const began = performance.now();
+    let best = await this.#dialer.connect(closed);
+    if (!best.place) return best;
+    const signal = AbortSignal.any([closed, AbortSignal.timeout(SEARCH_MS + 2 * Math.ceil(performance.now() - began))]);
+    for (let [last, count] = [best, 1]; rankOf(best) > 0 && count < CONNECTIONS_MAX; count += 1) {
+      this.#dialer.failed(last.server);
+      const next = await this.#dialer.connect(signal).catch(() => undefined);
+      if (!next) break;
+      const worse = rankOf(next) < rankOf(best) ? best : next;
+      worse.close(new CarillonError('CLOSED', 'another node is nearer to the home'));
+      [best, last] = [worse === best ? next : best, next];
+    }
+    if (!closed.aborted) return best;
+    const reason = new CarillonError('CLOSED', 'the client was closed');
+    best.close(reason);
+    throw reason;
+  }
+
+  isAt(connection: Connection): boolean {
+    return this.#rankOf(connection) === 0;
+  }
+
+  /** The node of this connection is silent. */
+  distrust({ place }: Connection): void {
+    if (place) this.#silent = { node: place.node, until: performance.now() + DISTRUST_MS };
+  }
+
+  #rankOf({ place, hasEnded }: Connection): number {
+    const isDistrusted = this.#silent?.node === place?.node && performance.now() < (this.#silent?.until ?? 0);
+    return place && !hasEnded && !isDistrusted ? place.rank : Infinity;
+  }
+}
