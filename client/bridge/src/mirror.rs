@@ -8,7 +8,8 @@
 //!
 //! This also shows which messages arrived before a connection was lost, and it lets a second bridge take over:
 //! while another bridge publishes, the pairs form without any work of this one. Messages that stay unpaired
-//! are those that the other bridge has not delivered.
+//! are those that the other bridge has not delivered, or those whose other half this one has missed because it had
+//! not subscribed yet. The other bridge therefore confirms what it has carried, in terms of its own beats.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -22,6 +23,9 @@ use crate::side::{Each, Side};
 
 /// Memory for each waiting message, in addition to its channel and payload.
 const OVERHEAD_BYTES: usize = 128;
+
+/// Limit for the beats that wait for a confirmation: those of `BridgeSettings::waiting_time_max`, and some more.
+const LANDMARKS_MAX: usize = 64;
 
 /// A message without the subscription that matched it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,6 +65,17 @@ struct Lacking {
     bytes: usize,
     /// Number of the next entry.
     next: u64,
+    /// The last beats at the other broker, the oldest first.
+    landmarks: VecDeque<Landmark>,
+}
+
+/// The beat of an active bridge, which all subscribers of its broker get between the same messages.
+#[derive(Clone, Copy, Debug)]
+struct Landmark {
+    bridge: u64,
+    beat: u64,
+    /// The number of the first entry after it.
+    entry: u64,
 }
 
 #[derive(Debug)]
@@ -143,6 +158,30 @@ impl Mirror {
             if entry.parcel.is_shard { at += 1 } else { lacking.remove(at) }
         }
         before - lacking.entries.len()
+    }
+
+    /// A broker has delivered a beat of an active bridge.
+    pub(crate) fn note_beat(&mut self, at: Side, bridge: u64, beat: u64) {
+        let Lacking { landmarks, next, .. } = &mut self.lacking[at.other()];
+        if landmarks.len() == LANDMARKS_MAX {
+            landmarks.pop_front();
+        }
+        landmarks.push_back(Landmark { bridge, beat, entry: *next });
+    }
+
+    /// The last beat of this bridge at the other broker, before which it has published all messages at this one.
+    pub(crate) fn carried(&self, side: Side, bridge: u64) -> Option<u64> {
+        let is_passed = |landmark: &&Landmark| landmark.bridge == bridge && landmark.entry <= self.mark(side);
+        self.lacking[side].landmarks.iter().rfind(is_passed).map(|landmark| landmark.beat)
+    }
+
+    /// Another bridge has said that: this broker lacks nothing from before that beat.
+    pub(crate) fn forget_carried(&mut self, side: Side, bridge: u64, beat: u64) {
+        let lacking = &mut self.lacking[side];
+        let found = lacking.landmarks.iter().find(|one| one.bridge == bridge && one.beat == beat);
+        if let Some(&Landmark { entry: end, .. }) = found {
+            lacking.remove_while(|_, entry| entry.number < end);
+        }
     }
 
     /// The connection on which messages were published is lost. Those that the broker has not delivered will be
@@ -325,6 +364,23 @@ mod tests {
         test.receive(Side::From, "c", false);
         test.receive(Side::To, "d", false);
         assert_eq!((test.sent(Side::To), test.sent(Side::From)), (vec!["c".into()], vec!["d".into()]));
+    }
+
+    #[test]
+    fn a_late_second_bridge_forgets_only_what_the_first_one_has_carried() {
+        let (mut first, mut second) = (Test::new(), Test::new());
+        for (beat, payload) in [(1, "a"), (2, "b")] {
+            for test in [&mut first, &mut second] {
+                test.receive(Side::From, payload, false);
+                test.0.note_beat(Side::From, 7, beat);
+            }
+        }
+        assert_eq!(first.0.carried(Side::To, 7), None);
+        assert_eq!(first.0.next(Side::To), Some(parcel("a")));
+        assert_eq!(first.0.carried(Side::To, 7), Some(1));
+        second.0.forget_carried(Side::To, 7, 1);
+        second.0.forget_carried(Side::To, 8, 2);
+        assert_eq!(second.sent(Side::To), ["b"]);
     }
 
     #[test]

@@ -43,6 +43,10 @@ pub(crate) struct Beat {
     pub(crate) connection: u64,
     /// What it has published before, as `Mirror::mark`.
     pub(crate) mark: u64,
+    /// Counts its beats at this broker, from 1.
+    pub(crate) number: u64,
+    /// The number of a beat at the other broker, as `Mirror::carried`; 0 for none.
+    pub(crate) carried: u64,
 }
 
 /// What a bridge knows of others.
@@ -150,8 +154,8 @@ impl Role {
 
 impl Beat {
     pub(crate) fn to_text(self) -> String {
-        let Self { bridge, role, connection, mark } = self;
-        format!("1 {bridge:016x} {} {connection} {mark}", role.name())
+        let Self { bridge, role, connection, mark, number, carried } = self;
+        format!("1 {bridge:016x} {} {connection} {mark} {number} {carried}", role.name())
     }
 
     /// `None` for anything else, also from later versions.
@@ -162,13 +166,19 @@ impl Beat {
         let name = words.next()?;
         let role = Role::ALL.into_iter().find(|(_, known)| *known == name)?.0;
         let (connection, mark) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        Some(Self { bridge, role, connection, mark })
+        let [number, carried] =
+            [(); 2].map(|()| words.next().and_then(|word| word.parse().ok()).unwrap_or(0));
+        Some(Self { bridge, role, connection, mark, number, carried })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn beat_of(bridge: u64, role: Role) -> Beat {
+        Beat { bridge, role, connection: 1, mark: 0, number: 1, carried: 0 }
+    }
 
     /// Bridges that receive each other's beats at once, on the brokers that both reach.
     struct Bridges {
@@ -215,7 +225,7 @@ mod tests {
                             if *id == bridge {
                                 presence.hear_back(side, now);
                             } else {
-                                presence.receive(side, Beat { bridge, role, connection: 1, mark: 0 }, now);
+                                presence.receive(side, beat_of(bridge, role), now);
                             }
                         }
                     }
@@ -268,7 +278,7 @@ mod tests {
         for _ in 0..20 {
             bridges.pass(1);
             let now = bridges.now;
-            let beat = Beat { bridge: 0, role: Role::Active, connection: 1, mark: 0 };
+            let beat = beat_of(0, Role::Active);
             bridges.all[0].1.receive(Side::To, beat, now);
         }
         assert_eq!(bridges.pass(1), [1]);
@@ -276,7 +286,8 @@ mod tests {
 
     #[test]
     fn beats_are_read_as_they_were_written() {
-        let beat = Beat { bridge: 0xfe, role: Role::Standby, connection: 3, mark: u64::MAX };
+        let beat =
+            Beat { bridge: 0xfe, role: Role::Standby, connection: 3, mark: u64::MAX, number: 5, carried: 4 };
         assert_eq!(Beat::parse(beat.to_text().as_bytes()), Some(beat));
         for wrong in ["", "2 0 active 1 1", "1 x active 1 1", "1 0 king 1 1", "1 0 active", "1 0 active 1 -1"]
         {

@@ -61,6 +61,8 @@ pub(crate) struct State {
 pub(crate) struct Link {
     /// The connection's number; earlier ones are lost.
     pub(crate) connection: u64,
+    /// The beats so far, on all connections.
+    pub(crate) beats: u64,
     /// The subscription has delivered a beat of this connection: now it is known what arrived before.
     pub(crate) is_confirmed: bool,
     /// The subscription has missed messages since the last confirmation.
@@ -172,10 +174,14 @@ impl Shared {
     pub(crate) fn hear_beat(&self, at: Side, beat: Beat) {
         let (now, state) = (Instant::now(), &mut *self.state());
         let State { mirror, presence, links, .. } = state;
+        if beat.role == Role::Active && beat.number > 0 {
+            mirror.note_beat(at, beat.bridge, beat.number);
+        }
         if beat.bridge != self.id {
             presence.receive(at, beat, now);
             let is_at_work = |bridge, role| bridge == beat.bridge && role == Role::Active;
             if presence.role(now) == Role::Standby && presence.has_rival(now, is_at_work) {
+                mirror.forget_carried(at, beat.bridge, beat.carried);
                 // That bridge answers for the time until now.
                 Side::BOTH.into_iter().for_each(|side| links[side].has_loss = false);
                 (state.predecessor, state.has_carried) = (Some(beat.bridge), true);

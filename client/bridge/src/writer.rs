@@ -140,11 +140,16 @@ async fn send_beat(
 }
 
 fn beat(shared: &Shared, side: Side, connection: u64) -> Beat {
-    let State { mirror, presence, has_carried, .. } = &mut *shared.state();
+    let State { mirror, presence, has_carried, links, .. } = &mut *shared.state();
     let role = presence.role(Instant::now());
     *has_carried |= role == Role::Active;
     shared.metrics.set_role(role);
-    Beat { bridge: shared.id, role, connection, mark: mirror.mark(side) }
+    let link = &mut links[side];
+    link.beats += 1;
+    // Otherwise a second bridge may have messages that this broker lacks.
+    let is_complete = link.is_confirmed && !link.has_loss;
+    let carried = mirror.carried(side, shared.id).filter(|_| is_complete).unwrap_or(0);
+    Beat { bridge: shared.id, role, connection, mark: mirror.mark(side), number: link.beats, carried }
 }
 
 fn next(shared: &Shared, side: Side) -> Option<crate::mirror::Parcel> {

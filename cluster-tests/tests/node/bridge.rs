@@ -3,7 +3,7 @@
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
 use carillon_client::{Client, Event};
-use carillon_cluster_tests::{Ports, Running, Server, Signal, Wire, eventually, http};
+use carillon_cluster_tests::{Cable, Ports, Running, Server, Signal, Wire, eventually, http};
 use carillon_proto::resp::Value;
 use tokio::time::timeout;
 
@@ -146,6 +146,34 @@ async fn a_second_bridge_takes_over_without_a_lost_or_doubled_message() {
     );
     assert!(second.is_active().is_some());
     assert_eq!(second.lost(), "");
+}
+
+#[tokio::test]
+async fn a_new_bridge_does_not_repeat_what_it_has_heard_at_one_broker() {
+    let (redis, carillon) = (Server::redis(), Server::carillon(&[]));
+    let mut first = Bridge::active(&redis, &carillon);
+    let at_redis = client(&redis).psubscribe(["news.*"]).await.expect("may");
+    let at_carillon = client(&carillon).psubscribe(["news.*"]).await.expect("may");
+    let cable = Cable::to(carillon.addr);
+    cable.refuse(Some(cable.addr.ip()));
+    let mut second = Bridge::between(&redis.addr.to_string(), &cable.addr.to_string());
+    second.process.errors_until(&["connected", "pattern"]);
+    tokio::join!(publish(&redis, "a", 0..10, Duration::ZERO), publish(&carillon, "b", 0..10, Duration::ZERO));
+    let waiting = || http::metric(second.metrics, "carillon_bridge_waiting_bytes{broker=\"to\"}");
+    eventually(PATIENCE, || waiting().filter(|bytes| *bytes > 0.0)).expect("it has heard them");
+
+    cable.refuse(None);
+    let before_expiry = Duration::from_secs(7);
+    eventually(before_expiry, || waiting().filter(|bytes| *bytes == 0.0))
+        .expect("the first one confirms them");
+    first.process.signal(Signal::KILL);
+    first.process.code();
+    tokio::join!(
+        publish(&redis, "a", 10..20, Duration::ZERO),
+        publish(&carillon, "b", 10..20, Duration::ZERO),
+        hear_all(at_redis, 2, 20),
+        hear_all(at_carillon, 2, 20),
+    );
 }
 
 #[tokio::test]
