@@ -158,6 +158,9 @@ pub enum LossCause {
     /// The server closed it.
     #[error("the server closed it")]
     Closed,
+    /// The client has left a working node for the leader, where all clients meet. No command fails for that.
+    #[error("the client moves to the cluster's leader")]
+    Moved,
     /// The node in this process closed it. The word is the reason in its log and metrics, see `docs/REFERENCE.md` of
     /// the broker.
     #[error("the node closed it: {0}")]

@@ -183,6 +183,10 @@ impl Greeting<'_> {
             match decoder.decode(&self.input) {
                 Ok(Some((value, used))) => {
                     self.input.advance(used);
+                    // After CARILLON SESSION, a node's signs of life can come at any time.
+                    if matches!(value, Value::Push(_)) {
+                        continue;
+                    }
                     return Ok(value);
                 }
                 Ok(None) if self.input.len() <= ANSWER_BYTES_MAX => {}

@@ -17,6 +17,9 @@ const CONNECTIONS_MAX: usize = 12;
 /// A search takes at most this long, besides the time of three connections. That is enough to pass one dead host.
 const SEARCH_TIME: Duration = Duration::from_millis(400);
 
+/// A slower connection has waited for something else than distance, such as a silent DNS server.
+const CONNECTION_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// A node's reply to CARILLON HOME.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
@@ -51,6 +54,6 @@ pub(crate) async fn open(dialer: &Dialer, avoided: &[Place]) -> Result<Opened, F
             }
         }
     };
-    let _ = timeout(SEARCH_TIME + began.elapsed() * 2, search).await;
+    let _ = timeout(SEARCH_TIME + began.elapsed().min(CONNECTION_TIME_MAX) * 2, search).await;
     Ok(best)
 }

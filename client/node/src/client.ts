@@ -219,7 +219,8 @@ export abstract class Client extends EventEmitter {
         // After a gap or a short connection, the home may be the very node that cannot serve this client.
         const connection = next ?? (await (hasGap || failures > 0 ? dialer : home).connect(signal));
         const since = performance.now();
-        const successor = successorOf(connection, { dialer, home, settings: this.settings, requests: this.requests });
+        const isFree = () => this.requests.canMove && !(this.subscriptions.size > 0 && connection.hasBacklog);
+        const successor = successorOf(connection, { dialer, home, settings: this.settings, isFree });
         const reason = await this.#serve(connection, dialer);
         next = await successor;
         hasGap = reason.code === 'GAP';
@@ -247,7 +248,7 @@ export abstract class Client extends EventEmitter {
       if (this.subscriptions.size > 0)
         connection.close(new CarillonError('LAG', `the client is ${Math.round(ms)} ms behind with messages (lagMsMax)`));
     };
-    this.#connection = connection;
+    this.#connection = dialer.previous = connection;
     this.status = 'ready';
     this.#notify('connect');
     try {

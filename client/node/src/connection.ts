@@ -155,8 +155,8 @@ export class Connection {
   }
 
   /** Closes the sending side. The server replies to the earlier commands, and then closes the other side. */
-  async end(reason?: string): Promise<void> {
-    this.#closeReason = reason ?? this.#closeReason;
+  async end(reason = this.#closeReason): Promise<void> {
+    this.#closeReason = reason;
     clearInterval(this.#timer);
     this.flush();
     this.#isEnding = true;
@@ -260,6 +260,11 @@ export class Connection {
     if (!this.vitals) return;
     this.period = numberOf(items[1]);
     this.vitals.reported(items.length > 2 ? numberOf(items[2]) : undefined, this.#sentBytes);
+  }
+
+  /** Whether the last PING shows that messages wait at the server. They are safer there than in its history. */
+  get hasBacklog(): boolean {
+    return this.#pingedAt !== undefined && performance.now() - this.#pingedAt > PING_MS / 2;
   }
 
   /** Whether a PING or a node's report is outstanding. Also valid after the end. */

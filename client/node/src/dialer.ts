@@ -25,7 +25,8 @@ export class Dialer {
   readonly #resolved = new Map<Address, Address[]>();
   /** Lookups without a result. They cannot be cancelled, and the application's own wait behind them: so each name has only one. */
   readonly #lookups = new Map<Address, Promise<void>>();
-  #previous: Connection | undefined;
+  /** The last connection that the client has used. */
+  previous: Connection | undefined;
   /** Number of servers in the last round. */
   servers = 1;
 
@@ -35,9 +36,9 @@ export class Dialer {
     this.#seeksHome = !addresses.some((address) => address.inside);
   }
 
-  /** Connects to one of the servers. Rejects if none can be reached. */
-  async connect(closed: AbortSignal): Promise<Connection> {
-    const { candidates, errors } = await this.#candidates();
+  /** Connects to one of the servers. Rejects if none can be reached. Without `looksUp`, names keep their last addresses. */
+  async connect(closed: AbortSignal, looksUp = true): Promise<Connection> {
+    const { candidates, errors } = await this.#candidates(looksUp);
     const stop = new AbortController();
     const signal = AbortSignal.any([closed, stop.signal]);
     /** The first attempts without a result. */
@@ -66,7 +67,7 @@ export class Dialer {
         }
         if (!(result instanceof Connection)) continue;
         this.#failures.delete(result.server);
-        this.#previous = chosen = result;
+        chosen = result;
         return result;
       }
       throw new CarillonError('CLOSED', 'the client was closed');
@@ -104,13 +105,14 @@ export class Dialer {
   }
 
   /** Servers in the order in which to try them. */
-  async #candidates(): Promise<{ candidates: Address[]; errors: string[] }> {
+  async #candidates(looksUp: boolean): Promise<{ candidates: Address[]; errors: string[] }> {
     const errors: string[] = [];
     const resolve = async (address: Address) => {
       if (address.path !== undefined || address.inside) return [address];
+      if (!looksUp) return this.#resolved.get(address) ?? [];
       try {
         // A DNS server can have died with a silent host. Otherwise the name may have moved, and its answer is worth the wait.
-        const waitMs = this.#previous?.mayBeDead && this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
+        const waitMs = this.previous?.mayBeDead && this.#resolved.has(address) ? STAGGER_MS : this.#settings.connectMsMax;
         const late = pause(waitMs, undefined, { ref: false }).then(() => Promise.reject(new Error('no answer')));
         await Promise.race([this.#lookups.get(address) ?? this.#lookUp(address), late]);
       } catch (error) {

@@ -9,6 +9,8 @@ import { CarillonError } from './error.js';
 const CONNECTIONS_MAX = 12;
 /** A search takes at most this long, besides the time of three connections. That is enough to pass one dead host. */
 const SEARCH_MS = 400;
+/** A slower connection has waited for something else than distance, such as a silent DNS server. */
+const CONNECTION_MS_MAX = 1_000;
 /** A silent node is the last choice for this long. It may still be the home, and fail only for this client. */
 const DISTRUST_MS = 60_000;
 
@@ -26,10 +28,11 @@ export class Home {
     const began = performance.now();
     let best = await this.#dialer.connect(closed);
     if (!best.place) return best;
-    const signal = AbortSignal.any([closed, AbortSignal.timeout(SEARCH_MS + 2 * Math.ceil(performance.now() - began))]);
+    const connectionMs = Math.min(Math.ceil(performance.now() - began), CONNECTION_MS_MAX);
+    const signal = AbortSignal.any([closed, AbortSignal.timeout(SEARCH_MS + 2 * connectionMs)]);
     for (let [last, count] = [best, 1]; rankOf(best) > 0 && count < CONNECTIONS_MAX; count += 1) {
       this.#dialer.failed(last.server);
-      const next = await this.#dialer.connect(signal).catch(() => undefined);
+      const next = await this.#dialer.connect(signal, false).catch(() => undefined);
       if (!next) break;
       const worse = rankOf(next) < rankOf(best) ? best : next;
       worse.close(new CarillonError('CLOSED', 'another node is nearer to the home'));

@@ -210,9 +210,9 @@ export class Requests {
       });
   }
 
-  /** Whether a transaction would fail after a move. */
-  get isInTransaction(): boolean {
-    return this.#watching !== undefined || this.#isAfterMulti;
+  /** Whether a move fails no command. It ends a WATCH, and leaves the commands behind a blocked XREAD without a reply. */
+  get canMove(): boolean {
+    return !this.#watching && !this.#isAfterMulti && (this.#settings.unanswered !== 'fail' || this.#reads.length === 0);
   }
 
   /** The connection is gone, and has failed all that it had not answered. */

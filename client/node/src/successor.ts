@@ -7,7 +7,6 @@ import { type Dialer, backoffMs } from './dialer.js';
 import { CarillonError } from './error.js';
 import type { Home } from './home.js';
 import type { Settings } from './options.js';
-import type { Requests } from './requests.js';
 import { SILENCE_MS } from './vitals.js';
 
 /** The parts of a client that a move needs. */
@@ -15,13 +14,14 @@ interface Mover {
   dialer: Dialer;
   home: Home;
   settings: Settings;
-  requests: Requests;
+  /** Whether a move cannot harm the client. */
+  isFree: () => boolean;
 }
 
 /**
  * Replaces a connection when its node fails, or is not the home. Resolves with undefined if it ends by itself, or does not lead to a node.
  */
-export async function successorOf(present: Connection, { dialer, home, settings, requests }: Mover): Promise<Connection | undefined> {
+export async function successorOf(present: Connection, { dialer, home, settings, isFree }: Mover): Promise<Connection | undefined> {
   const { vitals } = present;
   if (!vitals) return undefined;
   const ended = new AbortController();
@@ -39,12 +39,12 @@ export async function successorOf(present: Connection, { dialer, home, settings,
       .then(() => home.connect(signal, present))
       .catch(() => undefined);
     failures += 1;
-    const goesHome = vitals.isAway && next !== undefined && home.isAt(next) && !requests.isInTransaction;
+    const goesHome = vitals.isAway && next !== undefined && home.isAt(next) && isFree();
     vitals.isAway = false;
     if (next && (vitals.isFailing || goesHome)) {
       if (vitals.isSilent) home.distrust(present);
       else await resultWithin(SILENCE_MS, present.end(vitals.isLeaving ? 'the node stops' : 'another node is the home'));
-      present.close(new CarillonError('LOST', 'the node is silent, receives nothing or stops, and another one answers'));
+      present.close(new CarillonError('LOST', 'the node is silent, receives nothing or is slow to hand over, and another one answers'));
       return next;
     }
     next?.close(new CarillonError('CLOSED', 'the client stays at its node'));

@@ -50,6 +50,7 @@ test('a silent DNS server holds up no reconnect after a silent host, and gets on
   let connection = await dialer.connect(t.signal);
   lookup.mock.mockImplementation(() => new Promise(() => {}));
   for (let round = 0; round < 2; round++) {
+    dialer.previous = connection;
     process.kill(broker.pid, 'SIGSTOP');
     await connection.ended;
     process.kill(broker.pid, 'SIGCONT');

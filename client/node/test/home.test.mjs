@@ -1,6 +1,7 @@
 // The client meets the sidecars at their node.
 
 import assert from 'node:assert/strict';
+import dns from 'node:dns/promises';
 import { after, before, describe, test } from 'node:test';
 import { Cluster } from '../../../cluster-tests/compat/lib/cluster.mjs';
 import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
@@ -58,6 +59,13 @@ describe('the home', () => {
     await talkUntil('it has searched in vain', () => balancer.accepted > accepted);
     balancer.nodes = cluster.nodes;
     await talkUntil('it has moved', () => isOnlyAt(balancer, home));
+  });
+
+  test('a search asks the DNS server only once', async (t) => {
+    const { clientPort } = follower(await cluster.leader());
+    const lookup = t.mock.method(dns, 'lookup', async () => [{ address: '127.0.0.1' }]);
+    await user(t, `localhost:${clientPort}`);
+    assert.equal(lookup.mock.callCount(), 2, 'one for each connection');
   });
 
   test('the way to the home does not abort a transaction', async (t) => {

@@ -34,8 +34,8 @@ pub(super) struct Nodes {
     dialer: Arc<Dialer>,
     shared: Arc<Shared>,
     attempt: Option<Attempt>,
-    /// The node that waits until the present one has sent its last replies.
-    successor: Option<Endpoint>,
+    /// The node that waits until the present one has sent its last replies, and why the client moves if they all arrive.
+    successor: Option<(Endpoint, LossCause)>,
     /// The last node lacked missed messages. They expire at the others, so the next attempt does not wait.
     is_urgent: bool,
     /// The last node that was silent, and when the client left it.
@@ -163,7 +163,7 @@ impl NodeNetwork for Polled<'_, '_> {
             Err(_) => return Poll::Ready(None),
         };
         match (next.as_ref().map(|next| next.link.endpoint.clone()), present) {
-            (endpoint, Some(_)) => nodes.successor = endpoint,
+            (endpoint, Some(_)) => nodes.successor = endpoint.zip(Some(LossCause::Closed)),
             (Some(endpoint), None) => nodes.arrive(endpoint),
             (None, None) => nodes.is_over = true,
         }
@@ -175,7 +175,7 @@ impl NodeNetwork for Polled<'_, '_> {
         let found = ready!(nodes.poll_attempt(self.context, 0, Some(present))).ok();
         let home = found.filter(|opened| home::rank_of(opened, &nodes.avoided(Some(present))) == Some(0));
         let next = home.and_then(|opened| nodes.greeted(opened));
-        nodes.successor = next.as_ref().map(|next| next.link.endpoint.clone());
+        nodes.successor = next.as_ref().map(|next| (next.link.endpoint.clone(), LossCause::Moved));
         Poll::Ready(next)
     }
 
@@ -214,13 +214,17 @@ impl NodeNetwork for Polled<'_, '_> {
         if cause == MoveCause::Silent {
             nodes.silent = place.map(|place| (place, Instant::now()));
         }
-        let usual = if cause == MoveCause::Silent { LossCause::Silent(SILENCE) } else { LossCause::Closed };
+        let usual = match (cause, &nodes.successor) {
+            (MoveCause::Silent, _) => LossCause::Silent(SILENCE),
+            (MoveCause::Drained, Some((_, reason))) => reason.clone(),
+            _ => LossCause::Closed,
+        };
         let (cause, last_heard) = (nodes.failure.take().unwrap_or(usual), nodes.last_heard);
         // Only the driver knows which PING was answered.
         let lost =
             Some(ConnectionLost { endpoint, cause, last_heard, complete_until: SystemTime::UNIX_EPOCH });
         nodes.shared.outage.send_replace(Outage { is_searching: true, lost, error: None });
-        if let Some(successor) = nodes.successor.take() {
+        if let Some((successor, _)) = nodes.successor.take() {
             nodes.arrive(successor);
         }
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use carillon_client::{Client, Event, Subscription};
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Wire};
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Running, Wire};
 use tokio::{runtime::Runtime, time::timeout};
 
 use crate::ms;
@@ -99,6 +99,27 @@ fn a_client_works_elsewhere_until_it_can_reach_the_home() {
     user.talk_until(&cluster, "it has searched in vain", || balancer.accepted() > accepted);
     balancer.balance(&cluster.client_addrs());
     user.talk_until(&cluster, "it has moved", || connections_at(&cluster, home) == 2);
+}
+
+#[test]
+fn the_way_to_the_home_is_no_lost_connection_for_the_command_line() {
+    let (cluster, home) = form();
+    let balancer = Cable::to(cluster.nodes[(home + 1) % 3].client);
+    let mut command = Running::subscribed(&["--server", &balancer.addr.to_string(), "--no-reconnect", "a"]);
+    balancer.lead_to(cluster.nodes[home].client);
+    command.errors_until(&["nothing was missed"]);
+}
+
+#[test]
+fn a_crowded_home_keeps_its_last_places_for_sidecars() {
+    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
+    cluster.nodes.iter_mut().for_each(|node| node.add_flag("--clients-max", "100"));
+    cluster.start();
+    let home = cluster.wait_for_leader(&[0, 1, 2]);
+    let mut crowd: Vec<_> = (0..90).map(|_| Wire::connect(cluster.nodes[home].client)).collect();
+    crowd.iter_mut().for_each(|wire| drop(wire.say("ping")));
+    let _user = User::of(&cluster.client_addrs());
+    cluster.wait("it is elsewhere", || (connections_at(&cluster, home) == 0).then_some(()));
 }
 
 /// The home completes each handshake, so only the client's memory of the silence keeps it away.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use carillon_client::{
-    Address, Client, ClientError, ClientSettings, Event, Message, Subscription, SubscriptionKind,
+    Address, Client, ClientError, ClientSettings, Event, LossCause, Message, Subscription, SubscriptionKind,
 };
 use clap::Args;
 use humantime::format_rfc3339_millis;
@@ -64,7 +64,11 @@ pub async fn subscribe(settings: SubscribeSettings) -> Result<(), CliError> {
     loop {
         match printer.print_messages(&mut subscription).await? {
             None => return Ok(()),
-            Some(Event::Interrupted(lost)) if settings.no_reconnect => return Err(lost.into()),
+            Some(Event::Interrupted(lost))
+                if settings.no_reconnect && !matches!(lost.cause, LossCause::Moved) =>
+            {
+                return Err(lost.into());
+            }
             Some(Event::Interrupted(lost)) => tell(NAME, format_args!("{lost}; reconnecting")),
             Some(Event::Unreachable(error)) => tell(NAME, format_args!("{error}; retrying")),
             Some(Event::Resumed) => tell(NAME, format_args!("subscribed again at {at}; nothing was missed")),

@@ -19,7 +19,7 @@ pub(super) const CHANNEL: &str = "demo";
 /// Between the events of one client. It waits for each reply, so this must exceed the grace period of 50 ms.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Starts the clients, which choose their nodes at random. All subscribe before the first one publishes.
+/// Starts the clients. All subscribe before the first one publishes.
 pub(super) async fn start(
     addrs: &[String],
     ledger: &Arc<Mutex<Ledger>>,

@@ -175,7 +175,7 @@ pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
 }
 
-/// Replies with the node's rank and id, and turns on the reminders.
+/// Replies with the node's rank and id, and turns on the reminders. A crowded node comes last.
 pub(super) fn home(call: &Call<'_>) -> Flow {
     let Some(relay) = call.connection.relay.get() else {
         return call.error("ERR CARILLON HOME needs CARILLON RELAY or CARILLON SESSION first");
@@ -184,7 +184,7 @@ pub(super) fn home(call: &Call<'_>) -> Flow {
     let standing = crate::resume::home::standing(&call.shard.node);
     call.reply(|reply| {
         reply.array(2);
-        reply.integer(standing.rank);
+        reply.integer(if standing.is_crowded { standing.peers + 1 } else { standing.rank });
         reply.bulk(standing.node.to_string());
     })
 }
