@@ -3,7 +3,10 @@
 use std::{
     collections::VecDeque,
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -119,6 +122,7 @@ pub struct Dialer {
     pub(crate) backoff: Backoff,
     /// Endpoints that have failed since their last success, with the time of the last failure. The latest is at the end.
     failures: Mutex<Vec<(String, Instant)>>,
+    count: AtomicUsize,
 }
 
 impl Dialer {
@@ -129,7 +133,14 @@ impl Dialer {
         settings: ConnectionSettings,
         backoff: Backoff,
     ) -> Self {
-        Self { addresses, transport, settings, backoff, failures: Mutex::default() }
+        Self {
+            addresses,
+            transport,
+            settings,
+            backoff,
+            failures: Mutex::default(),
+            count: AtomicUsize::new(0),
+        }
     }
 
     /// Connects to a server. Ends when each was tried once without success. The caller must run the driver of
@@ -220,6 +231,11 @@ impl Dialer {
         failures.push((endpoint.to_owned(), Instant::now()));
     }
 
+    /// The number of servers in the last attempt.
+    pub(crate) fn count(&self) -> usize {
+        self.count.load(Relaxed)
+    }
+
     /// The configured addresses, as text.
     pub fn servers(&self) -> String {
         let servers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
@@ -270,6 +286,7 @@ impl Dialer {
         });
         candidates.truncate(CANDIDATES_MAX);
         drop(failures);
+        self.count.store(candidates.len(), Relaxed);
         (candidates, unresolved)
     }
 

@@ -158,10 +158,12 @@ impl Greeting<'_> {
     /// `None` at a node of 0.4.0.
     async fn ask_for_place(&mut self) -> Result<Option<Place>, ConnectError> {
         let Value::Array(items) = self.ask(&["carillon", "home"]).await? else { return Ok(None) };
-        let Ok([Value::Integer(rank), Value::Bulk(node)]) = <[Value; 2]>::try_from(items) else {
+        let Ok([Value::Integer(rank), Value::Integer(nodes), Value::Bulk(name)]) =
+            <[Value; 3]>::try_from(items)
+        else {
             return Ok(None);
         };
-        Ok(Some(Place { rank, node }))
+        Ok(Some(Place { rank, nodes: nodes.unsigned_abs() as usize, name }))
     }
 
     async fn say(&mut self, words: &[&str]) -> io::Result<()> {

@@ -11,8 +11,9 @@ use crate::{
     handshake::Opened,
 };
 
-/// Limit for the connections of one search. A load balancer that chooses among three nodes at random hides the home in 1 of 130 searches.
-const CONNECTIONS_MAX: usize = 12;
+/// The connections of one search, for each node behind a load balancer. One that chooses among three at random hides the home in 1 of 130
+/// searches.
+const CONNECTIONS_PER_NODE: usize = 4;
 
 /// A search takes at most this long, besides the time of three connections. That is enough to pass one dead host.
 const SEARCH_TIME: Duration = Duration::from_millis(400);
@@ -25,14 +26,16 @@ const CONNECTION_TIME_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Place {
     /// 0 for the home, 1 for its successor, and so on.
     pub(crate) rank: i64,
-    /// The node's id.
-    pub(crate) node: Vec<u8>,
+    /// The number of nodes in its view.
+    pub(crate) nodes: usize,
+    /// Names the node until the next election.
+    pub(crate) name: Vec<u8>,
 }
 
 /// A node's rank for a client that avoids some nodes; `None` for a server without one.
 pub(crate) fn rank_of(opened: &Opened, avoided: &[Place]) -> Option<i64> {
-    let Place { rank, node } = opened.place.as_ref()?;
-    Some(if avoided.iter().any(|other| other.node == *node) { i64::MAX } else { *rank })
+    let Place { rank, name, .. } = opened.place.as_ref()?;
+    Some(if avoided.iter().any(|other| other.name == *name) { i64::MAX } else { *rank })
 }
 
 /// Connects to the home. Otherwise, takes the node that is next in line, because it probably becomes the home.
@@ -40,14 +43,17 @@ pub(crate) async fn open(dialer: &Dialer, avoided: &[Place]) -> Result<Opened, F
     let began = Instant::now();
     let mut best = dialer.open(true).await?;
     let Some(mut best_rank) = rank_of(&best, avoided) else { return Ok(best) };
+    let (nodes, servers) = (best.place.as_ref().map_or(1, |place| place.nodes), dialer.count());
+    let connections = if servers < nodes { nodes.saturating_mul(CONNECTIONS_PER_NODE) } else { servers };
     let mut last = best.endpoint.clone();
     let search = async {
-        for _ in 1..CONNECTIONS_MAX {
+        for _ in 1..connections {
             if best_rank == 0 {
                 return;
             }
             dialer.failed(&last.to_string());
-            let Ok(next) = dialer.open(true).await else { return };
+            // A load balancer can lead to a node that has just ended.
+            let Ok(next) = dialer.open(true).await else { continue };
             last = next.endpoint.clone();
             if let Some(rank) = rank_of(&next, avoided).filter(|rank| *rank < best_rank) {
                 (best, best_rank) = (next, rank);

@@ -208,7 +208,8 @@ export abstract class Client extends EventEmitter {
     const home = new Home(dialer);
     const { signal } = this.#closing;
     let failures = 0;
-    let hasGap = false;
+    /** After a gap or a short connection, the home may be the very node that cannot serve this client. */
+    let isWary = false;
     let next: Connection | undefined;
     while (!signal.aborted) {
       const delay = next ? 0 : backoffMs(failures, this.settings);
@@ -216,22 +217,22 @@ export abstract class Client extends EventEmitter {
       if (!next) await pause(delay, undefined, { signal }).catch(() => {});
       if (signal.aborted) break;
       try {
-        // After a gap or a short connection, the home may be the very node that cannot serve this client.
-        const connection = next ?? (await (hasGap || failures > 0 ? dialer : home).connect(signal));
+        const connection = next ?? (await (isWary ? dialer : home).connect(signal));
         const since = performance.now();
         const isFree = () => this.requests.canMove && !(this.subscriptions.size > 0 && connection.hasBacklog);
         const successor = successorOf(connection, { dialer, home, settings: this.settings, isFree });
         const reason = await this.#serve(connection, dialer);
         next = await successor;
-        hasGap = reason.code === 'GAP';
         // A connection that ends soon counts as a failure, so that the next attempt waits.
         const hasLasted = performance.now() - since >= this.settings.backoffMsMax;
         if (hasLasted || reason.code === 'LAG') failures = 0;
         // After a gap, the client looks for a server that has the missed messages, before they expire there.
-        else failures = hasGap ? Math.min(failures, 1) : failures + 1;
+        else failures = reason.code === 'GAP' ? Math.min(failures, 1) : failures + 1;
+        isWary = failures > 0 || reason.code === 'GAP';
       } catch (error) {
         if (signal.aborted) break;
         failures += 1;
+        isWary = false;
         this.report(error instanceof CarillonError ? error : new CarillonError('UNREACHABLE', textOf(error)));
       }
       this.status = 'reconnecting';

@@ -50,8 +50,8 @@ export class Connection {
   selectError: CarillonError | undefined;
   /** Set if the server is a node that knows sessions. */
   vitals: Vitals | undefined;
-  /** Set if the client has asked a node: its id, and its rank, which is 0 for the home and 1 for its successor. */
-  place: { rank: number; node: string } | undefined;
+  /** A node's reply to CARILLON HOME: its rank, which is 0 for the home, the number of nodes, and its name until the next election. */
+  place: { rank: number; nodes: number; name: string } | undefined;
   /** The cluster's period; 0 if it keeps no sessions. */
   period = 0;
   /** The number that such a node gives to the next command. */
@@ -66,8 +66,8 @@ export class Connection {
   #sentBytes = 0;
   /** The sending side is closed. */
   #isEnding = false;
-  /** What it means if the server closes the connection. */
-  #closeReason = 'the server closed the connection; its log says why';
+  /** Why the client moves to another node. */
+  #leavesFor: string | undefined;
   #end: CarillonError | undefined;
   #resolveEnded!: (reason: CarillonError) => void;
   /** A complete value or a large packet has arrived since the last check. */
@@ -110,7 +110,9 @@ export class Connection {
     this.#socket.on('data', (packet: Buffer) => this.#read(packet));
     this.#socket.on('drain', () => this.onDrain());
     this.#socket.on('error', (error) => this.close(new CarillonError('LOST', textOf(error))));
-    this.#socket.on('close', () => this.close(new CarillonError('LOST', this.#closeReason)));
+    this.#socket.on('close', () =>
+      this.close(new CarillonError('LOST', this.#leavesFor ?? 'the server closed the connection; its log says why')),
+    );
     this.#timer = setInterval(() => this.#check(), Math.min(PING_MS, settings.silenceMsMax / 4)).unref();
   }
 
@@ -155,13 +157,28 @@ export class Connection {
   }
 
   /** Closes the sending side. The server replies to the earlier commands, and then closes the other side. */
-  async end(reason = this.#closeReason): Promise<void> {
-    this.#closeReason = reason;
+  async end(): Promise<void> {
+    this.#stopSending();
+    this.#socket.end?.();
+    await this.ended;
+  }
+
+  /** The same for a move, but only after the replies that need no wait: some proxies close both directions at once. */
+  async leave(reason: string): Promise<void> {
+    this.#stopSending();
+    this.#leavesFor = reason;
+    this.#endIfAnswered();
+    await this.ended;
+  }
+
+  #stopSending(): void {
     clearInterval(this.#timer);
     this.flush();
     this.#isEnding = true;
-    this.#socket.end?.();
-    await this.ended;
+  }
+
+  #endIfAnswered(): void {
+    if (this.#leavesFor && this.#waiting.peek()?.blockMs !== 0) this.#socket.end?.();
   }
 
   /** Ends the connection. Only the first reason is used. */
@@ -196,7 +213,7 @@ export class Connection {
     // A node of 0.4.0 replies with an error.
     const place = this.vitals && seeksHome ? await ask(['CARILLON', 'HOME']) : undefined;
     if (this.#end) throw this.#end;
-    if (Array.isArray(place)) this.place = { rank: numberOf(place[0]), node: String(place[1]) };
+    if (Array.isArray(place)) this.place = { rank: numberOf(place[0]), nodes: numberOf(place[1]), name: String(place[2]) };
     const selected = address.database ? await ask(['SELECT', String(address.database)]) : 'OK';
     if (!(selected instanceof Error)) return;
     if (!/^(ERR|NOPERM) /.test(selected.message)) throw selected;
@@ -224,6 +241,7 @@ export class Connection {
     if (packet.length >= PROGRESS_BYTES) this.#hasProgress = this.#hasHeard = true;
     try {
       this.#parser.write(packet);
+      this.#endIfAnswered();
     } catch (error) {
       this.close(error instanceof CarillonError ? error : new CarillonError('PROTOCOL', textOf(error)));
     }

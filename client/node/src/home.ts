@@ -5,18 +5,18 @@ import type { Connection } from './connection.js';
 import type { Dialer } from './dialer.js';
 import { CarillonError } from './error.js';
 
-/** Limit for the connections of one search. A load balancer that chooses among three nodes at random hides the home in 1 of 130 searches. */
-const CONNECTIONS_MAX = 12;
+/** The connections of one search, for each node behind a load balancer. One that chooses among three at random hides the home in 1 of 130 searches. */
+const CONNECTIONS_PER_NODE = 4;
 /** A search takes at most this long, besides the time of three connections. That is enough to pass one dead host. */
 const SEARCH_MS = 400;
 /** A slower connection has waited for something else than distance, such as a silent DNS server. */
 const CONNECTION_MS_MAX = 1_000;
-/** A silent node is the last choice for this long. It may still be the home, and fail only for this client. */
+/** A silent node is the last choice for this long, or until an election. It may still be the home, and fail only for this client. */
 const DISTRUST_MS = 60_000;
 
 export class Home {
   readonly #dialer: Dialer;
-  #silent: { node: string; until: number } | undefined;
+  #silent: { name: string; until: number } | undefined;
 
   constructor(dialer: Dialer) {
     this.#dialer = dialer;
@@ -24,16 +24,19 @@ export class Home {
 
   /** Connects to the home. Otherwise, takes the node that is next in line, because it probably becomes the home. `present` is the last choice. */
   async connect(closed: AbortSignal, present?: Connection): Promise<Connection> {
-    const rankOf = (connection: Connection) => (connection.place?.node === present?.place?.node ? Infinity : this.#rankOf(connection));
+    const rankOf = (connection: Connection) => (connection.place?.name === present?.place?.name ? Infinity : this.#rankOf(connection));
     const began = performance.now();
     let best = await this.#dialer.connect(closed);
     if (!best.place) return best;
+    const [{ nodes }, { servers }] = [best.place, this.#dialer];
+    const connections = servers < nodes ? nodes * CONNECTIONS_PER_NODE : servers;
     const connectionMs = Math.min(Math.ceil(performance.now() - began), CONNECTION_MS_MAX);
     const signal = AbortSignal.any([closed, AbortSignal.timeout(SEARCH_MS + 2 * connectionMs)]);
-    for (let [last, count] = [best, 1]; rankOf(best) > 0 && count < CONNECTIONS_MAX; count += 1) {
+    for (let [last, count] = [best, 1]; rankOf(best) > 0 && !signal.aborted && count < connections; count += 1) {
       this.#dialer.failed(last.server);
       const next = await this.#dialer.connect(signal, false).catch(() => undefined);
-      if (!next) break;
+      // A load balancer can lead to a node that has just ended.
+      if (!next) continue;
       const worse = rankOf(next) < rankOf(best) ? best : next;
       worse.close(new CarillonError('CLOSED', 'another node is nearer to the home'));
       [best, last] = [worse === best ? next : best, next];
@@ -50,11 +53,11 @@ export class Home {
 
   /** The node of this connection is silent. */
   distrust({ place }: Connection): void {
-    if (place) this.#silent = { node: place.node, until: performance.now() + DISTRUST_MS };
+    if (place) this.#silent = { name: place.name, until: performance.now() + DISTRUST_MS };
   }
 
   #rankOf({ place, hasEnded }: Connection): number {
-    const isDistrusted = this.#silent?.node === place?.node && performance.now() < (this.#silent?.until ?? 0);
+    const isDistrusted = this.#silent?.name === place?.name && performance.now() < (this.#silent?.until ?? 0);
     return place && !hasEnded && !isDistrusted ? place.rank : Infinity;
   }
 }

@@ -43,7 +43,7 @@ export async function successorOf(present: Connection, { dialer, home, settings,
     vitals.isAway = false;
     if (next && (vitals.isFailing || goesHome)) {
       if (vitals.isSilent) home.distrust(present);
-      else await resultWithin(SILENCE_MS, present.end(vitals.isLeaving ? 'the node stops' : 'another node is the home'));
+      else await resultWithin(SILENCE_MS, present.leave(vitals.isLeaving ? 'the node stops' : 'another node is the home'));
       present.close(new CarillonError('LOST', 'the node is silent, receives nothing or is slow to hand over, and another one answers'));
       return next;
     }

@@ -5,15 +5,15 @@ import dns from 'node:dns/promises';
 import { after, before, describe, test } from 'node:test';
 import { Cluster } from '../../../cluster-tests/compat/lib/cluster.mjs';
 import { Proxy } from '../../../cluster-tests/compat/lib/proxy.mjs';
-import { eventually } from '../../../cluster-tests/compat/lib/wait.mjs';
+import { eventually, within } from '../../../cluster-tests/compat/lib/wait.mjs';
 import { connect } from '../dist/index.js';
 
 const WAIT = { timeoutMs: 30_000 };
 const addressOf = ({ clientPort }) => `127.0.0.1:${clientPort}`;
 
 /** A client that subscribes to the test's channel. `talkUntil` publishes numbers and expects each once, until a condition holds. */
-async function user(t, addresses) {
-  const { pub, sub } = connect(addresses).on('error', () => {});
+async function user(t, addresses, options) {
+  const { pub, sub } = connect(addresses, options).on('error', () => {});
   t.after(() => [pub.disconnect(), sub.disconnect()]);
   const heard = [];
   await Promise.all([sub.on('message', (_, text) => heard.push(Number(text))).subscribe(t.name), pub.ping()]);
@@ -31,11 +31,11 @@ describe('the home', () => {
   before(async () => (cluster = await Cluster.start()));
   after(() => cluster?.stop());
 
-  /** A load balancer that takes its `nodes` in turn. */
+  /** A load balancer that takes its `nodes` in turn. It closes both directions when the client closes one. */
   async function balancerOf(t, nodes) {
     const balancer = { nodes, accepted: 0 };
     const choose = () => balancer.nodes[(balancer.accepted += 1) % balancer.nodes.length].clientPort;
-    balancer.proxy = await new Proxy().listen(choose, { allowHalfOpen: true });
+    balancer.proxy = await new Proxy().listen(choose);
     t.after(() => balancer.proxy.stop());
     return balancer;
   }
@@ -59,6 +59,27 @@ describe('the home', () => {
     await talkUntil('it has searched in vain', () => balancer.accepted > accepted);
     balancer.nodes = cluster.nodes;
     await talkUntil('it has moved', () => isOnlyAt(balancer, home));
+  });
+
+  test('a search passes a dead node behind a load balancer', async (t) => {
+    const home = await cluster.leader();
+    // Each of the two connections gets a follower, and then at least one failure.
+    const dead = { clientPort: undefined };
+    const balancer = await balancerOf(t, [home, follower(home), follower(home), dead, dead, dead, dead, home]);
+    const { pub, sub } = await user(t, balancer.proxy.address);
+    await eventually('both are there', () => isOnlyAt(balancer, home), WAIT);
+    assert.deepEqual([pub.stats.lost, sub.stats.lost], [0, 0]);
+  });
+
+  test('the way to the home fails no command, also if none may be repeated', async (t) => {
+    const home = await cluster.leader();
+    const balancer = await balancerOf(t, [follower(home)]);
+    const { pub } = await user(t, balancer.proxy.address, { unanswered: 'fail' });
+    balancer.nodes = [home];
+    const count = async () => {
+      while (pub.stats.lost === 0) await pub.incr('unrepeated');
+    };
+    await within('the move', Promise.all([count(), count(), count()]), WAIT.timeoutMs);
   });
 
   test('a search asks the DNS server only once', async (t) => {

@@ -46,7 +46,7 @@ for (const [name, ...lines] of cases.map((text) => text.trim().split('\n'))) {
     let [period, results, socket] = ['1', '', undefined];
     const server = await FakeServer.start((words, from) => {
       socket = from;
-      if (words[1] === 'HOME') return respOf('*2 :0 +1');
+      if (words[1] === 'HOME') return respOf('*3 :0 :1 +1');
       actual.take(words);
       return words[0] !== 'CARILLON' ? undefined : words[1] === 'CONFIRM' ? '' : `:${period}\r\n`;
     });

@@ -24,7 +24,7 @@ use crate::{
     message::Pushed,
 };
 
-/// A silent node is the last choice for this long. It may still be the home, and fail only for this client.
+/// A silent node is the last choice for this long, or until an election. It may still be the home, and fail only for this client.
 const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
 /// An attempt to reach a server.
@@ -85,7 +85,8 @@ impl Nodes {
         let dialer = Arc::clone(&self.dialer);
         let pause = dialer.backoff.after(if std::mem::take(&mut self.is_urgent) { 0 } else { failures });
         // After a gap or a short connection, the home may be the very node that cannot serve this client.
-        let avoided = (failures == 0 || present.is_some()).then(|| self.avoided(present));
+        let is_wary = failures > 0 && present.is_none() && self.shared.outage.borrow().error.is_none();
+        let avoided = (!is_wary).then(|| self.avoided(present));
         Box::pin(async move {
             sleep(pause).await;
             match avoided {

@@ -133,7 +133,7 @@ fn a_client_does_not_return_at_once_to_a_home_that_was_silent() {
     cable.drop_replies();
     user.talk_until(&cluster, "it has left", || true);
     let accepted = cable.accepted();
-    let has_searched_twice = || cable.accepted() > accepted + 8;
+    let has_searched_twice = || cable.accepted() > accepted + 2;
     user.talk_until(&cluster, "it has met the home again", has_searched_twice);
     let elsewhere = || (1..3).map(|other| connections_at(&cluster, (home + other) % 3)).sum::<usize>();
     cluster.wait("it has stayed", || (elsewhere() == 2).then_some(()));

@@ -37,7 +37,7 @@ fn next_command(listener: &TcpListener, connection: &mut Option<Wire>, is_redis:
             "carillon session" if is_redis => wire.send(b"-ERR unknown command\r\n"),
             "carillon session" => wire.send(b":1\r\n"),
             // A push can precede this reply.
-            "carillon home" => wire.send(b">1\r\n$14\r\ncarillon-alive\r\n*2\r\n:0\r\n$1\r\n1\r\n"),
+            "carillon home" => wire.send(b">1\r\n$14\r\ncarillon-alive\r\n*3\r\n:0\r\n:1\r\n$1\r\n1\r\n"),
             "client setinfo lib-name carillon" => wire.send(b"+OK\r\n"),
             own if own.starts_with("carillon session") || own.starts_with("carillon relay") => {
                 wire.send(b"+OK\r\n");

@@ -175,7 +175,7 @@ pub(super) fn cluster(call: &Call<'_>) -> Flow {
     call.reply(|reply| reply.bulk(&*lock(&call.shard.node.cluster_id)))
 }
 
-/// Replies with the node's rank and id, and turns on the reminders. A crowded node comes last.
+/// Replies with the node's rank, the number of nodes, and a name. Turns on the reminders. A crowded node comes last.
 pub(super) fn home(call: &Call<'_>) -> Flow {
     let Some(relay) = call.connection.relay.get() else {
         return call.error("ERR CARILLON HOME needs CARILLON RELAY or CARILLON SESSION first");
@@ -183,9 +183,10 @@ pub(super) fn home(call: &Call<'_>) -> Flow {
     call.connection.relay.set(Some(relay.with_home()));
     let standing = crate::resume::home::standing(&call.shard.node);
     call.reply(|reply| {
-        reply.array(2);
+        reply.array(3);
         reply.integer(if standing.is_crowded { standing.peers + 1 } else { standing.rank });
-        reply.bulk(standing.node.to_string());
+        reply.integer(standing.peers + 1);
+        reply.bulk(format!("{}-{}", standing.node, standing.term));
     })
 }
 
