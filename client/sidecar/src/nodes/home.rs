@@ -74,11 +74,12 @@ impl Nodes {
 
     /// Removes the addresses to which a link works, and returns these links.
     pub(super) fn take_linked(&self, endpoints: &mut Vec<Endpoint>) -> Vec<Arc<Uplink>> {
-        let uplinks = lock(&self.uplinks);
-        let link_to =
-            |endpoint: &Endpoint| uplinks.kept().find(|link| link.endpoint == *endpoint && link.is_usable());
-        let linked = endpoints.iter().filter_map(link_to).cloned().collect();
-        endpoints.retain(|endpoint| link_to(endpoint).is_none());
+        let (uplinks, mut linked) = (lock(&self.uplinks), Vec::new());
+        endpoints.retain(|endpoint| {
+            let link = uplinks.kept().find(|link| link.endpoint == *endpoint && link.is_usable());
+            linked.extend(link.cloned());
+            link.is_none()
+        });
         linked
     }
 
