@@ -24,7 +24,6 @@ export class Home {
 
   /** Connects to the home. Otherwise, takes the node that is next in line, because it probably becomes the home. `present` is the last choice. */
   async connect(closed: AbortSignal, present?: Connection): Promise<Connection> {
-    const rankOf = (connection: Connection) => (connection.place?.name === present?.place?.name ? Infinity : this.#rankOf(connection));
     const began = performance.now();
     let best = await this.#dialer.connect(closed);
     if (!best.place) return best;
@@ -32,14 +31,14 @@ export class Home {
     const connections = servers < nodes ? nodes * CONNECTIONS_PER_NODE : servers;
     const connectionMs = Math.min(Math.ceil(performance.now() - began), CONNECTION_MS_MAX);
     const signal = AbortSignal.any([closed, AbortSignal.timeout(SEARCH_MS + 2 * connectionMs)]);
-    for (let [last, count] = [best, 1]; rankOf(best) > 0 && !signal.aborted && count < connections; count += 1) {
+    for (let [last, count] = [best, 1]; this.#rankOf(best, present) > 0 && !signal.aborted && count < connections; count += 1) {
       this.#dialer.failed(last.server);
-      const next = await this.#dialer.connect(signal, false).catch(() => undefined);
+      let next = await this.#dialer.connect(signal, false).catch(() => undefined);
       // A load balancer can lead to a node that has just ended.
       if (!next) continue;
-      const worse = rankOf(next) < rankOf(best) ? best : next;
-      worse.close(new CarillonError('CLOSED', 'another node is nearer to the home'));
-      [best, last] = [worse === best ? next : best, next];
+      last = next;
+      if (this.#rankOf(next, present) < this.#rankOf(best, present)) [best, next] = [next, best];
+      next.close(new CarillonError('CLOSED', 'another node is nearer to the home'));
     }
     if (!closed.aborted) return best;
     const reason = new CarillonError('CLOSED', 'the client was closed');
@@ -56,8 +55,9 @@ export class Home {
     if (place) this.#silent = { name: place.name, until: performance.now() + DISTRUST_MS };
   }
 
-  #rankOf({ place, hasEnded }: Connection): number {
-    const isDistrusted = this.#silent?.name === place?.name && performance.now() < (this.#silent?.until ?? 0);
-    return place && !hasEnded && !isDistrusted ? place.rank : Infinity;
+  #rankOf({ place, hasEnded }: Connection, present?: Connection): number {
+    if (!place || hasEnded || place.name === present?.place?.name) return Infinity;
+    const isDistrusted = this.#silent?.name === place.name && performance.now() < this.#silent.until;
+    return isDistrusted ? Infinity : place.rank;
   }
 }
