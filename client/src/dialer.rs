@@ -122,6 +122,7 @@ pub struct Dialer {
     pub(crate) backoff: Backoff,
     /// Endpoints that have failed since their last success, with the time of the last failure. The latest is at the end.
     failures: Mutex<Vec<(String, Instant)>>,
+    /// The number of servers in the last attempt.
     count: AtomicUsize,
 }
 
@@ -231,7 +232,6 @@ impl Dialer {
         failures.push((endpoint.to_owned(), Instant::now()));
     }
 
-    /// The number of servers in the last attempt.
     pub(crate) fn count(&self) -> usize {
         self.count.load(Relaxed)
     }

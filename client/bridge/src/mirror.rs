@@ -175,7 +175,7 @@ impl Mirror {
         self.lacking[side].landmarks.iter().rfind(is_passed).map(|landmark| landmark.beat)
     }
 
-    /// Another bridge has said that: this broker lacks nothing from before that beat.
+    /// Forgets the messages before a beat, because that bridge has [carried](Self::carried) them to this broker.
     pub(crate) fn forget_carried(&mut self, side: Side, bridge: u64, beat: u64) {
         let lacking = &mut self.lacking[side];
         let found = lacking.landmarks.iter().find(|one| one.bridge == bridge && one.beat == beat);

@@ -210,7 +210,7 @@ export class Requests {
       });
   }
 
-  /** Whether a move fails no command. It ends a WATCH, and leaves the commands behind a blocked XREAD without a reply. */
+  /** Whether all commands survive a move. A move ends a WATCH, and the commands behind a blocked XREAD get no reply. */
   get canMove(): boolean {
     return !this.#watching && !this.#isAfterMulti && (this.#settings.unanswered !== 'fail' || this.#reads.length === 0);
   }

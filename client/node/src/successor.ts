@@ -19,7 +19,8 @@ interface Mover {
 }
 
 /**
- * Replaces a connection when its node fails, or is not the home. Resolves with undefined if it ends by itself, or does not lead to a node.
+ * Opens the next connection when the present node fails or is not the home. Resolves with undefined if the present connection ends first, or
+ * if its server is not a node.
  */
 export async function successorOf(present: Connection, { dialer, home, settings, isFree }: Mover): Promise<Connection | undefined> {
   const { vitals } = present;
