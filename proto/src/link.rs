@@ -230,6 +230,12 @@ impl Standing {
     }
 }
 
+/// How long a node keeps a bookmark: enough for the start of a sidecar, and for the longest pause of a library between two attempts to connect.
+pub const BOOKMARK_TIME: Duration = Duration::from_secs(30);
+
+/// The command that begins a link.
+pub const REQUEST: &[u8] = b"*2\r\n$8\r\nCARILLON\r\n$4\r\nLINK\r\n";
+
 /// What a node says first, at each [`BEAT`], and before it answers a new lane if that has changed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NodeState {

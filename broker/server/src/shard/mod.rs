@@ -374,6 +374,7 @@ impl Shard {
                 return;
             }
         };
+        stream.admit_link(&self.node);
         let pipe = if let Stream::Pipe(end) = &stream { Some(end.form()) } else { None };
         let seat = {
             let mut hub = self.hub.borrow_mut();

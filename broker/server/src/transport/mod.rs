@@ -140,19 +140,29 @@ impl Stream {
         })
     }
 
+    /// Lets a sidecar begin its link at the port with TLS as it does without, if it can recognise the node, and needs no certificate.
+    pub(crate) fn admit_link(&self, node: &Node) {
+        if let Self::Tls(stream) = self
+            && node.link_tls.get().is_some_and(Tls::has_files)
+            && !node.tls.get().is_some_and(Tls::requires_certificates)
+        {
+            stream.admit_link();
+        }
+    }
+
     /// The same socket for a link, with encryption if it has none and may leave the machine.
     pub(crate) fn for_link(&self, node: &Node) -> io::Result<Self> {
         self.tcp().inspect(|socket| os::limit_unsent(*socket, carillon_proto::link::UNSENT_BYTES_MAX));
+        let encrypted = |socket: &TcpStream| {
+            let tls = match node.link_tls.get() {
+                Some(tls) => tls,
+                None => Tls::self_signed().map(|new| node.link_tls.get_or_init(|| new))?,
+            };
+            tls.accept(TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?).map(Rc::new)
+        };
         Ok(match self {
-            Self::Tcp(stream) => {
-                let tls = match node.link_tls.get() {
-                    Some(tls) => tls,
-                    None => Tls::self_signed().map(|new| node.link_tls.get_or_init(|| new))?,
-                };
-                Self::Tls(Rc::new(
-                    tls.accept(TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?)?,
-                ))
-            }
+            Self::Tcp(stream) => Self::Tls(encrypted(stream)?),
+            Self::Tls(stream) if stream.is_plain_link() => Self::Tls(encrypted(&stream.socket)?),
             Self::Tls(stream) => Self::Tls(Rc::clone(stream)),
             Self::Unix(stream) => {
                 Self::Unix(UnixStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?)

@@ -3,8 +3,8 @@
 use std::{future::poll_fn, io, sync::Arc};
 
 use carillon_client::{ConnectError, Endpoint, Tls, Transport, relay::Link};
-use carillon_proto::link::{Frame, Kind, LinkError, NodeState};
-use carillon_session::{encode, shown};
+use carillon_proto::link::{Frame, Kind, LinkError, NodeState, REQUEST};
+use carillon_session::shown;
 
 use super::{Shared, Uplink};
 use crate::attempt::{ask, open};
@@ -26,7 +26,7 @@ pub(crate) async fn connect(
     let refused = |reply: &str| ConnectError::Refused { endpoint: endpoint.clone(), reply: reply.to_owned() };
     let ended = |error| ConnectError::Ended { endpoint: endpoint.clone(), error };
     let mut socket = open(network, &endpoint).await?;
-    match &ask(&mut socket, &endpoint, &encode(&["CARILLON", "LINK"])).await?[..] {
+    match &ask(&mut socket, &endpoint, REQUEST).await?[..] {
         b"+OK\r\n" => {}
         reply if reply.starts_with(b"-ERR unknown command") => return Err(refused(NO_NODE)),
         reply if reply.starts_with(b"-ERR unknown") => return Err(refused(TOO_OLD)),

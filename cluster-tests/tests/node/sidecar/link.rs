@@ -243,6 +243,39 @@ fn with_the_certificate_of_its_nodes_it_talks_to_no_other_server() {
     wait_for_readiness(&sidecar, 200, "ready");
 }
 
+#[test]
+fn a_port_with_tls_takes_a_link_but_no_other_plain_command() {
+    let authority = Authority::new();
+    let files = ["link", "port"].map(|name| authority.sign(name, &[]));
+    let [[link_cert, link_key], [cert, key]] =
+        files.map(|(cert, key)| [cert, key].map(|path| path.display().to_string()));
+    let ca = authority.path("ca.pem").display().to_string();
+    let tls = [
+        "--tls-cert-file",
+        &cert,
+        "--tls-key-file",
+        &key,
+        "--link-cert-file",
+        &link_cert,
+        "--link-key-file",
+        &link_key,
+    ];
+    let node = Server::carillon_tls_only(&[&tls[..], &["--tls-only"]].concat());
+    let sidecar = Server::sidecar(&[node.addr], &["--link-cert-file", &link_cert]);
+    assert_eq!(Wire::connect(sidecar.addr).say("set key 1"), "OK");
+    for requests in ["del key", "CARILLON LINK;del key"] {
+        let mut plain = Wire::connect(node.addr);
+        plain.tell(requests);
+        assert!(!plain.bytes_until_end().starts_with(b"+"));
+    }
+    assert_eq!(Wire::connect(sidecar.addr).say("get key"), "1");
+
+    let strict = Server::carillon_tls_only(
+        &[&tls[..], &["--tls-only", "--tls-client-auth", "required", "--tls-ca-file", &ca]].concat(),
+    );
+    wait_for_readiness(&Server::sidecar(&[strict.addr], &[]), 503, "needs TLS");
+}
+
 /// The sidecar's end of a link on a Unix socket, which has no encryption.
 struct RawLink(UnixStream, Vec<u8>);
 
@@ -437,12 +470,14 @@ fn a_lane_may_end_while_its_link_is_blocked() {
 #[test]
 fn a_client_that_leaves_at_once_is_served_beside_a_full_node() {
     let cluster = Cluster::form(ClusterSettings::of(3));
-    let (addrs, cable) = (cluster.client_addrs(), Cable::to(cluster.nodes[0].client));
+    // From any other node, the first client would rightly move to the home.
+    let (addrs, home) = (cluster.client_addrs(), cluster.wait_for_leader(&[0, 1, 2]));
+    let cable = Cable::to(addrs[home]);
     let sidecar = Server::sidecar(&[cable.addr], &[]);
     let mut first = Wire::connect(sidecar.addr);
     let id = first.say("client id");
-    assert_eq!(Wire::connect(addrs[0]).say("config set maxclients 1"), "OK");
-    cable.lead_to(addrs[1]);
+    assert_eq!(Wire::connect(addrs[home]).say("config set maxclients 1"), "OK");
+    cable.lead_to(addrs[(home + 1) % 3]);
     (0..20).for_each(|_| Wire::connect(sidecar.addr).tell("incr n"));
     wait_for(&mut first, "get n", "20");
     assert_eq!(first.say("client id"), id);

@@ -95,6 +95,11 @@ impl Tls {
         self.files.is_some()
     }
 
+    /// Whether each client must show a certificate.
+    pub(crate) fn requires_certificates(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.client_auth == TlsClientAuth::Required)
+    }
+
     /// Reloads the files for new connections. After an error, nothing changes.
     pub fn reload(&self) -> Result<(), TlsError> {
         let Some(files) = &self.files else { return Ok(()) };

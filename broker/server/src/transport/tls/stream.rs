@@ -11,6 +11,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use carillon_proto::link;
 use rustls::{ServerConfig, ServerConnection};
 use tokio::{io::Interest, net::TcpStream};
 
@@ -22,6 +23,16 @@ use crate::{
 /// Limit for data that is encrypted or waits for encryption: a few TLS records of 16 KiB. The rest waits in
 /// the outbox.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
+
+/// How a connection begins. A sidecar's link has its own TLS, so sidecars need not know whether the port has any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Opening {
+    /// The first bytes lead to one of the next two.
+    TlsOrLink,
+    Tls,
+    /// The client has sent CARILLON LINK without TLS. It gets the reply in the same way, and can send nothing else.
+    Link,
+}
 
 /// A socket and its TLS session.
 #[derive(Debug)]
@@ -35,6 +46,7 @@ pub(crate) struct TlsStream {
     is_unsent_own: Cell<bool>,
     /// Received bytes that have not completed the handshake or a record.
     undecrypted: Cell<usize>,
+    opening: Cell<Opening>,
 }
 
 thread_local! {
@@ -69,7 +81,18 @@ impl TlsStream {
             has_plaintext: Cell::new(false),
             is_unsent_own: Cell::new(false),
             undecrypted: Cell::new(0),
+            opening: Cell::new(Opening::Tls),
         })
+    }
+
+    /// Lets the first command be CARILLON LINK without TLS.
+    pub(crate) fn admit_link(&self) {
+        self.opening.set(Opening::TlsOrLink);
+    }
+
+    /// Whether it was.
+    pub(crate) fn is_plain_link(&self) -> bool {
+        self.opening.get() == Opening::Link
     }
 
     pub(crate) fn is_handshaking(&self) -> bool {
@@ -131,6 +154,9 @@ impl TlsStream {
 
     /// Accepts as much data as the session can buffer, and sends as much as the socket accepts.
     pub(crate) fn try_write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        if self.is_plain_link() {
+            return NonBlocking(&self.socket).write_vectored(slices);
+        }
         self.send_unsent()?;
         let mut session = self.session.borrow_mut();
         let taken = session.writer().write_vectored(slices)?;
@@ -178,6 +204,16 @@ impl TlsStream {
                 let _ = self.socket.try_io(Interest::READABLE, emptied);
             }
             let mut rest = &encrypted[..len];
+            match self.opening.get() {
+                Opening::Tls => {}
+                Opening::TlsOrLink if rest == link::REQUEST => {
+                    self.opening.set(Opening::Link);
+                    buffer.extend_from_slice(rest);
+                    return Err(io::ErrorKind::WouldBlock.into());
+                }
+                Opening::TlsOrLink => self.opening.set(Opening::Tls),
+                Opening::Link => return Ok(()),
+            }
             while self.decrypt(session, &mut rest)? > 0 && !rest.is_empty() {
                 take_plaintext(session, buffer)?;
             }
