@@ -40,7 +40,7 @@ labelled! {
         RedisDenied "redis_denied" "That Redis rejects its login, its database or its subscription."
         SharedPublisher "shared_publisher" "A connection carries events of Socket.IO, and commands for that Redis."
         StreamsAtRedis "streams_at_redis" "The Streams adapter uses that Redis."
-        Replaced "old_sidecar" "The sidecar of a host has got SIGTERM, and still has clients."
+        Replaced "old_sidecar" "The sidecar of a host drains, and still has clients."
     }
 }
 

@@ -257,6 +257,9 @@ pub struct NodeState {
     /// Its place in the cluster.
     #[prost(message, required, tag = "6")]
     pub standing: Standing,
+    /// Whether it keeps bookmarks for any sidecar.
+    #[prost(bool, tag = "7")]
+    pub has_bookmarks: bool,
 }
 
 impl NodeState {

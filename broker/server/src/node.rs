@@ -29,7 +29,7 @@ use crate::{
     discovery::Discovery,
     listen::per_address::{AddressSlot, Addresses},
     observe::{incidents::Incidents, losses::Losses, resumable::Resumable, sidecar_hosts::SidecarHosts},
-    resume::{demand::Demand, relay::Lacked},
+    resume::{bookmarks::KeptBookmarks, demand::Demand, relay::Lacked},
     settings::without_effect::SettingsWithoutEffect,
     shard::{
         drain::DrainPlan,
@@ -143,6 +143,7 @@ pub struct Node {
     pub(crate) monitors: AtomicUsize,
     pub(crate) incidents: Incidents,
     pub(crate) bridges: Bridges,
+    pub(crate) bookmarks: KeptBookmarks,
     pub(crate) sidecar_hosts: SidecarHosts,
     /// The pods whose sidecars have no client.
     pub(crate) idle_pods: SidecarHosts,
@@ -198,6 +199,7 @@ impl Node {
             awaited_turns: AtomicU64::new(0),
             monitors: AtomicUsize::new(0),
             incidents: Incidents::default(),
+            bookmarks: KeptBookmarks::default(),
             bridges: Bridges::default(),
             sidecar_hosts: SidecarHosts::default(),
             idle_pods: SidecarHosts::default(),

@@ -60,6 +60,16 @@ pub(crate) trait Source: Observed + Data {
     fn set_log_level(&self, level: &str) -> Result<(), String>;
 }
 
+/// Provides the other answers of a sidecar.
+#[cfg(feature = "service")]
+pub(crate) trait SidecarSource: Observed {
+    /// Why the application beside it should not start yet.
+    fn start_problem(&self) -> Option<String>;
+
+    /// Notes that another sidecar replaces this one. Returns whether its clients have left.
+    fn drain(&self) -> bool;
+}
+
 /// The admin port, bound.
 #[derive(Debug)]
 pub(crate) struct Admin {
@@ -98,15 +108,14 @@ impl Admin {
         self.serve_routes(of_node().chain(console::routes()), source, guard).await
     }
 
-    /// The same with only probes, status and metrics. `/startupz` passes when there is no `start_problem`.
+    /// The same with the few routes of a sidecar.
     #[cfg(feature = "service")]
-    pub(crate) async fn serve_read_only<S: Observed>(
+    pub(crate) async fn serve_sidecar<S: SidecarSource>(
         self,
         source: Arc<S>,
         guard: Guard,
-        start_problem: fn(&S) -> Option<String>,
     ) -> io::Result<()> {
-        self.serve_routes(of_sidecar(start_problem), source, guard).await
+        self.serve_routes(of_sidecar(), source, guard).await
     }
 
     async fn serve_routes<S: Observed>(
@@ -128,12 +137,13 @@ fn of_node<S: Source>() -> impl Iterator<Item = Route<S>> {
     probes().into_iter().chain(reports()).chain(node_routes()).chain(data::routes())
 }
 
-#[cfg(any(feature = "service", test))]
-fn of_sidecar<S: Observed>(start_problem: fn(&S) -> Option<String>) -> impl Iterator<Item = Route<S>> {
-    let started =
-        async move |State(source): State<Arc<S>>| verdict(start_problem(&source).map_or(Ok(()), Err));
+#[cfg(feature = "service")]
+fn of_sidecar<S: SidecarSource>() -> impl Iterator<Item = Route<S>> {
+    let started = async |State(source): State<Arc<S>>| verdict(source.start_problem().map_or(Ok(()), Err));
+    let drained = async |State(source): State<Arc<S>>| if source.drain() { "drained\n" } else { "serving\n" };
     probes().into_iter().chain(reports()).chain([
         Route::get("/startupz", started, "200 if the application beside it may start"),
+        Route::post("/drain", drained, "tells whether its clients have left"),
         Route::get("/nodes", status::<S>, "the status, because `carillon status` asks there"),
     ])
 }
@@ -185,10 +195,14 @@ pub(crate) fn routes_table<S: Source>() -> String {
 }
 
 /// The paths of all routes, and those in the table of callers.
-#[cfg(test)]
-pub(crate) fn served_and_guarded_paths<S: Source>() -> [std::collections::BTreeSet<&'static str>; 2] {
-    let routes = of_node::<S>().chain(console::routes()).chain(of_sidecar(|_| None));
-    [routes.map(|route| route.path).collect(), access::ROUTES.map(|(path, _)| path).into()]
+#[cfg(all(test, feature = "service"))]
+pub(crate) fn served_and_guarded_paths<S: Source, R: SidecarSource>()
+-> [std::collections::BTreeSet<&'static str>; 2] {
+    let paths = of_node::<S>().chain(console::routes()).map(|route| route.path);
+    [
+        paths.chain(of_sidecar::<R>().map(|route| route.path)).collect(),
+        access::ROUTES.map(|(path, _)| path).into(),
+    ]
 }
 
 async fn readyz<S: Observed>(State(source): State<Arc<S>>) -> impl IntoResponse {

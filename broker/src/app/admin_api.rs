@@ -151,8 +151,10 @@ impl Source for AdminApi {
 #[cfg(test)]
 mod tests {
     #[test]
+    #[cfg(feature = "service")]
     fn each_route_has_an_entry_in_the_table_of_callers() {
-        let [served, guarded] = crate::admin::served_and_guarded_paths::<super::AdminApi>();
+        let [served, guarded] =
+            crate::admin::served_and_guarded_paths::<super::AdminApi, carillon_sidecar::Sidecar>();
         assert_eq!(served, guarded, "say in admin/access.rs who may call a new route");
     }
 

@@ -197,6 +197,11 @@ impl<L: NodeLink> Failover<L> {
         Ok(())
     }
 
+    /// Whether the client is at a node that has its session, and a move could not harm it.
+    pub fn is_free<Io>(&self, turn: &mut Turn<'_, Io>) -> bool {
+        matches!(&self.state, State::At(stay) if !stay.is_silent(turn) && stay.is_free(turn))
+    }
+
     /// Since when the client has looked for a node, if it has none.
     pub fn searching_since(&self) -> Option<Instant> {
         self.unserved_since.filter(|_| matches!(self.state, State::Searching))

@@ -91,7 +91,7 @@ impl Identity {
     }
 
     /// The command that logs in at a node.
-    pub(crate) fn login(&self) -> Option<Setup> {
+    pub fn login(&self) -> Option<Setup> {
         self.login.as_ref().map(|(user, password)| Setup::new(&[b"AUTH", user, password], true))
     }
 

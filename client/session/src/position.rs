@@ -2,7 +2,7 @@
 
 use ahash::HashMap;
 use bytes::Bytes;
-use carillon_proto::resp::Fields;
+use carillon_proto::resp::{Encoder, Fields};
 
 /// A node accepts no position with more origins.
 const ORIGINS_MAX: usize = 1024;
@@ -74,6 +74,21 @@ impl Seen {
         self.ended.drain(..self.ended.len().saturating_sub(ENDED_MAX));
         self.epoch = epoch;
         Some(())
+    }
+
+    /// Writes the fields of a `carillon-position`.
+    pub fn write(&self, out: &mut Encoder<'_>) {
+        out.integer(self.epoch);
+        out.array(2 * self.last.len());
+        for (origin, last) in &self.last {
+            out.bulk(origin);
+            out.integer(*last);
+        }
+    }
+
+    /// The position that [`write`](Self::write) has written.
+    pub fn read(fields: Fields<'_>) -> Option<Self> {
+        Self::default().replaced_by(fields)
     }
 
     /// Appends the position as arguments of CARILLON SUBSCRIBE.

@@ -7,6 +7,7 @@ labelled! {
     CloseReason {
         ClientClosed "client_closed" "the client closed the connection, or sent QUIT"
         Abandoned "abandoned" "the client left while its commands waited for a node or the Redis; they are not sent again"
+        HandedOver "handed_over" "the sidecar ends, and the client continues at the next one"
         Gap "gap" "the client has missed messages that no node can send again"
         NoNode "no_node" "no node has served the client for `--patience-s`, or for 30 s while `--to` has a mistake"
         ClosedByNode "closed_by_node" "a node closed the connection because of this client; its log says why"

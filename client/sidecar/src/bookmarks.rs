@@ -1,4 +1,5 @@
-//! Where subscribers were closed because of a gap, or of the Redis. Their libraries reconnect, and must not also miss the messages until then.
+//! Where subscribers were closed because of a gap, of the Redis, or of the previous sidecar's end. Their libraries reconnect, and must
+//! not also miss the messages until then.
 //!
 //! Nothing identifies a client across connections, except that it comes from the same pod, has the same login, and subscribes to all its
 //! names again. Each Socket.IO server has a name of its own among them.
@@ -15,7 +16,7 @@ use carillon_system::lock::lock;
 use tokio::time::Instant;
 
 /// Libraries reconnect within a second or two. A later subscriber is a new one, which expects no earlier messages.
-const KEPT_TIME: Duration = Duration::from_secs(5);
+pub(crate) const KEPT_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 struct Bookmark {
@@ -31,17 +32,21 @@ struct Bookmark {
 pub(crate) struct Bookmarks(Mutex<VecDeque<Bookmark>>);
 
 impl Bookmarks {
-    pub(crate) fn keep(self: &Arc<Self>, identity: &Identity, names: Subscriptions, position: Seen) {
+    pub(crate) fn keep(
+        self: &Arc<Self>,
+        identity: &Identity,
+        names: Subscriptions,
+        position: Seen,
+        time: Duration,
+    ) {
         if names.is_empty() {
             return;
         }
-        let (bookmarks, until) = (Arc::clone(self), Instant::now() + KEPT_TIME);
+        let (bookmarks, until) = (Arc::clone(self), Instant::now() + time);
         lock(&self.0).push_back(Bookmark { identity: identity.clone(), names, position, until });
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
-            let mut bookmarks = lock(&bookmarks.0);
-            let expired = bookmarks.partition_point(|bookmark| bookmark.until <= until);
-            bookmarks.drain(..expired);
+            lock(&bookmarks.0).retain(|bookmark| bookmark.until > until);
         });
     }
 
@@ -54,6 +59,13 @@ impl Bookmarks {
     pub(crate) fn may_fit(&self, first: impl FnOnce() -> Subscriptions) -> bool {
         let (bookmarks, first) = (lock(&self.0), LazyCell::new(first));
         bookmarks.iter().any(|bookmark| bookmark.names.includes(&first))
+    }
+
+    /// Whether these names are only a part of those of a bookmark, and all names of none.
+    pub(crate) fn lacks_names(&self, names: &Subscriptions) -> bool {
+        let bookmarks = lock(&self.0);
+        let mut larger = bookmarks.iter().filter(|bookmark| bookmark.names.includes(names)).peekable();
+        larger.peek().is_some() && larger.all(|bookmark| bookmark.names.bytes() > names.bytes())
     }
 
     /// The position for a client with this login and these names: that of the closed one which had most of them, and no others.
@@ -89,8 +101,9 @@ mod tests {
 
     fn of_clients(all: &[&str]) -> Arc<Bookmarks> {
         let bookmarks = Arc::<Bookmarks>::default();
-        all.iter()
-            .for_each(|channels| bookmarks.keep(&Identity::default(), names(channels), Seen::default()));
+        all.iter().for_each(|channels| {
+            bookmarks.keep(&Identity::default(), names(channels), Seen::default(), KEPT_TIME);
+        });
         bookmarks
     }
 

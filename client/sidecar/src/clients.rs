@@ -183,6 +183,13 @@ impl Clients {
         lock(&self.seats).bytes + self.shared.bytes()
     }
 
+    /// Waits until there is no client.
+    pub(crate) async fn none_left(&self) {
+        while self.len() > 0 {
+            self.left.notified().await;
+        }
+    }
+
     /// Waits until there has been no client for this long.
     pub(crate) async fn quiet_for(&self, time: Duration) {
         while timeout(time, self.left.notified()).await.is_ok() || self.len() > 0 {}

@@ -27,17 +27,6 @@ pub(crate) fn send(session: &mut Session, own: Option<Lane>, nodes: &Arc<Nodes>,
 }
 
 /// Returns whether the node has answered all requests.
-async fn tell(mut lane: Lane, requests: &[Vec<u8>]) -> bool {
-    requests.iter().for_each(|request| lane.output.push(request));
-    let answered = async {
-        for _ in requests {
-            lane.next_reply().await.ok()?;
-        }
-        Some(())
-    };
-    let is_told = timeout(SILENCE, answered).await == Ok(Some(()));
-    if is_told {
-        lane.close().await;
-    }
-    is_told
+async fn tell(lane: Lane, requests: &[Vec<u8>]) -> bool {
+    matches!(timeout(SILENCE, lane.ask_and_close(requests)).await, Ok(Some(_)))
 }

@@ -17,21 +17,20 @@ mod redis;
 mod reports;
 mod silent_pods;
 mod stats;
+mod succession;
 mod tcp;
 mod uplink;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
 use carillon_client::{Endpoint, Network, Socket, Tls};
 use carillon_proto::incident::Incident;
 use carillon_session::{Publications, shown};
+use tokio::time::timeout;
 
 use crate::{
     clients::Clients,
@@ -55,6 +54,15 @@ const PUBLICATIONS_SHARE: usize = 8;
 
 /// After SIGTERM, the sidecar ends when it has had no client for this long. PHP connects anew for each request.
 const QUIET_TIME: Duration = Duration::from_secs(3);
+
+/// A drain takes at least this long. Until its successor is ready, the Service leads new clients to this sidecar.
+const DRAIN_TIME_MIN: Duration = Duration::from_secs(10);
+
+/// Limit for the handover. It takes milliseconds, unless no node answers or a client does not read.
+const HANDOVER_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// How long the nodes then get to close the last lanes.
+const LAST_LANES_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Limit for the waits that no outage of the network explains: for clients after SIGTERM, for the last commands of a client that has
 /// left, and for nodes that refuse the sidecar.
@@ -121,7 +129,9 @@ pub struct Sidecar {
     started_at: SystemTime,
     clients: Clients,
     publications: Publications,
-    is_stopping: AtomicBool,
+    draining_since: OnceLock<Instant>,
+    /// From then on it hands its clients over.
+    ending_since: OnceLock<tokio::time::Instant>,
     stats: Stats,
 }
 
@@ -143,7 +153,8 @@ impl Sidecar {
             started_at: SystemTime::now(),
             clients,
             publications: Publications::shared(settings.clients_bytes_max / PUBLICATIONS_SHARE),
-            is_stopping: AtomicBool::new(false),
+            draining_since: OnceLock::new(),
+            ending_since: OnceLock::new(),
             stats: Stats::default(),
             settings,
         })
@@ -223,6 +234,11 @@ impl Sidecar {
         self.nodes.is_home()
     }
 
+    /// The number of links that it keeps.
+    pub fn links(&self) -> usize {
+        self.nodes.kept().len()
+    }
+
     /// The number of clients.
     pub fn clients(&self) -> usize {
         self.clients.len()
@@ -233,17 +249,40 @@ impl Sidecar {
         self.clients.bytes() + self.publications.bytes()
     }
 
-    /// Waits until it can end without harm, or for a limited time.
+    /// Waits until it can end without closing a connection, or for a limited time.
     ///
-    /// The sidecar of a host has no such limit, because its clients stay through an upgrade. Without clients it waits for its successor.
+    /// The sidecar of a host has no such limit, because its clients stay through an upgrade.
     pub async fn outlast_clients(&self) {
-        self.is_stopping.store(true, Relaxed);
         if self.settings.for_host.is_some() {
-            self.clients.quiet_for(self.settings.leaving_time()).await;
+            while !self.drain() {
+                self.clients.quiet_for(QUIET_TIME.min(self.settings.patience)).await;
+            }
         } else {
-            let _ =
-                tokio::time::timeout(self.settings.leaving_time(), self.clients.quiet_for(QUIET_TIME)).await;
+            let _ = timeout(self.settings.leaving_time(), self.clients.quiet_for(QUIET_TIME)).await;
         }
+    }
+
+    /// Notes that another sidecar replaces it. Returns whether it can end without closing a connection.
+    pub fn drain(&self) -> bool {
+        let since = self.draining_since.get_or_init(|| {
+            tracing::info!(clients = self.clients(), "drain requested; serving until the clients have left");
+            Instant::now()
+        });
+        since.elapsed() >= DRAIN_TIME_MIN.min(self.settings.patience) && self.clients() == 0
+    }
+
+    /// Whether somebody has asked it to [`drain`](Self::drain).
+    pub fn is_draining(&self) -> bool {
+        self.draining_since.get().is_some()
+    }
+
+    /// Closes each client between two commands. Its subscribers continue at the next sidecar. The listeners must be closed.
+    pub async fn hand_over(&self) {
+        self.ending_since.get_or_init(tokio::time::Instant::now);
+        self.clients.wake();
+        let _ = timeout(HANDOVER_TIME_MAX, self.clients.none_left()).await;
+        // A node takes a link that ends with subscribers for that of a killed sidecar.
+        let _ = timeout(LAST_LANES_TIME_MAX, self.nodes.without_lanes()).await;
     }
 
     /// When it has started.

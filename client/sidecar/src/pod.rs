@@ -8,9 +8,10 @@ use std::{
     },
 };
 
+use ahash::HashSet;
 use tokio::sync::Mutex;
 
-use crate::bookmarks::Bookmarks;
+use crate::{bookmarks::Bookmarks, succession::BookmarkId};
 
 /// The number of the next pod. 0 is that of the sidecar's own lanes.
 static NEXT_NUMBER: AtomicU32 = AtomicU32::new(1);
@@ -23,6 +24,8 @@ pub(crate) struct Pod {
     /// `None` for a Unix socket.
     pub(crate) ip: Option<IpAddr>,
     pub(crate) bookmarks: Arc<Bookmarks>,
+    /// The ids of those that have come from the nodes. It is held while a client fetches them.
+    pub(crate) collected: Mutex<HashSet<BookmarkId>>,
     /// The lanes with one number share their part of a link.
     pub(crate) number: u32,
     turns_left: AtomicU32,
@@ -35,6 +38,7 @@ impl Pod {
         Self {
             ip,
             bookmarks: Arc::default(),
+            collected: Mutex::default(),
             number: NEXT_NUMBER.fetch_add(1, Relaxed),
             turns_left: AtomicU32::new(ROUND_TURNS),
             line: Mutex::default(),

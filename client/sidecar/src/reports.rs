@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     iter::once,
     net::IpAddr,
-    sync::{Mutex, atomic::Ordering::Relaxed},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -127,7 +127,7 @@ fn faults(sidecar: &Sidecar) -> impl Iterator<Item = Incident> {
 
 /// What a shared sidecar says under the name of its host.
 fn of_host(sidecar: &Sidecar) -> impl Iterator<Item = (String, &'static str)> {
-    let is_replaced = sidecar.is_stopping.load(Relaxed) && sidecar.clients() > 0;
+    let is_replaced = sidecar.is_draining() && sidecar.clients() > 0;
     let words = once(FOR_HOST).chain(is_replaced.then_some(Incident::Replaced.label()));
     words.filter_map(|word| Some((sidecar.settings.for_host.clone()?, word)))
 }

@@ -11,11 +11,11 @@ export class Sidecar extends Program {
   #adminAddr;
 
   /** `ports` are those of nodes, or of a balancer. */
-  static async start(ports, flags = [], binary = carillonBinary()) {
+  static async start(ports, flags = [], binary = carillonBinary(), port = 0) {
     const sidecar = new Sidecar(binary, [
       'sidecar',
       ...['--to', ports.map((port) => `127.0.0.1:${port}`).join()],
-      ...['--client-addr', '127.0.0.1:0'],
+      ...['--client-addr', `127.0.0.1:${port}`],
       ...['--admin-addr', '127.0.0.1:0'],
       ...['--log-format', 'json'],
       ...flags,

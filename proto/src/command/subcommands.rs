@@ -66,6 +66,11 @@ pub(super) const CARILLON: &[CommandSpec] = &[
         "7.2.0",
         "Waits until every node has a message, so that the next ones cannot overtake it.",
     ),
+    row(CommandId::CarillonBookmark, "carillon|bookmark", -3, SUBSCRIBING.and(F::NO_MULTI)).doc(
+        "pubsub",
+        "7.2.0",
+        "Keeps the position of a subscriber whose sidecar ends, or gives such positions to the next sidecar.",
+    ),
     row(CommandId::CarillonBridges, "carillon|bridges", 3, SUBSCRIBING.and(F::NO_MULTI)).doc(
         "pubsub",
         "7.2.0",

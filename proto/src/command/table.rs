@@ -25,8 +25,8 @@ macro_rules! ids {
 
 ids! {
     Acl, AclCat, AclDeluser, AclDryrun, AclGenpass, AclGetuser, AclHelp, AclList, AclLoad, AclLog, AclSave,
-    AclSetuser, AclUsers, AclWhoami, Append, Asking, Auth, Carillon, CarillonAfter, CarillonBridges, CarillonCluster,
-    CarillonConfirm, CarillonHome, CarillonHost, CarillonJoined, CarillonLink, CarillonPublisher, CarillonRelay, CarillonScript, CarillonSession,
+    AclSetuser, AclUsers, AclWhoami, Append, Asking, Auth, Carillon, CarillonAfter, CarillonBookmark, CarillonBridges,
+    CarillonCluster, CarillonConfirm, CarillonHome, CarillonHost, CarillonJoined, CarillonLink, CarillonPublisher, CarillonRelay, CarillonScript, CarillonSession,
     CarillonSubscribe, Client, ClientGetname, ClientGetredir, ClientHelp, ClientId, ClientInfo, ClientKill, ClientList,
     ClientNoEvict, ClientNoTouch, ClientPause, ClientReply, ClientSetinfo, ClientSetname, ClientTracking,
     ClientTrackinginfo, ClientUnblock, ClientUnpause, Cluster, ClusterCountFailureReports,

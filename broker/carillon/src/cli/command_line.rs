@@ -60,7 +60,7 @@ pub enum Command {
     Doctor(Box<DoctorSettings>),
     /// Change the log level of a running node.
     LogLevel(LogLevelSettings),
-    /// Drain a node: disconnect its clients in order, leave the cluster's view and stop.
+    /// Stop a node in order, or wait until the clients of a sidecar have left it.
     Drain(AdminSettings),
     /// Save the keys, users and limits of a cluster in a file, while it serves.
     Backup(BackupSettings),

@@ -1,4 +1,4 @@
-//! `carillon status`, `carillon nodes` and `carillon drain`. They use the admin port of a running node.
+//! `carillon status` and `carillon nodes`. They use the admin port of a running node.
 
 use std::{collections::BTreeMap, fmt::Write as _, process::ExitCode};
 
@@ -78,20 +78,6 @@ fn sidecar_verdict(sidecar: &SidecarStatus) -> String {
 
 fn lines(troubles: &[Diagnosis]) -> String {
     troubles.iter().map(|trouble| escaped(&trouble.to_string()) + "\n").collect()
-}
-
-/// Drains a node.
-pub fn drain(settings: &AdminSettings) -> ExitCode {
-    match ask(settings, "/drain", Some("")) {
-        Ok(answer) => {
-            super::print_line("the node disconnects its clients, leaves the view and stops");
-            for warning in answer.lines().skip(1) {
-                super::print_line(&escaped(warning));
-            }
-            ExitCode::SUCCESS
-        }
-        Err(text) => fail(&text),
-    }
 }
 
 /// Prints a node's answer, as JSON or formatted. The answer can contain names that strangers chose.

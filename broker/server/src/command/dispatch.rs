@@ -368,7 +368,7 @@ fn execute(call: &Call<'_>) -> Flow {
         && !spec.flags.contains(Flags::ADMIN)
         && spec.id != CommandId::Exec
         // Sidecars send them, also while they are idle, and some contain secrets.
-        && !matches!(spec.id, CommandId::CarillonCluster | CommandId::CarillonHome | CommandId::CarillonHost | CommandId::CarillonLink | CommandId::CarillonRelay | CommandId::CarillonSession)
+        && !matches!(spec.id, CommandId::CarillonBookmark | CommandId::CarillonCluster | CommandId::CarillonHome | CommandId::CarillonHost | CommandId::CarillonLink | CommandId::CarillonRelay | CommandId::CarillonSession)
     {
         monitor::show(call);
     }

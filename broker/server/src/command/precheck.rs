@@ -64,6 +64,7 @@ pub(crate) fn objection(call: &Call<'_>) -> Option<Objection> {
         spec.id,
         CommandId::CarillonSubscribe
             | CommandId::CarillonAfter
+            | CommandId::CarillonBookmark
             | CommandId::CarillonJoined
             | CommandId::CarillonScript
     ) && call.connection.relay.get().is_some()

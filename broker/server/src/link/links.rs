@@ -95,6 +95,7 @@ pub(super) fn state_of(shard: &Shard) -> NodeState {
         is_leaving: shard.is_draining.get(),
         received_bytes: None,
         standing: home::standing(node),
+        has_bookmarks: node.bookmarks.has_any(Instant::now()),
     }
 }
 

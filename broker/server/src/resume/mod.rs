@@ -1,5 +1,6 @@
 //! Message numbers, with which clients resume after a reconnect.
 
+pub(crate) mod bookmarks;
 pub(crate) mod demand;
 pub(crate) mod home;
 pub(crate) mod joins;

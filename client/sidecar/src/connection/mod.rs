@@ -3,6 +3,7 @@
 mod account;
 mod audience;
 mod commit;
+mod handover;
 mod keys;
 mod outage;
 mod redis_link;
@@ -29,19 +30,24 @@ use carillon_client::{
 };
 use carillon_proto::incident::Incident;
 use carillon_session::{Buffer, Event, Failover, Session, shown};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, Sleep, sleep_until, timeout},
+};
 
 use self::{
+    handover::{Handover, Moment},
     keys::Keys,
-    requests::Requests,
+    requests::{FirstNames, Requests},
     router::{Place, Router},
     sockets::{Search, Sockets, Turn, check_search},
     tap::Tap,
 };
 use crate::{
-    CloseReason, Sidecar,
+    CloseReason, Sidecar, bookmarks,
     clients::{Held, Seat},
     farewell,
+    succession::{self, Heir},
     uplink::Lane,
 };
 
@@ -82,6 +88,12 @@ struct Connection {
     stalled_since: Option<Instant>,
     /// When its socket last took only a part of that much output.
     was_full: Option<Instant>,
+    /// Whether the nodes may have a bookmark for it; `None` before one has answered.
+    may_have_bookmark: Option<bool>,
+    /// The task that fetches these bookmarks.
+    collecting: Option<JoinHandle<()>>,
+    /// The sidecar takes no more of its commands, because it hands the client over.
+    is_finishing: bool,
 }
 
 /// The side of a client that faces the Redis of `--keys-at`.
@@ -126,6 +138,9 @@ pub(crate) fn start(
         closed: None,
         stalled_since: None,
         was_full: None,
+        may_have_bookmark: None,
+        collecting: None,
+        is_finishing: false,
         sidecar: Arc::clone(sidecar),
         seat: Arc::clone(&seat),
     };
@@ -191,6 +206,8 @@ impl Connection {
     fn turn(&mut self, context: &mut Context<'_>, now: Instant) -> Result<Option<Instant>, CloseReason> {
         let has_progress = self.read_requests(context, now);
         let has_all = self.requests.needs_input();
+        let is_between_commands =
+            self.is_finishing || self.requests.is_between_commands() && self.client.input().is_empty();
         let has_pipelines = self.router.uses_redis() && self.session.subscriptions.is_empty();
         let output_bytes_max = match (self.client.shared.is_empty(), has_pipelines) {
             (false, _) => 0,
@@ -222,6 +239,7 @@ impl Connection {
             if let Some(lane) = self.failover.link().filter(|_| turn.events.contains(&Event::Restored)) {
                 // Only now is this certain to be no older than the lane.
                 turn.io.router.needs_login = Some(lane.uplink.node(|node| node.needs_login));
+                self.may_have_bookmark = Some(Heir::may_have_any(&self.sidecar));
             }
             if let Some(at) = &mut self.redis {
                 turn.events.drain(..).for_each(|event| at.note(event, turn.io.router, turn.output));
@@ -255,6 +273,19 @@ impl Connection {
                 turn.is_due(now + STALLED_TIME);
             }
         }
+        // A client that leaves by itself gets its last commands run.
+        let ending =
+            self.sidecar.ending_since.get().filter(|_| self.closed.is_none() && self.requests.end.is_none());
+        let handover = ending.map_or(Handover::NotYet, |since| {
+            let is_settled = turn.io.router.is_answered(turn.session)
+                && (turn.session.subscriptions.is_empty() || self.failover.is_free(&mut turn));
+            Moment { is_between_commands, is_settled }.handover(*since, |time| turn.is_due(time))
+        });
+        if handover == Handover::Close {
+            return Err(CloseReason::HandedOver);
+        }
+        turn.has_progress |= self.is_finishing != (handover == Handover::Finish);
+        self.is_finishing = handover == Handover::Finish;
         let Turn { wake_at, has_progress, .. } = turn;
 
         let has_written = self.client.write(context);
@@ -281,7 +312,8 @@ impl Connection {
         // The sidecar reads ahead, to notice a client that leaves while its commands wait. During an outage of the Redis only the memory budget
         // limits that: a library may reconnect many times, and leave a copy of its commands each time. The same holds for a client
         // that writes its whole pipeline before it reads.
-        let is_wanted = self.requests.needs_input()
+        let needs_input = |this: &Self| !this.is_finishing && this.requests.needs_input();
+        let is_wanted = needs_input(self)
             || self.client.input().len() < READ_BYTES
             || self.requests.held_until.is_some_and(|until| now < until)
             || self.stalled_since.is_some_and(|since| now >= since + UNREAD_TIME)
@@ -292,7 +324,7 @@ impl Connection {
             self.closed = Some(now);
         }
         let mut used = 0;
-        if !self.client.input().is_empty() || !self.requests.needs_input() {
+        if !self.is_finishing && (!self.client.input().is_empty() || !self.requests.needs_input()) {
             used = self.requests.read(
                 self.client.input(),
                 &self.sidecar,
@@ -304,7 +336,46 @@ impl Connection {
             self.client.consume(used);
         }
         let has_answered = self.router.answer_own(&mut self.session, &mut self.client.output);
-        read.is_ready() || used > 0 || has_answered || !is_wanted && self.requests.needs_input()
+        let has_bookmarks = self.requests.first_names == FirstNames::AwaitBookmarks && self.collect(context);
+        read.is_ready() || used > 0 || has_answered || has_bookmarks || !is_wanted && needs_input(self)
+    }
+
+    /// Fetches the bookmarks that the previous sidecar has left. Returns whether that is done.
+    fn collect(&mut self, context: &mut Context<'_>) -> bool {
+        // An earlier command can be the login.
+        if self.may_have_bookmark == Some(true)
+            && self.collecting.is_none()
+            && self.router.is_answered(&self.session)
+        {
+            self.collecting = Some(tokio::spawn(self.heir().collect()));
+        }
+        let is_done = match &mut self.collecting {
+            Some(task) => Pin::new(task).poll(context).is_ready(),
+            None => self.may_have_bookmark == Some(false),
+        };
+        if is_done {
+            (self.requests.first_names, self.collecting) = (FirstNames::HaveBookmarks, None);
+        }
+        is_done
+    }
+
+    /// Returns whether the client's socket has taken all output in time.
+    async fn write_all(&mut self) -> bool {
+        let written = poll_fn(|context| {
+            self.client.write(context);
+            if self.client.is_written() { Poll::Ready(()) } else { Poll::Pending }
+        });
+        timeout(UNREAD_TIME, written).await.is_ok()
+    }
+
+    fn heir(&self) -> Heir {
+        let port = self.seat.acknowledgements.ends.get().map(|(own, _)| own.port());
+        Heir {
+            sidecar: Arc::clone(&self.sidecar),
+            pod: Arc::clone(&self.seat.pod),
+            place: succession::place(&self.sidecar.settings, self.seat.pod.ip, port),
+            identity: self.session.identity.clone(),
+        }
     }
 
     /// Returns false if the client must go.
@@ -321,12 +392,22 @@ impl Connection {
         // A node ends the connection of a slow client without a word. The client resumes until it has also fallen out of the history.
         let is_slow = self.was_full.is_some_and(|at| at.elapsed() < STALLED_TIME);
         let reason = if reason == CloseReason::Gap && is_slow { CloseReason::SlowClient } else { reason };
-        self.report(reason, addr);
+        // The bookmark of a client that does not take its last messages is after them.
+        let is_stalled = reason == CloseReason::HandedOver && !self.write_all().await;
+        self.report(if is_stalled { CloseReason::SlowClient } else { reason }, addr);
         if matches!(
             reason,
-            CloseReason::NoNode | CloseReason::Gap | CloseReason::SlowClient | CloseReason::NotRestored
+            CloseReason::NoNode
+                | CloseReason::Gap
+                | CloseReason::SlowClient
+                | CloseReason::NotRestored
+                | CloseReason::HandedOver
         ) {
             report_unknown_outcomes(&self.sidecar, &self.session.give_up(&mut self.client.output));
+        }
+        if reason == CloseReason::HandedOver && !self.session.subscriptions.is_empty() {
+            // Before the close, because the library may reconnect at once.
+            self.heir().leave(&self.session.subscriptions, self.session.position()).await;
         }
         let has_heard_redis = self.redis.take().is_some_and(|at| at.tap.has_delivered());
         self.search = Search::default();
@@ -344,16 +425,16 @@ impl Connection {
         let names = std::mem::take(&mut self.session.subscriptions);
         match lane {
             // Without QUIT, counts wait for a subscriber to arrive again. With a bookmark it does: its library reconnects.
-            Some(mut lane) if names.is_empty() || bookmark.is_some() => {
+            Some(mut lane) if names.is_empty() || bookmark.is_some() || reason == CloseReason::HandedOver => {
                 lane.output.clear();
                 tokio::spawn(lane.close());
             }
-            None if names.is_empty() => {}
+            None if names.is_empty() || reason == CloseReason::HandedOver => {}
             lane => farewell::send(&mut self.session, lane, &self.sidecar.nodes, &self.seat.pod),
         }
         let bookmarks = &self.seat.pod.bookmarks;
         match bookmark {
-            Some(position) => bookmarks.keep(&self.session.identity, names, position),
+            Some(position) => bookmarks.keep(&self.session.identity, names, position, bookmarks::KEPT_TIME),
             None => bookmarks.forget(&names),
         }
         if !is_evicted {
@@ -364,7 +445,7 @@ impl Connection {
     fn report(&self, reason: CloseReason, addr: &str) {
         self.sidecar.stats.closed[reason as usize].add(1);
         let name = self.session.identity.name();
-        if reason != CloseReason::ClientClosed {
+        if !matches!(reason, CloseReason::ClientClosed | CloseReason::HandedOver) {
             tracing::warn!(
                 addr,
                 name = shown(name),

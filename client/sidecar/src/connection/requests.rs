@@ -28,6 +28,20 @@ const LOOKAHEAD_BYTES_MAX: usize = 64 * 1024;
 /// A library restores its subscriptions in several commands, which must resume together. They arrive within this time.
 const RESUBSCRIBE_TIME: Duration = Duration::from_millis(50);
 
+/// If they are still incomplete then, the sidecar waits for up to this long.
+const RESUBSCRIBE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// How far a client is with its first subscriptions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstNames {
+    None,
+    /// Its first SUBSCRIBE waits until the pod has the bookmarks that the nodes keep for it.
+    AwaitBookmarks,
+    HaveBookmarks,
+    /// The sidecar has looked for a bookmark at this time.
+    Began(Instant),
+}
+
 /// The side of a session that faces its client.
 #[derive(Debug)]
 pub(super) struct Requests {
@@ -40,7 +54,7 @@ pub(super) struct Requests {
     /// The commands so far end after WATCH, so the next transaction belongs to the Redis.
     is_watching: bool,
     pod: Arc<Pod>,
-    has_subscribed: bool,
+    pub(super) first_names: FirstNames,
     /// Until then its first SUBSCRIBE waits for further ones, because it may have a [bookmark](crate::bookmarks).
     pub(super) held_until: Option<Instant>,
     /// No command follows, for this reason.
@@ -58,7 +72,7 @@ impl Requests {
             transaction: None,
             is_watching: false,
             pod,
-            has_subscribed: false,
+            first_names: FirstNames::None,
             held_until: None,
             end: None,
         }
@@ -67,6 +81,11 @@ impl Requests {
     /// Whether it has processed all complete requests.
     pub(super) fn needs_input(&self) -> bool {
         self.next.is_none()
+    }
+
+    /// Whether the requests so far are complete, and need no further one.
+    pub(super) fn is_between_commands(&self) -> bool {
+        self.needs_input() && self.transaction.is_none() && !self.is_watching && !self.decoder.is_skipping()
     }
 
     pub(super) fn held_bytes(&mut self) -> usize {
@@ -221,12 +240,30 @@ impl Requests {
         let Some((command, _)) = self.next.as_mut().filter(|(command, _)| command.subscribes()) else {
             return true;
         };
-        if !std::mem::replace(&mut self.has_subscribed, true) {
-            let may_fit = self.transaction.is_none() && self.pod.bookmarks.may_fit(|| names_of(command, &[]));
-            self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
-        }
-        if self.held_until.is_some_and(|until| now < until || !router.is_answered(session)) {
-            return false;
+        let began = match self.first_names {
+            FirstNames::None | FirstNames::AwaitBookmarks if self.transaction.is_none() => {
+                self.first_names = FirstNames::AwaitBookmarks;
+                session.need_node();
+                return false;
+            }
+            FirstNames::Began(at) => at,
+            _ => {
+                let may_fit =
+                    self.transaction.is_none() && self.pod.bookmarks.may_fit(|| names_of(command, &[]));
+                self.held_until = may_fit.then(|| now + RESUBSCRIBE_TIME);
+                now
+            }
+        };
+        self.first_names = FirstNames::Began(began);
+        if let Some(until) = &mut self.held_until {
+            if now < *until || !router.is_answered(session) {
+                return false;
+            }
+            if now < began + RESUBSCRIBE_TIME_MAX && self.pod.bookmarks.lacks_names(&names_of(command, rest))
+            {
+                *until = now + RESUBSCRIBE_TIME;
+                return false;
+            }
         }
         if let Some(tap) = tap {
             let Poll::Ready(denial) =

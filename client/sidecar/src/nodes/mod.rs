@@ -153,6 +153,18 @@ impl Nodes {
         self.dialer.failed(&endpoint.to_string());
     }
 
+    /// The main link and the spare one, as far as they work.
+    pub(crate) fn kept(&self) -> Vec<Arc<Uplink>> {
+        lock(&self.uplinks).kept().filter(|link| link.sight(0).is_some()).cloned().collect()
+    }
+
+    /// Waits until these have no lane.
+    pub(crate) async fn without_lanes(&self) {
+        while self.kept().iter().any(|link| link.has_lanes()) {
+            sleep(BACKOFF.min).await;
+        }
+    }
+
     fn has_link(&self) -> bool {
         lock(&self.uplinks).usable(0).is_some()
     }

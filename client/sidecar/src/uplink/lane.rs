@@ -111,6 +111,17 @@ impl Lane {
         }
     }
 
+    /// Sends requests, and returns the reply to the last one.
+    pub(crate) async fn ask_and_close(mut self, requests: &[Vec<u8>]) -> Option<Vec<u8>> {
+        requests.iter().for_each(|request| self.output.push(request));
+        let mut last = None;
+        for _ in requests {
+            last = Some(self.next_reply().await.ok()?);
+        }
+        tokio::spawn(self.close());
+        last
+    }
+
     /// Ends both directions in order, so that the node runs what it has got.
     pub(crate) async fn close(mut self) {
         self.finish();

@@ -74,6 +74,10 @@ impl Uplink {
         (!switch.is_closed()).then_some(Sight { serial, standing, signs, is_usable, was_used })
     }
 
+    pub(crate) fn has_lanes(&self) -> bool {
+        lock(&self.switch).has_lanes()
+    }
+
     /// Notes whether another link leads to the home.
     pub(crate) fn set_left(&self, is_left: bool) {
         lock(&self.switch).set_left(is_left);

@@ -141,6 +141,10 @@ impl Switch {
         }
     }
 
+    pub(super) fn has_lanes(&self) -> bool {
+        !self.lanes.is_empty()
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed
     }

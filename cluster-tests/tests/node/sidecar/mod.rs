@@ -1,6 +1,7 @@
 //! `carillon sidecar` in front of one node. A cable between them fails in place of the node; `tests/cluster/sidecar.rs` has several nodes.
 
 mod certificates;
+mod handover;
 mod keys_at;
 mod kinds_of_redis;
 mod limits;

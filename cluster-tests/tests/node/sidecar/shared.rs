@@ -1,7 +1,7 @@
 //! One sidecar for all pods of a host. A pod is an address on loopback.
 
 use std::{
-    io::Write as _,
+    io::{ErrorKind, Write as _},
     net::{Ipv4Addr, SocketAddr},
 };
 
@@ -140,4 +140,39 @@ fn a_replaced_sidecar_keeps_its_clients_and_the_doctor_shows_it() {
     wait_for(&mut client, "ping", "PONG");
     drop(client);
     assert_eq!(sidecar.code(), Some(0));
+}
+
+#[test]
+fn a_drain_lasts_until_the_last_client_has_left() {
+    let (node, old) = start(&["--patience-s", "1"]);
+    let mut client = from_pod(2, old.addr);
+    client.say("ping");
+    let mut drain = Running::start(&["drain", "--admin-addr", &old.admin.to_string()]);
+    wait_for_output(&node, &["doctor"], &["still run an old sidecar"]);
+    assert_eq!(client.say("ping"), "PONG");
+    drop(client);
+    assert_eq!((drain.line().contains("has no client"), drain.code()), (true, Some(0)));
+}
+
+/// As at the end of a grace period in Kubernetes.
+#[test]
+fn sigterm_ends_a_drain_and_only_the_same_pod_continues() {
+    let (node, new) = start(&[]);
+    let (mut old, addr, admin) = logging(&[&["--to", &node.addr.to_string()], &FOR_HOST[..]].concat(), &[]);
+    let mut subscriber = from_pod(2, addr);
+    subscriber.say("subscribe a");
+    let _drain = Running::start(&["drain", "--admin-addr", &admin.to_string()]);
+    old.errors_until(&["drain requested"]);
+    old.signal(Signal::TERM);
+    assert_eq!(subscriber.try_receive().map_err(|error| error.kind()), Err(ErrorKind::UnexpectedEof));
+    drop(subscriber);
+    assert_eq!(old.code(), Some(0));
+
+    let mut publisher = Wire::connect(node.addr);
+    publisher.say("publish a meanwhile");
+    let [mut neighbour, mut moved] = [3, 2].map(|pod| from_pod(pod, new.addr));
+    assert_eq!([&mut neighbour, &mut moved].map(|wire| wire.say("subscribe a")), ["subscribe a 1"; 2]);
+    publisher.say("publish a later");
+    assert_eq!(moved.hear(2), "message a meanwhile;message a later");
+    assert_eq!(neighbour.hear(1), "message a later");
 }

@@ -61,6 +61,7 @@ pub(crate) fn run(call: &Call<'_>) -> Flow {
         Id::AclUsers => acl::users(call),
         Id::AclWhoami => acl::whoami(call),
         Id::CarillonAfter => carillon::after(call),
+        Id::CarillonBookmark => crate::resume::bookmarks::run(call),
         Id::CarillonBridges => carillon::bridges(call),
         Id::CarillonConfirm => call.error("ERR CARILLON CONFIRM needs a session, a number and a period"),
         Id::CarillonPublisher => carillon::publisher(call),

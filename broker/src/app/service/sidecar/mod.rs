@@ -62,10 +62,16 @@ async fn serve(settings: &Settings, has_admin_port: bool) -> Result<(), RunError
         tracing::warn!(%addr, "listening beyond loopback: only a password at the nodes protects them");
     }
     super::tell_systemd(sd_notify::NotifyState::Ready);
-    let start_problem = |sidecar: &Sidecar| sidecar.health().start_problem().map(ToString::to_string);
-    let observed = async { Some(admin?.serve_read_only(Arc::clone(&sidecar), guard, start_problem).await) };
+    let observed = async { Some(admin?.serve_sidecar(Arc::clone(&sidecar), guard).await) };
+    let served = async {
+        let served = listeners.pass_to(&door, stopped).await;
+        let clients = sidecar.clients();
+        sidecar.hand_over().await;
+        tracing::info!(clients, "stopped");
+        served
+    };
     tokio::select! {
-        served = listeners.pass_to(&door, stopped) => Ok(served?),
+        served = served => Ok(served?),
         Some(served) = observed => Ok(served?),
         never = servers.follow(files, hangup, settings, &sidecar) => never,
         error = sidecar.watch() => Err(RunError::Sidecar(error.to_string())),
@@ -90,11 +96,16 @@ fn clients_max(settings: &Settings) -> usize {
 }
 
 /// Ends at SIGINT. After SIGTERM it waits for the clients, because the application may have got its own at the same time.
+///
+/// A drain has waited already. Kubernetes sends SIGTERM when that is over, or two seconds before it kills the process.
 fn stopped(sidecar: &Sidecar) -> io::Result<impl Future<Output = ()>> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     Ok(async move {
         let terminated = async {
             terminate.recv().await;
+            if sidecar.is_draining() {
+                return;
+            }
             tracing::info!(
                 clients = sidecar.clients(),
                 "stop requested; serving until the clients have left"
@@ -109,7 +120,6 @@ fn stopped(sidecar: &Sidecar) -> io::Result<impl Future<Output = ()>> {
             () = terminated => {}
             _ = interrupt.recv() => {}
         }
-        tracing::info!(clients = sidecar.clients(), "stopped");
     })
 }
 

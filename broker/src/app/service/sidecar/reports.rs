@@ -7,9 +7,19 @@ use carillon_status::{SidecarStatus, Trouble};
 use serde_json::{Value, json};
 
 use crate::{
-    admin::{Kind, Metric, Observed},
+    admin::{Kind, Metric, Observed, SidecarSource},
     app::metrics,
 };
+
+impl SidecarSource for Sidecar {
+    fn start_problem(&self) -> Option<String> {
+        self.health().start_problem().map(ToString::to_string)
+    }
+
+    fn drain(&self) -> bool {
+        Self::drain(self)
+    }
+}
 
 impl Observed for Sidecar {
     fn readiness(&self) -> Result<(), String> {
@@ -40,6 +50,11 @@ impl Observed for Sidecar {
                 "sidecar_at_home",
                 "Whether it uses the node at which all sidecars meet",
                 self.is_at_home().into(),
+            ),
+            Metric::gauge(
+                "sidecar_links",
+                "Its links to nodes: the main one, and the spare one",
+                self.links() as f64,
             ),
             Metric::family(
                 "sidecar_mistake",
