@@ -18,6 +18,7 @@ use carillon_keys::NodeKeys;
 use carillon_mesh::ExchangeSettings;
 use carillon_proto::peer::TraceClient;
 use carillon_proto::pipe::{ClientEnd, Form, pipe};
+use carillon_status::Trouble;
 use carillon_system::Tasks;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -117,8 +118,10 @@ pub struct Node {
     pub keys: NodeKeys,
     /// Why no client of this node may change keys. Set once, by an embedding program.
     pub ban_on_changes: OnceLock<String>,
-    /// What the limits have cost.
+    /// What was lost lately.
     pub losses: Losses,
+    /// Why the node could not start again, if its files have changed in that way.
+    pub rejected_files: Mutex<Option<Trouble>>,
     /// Users and their rights.
     pub(crate) access: Access,
     /// The scripts for EVALSHA.
@@ -186,6 +189,7 @@ impl Node {
             keys: Self::keys(node.clone()),
             ban_on_changes: OnceLock::new(),
             losses: Losses::default(),
+            rejected_files: Mutex::default(),
             access: Access::default(),
             scripts: Scripts::default(),
             without_effect: SettingsWithoutEffect::default(),

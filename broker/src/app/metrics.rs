@@ -7,7 +7,7 @@ use carillon_hub::SubscriptionKind;
 use carillon_keys::{KeyCounts, Keyspace};
 use carillon_mesh::Lag;
 use carillon_server::{CloseReason, Histogram, Loss, Node, ShardStats};
-use carillon_system::{clock, open_files, os};
+use carillon_system::{clock, lock::lock, open_files, os};
 
 use super::admin_api::AdminApi;
 use crate::admin::{Kind, Metric};
@@ -152,6 +152,16 @@ fn of_node(node: &Node) -> Vec<Metric> {
             "messages_delivered",
             "Messages delivered to subscribers of this node",
             node.total(|stats| stats.delivered.get()),
+        ),
+        Metric::counter(
+            "sidecars_lost",
+            "Sidecars that ended without handing their subscribers over",
+            node.losses.count(Loss::Sidecar),
+        ),
+        Metric::gauge(
+            "files_rejected",
+            "Whether the node could not start with its present settings, passwords and certificates",
+            lock(&node.rejected_files).is_some().into(),
         ),
         Metric::counter(
             "messages_too_long",

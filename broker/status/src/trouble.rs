@@ -64,6 +64,10 @@ pub enum Trouble {
     ReaderOvertaken,
     /// A message has lately exceeded the limit for payloads.
     MessageTooLong { bytes: u64 },
+    /// A sidecar has lately ended without handing its subscribers over.
+    SidecarLost { addr: String, subscribers: usize },
+    /// A node runs with earlier files, and could not start with the present ones.
+    RejectedFiles { node: String, error: String },
     /// Most syncs of a disk are too slow for an election.
     SlowDisk { node: String, ms: u64, ms_max: u64 },
     /// Only some of them were.
@@ -254,6 +258,15 @@ impl Trouble {
                 words("too_long", Warning, format!("a message of {bytes} bytes was too long in the last minutes, and has reached nobody"))
                     .advice("send less at once, or raise --payload-bytes-max. The log of its node names the channel")
                     .see("docs/RUNBOOKS.md#a-message-is-too-long"),
+            Self::SidecarLost { addr, subscribers } =>
+                words("sidecar_lost", Warning, format!(
+                    "the sidecar at {addr} has ended abruptly in the last minutes, so its subscribers ({subscribers}) may have missed events"))
+                    .advice("find out what has killed it")
+                    .see("docs/RUNBOOKS.md#a-sidecar-is-missing-or-has-restarted"),
+            Self::RejectedFiles { node, error } =>
+                words("rejected_files", Error, format!("{node} could not start with its present files: {error}"))
+                    .advice("correct that before the node restarts")
+                    .see("docs/RUNBOOKS.md#a-file-is-rejected").at([node]),
             Self::SlowDisk { node, ms, ms_max } =>
                 words("slow_disk", Warning, format!(
                     "the disk of {node} is too slow for the lease: it needs {ms} ms for a sync, and an election allows {ms_max} ms"))

@@ -5,7 +5,7 @@ use std::{
     thread,
 };
 
-use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Wire};
+use carillon_cluster_tests::{Cable, Cluster, ClusterSettings, Node, Path, Server, Signal, Wire};
 
 #[test]
 fn a_rolling_restart_runs_each_change_exactly_once() {
@@ -151,4 +151,39 @@ fn messages_held_during_an_outage_reach_the_subscribers() {
     let mut again = Wire::connect(sidecars[1].addr);
     again.say("subscribe a");
     (0..700).for_each(|number| assert_eq!(again.hear(1), format!("message a {number}")));
+}
+
+#[test]
+fn a_bookmark_outlives_the_home_and_only_a_killed_sidecar_counts() {
+    let mut cluster = Cluster::form(ClusterSettings::with_default_times(3));
+    let (home, addrs) = (cluster.wait_for_leader(&[0, 1, 2]), cluster.client_addrs());
+    let mut sidecar = Server::sidecar(&addrs, &[]);
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.say("subscribe a");
+    let others = [(home + 1) % 3, (home + 2) % 3];
+    cluster.wait("the sidecar has both links", || {
+        (sidecar.metric("carillon_sidecar_links") >= 2.0).then_some(())
+    });
+
+    sidecar.signal(Signal::INT);
+    assert_eq!(subscriber.bytes_until_end(), b"");
+    drop(subscriber);
+    assert!(sidecar.stop());
+    let mut publisher = Wire::connect(addrs[others[0]]);
+    publisher.say("publish a meanwhile");
+    assert_eq!(cluster.nodes[home].terminate(), Some(0));
+    cluster.wait_for_leader(&others);
+    sidecar.start_again();
+    let mut subscriber = Wire::connect(sidecar.addr);
+    subscriber.tell("subscribe a");
+    assert_eq!(subscriber.hear(2), "subscribe a 1;message a meanwhile");
+
+    let lost = || {
+        others
+            .iter()
+            .filter_map(|node| cluster.nodes[*node].metric("carillon_sidecars_lost_total"))
+            .sum::<f64>()
+    };
+    sidecar.kill();
+    assert_eq!(cluster.wait("a node notices", || Some(lost() as u64).filter(|count| *count > 0)), 1);
 }

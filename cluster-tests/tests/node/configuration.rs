@@ -3,7 +3,7 @@
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 
-use carillon_cluster_tests::{Ended, Running, Signal, Wire, free_addr, run};
+use carillon_cluster_tests::{Ended, PATIENCE, Running, Signal, Wire, eventually, free_addr, http, run};
 use carillon_proto::resp::Value;
 use tempfile::TempDir;
 
@@ -193,6 +193,38 @@ fn an_invalid_file_changes_nothing_and_the_node_continues() {
     fs::remove_file(&folder.file).expect("it is there");
     assert!(node.reload().contains("cannot be read"));
     assert_eq!(config(&mut wire, "maxclients"), "20");
+}
+
+#[test]
+fn a_file_with_which_it_could_not_start_is_a_trouble_until_mended() {
+    let (folder, admin) = (Folder::new(""), free_addr());
+    let (file, password) = (folder.file.display().to_string(), folder.path("password"));
+    fs::write(&password, "secret").expect("writes the file");
+    let own = [
+        "--data-dir",
+        &folder.path("data"),
+        "--client-addr",
+        "127.0.0.1:0",
+        "--admin-addr",
+        &admin.to_string(),
+    ];
+    let mut node =
+        Running::start(&[&["serve", "--config", &file, "--password-file", &password], &own[..]].concat());
+    node.errors_until(&["ready for clients"]);
+    let wait_for = |gauge: u8, words: &str| {
+        let page = |path| http::get(admin, path).map_or_default(|answer| answer.1);
+        let gauge = format!("\ncarillon_files_rejected {gauge}");
+        eventually(PATIENCE, || {
+            (page("/metrics").contains(&gauge) && page("/status").contains(words)).then_some(())
+        })
+        .expect(words);
+    };
+    folder.write("strings-bytes-max = '2GiB'");
+    wait_for(1, "strings-bytes-max");
+    folder.write("");
+    wait_for(0, r#""healthy":true"#);
+    fs::write(&password, "").expect("writes the file");
+    wait_for(1, "--password-file");
 }
 
 #[test]

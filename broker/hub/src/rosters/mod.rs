@@ -207,6 +207,11 @@ impl Rosters {
         Some(self.entries[self.own_slot(client)?].who.presence)
     }
 
+    /// Whether a session has had a later connection, at any node.
+    pub fn has_returned(&self, session: u64, generation: u64) -> bool {
+        self.of_session(session).any(|slot| self.entries[slot].who.generation > generation)
+    }
+
     /// Adds a client of this node, or changes its state. One that returns from an absence has no names.
     pub fn set(&mut self, client: u64, who: Subscriber, now: Nanos) {
         match self.own_slot(client).map(|slot| self.entries[slot].who) {

@@ -105,6 +105,7 @@ impl Drop for Member {
         link.close(CloseReason::Panic);
         let reason = link.end.get().unwrap_or(CloseReason::Panic);
         tracing::debug!(addr = link.ends.peer, reason = reason.label(), "link closed");
+        super::lost::watch(shard, link, reason);
         // The lanes are not the cause, so their clients must be able to move.
         let of_lanes = if reason.lets_relay_move() { reason } else { CloseReason::ClientReset };
         link.connections().iter().for_each(|connection| shard.cut_off(connection, of_lanes));

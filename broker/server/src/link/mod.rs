@@ -6,6 +6,7 @@
 mod input;
 mod lane;
 mod links;
+mod lost;
 mod order;
 mod output;
 

@@ -7,7 +7,7 @@ use std::{
 
 use carillon_keys::{ChosenLimits, KeyCounts, Keyspace};
 use carillon_status::Trouble;
-use carillon_system::chores;
+use carillon_system::{chores, lock::lock};
 
 use super::losses::Loss;
 use crate::{Node, settings::key_limits};
@@ -26,9 +26,9 @@ impl Node {
             .map(|(what, bytes, bytes_max)| (what, bytes as u64, bytes_max as u64))
     }
 
-    /// What is wrong with the keys, and what limits have cost lately.
+    /// What is wrong with the keys and the files, and what was lost lately.
     pub fn troubles(&self) -> Vec<Trouble> {
-        self.nearly_full().chain(self.losses.troubles()).collect()
+        self.nearly_full().chain(self.losses.troubles()).chain(lock(&self.rejected_files).clone()).collect()
     }
 
     /// A full volume has a trouble of its own.

@@ -1,4 +1,4 @@
-//! What the limits have cost lately: refusals, evictions, and messages that were too long. Each is a trouble for some minutes, and a metric.
+//! What was lost lately: refused changes, evicted keys, messages that were too long, and sidecars. Each is a trouble for some minutes, and a metric.
 
 use std::{
     sync::Mutex,
@@ -29,6 +29,8 @@ pub enum Loss {
     Reader,
     /// A message was too long.
     Message,
+    /// A sidecar has ended without handing its subscribers over.
+    Sidecar,
 }
 
 #[derive(Debug)]

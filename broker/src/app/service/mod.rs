@@ -58,8 +58,11 @@ pub(crate) async fn serve(
     let tasks = &prepared.node.tasks;
     tasks.spawn("signals", stop_on_signal(Arc::clone(&prepared.node))?);
     if let Some(watched) = watched {
-        let (node, member) = (Arc::clone(&prepared.node), prepared.admin_api.member.clone());
-        tasks.spawn("configuration", watched.follow(node, prepared.admin_api.users.clone(), member)?);
+        let (node, api) = (Arc::clone(&prepared.node), &prepared.admin_api);
+        tasks.spawn(
+            "configuration",
+            watched.follow(api.name.clone(), node, api.users.clone(), api.member.clone())?,
+        );
     }
     if is_service {
         tell_systemd(sd_notify::NotifyState::Ready);

@@ -4,7 +4,8 @@ use std::{io, ops::Range, sync::Arc};
 
 use carillon_config::{Row, Settings, Sources, TABLE};
 use carillon_server::Node;
-use carillon_system::{Contents, FileChange, WatchedFiles};
+use carillon_status::Trouble;
+use carillon_system::{Contents, FileChange, WatchedFiles, lock::lock};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::{configured_users::ConfiguredUsers, member::MemberNode, ports, users, users::NodeUsers};
@@ -28,7 +29,7 @@ const FILES: [FileOf; 15] = [
     |settings| &settings.link_key_file,
 ];
 
-/// The two cluster secrets among the watched files. Their keys are too expensive to derive when another file changes.
+/// The two cluster secrets among the watched files. The node renews its credentials only when these change.
 const SECRETS: Range<usize> = 2..4;
 
 type FileOf = fn(&Settings) -> &Option<Contents>;
@@ -64,6 +65,7 @@ impl Watched {
     /// `member` is its membership.
     pub(super) fn follow(
         self,
+        name: String,
         node: Arc<Node>,
         keeper: NodeUsers,
         member: Option<Arc<MemberNode>>,
@@ -94,9 +96,21 @@ impl Watched {
                 if is_new_secret && let Some(member) = &member {
                     member.reload_secret(&settings).await;
                 }
+                let error = start_error(sources.clone()).await;
+                *lock(&node.rejected_files) =
+                    error.map(|error| Trouble::RejectedFiles { node: name.clone(), error });
             }
         })
     }
+}
+
+/// Why a node would not start from these sources now.
+async fn start_error(sources: Sources) -> Option<String> {
+    let check = move || match sources.load() {
+        Ok(configuration) => super::check(&configuration.settings).err().map(|error| error.to_string()),
+        Err(error) => Some(error.to_string()),
+    };
+    tokio::task::spawn_blocking(check).await.ok()?
 }
 
 /// Applies all settings that can change at run time. Overrides earlier changes by CONFIG SET. An invalid

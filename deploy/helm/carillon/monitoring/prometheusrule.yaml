@@ -180,6 +180,15 @@ spec:
           annotations:
             summary: "{{ $labels.pod }} has another cluster secret than a peer: a restart can lock one out"
             runbook: docs/RUNBOOKS.md#secrets-differ
+        - alert: CarillonFilesRejected
+          expr: >-
+            carillon_files_rejected == 1
+          for: 1m
+          labels:
+            severity: critical
+          annotations:
+            summary: "{{ $labels.pod }} could not start with its present settings, passwords or certificates"
+            runbook: docs/RUNBOOKS.md#a-file-is-rejected
         - alert: CarillonLinkUnsupported
           expr: >-
             carillon_links_unsupported > 0
@@ -343,6 +352,14 @@ spec:
           annotations:
             summary: "The sidecar of {{ $labels.pod }} has restarted: its clients may have missed events"
             runbook: docs/RUNBOOKS.md#a-sidecar-is-missing-or-has-restarted
+        - alert: CarillonSidecarLost
+          expr: >-
+            increase(carillon_sidecars_lost_total[15m]) > 0
+          labels:
+            severity: warning
+          annotations:
+            summary: "A sidecar of {{ $labels.pod }} has ended abruptly: its subscribers may have missed events"
+            runbook: docs/RUNBOOKS.md#a-sidecar-is-missing-or-has-restarted
         - alert: CarillonSidecarRefusesClients
           expr: >-
             rate(carillon_sidecar_closed_total{reason="too_many_clients"}[5m]) > 0
@@ -352,11 +369,11 @@ spec:
           annotations:
             summary: "The sidecar of {{ $labels.pod }} rejects clients"
             runbook: docs/RUNBOOKS.md#clients-are-rejected
-        # Needs kube-state-metrics. A host counts if it runs a pod of the sidecars' namespace, other than a node.
+        # Needs kube-state-metrics. A host counts if it runs a pod of the sidecars' namespace, other than Carillon's.
         - alert: CarillonHostWithoutSidecar
           expr: >-
             group by (host) (label_replace(
-            kube_pod_info{created_by_kind!="DaemonSet"}
+            kube_pod_info{created_by_kind!="DaemonSet", pod!~".*-retire-.*"}
             and on (namespace, pod) kube_pod_status_phase{phase="Running"} == 1
             and on (namespace) max_over_time(carillon_sidecar_for_host[1h]) == 1
             unless on (namespace, pod) up{job="carillon"}, "host", "$1", "node", "(.*)"))

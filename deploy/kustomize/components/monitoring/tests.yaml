@@ -786,3 +786,29 @@ tests:
             exp_annotations:
               summary: "tainted has no sidecar: applications there cannot connect"
               runbook: docs/RUNBOOKS.md#a-sidecar-is-missing-or-has-restarted
+  - name: a node that has rejected a file, and one that has lost a sidecar
+    interval: 1m
+    input_series:
+      - series: 'carillon_files_rejected{pod="carillon-0"}'
+        values: '0 1x10'
+      - series: 'carillon_sidecars_lost_total{pod="carillon-1"}'
+        values: '0 0 1x10'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: CarillonFilesRejected
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              pod: carillon-0
+            exp_annotations:
+              summary: "carillon-0 could not start with its present settings, passwords or certificates"
+              runbook: docs/RUNBOOKS.md#a-file-is-rejected
+      - eval_time: 4m
+        alertname: CarillonSidecarLost
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              pod: carillon-1
+            exp_annotations:
+              summary: "A sidecar of carillon-1 has ended abruptly: its subscribers may have missed events"
+              runbook: docs/RUNBOOKS.md#a-sidecar-is-missing-or-has-restarted
