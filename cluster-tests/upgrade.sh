@@ -4,10 +4,12 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 usage='upgrade.sh build [REVISION]   makes a debug build of the last release, or of that commit or tag
+upgrade.sh export FOLDER      builds the last release if necessary, and puts its binary and its chart there
 upgrade.sh test [REVISION]    builds it if necessary, and upgrades from it; CARILLON_PREVIOUS_BIN names another binary'
 
 last_release=c75c792
 revision=${2:-$last_release}
+[[ ${1:-} != export ]] || revision=$last_release
 # Outside of the target folder: a commit never changes, so all checkouts can share its binary.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/carillon-tests
 commit=$(git rev-parse --verify --quiet "$revision^{commit}" 2> /dev/null) || true
@@ -36,6 +38,11 @@ case ${1:-} in
   build)
     # `test` records the skip.
     [[ -z $commit ]] || build
+    ;;
+  export)
+    build
+    cp "$binary" "$2/carillon"
+    git archive "$commit" deploy/helm/carillon | tar --extract --directory="$2"
     ;;
   test)
     if [[ -z ${CARILLON_PREVIOUS_BIN:-} ]]; then

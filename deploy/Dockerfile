@@ -3,7 +3,7 @@
 #
 #   docker build --file deploy/Dockerfile --tag carillon .
 #
-# It contains the binary, public authorities, and sh, cat, grep and stat with their libraries. It has no package manager.
+# It contains the binary, public authorities, and sh, cat, grep, sleep and stat with their libraries. It has no package manager.
 # The binary is the dynamic one, because these programs need glibc anyway.
 
 FROM docker.io/library/rust:1.100-bookworm AS build

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import yaml
 
-CORE = {"v1", "apps/v1", "policy/v1", "networking.k8s.io/v1"}
+CORE = {"v1", "apps/v1", "policy/v1"} | {f"{group}.k8s.io/v1" for group in ["networking", "rbac.authorization", "scheduling"]}
 
 folder = Path(sys.argv[1])
 (folder / "core").mkdir()

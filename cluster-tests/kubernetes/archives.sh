@@ -12,6 +12,10 @@ export CONTAINERS_STORAGE_CONF=$PWD/storage.conf
 printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/layers"\nrunroot = "%s/run"\n' "$PWD" "$PWD" > storage.conf
 
 "$repository/deploy/image/build-without-docker.sh" "$CARILLON_BIN" carillon > build.log 2>&1 || { cat build.log; exit 1; }
+if [[ -d released ]]; then
+  "$repository/deploy/image/build-without-docker.sh" released/carillon released > build.log 2>&1 || { cat build.log; exit 1; }
+  buildah push --quiet released docker-archive:released.tar:carillon:released
+fi
 add_chat chat "$repository/deploy/examples/socketio-chat"
 # A second application shares the image, because each copy of Node.js takes seconds to build and import.
 cp "$repository/cluster-tests/tests/kube/unchanged.mjs" chat/app

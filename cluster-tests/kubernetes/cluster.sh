@@ -40,7 +40,7 @@ create_keys() {
   token=$(openssl rand -hex 16)
   echo "$token,admin,admin,system:masters" > tokens
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=api -keyout api.key -out api.crt \
-    -addext subjectAltName=IP:10.77.0.1,IP:10.96.0.1
+    -addext subjectAltName=IP:10.77.0.1,IP:10.96.0.1 -addext basicConstraints=critical,CA:FALSE
   openssl ecparam -genkey -noout -name prime256v1 -out accounts.key
   kubectl config set-cluster test --server "$api" --certificate-authority api.crt --embed-certs
   kubectl config set-credentials admin --token "$token"

@@ -69,6 +69,10 @@ declare -A clusters=()
 work=$(mktemp --directory)
 trap clean_up EXIT
 mkdir "$work/images"
+if [[ $* == all || $* == *released* ]]; then
+  mkdir "$work/images/released"
+  cluster-tests/upgrade.sh export "$work/images/released"
+fi
 unshare --mount "$here/archives.sh" "$work/images"
 
 case ${1:-} in

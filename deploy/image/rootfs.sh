@@ -11,8 +11,8 @@ install -m 755 "$(dirname "$0")/entrypoint.sh" "$root/usr/local/bin/docker-entry
 for name in redis-server redis-cli valkey-server valkey-cli; do
   ln -s docker-entrypoint.sh "$root/usr/local/bin/$name"
 done
-# For the entry point, and for health checks such as "redis-cli -a $(cat FILE) ping | grep PONG".
-for program in /bin/sh /bin/cat /bin/grep /usr/bin/stat; do
+# For the entry point, the chart's hooks, and health checks such as "redis-cli -a $(cat FILE) ping | grep PONG".
+for program in /bin/sh /bin/cat /bin/grep /bin/sleep /usr/bin/stat; do
   install -D "$program" "$root/bin/${program##*/}"
 done
 # The public authorities, for rediss:// in the sidecar and the bridge. A machine's own ones stay out.

@@ -15,7 +15,6 @@ BEFORE_VERSION = {
     "client/node/package-lock.json": r'"name": "carillon",\s+"version": "',
     "deploy/helm/carillon/Chart.yaml": r"\nversion: |\nappVersion: ",
     "deploy/helm/carillon-sidecar/Chart.yaml": r"\nversion: |\nappVersion: ",
-    "deploy/kustomize/components/local/daemonset.yaml": r"image: carillon:",
     "deploy/kustomize/components/sidecar/patch/container.yaml": r"image: carillon:",
     "deploy/kustomize/base/kustomization.yaml": r"newTag: |/carillon:",
     "deploy/examples/bridge.yaml": r"image: carillon:",

@@ -6,6 +6,7 @@ pub mod demo;
 mod dev;
 mod greeting;
 pub mod log;
+pub mod retire;
 mod stop_signal;
 
 pub use dev::run as dev;

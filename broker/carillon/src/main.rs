@@ -13,6 +13,7 @@ use carillon_cli::{
     demo::{self, DemoSettings},
     dev,
     log::{self, LogError},
+    retire,
 };
 use carillon_proto::secret;
 use clap::Parser as _;
@@ -42,7 +43,7 @@ fn main() -> ExitCode {
     }
     match command_line.command {
         Some(Command::Serve(flags)) => serve(flags.sources),
-        Some(Command::Check(flags)) => check(&flags.sources),
+        Some(Command::Check { without_files, flags }) => check(&flags.sources, without_files),
         Some(Command::Sidecar(flags)) => sidecar(&flags.sources),
         Some(Command::Dev(settings)) => run(&command_line.serve.sources, |defaults, log, greeting| {
             dev(&settings, defaults, &log, greeting)
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
         Some(Command::Bench(settings)) => cli::run("bench", bench(*settings)),
         Some(Command::RedisServer { args }) => redis_server(command_line.serve.sources, &args),
         Some(Command::RedisCli(args)) => cli::run("redis-cli", cli::redis_cli(*args)),
+        Some(Command::RetireSidecars { name }) => retire::run(&name),
         Some(Command::Completions { shell }) => print(&cli::completions(shell)),
         Some(Command::Man) => print(&cli::man()),
         Some(Command::SetAside { data_dir, force }) => cli::set_aside(&data_dir, force),
@@ -104,13 +106,19 @@ fn run_demo(settings: DemoSettings, sources: &Sources) -> ExitCode {
 }
 
 /// Prints the effective settings. Returns the exit code that `serve` would have if it failed at this point.
-fn check(sources: &Sources) -> ExitCode {
+fn check(sources: &Sources, without_files: bool) -> ExitCode {
     let configuration = match sources.load() {
         Ok(configuration) => configuration,
         Err(error) => return refuse(&error),
     };
     configuration.warnings().for_each(|warning| eprintln!("carillon: {warning}"));
-    if let Err(error) = carillon_broker::check(&configuration.settings) {
+    let settings = &configuration.settings;
+    let checked = if without_files {
+        settings.check().map_err(RunError::from)
+    } else {
+        carillon_broker::check(settings)
+    };
+    if let Err(error) = checked {
         eprintln!("carillon: {error}");
         return ExitCode::from(error.exit_code());
     }

@@ -1,4 +1,4 @@
-//! The part of the Helm chart's schema that describes settings.
+//! The parts of the Helm chart that describe settings.
 
 use std::fmt::Write as _;
 
@@ -91,4 +91,13 @@ fn what_is_written_in_the_charts_schema_matches_the_settings_table() {
     let (head, rest) = written.split_once(BEGIN).expect("the comment");
     let (_, tail) = rest.split_once(END).expect("the end of the properties");
     carillon_pages::assert_is(SCHEMA, &format!("{head}{BEGIN}{}{END}{tail}", properties()));
+}
+
+#[test]
+fn what_is_written_about_live_settings_in_the_chart_matches_the_table() {
+    let live: Vec<_> =
+        TABLE.iter().filter(|row| row.is_live).map(|row| format!("- {}\n", row.name)).collect();
+    let head =
+        "# The settings that a running node applies. broker/config/src/chart.rs generates this file.\n";
+    carillon_pages::assert_is("deploy/helm/carillon/live-settings.yaml", &format!("{head}{}", live.concat()));
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{by_name, compare};
 
 fn with_local(values: &str) -> Vec<Value> {
-    helm("carillon", &["--namespace", "app", "--set", "local.enabled=true", "--set", values])
+    helm("carillon", &["--namespace", "app", "--set", values])
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn the_chart_renders_what_the_component_renders() {
         "resources": ["../carillon/deploy/kustomize/overlays/three"],
         "components": ["../carillon/deploy/kustomize/components/local"],
     });
-    compare(|kustomize| kustomize.own(&own.to_string()), &["--set", "local.enabled=true"]);
+    compare(|kustomize| kustomize.own(&own.to_string()), &["--set", "local.createPriorityClass=true"]);
 }
 
 #[test]
@@ -25,13 +25,25 @@ fn they_change_no_other_object() {
     }
     let secret = "secret.existing=ours";
     let mut with = by_name(with_local(secret));
-    with.retain(|(_, name), _| name != "carillon-local");
-    assert_eq!(with, by_name(helm("carillon", &["--namespace", "app", "--set", secret])));
-    // As with --reuse-values after an older chart.
-    assert_eq!(
-        with,
-        by_name(helm("carillon", &["--namespace", "app", "--set", secret, "--set", "local=null"]))
-    );
+    with.retain(|(_, name), _| !name.starts_with("carillon-local") && !name.starts_with("carillon-retire"));
+    // The second is as with --reuse-values after an older chart.
+    for without in ["local.enabled=false", "local=null"] {
+        assert_eq!(with, by_name(with_local(&format!("{secret},{without}"))));
+    }
+}
+
+#[test]
+fn tls_changes_them_only_if_they_need_it() {
+    if !has_tools() {
+        return;
+    }
+    let set =
+        |values| by_name(with_local(values))[&("DaemonSet".into(), "carillon-local".into())].to_string();
+    assert_eq!(set("tls.secret=tls"), set("replicas=3"));
+    for values in ["tls.secret=tls,secret.existing=ours", "tls.secret=tls,settings.tls-client-auth=required"]
+    {
+        assert!(set(values).contains("rediss://"), "{values}");
+    }
 }
 
 #[test]

@@ -72,6 +72,26 @@ fn secrets(kustomize: &Kustomize) -> String {
     )
 }
 
+/// An object of the chart, without the parts that only an upgrade with Helm needs.
+fn as_of_kustomize(mut object: Value) -> Value {
+    let remove_checksum = |metadata: &mut Value| {
+        let annotations = metadata.as_object_mut().and_then(|metadata| metadata.remove("annotations"));
+        assert!(annotations.is_some_and(|all| all.as_object().is_some_and(|all| all.len() == 1)));
+    };
+    if object["kind"] == "DaemonSet" {
+        remove_checksum(&mut object["metadata"]);
+    } else if object["kind"] == "StatefulSet" {
+        remove_checksum(&mut object["metadata"]);
+        remove_checksum(&mut object["spec"]["template"]["metadata"]);
+        let secrets = &mut object["spec"]["template"]["spec"]["volumes"][1];
+        let Value::Object(projected) = secrets["projected"].take() else { panic!("{secrets}") };
+        let secret = json!({"secretName": projected["sources"][0]["secret"]["name"], "defaultMode": projected["defaultMode"]});
+        *secrets = json!({"name": "secrets", "secret": secret});
+    }
+    serde_json::from_str(&object.to_string().replace("carillon-local.carillon.default", "carillon-local"))
+        .expect("JSON")
+}
+
 /// Compares the output of kustomize and the chart, with the same secrets.
 fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
     if !has_tools() {
@@ -79,8 +99,13 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
     }
     let kustomize = Kustomize::default();
     let given = secrets(&kustomize);
-    let args = [&["--set", &given], args].concat();
-    let (mut ours, charts) = (by_name(render(&kustomize)), by_name(helm("carillon", &args)));
+    // Kustomize can neither count hosts, nor name a class after its namespace.
+    let args =
+        [&["--set", &given, "--set", "spread.hosts=ScheduleAnyway,local.createPriorityClass=false"], args]
+            .concat();
+    let charts = helm("carillon", &[&args[..], &["--no-hooks"]].concat());
+    let (mut ours, charts) =
+        (by_name(render(&kustomize)), by_name(charts.into_iter().map(as_of_kustomize).collect()));
     ours.remove(&("Secret".to_owned(), "carillon-link".to_owned())).expect("the chart only names this one");
     assert_eq!(ours.keys().collect::<Vec<_>>(), charts.keys().collect::<Vec<_>>());
     for (name, object) in &mut ours {
@@ -89,10 +114,6 @@ fn compare(render: impl FnOnce(&Kustomize) -> Vec<Value>, args: &[&str]) {
         labels["helm.sh/chart"] = concat!("carillon-", env!("CARGO_PKG_VERSION")).into();
         if name.0 == "Secret" {
             object["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
-        }
-        if name.0 == "StatefulSet" {
-            let checksum = &charts[name]["metadata"]["annotations"]["checksum/pod"];
-            object["metadata"]["annotations"]["checksum/pod"] = checksum.as_str().expect("a text").into();
         }
         let show = |object: &Value| serde_json::to_string_pretty(object).expect("JSON");
         assert_eq!(show(object), show(&charts[name]), "{name:?} of kustomize, and of the chart");
@@ -123,7 +144,7 @@ fn the_chart_renders_what_all_components_together_render() {
         "--set",
         tls,
         "--set",
-        "monitoring.enabled=true,discovery.enabled=true,spread.hostsMin=3,local.enabled=true",
+        "monitoring.enabled=true,discovery.enabled=true,spread.hostsMin=3,local.createPriorityClass=true",
     ];
     let components = ["local", "tls", "monitoring", "three-hosts", "three-zones", "discovery"]
         .map(|name| format!("../carillon/deploy/kustomize/components/{name}"));
@@ -249,6 +270,34 @@ fn the_charts_settings_reach_the_file() {
 }
 
 #[test]
+fn only_settings_that_are_not_live_restart_the_nodes() {
+    if !has_tools() {
+        return;
+    }
+    let pod = |values| {
+        by_name(helm("carillon", &["--set", values]))[&("StatefulSet".into(), "carillon".into())]["spec"]["template"].clone()
+    };
+    assert_eq!(pod("replicas=3"), pod("replicas=5,settings.log-level=debug"));
+    assert_ne!(pod("replicas=3"), pod("settings.shards=2"));
+}
+
+#[test]
+fn without_a_look_at_the_hosts_the_chart_requires_three() {
+    if !has_tools() {
+        return;
+    }
+    let rule = |values| {
+        let set = &by_name(helm("carillon", &["--set", values]))[&("StatefulSet".into(), "carillon".into())];
+        let hosts = &set["spec"]["template"]["spec"]["topologySpreadConstraints"][1];
+        json!([hosts["whenUnsatisfiable"], hosts["minDomains"]])
+    };
+    assert_eq!(rule("replicas=3"), json!(["DoNotSchedule", 3]));
+    for values in ["replicas=1,expect=1", "replicas=3,expect=1"] {
+        assert_eq!(rule(values), json!(["ScheduleAnyway", null]));
+    }
+}
+
+#[test]
 fn the_chart_creates_a_secret_or_uses_an_existing_one() {
     if !has_tools() {
         return;
@@ -341,6 +390,15 @@ fn the_chart_sets_dashboard_ids_and_listen_addresses() {
     assert!(file.as_str().expect("a text").contains("client-addr = \"[::]:6379\""), "{file}");
     let pod = &objects[&("StatefulSet".to_owned(), "bells".to_owned())]["spec"]["template"]["spec"];
     assert!(pod["securityContext"].get("runAsUser").is_none(), "{pod}");
+}
+
+#[test]
+fn the_chart_takes_null_for_an_empty_value() {
+    if has_tools() {
+        let values =
+            "settings.shards=2,podLabels=null,local.podLabels=null,secret.appPassword=null,tolerations=null";
+        assert_eq!(helm_refuses(&["--set", values]), None);
+    }
 }
 
 #[test]

@@ -18,9 +18,11 @@ fn helm(stage: &Stage, args: &str) {
     run(&mut stage.kube.command("helm", args), "").expect("helm succeeds");
 }
 
-/// `helm install` or `helm upgrade`.
+/// `helm install` or `helm upgrade`, without the sidecars of the hosts unless the arguments enable them.
 pub(crate) fn try_deploy(stage: &Stage, args: &str) -> Result<String, String> {
-    let args = format!("{args} --set resources.requests.cpu={CPU_REQUEST} carillon");
+    let (command, args) = args.split_once(' ').unwrap_or((args, ""));
+    let args =
+        format!("{command} --set local.enabled=false,resources.requests.cpu={CPU_REQUEST} {args} carillon");
     run(stage.kube.command("helm", &args).arg(ours("deploy/helm/carillon")), "")
 }
 

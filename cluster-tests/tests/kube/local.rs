@@ -83,8 +83,11 @@ fn doctor(stage: &Stage, args: &str) -> String {
 fn a_certificate_without_its_authority_is_refused() {
     let stage = Stage::with_volumes(1);
     stage.kube.kubectl("create secret generic own --from-literal tls.crt=x --from-literal tls.key=x");
-    let refusal =
-        try_deploy(&stage, "install --set local.enabled=true,tls.secret=own").expect_err("no ca.crt");
+    let refusal = try_deploy(
+        &stage,
+        "install --set local.enabled=true,tls.secret=own,settings.tls-client-auth=required",
+    )
+    .expect_err("no ca.crt");
     assert!(refusal.contains("has no key ca.crt"), "{refusal}");
 }
 
@@ -100,7 +103,8 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     );
     // With a sidecar elsewhere, packets are dropped. Without any, they would be rejected.
     label("host1");
-    deploy(&stage, &format!("install --wait {values}"));
+    deploy(&stage, &format!("install {values}"));
+    wait_until("that sidecar is ready", || sidecars_on(&stage, "host1").iter().any(Pod::is_ready));
     apply_application(&stage, &["host4"]);
     wait_until("the application runs", || {
         stage.kube.pods("unchanged").iter().filter(|pod| pod.is_running()).count() == 2
@@ -126,12 +130,14 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     deploy(&stage, &format!("upgrade {values},{wrong}"));
     wait_until("the new sidecar fails", || sidecars_on(&stage, "host4").iter().any(|pod| pod.restarts() > 0));
     assert!(sidecars_on(&stage, "host1").iter().any(Pod::is_ready), "a mistake stops the rollout");
-    deploy(&stage, &format!("upgrade {values},local.podLabels.version=next"));
+    deploy(&stage, &format!("upgrade --wait --rollback-on-failure {values},local.podLabels.version=next"));
     wait_until("the doctor shows the old sidecar", || {
         let report = doctor(&stage, "");
         report.contains("still run an old sidecar") && report.contains("at  host4\n")
     });
     unchanged.judge("an upgrade of the sidecars", PAUSE_OF_AN_UPDATE);
+    let metadata = stage.kube.pod(old.name()).expect("it has clients").0["metadata"].take();
+    assert!(metadata["deletionGracePeriodSeconds"].as_u64() > Some(86_400), "{metadata}");
 
     let drain = format!("drain host4 --pod-selector {own} --dry-run=client");
     let refusal = stage.kube.try_kubectl(&drain, "").expect_err("it needs --ignore-daemonsets");
@@ -143,5 +149,4 @@ fn an_application_waits_for_its_sidecar_and_outlasts_an_upgrade() {
     let new = wait("there is a new sidecar", || sidecars_on(&stage, "host4").into_iter().find(Pod::is_ready));
     wait_until("all clients use it", || status_of(&new)["clients"] == 8);
     assert_eq!(stage.kube.end_of(&old).exit_code(), Some(0));
-    stage.kube.kubectl("rollout status daemonset/carillon-local --timeout 2m");
 }

@@ -67,9 +67,10 @@ impl Stage {
         stage
     }
 
-    /// Applies an overlay after changing some of its objects.
+    /// Applies the nodes of an overlay after changing some of its objects. Most scenarios need no sidecars on four hosts.
     pub(crate) fn apply<T>(&self, overlay: &str, change: impl FnOnce(&mut Vec<Value>) -> T) -> T {
         let mut objects = self.kustomize.overlay(overlay);
+        objects.retain(|object| object["metadata"]["labels"]["app.kubernetes.io/name"] == NAME);
         container(&mut objects)["resources"]["requests"]["cpu"] = CPU_REQUEST.into();
         let changed = change(&mut objects);
         self.kube.apply(&objects);

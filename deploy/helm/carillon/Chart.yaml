@@ -12,3 +12,5 @@ keywords:
   - pubsub
 annotations:
   artifacthub.io/category: streaming-messaging
+  # An upgrade leaves the sidecars of the hosts alone while this stays the same. Raise it in a release that they need.
+  carillon/sidecar-revision: "1"

@@ -31,15 +31,20 @@ secret:
   previousClusterSecret: ""  # also accepted, while you change the cluster's secret
   adminToken: ""
   # The name of your own Secret with tls.crt and tls.key, by which sidecars recognise the nodes. If empty, the chart creates
-  # NAME-link, unless you set existing or clusterSecret. Without one, the sidecars encrypt their links, but accept any node.
+  # NAME-link. With existing or clusterSecret, "helm template" and Argo CD create none: the sidecars then encrypt their links,
+  # but accept any node, and turning tls on or off closes their connections.
   link: ""
 
-# More settings of carillon.toml: see docs/SETTINGS.md. The chart rejects those that it sets itself.
+# More settings of carillon.toml: see docs/SETTINGS.md. The chart rejects those that it sets itself. An upgrade checks them first,
+# and restarts the nodes one by one unless all changed ones are live.
 settings: {}
 
 # One sidecar on each host, behind the Service NAME-local. An application that uses this address loses nothing when a node fails.
 local:
-  enabled: false
+  enabled: true
+  # An upgrade gives the sidecars the new image only if their settings or the repository change, or if the release needs that.
+  # With true, it always does. Set it if your registry deletes old tags, because a new host must pull the sidecars' image.
+  followImage: false
   # Settings of these sidecars: see docs/SETTINGS.md. For example, your Redis for all commands except pub/sub:
   #   - name: CARILLON_KEYS_AT
   #     valueFrom: {secretKeyRef: {name: redis, key: url}}
@@ -47,25 +52,33 @@ local:
   # For higher loads, see docs/PERFORMANCE.md. Clients get a quarter of the limit. A CPU limit would delay messages.
   resources:
     requests:
-      cpu: 200m
+      cpu: 100m
       memory: 64Mi
     limits:
       memory: 512Mi
-  # Name a class above that of your applications, so that a full host makes room for its sidecar.
-  priorityClassName: ""
+  # A PriorityClass with which no pod preempts a sidecar, and a sidecar preempts none. It needs rights beyond the namespace.
+  createPriorityClass: true
+  priorityClassName: ""  # a class of your own instead
   # Every host on which an application can run needs a sidecar.
   nodeSelector:
     kubernetes.io/os: linux
   tolerations:
     - operator: Exists
-  affinity: {}
+  # Fargate and virtual hosts run no DaemonSets.
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+          - matchExpressions:
+              - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
+              - {key: type, operator: NotIn, values: [virtual-kubelet]}
   podAnnotations: {}
   podLabels: {}
   # For files of settings, such as keys-ca-file.
   extraVolumes: []
   extraVolumeMounts: []
 
-# With TLS, clients must use it on the same port.
+# With TLS, clients without a sidecar must use it on the same port.
 tls:
   # A Secret with tls.crt and tls.key for the name of the Service, and with ca.crt for sidecars. If empty, there is no TLS.
   secret: ""
@@ -120,9 +133,10 @@ storage:
 # three-zones of kustomize is DoNotSchedule for both, and zonesMin 3.
 spread:
   zones: ScheduleAnyway
-  hosts: ScheduleAnyway
+  # If empty: DoNotSchedule with hostsMin 3, unless Helm finds fewer than three hosts. That needs the right to list them.
+  hosts: ""
   zonesMin: 0  # with DoNotSchedule: the number of zones that are required
-  hostsMin: 0  # the same for hosts. Set 3 if you have three or more: then no host gets a majority of the nodes
+  hostsMin: 0  # the same for hosts. With 3, no host gets a majority of the nodes
 
 priorityClassName: ""
 affinity: {}

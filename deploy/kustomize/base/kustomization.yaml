@@ -1,19 +1,9 @@
-# Three nodes that form a cluster. Run ../secrets.sh first: it creates the files of the Secret.
+# Three nodes, and a sidecar on each host. Run ../secrets.sh first: it creates the files of the Secret.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
-  - serviceaccount.yaml
-  - service.yaml
-  - peers.yaml
-  - statefulset.yaml
-  - poddisruptionbudget.yaml
-  - networkpolicy.yaml
-# These labels are repeated in each selector: kustomize does not add them to disruption budgets and network policies,
-# where an empty selector means every pod.
-labels:
-  - pairs:
-      app.kubernetes.io/name: carillon
-      app.kubernetes.io/instance: carillon
+  - nodes
+  - local
 # Set your registry in an overlay: "kustomize edit set image carillon=registry.example/carillon:0.4.0".
 images:
   - name: carillon
@@ -21,6 +11,9 @@ images:
 # Without a suffix, a changed setting or secret restarts no pods: nodes reload them.
 generatorOptions:
   disableNameSuffixHash: true
+  labels:
+    app.kubernetes.io/name: carillon
+    app.kubernetes.io/instance: carillon
 configMapGenerator:
   - name: carillon
     files:

@@ -30,7 +30,14 @@ pub enum Command {
     /// Run a broker node.
     Serve(Box<SettingFlags>),
     /// Check the settings, and print their values and sources, without starting a node.
-    Check(Box<SettingFlags>),
+    Check {
+        /// Do not read the files that the settings name. The chart checks new values before it mounts them.
+        #[arg(long, hide = true)]
+        without_files: bool,
+        /// The settings.
+        #[command(flatten)]
+        flags: Box<SettingFlags>,
+    },
     /// Run beside an application, as a Redis that keeps its connections when a node fails.
     Sidecar(Box<SidecarFlags>),
     /// Rename a corrupt or unwanted data folder, so that the node starts with an empty one.
@@ -84,6 +91,12 @@ pub enum Command {
     },
     /// Send commands like redis-cli, for health checks.
     RedisCli(Box<RedisCliArgs>),
+    /// Let the old sidecars of a `DaemonSet` keep their last clients. The manifests run this in a pod.
+    #[command(hide = true)]
+    RetireSidecars {
+        /// The name of the `DaemonSet`, in the namespace of this pod.
+        name: String,
+    },
     /// Print a completion script for a shell.
     Completions {
         /// The shell.

@@ -8,12 +8,13 @@ use super::HOSTS;
 use crate::{helm::deploy, load::Load, namespace::wait_until, pod::Pod, stage::Stage};
 
 /// A drained host; takes pods again when dropped.
-struct Drained<'a>(&'a Stage, &'a str);
+pub(super) struct Drained<'a>(&'a Stage, &'a str);
 
-fn drain<'a>(stage: &'a Stage, host: &'a str) -> Drained<'a> {
+pub(super) fn drain<'a>(stage: &'a Stage, host: &'a str) -> Drained<'a> {
     let drained = Drained(stage, host);
     wait_until("earlier scenarios' pods have ended", || {
-        !stage.kube.kubectl("get pods -A").contains("Terminating")
+        let others = format!("get pods -A --field-selector metadata.namespace!={}", stage.kube.name);
+        !stage.kube.kubectl(&others).contains("Terminating")
     });
     stage.kube.kubectl(&format!("drain {host} --ignore-daemonsets --timeout 4m"));
     drained
@@ -72,7 +73,7 @@ fn a_drain_keeps_a_majority_and_a_shared_host_is_reported() {
 #[ignore = "./test.sh release runs it"]
 fn draining_three_hosts_in_turn_leaves_one_node_on_each() {
     let stage = Stage::with_volumes(3);
-    deploy(&stage, "install --set spread.hosts=DoNotSchedule,spread.hostsMin=3");
+    deploy(&stage, "install");
     let load = Load::start(&stage);
     for host in HOSTS {
         let drained = drain(&stage, host);

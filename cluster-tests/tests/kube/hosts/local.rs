@@ -5,7 +5,7 @@ use std::{process::Command, thread, time::Duration};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{DeadHost, HOSTS, on_host};
+use super::{DeadHost, HOSTS, import};
 use crate::{
     helm::deploy,
     local::{add_python, apply_application, sidecars_on, status_of},
@@ -16,7 +16,7 @@ use crate::{
     unchanged::Unchanged,
 };
 
-const VALUES: &str = "--set local.enabled=true,spread.hosts=DoNotSchedule,spread.hostsMin=3";
+const VALUES: &str = "--set local.enabled=true";
 
 const APPLICATION_HOSTS: [&str; 2] = ["host1", "host4"];
 
@@ -31,11 +31,6 @@ fn isolate_hosts(state: &str) {
         let port = ["link", "set", "dev", host, "isolated", state];
         run(Command::new("bridge").args(port), "").expect("the switch has this port");
     }
-}
-
-fn import_application(host: &str) {
-    let image = std::env::var("IMAGES").expect("run.sh sets it") + "/carillon-chat.tar";
-    on_host(host, &["ctr", "--namespace", "k8s.io", "images", "import", &image]);
 }
 
 /// Users of all three libraries, and the sidecars, which count reconnects that a library does not report.
@@ -71,7 +66,7 @@ impl<'a> Witnesses<'a> {
 fn only_the_address_changes_and_nothing_is_lost() {
     let stage = Stage::with_volumes(3);
     let new_host = APPLICATION_HOSTS[0];
-    import_application(new_host);
+    import(new_host, "carillon-chat");
     deploy(&stage, &format!("install --wait {VALUES}"));
 
     // One pod waits for a host that joins, and starts there together with the sidecar.
@@ -117,20 +112,6 @@ fn only_the_address_changes_and_nothing_is_lost() {
         });
         stage.wait_for_rollout();
     }
-
-    let present = concat!("docker.io/library/carillon:", env!("CARGO_PKG_VERSION"));
-    for host in HOSTS.iter().chain(&["host4"]) {
-        on_host(
-            host,
-            &["ctr", "--namespace", "k8s.io", "images", "tag", present, "docker.io/library/carillon:next"],
-        );
-    }
-    deploy(&stage, &format!("upgrade {VALUES},image.tag=next"));
-    witnesses.judge("an upgrade of the whole chart", Duration::ZERO);
-    for host in APPLICATION_HOSTS {
-        let both = sidecars_on(&stage, host);
-        assert!(both.iter().any(Pod::is_terminating) && both.iter().any(Pod::is_ready), "{both:?}");
-    }
     stage.assert_probes_killed_nothing();
 }
 
@@ -141,7 +122,7 @@ fn sidecars_behind_a_service_leave_a_dead_or_hung_home() {
     let stage = Stage::with_volumes(3);
     deploy(&stage, &format!("install --wait {VALUES}"));
     let (home, other) = (stage.pod(stage.leader()), stage.pod((stage.leader() + 1) % 3));
-    import_application(other.host());
+    import(other.host(), "carillon-chat");
     apply_application(&stage, &[other.host(), "host4"]);
     let mut witnesses = Witnesses::start(&stage, &stage.kube.wait_for_rollout("deployments/unchanged"), "");
     witnesses.judge("no fault", Duration::ZERO);

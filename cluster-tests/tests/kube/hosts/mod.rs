@@ -8,8 +8,9 @@ mod leaders;
 mod local;
 mod silence;
 mod spare;
+mod year;
 
-use std::{net::ToSocketAddrs as _, process::Command};
+use std::{net::ToSocketAddrs as _, path::PathBuf, process::Command};
 
 use serde_json::json;
 
@@ -39,6 +40,25 @@ fn lead_to(stage: &Stage, pod: Option<&Pod>) {
 fn on_host(host: &str, command: &[&str]) {
     let script = ours("cluster-tests/kubernetes/host.sh");
     run(Command::new(script).args(["run", host]).args(command), "").expect("it succeeds");
+}
+
+/// Gives a host an image of `archives.sh`.
+fn import(host: &str, archive: &str) {
+    on_host(
+        host,
+        &[
+            "ctr",
+            "--namespace",
+            "k8s.io",
+            "images",
+            "import",
+            &images().join(format!("{archive}.tar")).to_string_lossy(),
+        ],
+    );
+}
+
+fn images() -> PathBuf {
+    std::env::var_os("IMAGES").expect("run.sh sets it").into()
 }
 
 /// A host after a power failure; boots when dropped.

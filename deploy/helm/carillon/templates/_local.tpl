@@ -7,9 +7,45 @@ app.kubernetes.io/instance: {{ include "carillon.instance" . }}
 {{ mergeOverwrite (include "carillon.labels" . | fromYaml) (include "carillon.local.selector" . | fromYaml) | toYaml }}
 {{- end }}
 
-{{- /* The pod of a host's sidecar. The reasons are beside the same lines in deploy/kustomize/components/local. */ -}}
+{{- define "carillon.local.priorityClass" -}}
+{{- if .Values.local.priorityClassName }}
+{{- .Values.local.priorityClassName }}
+{{- else if .Values.local.createPriorityClass }}
+{{- printf "carillon-local.%s.%s" (include "carillon.name" .) .Release.Namespace }}
+{{- end }}
+{{- end }}
+
+{{- /* The Secret of tls, if the sidecars need it. Otherwise they recognise the nodes by that of the link, whether tls is on or off. */ -}}
+{{- define "carillon.local.tlsSecret" -}}
+{{- if or (not (include "carillon.linkSecret" .)) (eq (get .Values.settings "tls-client-auth") "required") }}
+{{- .Values.tls.secret }}
+{{- end }}
+{{- end }}
+
+{{- /* Everything because of which the sidecars must change. The tag of the image is no such thing. */ -}}
+{{- define "carillon.local.checksum" -}}
+{{- $pod := include "carillon.local.pod" (dict "root" . "image" .Values.image.repository) }}
+{{- cat (index .Chart.Annotations "carillon/sidecar-revision") $pod | sha256sum }}
+{{- end }}
+
+{{- /* The sidecars keep an image that works, unless they must change. */ -}}
+{{- define "carillon.local.image" -}}
+{{- $live := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-local" (include "carillon.name" .)) }}
+{{- $isSame := eq (dig "metadata" "annotations" "checksum/pod" "" $live) (include "carillon.local.checksum" .) }}
+{{- $works := and (dig "status" "numberReady" 0 $live) (eq (dig "status" "updatedNumberScheduled" 0 $live | int) (dig "status" "desiredNumberScheduled" 0 $live | int)) }}
+{{- if and $isSame $works (not .Values.local.followImage) }}
+{{- (first $live.spec.template.spec.containers).image }}
+{{- else }}
+{{- include "carillon.image" . }}
+{{- end }}
+{{- end }}
+
+{{- /* The pod of a host's sidecar. The reasons are beside the same lines in deploy/kustomize/base/local/daemonset.yaml. */ -}}
 {{- define "carillon.local.pod" -}}
-{{- $local := .Values.local -}}
+{{- $image := .image }}
+{{- with .root }}
+{{- $local := .Values.local }}
+{{- $tls := include "carillon.local.tlsSecret" . -}}
 metadata:
   labels:
     {{- include "carillon.local.selector" . | nindent 4 }}
@@ -24,12 +60,16 @@ spec:
   serviceAccountName: {{ include "carillon.name" . }}
   automountServiceAccountToken: false
   enableServiceLinks: false
-  terminationGracePeriodSeconds: 31536000
+  shareProcessNamespace: true
+  terminationGracePeriodSeconds: 30
+  {{- with include "carillon.local.priorityClass" . }}
+  priorityClassName: {{ . }}
+  {{- end }}
   {{- with .Values.image.pullSecrets }}
   imagePullSecrets:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- range $name := list "priorityClassName" "affinity" "nodeSelector" "tolerations" }}
+  {{- range $name := list "affinity" "nodeSelector" "tolerations" }}
   {{- with get $local $name }}
   {{- dict $name . | toYaml | nindent 2 }}
   {{- end }}
@@ -38,13 +78,13 @@ spec:
     {{- toYaml .Values.podSecurityContext | nindent 4 }}
   containers:
     - name: carillon-sidecar
-      image: {{ include "carillon.image" . }}
+      image: {{ $image }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       args:
         - sidecar
       env:
         - name: CARILLON_TO
-          value: {{ if .Values.tls.secret }}rediss://{{ end }}{{ include "carillon.name" . }}:6379
+          value: {{ if $tls }}rediss://{{ end }}{{ include "carillon.name" . }}:6379
         - name: CARILLON_FOR_HOST
           valueFrom:
             fieldRef:
@@ -70,7 +110,7 @@ spec:
         - name: CARILLON_PAYLOAD_BYTES_MAX
           value: {{ ternary (int64 .) . (kindIs "float64" .) | quote }}
         {{- end }}
-        {{- if .Values.tls.secret }}
+        {{- if $tls }}
         - name: CARILLON_CA_FILE
           value: /etc/carillon/ca/ca.crt
         {{- end }}
@@ -95,8 +135,12 @@ spec:
           port: carillon-admin
         periodSeconds: 10
         timeoutSeconds: 5
-        failureThreshold: 6
+        failureThreshold: 4
         terminationGracePeriodSeconds: 1
+      lifecycle:
+        preStop:
+          exec:
+            command: [sh, -c, "carillon drain || carillon status --json | grep -q '\"role\"' || kill -9 -1"]
       resources:
         {{- toYaml $local.resources | nindent 8 }}
       securityContext:
@@ -105,9 +149,9 @@ spec:
         capabilities:
           drop:
             - ALL
-      {{- if or .Values.tls.secret $local.extraVolumeMounts }}
+      {{- if or $tls $local.extraVolumeMounts }}
       volumeMounts:
-        {{- if .Values.tls.secret }}
+        {{- if $tls }}
         - name: carillon-ca
           mountPath: /etc/carillon/ca
           readOnly: true
@@ -116,9 +160,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
-  {{- if or .Values.tls.secret $local.extraVolumes }}
+  {{- if or $tls $local.extraVolumes }}
   volumes:
-    {{- with .Values.tls.secret }}
+    {{- with $tls }}
     - name: carillon-ca
       secret:
         secretName: {{ . }}
@@ -130,4 +174,5 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- end }}
+{{- end }}
 {{- end }}

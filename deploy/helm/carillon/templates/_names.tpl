@@ -30,12 +30,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end }}
 
 {{- /* The Secret by which sidecars recognise the nodes; empty without one. An installation with its own cluster secret may be
-rendered without lookup, and would get a new certificate each time. Once the Secret exists it stays in use, because running sidecars expect it. */ -}}
+rendered without lookup, and would get a new certificate each time. It gets one where lookups work. */ -}}
 {{- define "carillon.linkSecret" -}}
 {{- $name := printf "%s-link" (include "carillon.name" .) }}
 {{- if .Values.secret.link }}
 {{- .Values.secret.link }}
-{{- else if or (not (or .Values.secret.existing .Values.secret.clusterSecret)) (lookup "v1" "Secret" .Release.Namespace $name) }}
+{{- else if or (not (or .Values.secret.existing .Values.secret.clusterSecret)) (lookup "v1" "ServiceAccount" .Release.Namespace "default") }}
 {{- $name }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- /* The pod of a node. The reasons are beside the same lines in deploy/kustomize/base/statefulset.yaml. */ -}}
+{{- /* The pod of a node. The reasons are beside the same lines in deploy/kustomize/base/nodes/statefulset.yaml. */ -}}
 {{- define "carillon.pod" -}}
 metadata:
   labels:
@@ -6,10 +6,11 @@ metadata:
     {{- with .Values.podLabels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-  {{- with .Values.podAnnotations }}
   annotations:
+    checksum/settings: {{ include "carillon.settingsOfTheStart" . | sha256sum }}
+    {{- with .Values.podAnnotations }}
     {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- end }}
 spec:
   serviceAccountName: {{ include "carillon.name" . }}
   automountServiceAccountToken: false
@@ -49,9 +50,10 @@ spec:
           {{- include "carillon.selector" . | nindent 10 }}
     - maxSkew: 1
       topologyKey: kubernetes.io/hostname
-      whenUnsatisfiable: {{ .Values.spread.hosts }}
+      {{- $hosts := include "carillon.hostSpread" . | fromYaml }}
+      whenUnsatisfiable: {{ $hosts.rule }}
       nodeTaintsPolicy: Honor
-      {{- with .Values.spread.hostsMin }}
+      {{- with $hosts.min }}
       minDomains: {{ . }}
       {{- end }}
       labelSelector:
@@ -65,58 +67,7 @@ spec:
         - serve
         - --config=/etc/carillon/config/carillon.toml
       env:
-        - name: CARILLON_NAME
-          valueFrom:
-            fieldRef:
-              fieldPath: metadata.name
-        - name: CARILLON_ADVERTISE_ADDR
-          value: $(CARILLON_NAME).{{ include "carillon.name" . }}-peers:7379
-        - name: CARILLON_ADMIN_TOKEN_FILE
-          value: /etc/carillon/secrets/admin-token
-        - name: CARILLON_MACHINE
-          valueFrom:
-            fieldRef:
-              fieldPath: spec.nodeName
-        - name: CARILLON_PREVIOUS_CLUSTER_SECRET_FILE
-          value: /etc/carillon/secrets/previous-cluster-secret
-        - name: CARILLON_APP_PASSWORD_FILE
-          value: /etc/carillon/secrets/app-password
-        - name: CARILLON_PREVIOUS_APP_PASSWORD_FILE
-          value: /etc/carillon/secrets/previous-app-password
-        - name: CARILLON_METRICS_ALLOW_ANONYMOUS
-          value: "true"
-        {{- if include "carillon.linkSecret" . }}
-        - name: CARILLON_LINK_CERT_FILE
-          value: /etc/carillon/link/tls.crt
-        - name: CARILLON_LINK_KEY_FILE
-          value: /etc/carillon/link/tls.key
-        {{- end }}
-        {{- if .Values.tls.secret }}
-        - name: CARILLON_TLS_ADDR
-          value: {{ printf "%s:6379" .Values.listen | quote }}
-        - name: CARILLON_TLS_ONLY
-          value: "true"
-        - name: CARILLON_TLS_CERT_FILE
-          value: /etc/carillon/tls/tls.crt
-        - name: CARILLON_TLS_KEY_FILE
-          value: /etc/carillon/tls/tls.key
-        {{- end }}
-        {{- if .Values.discovery.enabled }}
-        - name: POD_NAMESPACE
-          valueFrom:
-            fieldRef:
-              fieldPath: metadata.namespace
-        - name: CARILLON_ANNOUNCE_CLIENT_ADDR
-          value: {{ include "carillon.name" . }}.$(POD_NAMESPACE).svc
-        - name: CARILLON_CLUSTER_FACADE
-          value: "true"
-        - name: CARILLON_SENTINEL_ADDR
-          value: {{ printf "%s:26379" .Values.listen | quote }}
-        {{- end }}
-        {{- if .Values.storage.inMemory }}
-        - name: CARILLON_EPHEMERAL
-          value: "true"
-        {{- end }}
+        {{- include "carillon.env" . | nindent 8 }}
       ports:
         - name: redis
           containerPort: 6379
@@ -189,8 +140,19 @@ spec:
       configMap:
         name: {{ include "carillon.name" . }}
     - name: secrets
+      {{- if .Values.secret.existing }}
       secret:
-        secretName: {{ include "carillon.secret" . }}
+        secretName: {{ .Values.secret.existing }}
+      {{- else }}
+      projected:
+        sources:
+          - secret:
+              name: {{ include "carillon.name" . }}
+          {{- /* See password.yaml. */}}
+          - secret:
+              name: {{ include "carillon.name" . }}-next-password
+              optional: true
+      {{- end }}
         defaultMode: 288
     {{- with include "carillon.linkSecret" . }}
     - name: carillon-link

@@ -1,10 +1,22 @@
 {{- if (.Values.local).enabled }}
 {{- $name := printf "%s-local" (include "carillon.name" .) }}
-{{- with .Values.tls.secret }}
+{{- with include "carillon.local.tlsSecret" . }}
 {{- $keys := get (lookup "v1" "Secret" $.Release.Namespace . | default dict) "data" }}
 {{- if and $keys (not (hasKey $keys "ca.crt")) }}
 {{- fail (printf "the Secret '%s' has no key ca.crt, so the sidecars could not start; add the certificate of its authority" .) }}
 {{- end }}
+{{- end }}
+{{- if and .Values.local.createPriorityClass (not .Values.local.priorityClassName) }}
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: {{ include "carillon.local.priorityClass" . }}
+  labels:
+    {{- include "carillon.local.labels" . | nindent 4 }}
+value: 1000000000
+preemptionPolicy: Never
+description: No pod preempts a sidecar of Carillon, and a sidecar preempts none.
+---
 {{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -12,7 +24,10 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "carillon.local.labels" . | nindent 4 }}
+  annotations:
+    checksum/pod: {{ include "carillon.local.checksum" . }}
 spec:
+  minReadySeconds: 10
   selector:
     matchLabels:
       {{- include "carillon.local.selector" . | nindent 6 }}
@@ -22,7 +37,7 @@ spec:
       maxSurge: 100%
       maxUnavailable: 0
   template:
-    {{- include "carillon.local.pod" . | nindent 4 }}
+    {{- include "carillon.local.pod" (dict "root" . "image" (include "carillon.local.image" .)) | nindent 4 }}
 ---
 apiVersion: v1
 kind: Service

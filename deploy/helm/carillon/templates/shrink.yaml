@@ -26,7 +26,7 @@ spec:
   {{- include "carillon.hookPod" . | nindent 2 }}
   containers:
     - name: check
-      {{- include "carillon.hookContainer" . | nindent 6 }}
+      {{- include "carillon.toolContainer" . | nindent 6 }}
       command:
         - sh
         - -c

@@ -1,4 +1,4 @@
-{{- /* The reasons of all this are beside the same lines in deploy/kustomize/base/statefulset.yaml. */ -}}
+{{- /* The reasons of all this are beside the same lines in deploy/kustomize/base/nodes/statefulset.yaml. */ -}}
 {{- $pod := include "carillon.pod" . }}
 {{- include "carillon.checkSpareNode" (dict "root" . "checksum" (sha256sum $pod)) -}}
 apiVersion: apps/v1

@@ -14,7 +14,7 @@ spec:
   {{- include "carillon.hookPod" . | nindent 2 }}
   containers:
     - name: publish
-      {{- include "carillon.hookContainer" . | nindent 6 }}
+      {{- include "carillon.toolContainer" . | nindent 6 }}
       args:
         - pub
         {{- if .Values.tls.secret }}

@@ -1,4 +1,5 @@
-# Clients must use TLS on port 6379. cert-manager issues the certificate, and nodes reload it when it is renewed.
+# Clients without a sidecar must use TLS on port 6379. cert-manager issues the certificate, and nodes reload it when
+# it is renewed.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -43,32 +44,3 @@ patches:
             secretName: carillon-tls
             # 0440
             defaultMode: 288
-  # The sidecars of the component local, if there are any.
-  - target:
-      kind: DaemonSet
-      name: carillon-local
-    patch: |-
-      - op: replace
-        path: /spec/template/spec/containers/0/env/0/value
-        value: rediss://carillon:6379
-      - op: add
-        path: /spec/template/spec/containers/0/env/-
-        value:
-          name: CARILLON_CA_FILE
-          value: /etc/carillon/ca/ca.crt
-      - op: add
-        path: /spec/template/spec/containers/0/volumeMounts
-        value:
-          - name: carillon-ca
-            mountPath: /etc/carillon/ca
-            readOnly: true
-      - op: add
-        path: /spec/template/spec/volumes
-        value:
-          - name: carillon-ca
-            secret:
-              secretName: carillon-tls
-              # Without the key.
-              items:
-                - key: ca.crt
-                  path: ca.crt

@@ -10,6 +10,8 @@ spec:
     matchLabels:
       app.kubernetes.io/name: carillon-local
       app.kubernetes.io/instance: carillon
+  # The time in which the pod of retire.yaml can act, before Kubernetes deletes an old sidecar.
+  minReadySeconds: 10
   # A new sidecar starts beside the old one, and takes the new connections when it is ready.
   updateStrategy:
     type: RollingUpdate
@@ -25,10 +27,19 @@ spec:
       serviceAccountName: carillon
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # A year. An old sidecar serves until its last client has left, so that an upgrade closes no connection.
-      terminationGracePeriodSeconds: 31536000
+      # For preStop: nothing in a container can kill its first process.
+      shareProcessNamespace: true
+      terminationGracePeriodSeconds: 30
       nodeSelector:
         kubernetes.io/os: linux
+      # Fargate and virtual hosts run no DaemonSets.
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
+                  - {key: type, operator: NotIn, values: [virtual-kubelet]}
       # Applications can run on any host, whatever its taints.
       tolerations:
         - operator: Exists
@@ -42,7 +53,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: carillon-sidecar
-          image: carillon:0.4.0
+          image: carillon
           imagePullPolicy: IfNotPresent
           args:
             - sidecar
@@ -53,7 +64,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
-            # The addresses stand for IPv4 and IPv6. The nodes check each client's password, and the admin port is read-only.
+            # The addresses stand for IPv4 and IPv6. The nodes check each client's password, and the admin port its callers.
             - name: CARILLON_CLIENT_ADDR
               value: "0.0.0.0:6379,[::]:6379"
             - name: CARILLON_ALLOW_ANONYMOUS
@@ -91,12 +102,18 @@ spec:
               port: carillon-admin
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 4
             terminationGracePeriodSeconds: 1
+          lifecycle:
+            # Waits until the clients have left, and kills a sidecar that hangs: a terminating pod gets no probes. However long
+            # the grace period is, Kubernetes sends SIGTERM at its end, and leaves two seconds to hand over the rest.
+            preStop:
+              exec:
+                command: [sh, -c, "carillon drain || carillon status --json | grep -q '\"role\"' || kill -9 -1"]
           resources:
             # For higher loads, see docs/PERFORMANCE.md. Clients get a quarter of the limit. A CPU limit would delay messages.
             requests:
-              cpu: 200m
+              cpu: 100m
               memory: 64Mi
             limits:
               memory: 512Mi

@@ -1,0 +1,17 @@
+# The settings that a running node applies. broker/config/src/chart.rs generates this file.
+- clients-max
+- client-idle-s
+- outbox-bytes-max
+- outbox-soft-bytes
+- outbox-soft-s
+- tcp-keepalive-s
+- clients-per-address-max
+- accepts-per-s-max
+- auth-timeout-s
+- unauthenticated-input-bytes-max
+- unauthenticated-output-bytes-max
+- clients-bytes-max
+- transaction-bytes-max
+- monitors-max
+- flush-interval-ms
+- log-level
