@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 usage='upgrade.sh build [REVISION]   makes a debug build of the last release, or of that commit or tag
-upgrade.sh export FOLDER      builds the last release if necessary, and puts its binary and its chart there
+upgrade.sh export FOLDER      builds the last release if necessary, and puts its binary and its manifests there
 upgrade.sh test [REVISION]    builds it if necessary, and upgrades from it; CARILLON_PREVIOUS_BIN names another binary'
 
 last_release=c75c792
@@ -42,7 +42,7 @@ case ${1:-} in
   export)
     build
     cp "$binary" "$2/carillon"
-    git archive "$commit" deploy/helm/carillon | tar --extract --directory="$2"
+    git archive "$commit" deploy | tar --extract --directory="$2"
     ;;
   test)
     if [[ -z ${CARILLON_PREVIOUS_BIN:-} ]]; then

@@ -34,15 +34,15 @@ impl<'a> Unchanged<'a> {
 
     /// Calls `between` when the first pod has connected, before the second one starts.
     pub(crate) fn start_in_turn(stage: &'a Stage, between: impl FnOnce()) -> Self {
-        Self::behind(stage, env!("CARGO_PKG_VERSION"), between)
+        Self::behind(stage, SIDECAR, env!("CARGO_PKG_VERSION"), between)
     }
 
-    /// The same behind sidecars whose image has this tag.
-    pub(crate) fn behind(stage: &'a Stage, tag: &str, between: impl FnOnce()) -> Self {
+    /// The same behind the sidecars of this component, whose image has this tag.
+    pub(crate) fn behind(stage: &'a Stage, component: &str, tag: &str, between: impl FnOnce()) -> Self {
         let deployment = render::parse(include_str!("unchanged.yaml")).remove(0);
         let image = json!({"name": "carillon-chat", "newTag": env!("CARGO_PKG_VERSION")});
         let overlay =
-            json!({"components": [SIDECAR], "images": [image, {"name": "carillon", "newTag": tag}]});
+            json!({"components": [component], "images": [image, {"name": "carillon", "newTag": tag}]});
         deploy_application(stage, stage.kustomize.application(&deployment, overlay));
         between();
         stage.kube.kubectl("scale deployment/unchanged --replicas 2");

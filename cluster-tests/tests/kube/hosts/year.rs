@@ -1,6 +1,7 @@
 //! What a platform team does with the chart in a year, with its usual pipeline, and with no value but the image.
 
 use std::{
+    os::unix::fs::symlink,
     path::Path,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
@@ -268,7 +269,10 @@ fn the_released_chart_with_sidecars_on_the_hosts_upgrades() {
 fn the_released_chart_with_sidecars_in_the_pods_upgrades() {
     let stage = Stage::with_volumes(3);
     install_released(&stage, "local.enabled=false");
-    let mut unchanged = Unchanged::behind(&stage, "released", || ());
+    // Kustomize takes only relative paths.
+    symlink(images().join("released"), stage.kustomize.folder().join("released")).expect("links");
+    let component = "../carillon/deploy/kustomize/released/deploy/kustomize/components/sidecar";
+    let mut unchanged = Unchanged::behind(&stage, component, "released", || ());
     upgrade(&stage, "image.tag=next,local.enabled=true");
     unchanged.judge("an upgrade from the release", PAUSE_OF_AN_UPDATE);
 }
