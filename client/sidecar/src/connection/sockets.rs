@@ -63,9 +63,10 @@ pub(super) fn check_search(since: Instant, turn: &mut Turn<'_, '_>) -> Result<()
         turn.output.push(b"-ERR max number of clients reached\r\n");
         return Err(CloseReason::TooManyClients);
     }
-    // When the nodes turn TLS on, the successor of this sidecar can serve the client.
+    // After a refusal, the successor of this sidecar may serve the client. And only its clients keep an old sidecar from ending.
     if turn.is_due(since + sidecar.settings.leaving_time())
-        && matches!(sidecar.survey.finding(&sidecar.nodes), Finding::Refusal(_))
+        && (matches!(sidecar.survey.finding(&sidecar.nodes), Finding::Refusal(_))
+            || sidecar.is_draining() && sidecar.nodes.are_gone())
     {
         return Err(CloseReason::NoNode);
     }

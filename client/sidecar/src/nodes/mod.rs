@@ -158,7 +158,12 @@ impl Nodes {
         lock(&self.uplinks).kept().filter(|link| link.sight(0).is_some()).cloned().collect()
     }
 
-    /// Waits until these have no lane.
+    /// Whether their names no longer exist, as after an uninstall.
+    pub(crate) fn are_gone(&self) -> bool {
+        self.resolver.has_no_name_left()
+    }
+
+    /// Waits until the main and the spare link have no lane.
     pub(crate) async fn without_lanes(&self) {
         while self.kept().iter().any(|link| link.has_lanes()) {
             sleep(BACKOFF.min).await;

@@ -17,8 +17,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// `EAI_NONAME` and `EAI_NODATA` in the words of glibc, macOS and musl. The standard library does not pass the code on.
 const NO_SUCH_NAME: [&str; 3] = ["not known", "No address associated", "does not resolve"];
 
-/// The last addresses of a name, or the error if it never had any. `None` before the first lookup has ended.
-type Answer = Option<Result<Vec<Endpoint>, String>>;
+/// What DNS has said about a name.
+#[derive(Clone, Debug, Default)]
+struct Answer {
+    /// Its last addresses, or the error if it never had any. `None` before the first lookup has ended.
+    addresses: Option<Result<Vec<Endpoint>, String>>,
+    /// DNS has said that the name does not exist, and has given no addresses since.
+    is_unknown: bool,
+}
 
 /// A transport that resolves names in the background.
 #[derive(Debug)]
@@ -30,7 +36,7 @@ pub(crate) struct Resolver<T = Network> {
 impl<T: Transport + Clone + 'static> Resolver<T> {
     pub(crate) fn new(names: &[Endpoint], network: T) -> Self {
         let start = |name: &Endpoint| {
-            let ((answer, answers), asked) = (watch::channel(None), Arc::new(Notify::new()));
+            let ((answer, answers), asked) = (watch::channel(Answer::default()), Arc::new(Notify::new()));
             tokio::spawn(look_up(network.clone(), name.clone(), answer, Arc::clone(&asked)));
             (name.clone(), answers, asked)
         };
@@ -39,20 +45,32 @@ impl<T: Transport + Clone + 'static> Resolver<T> {
 
     /// Whether DNS works, and has never known any of the names.
     pub(crate) fn has_only_unknown_names(&self) -> bool {
-        self.names.iter().all(|(_, answer, _)| is_unknown(&answer.borrow()))
+        self.has_no_name_left()
+            && self.names.iter().all(|(_, answer, _)| matches!(answer.borrow().addresses, Some(Err(_))))
+    }
+
+    /// Whether DNS works, and knows none of the names now.
+    pub(crate) fn has_no_name_left(&self) -> bool {
+        self.names.iter().all(|(_, answer, _)| answer.borrow().is_unknown)
     }
 }
 
-fn is_unknown(answer: &Answer) -> bool {
-    matches!(answer, Some(Err(error)) if NO_SUCH_NAME.iter().any(|text| error.contains(text)))
+impl Answer {
+    fn update(&mut self, found: Result<Vec<Endpoint>, String>) {
+        let is_unknown = found
+            .as_ref()
+            .is_err_and(|error| self.is_unknown || NO_SUCH_NAME.iter().any(|text| error.contains(text)));
+        if found.is_ok() || !matches!(self.addresses, Some(Ok(_))) && !self.is_unknown {
+            self.addresses = Some(found);
+        }
+        self.is_unknown = is_unknown;
+    }
 }
 
 async fn look_up(network: impl Transport, name: Endpoint, answer: watch::Sender<Answer>, asked: Arc<Notify>) {
     while !answer.is_closed() {
         let found = network.resolve(&name).await.map_err(|error| error.to_string());
-        if found.is_ok() || !matches!(*answer.borrow(), Some(Ok(_))) && !is_unknown(&answer.borrow()) {
-            answer.send_replace(Some(found));
-        }
+        answer.send_modify(|answer| answer.update(found));
         let _ = tokio::join!(sleep(PAUSE_MIN), timeout(PAUSE_MAX, asked.notified()));
     }
 }
@@ -67,7 +85,12 @@ impl<T: Transport> Transport for Resolver<T> {
             let known = self.names.iter().find(|(name, ..)| name == endpoint);
             let (_, mut answers, asked) = known.cloned().ok_or(io::ErrorKind::NotFound)?;
             asked.notify_one();
-            let answer = answers.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+            let answer = answers
+                .wait_for(|answer| answer.addresses.is_some())
+                .await
+                .map_err(io::Error::other)?
+                .addresses
+                .clone();
             answer.ok_or(io::ErrorKind::NotFound)?.map_err(io::Error::other)
         })
     }
@@ -93,6 +116,21 @@ mod tests {
                 2 => Box::pin(async { Err(io::ErrorKind::TimedOut.into()) }),
                 _ => Box::pin(std::future::pending()),
             }
+        }
+    }
+
+    #[test]
+    fn a_name_that_vanishes_keeps_its_addresses() {
+        let mut answer = Answer::default();
+        for (found, is_unknown) in [
+            (Ok(Vec::new()), false),
+            (Err("timed out"), false),
+            (Err("not known"), true),
+            (Err("timed out"), true),
+            (Ok(Vec::new()), false),
+        ] {
+            answer.update(found.map_err(str::to_owned));
+            assert_eq!((&answer.addresses, answer.is_unknown), (&Some(Ok(Vec::new())), is_unknown));
         }
     }
 

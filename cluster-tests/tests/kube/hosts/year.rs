@@ -222,7 +222,12 @@ fn a_year_of_a_team_costs_no_event_and_no_process() {
     eprintln!("hung sidecars: {} s", start.elapsed().as_secs());
     assert!(start.elapsed() < MINUTE);
 
+    // An old sidecar still has clients.
     helm(&stage, "uninstall carillon", None).expect("it succeeds");
+    let start = Instant::now();
+    wait_until("the sidecars have ended", || sidecars(&stage).is_empty());
+    eprintln!("the last sidecar has ended after {} s", start.elapsed().as_secs());
+    assert!(stage.kube.pod("carillon-check-settings").is_none());
     upgrade(&stage, "image.tag=first");
     let start = Instant::now();
     stage.kube.kubectl(&format!("delete namespace {} --timeout 60s", stage.kube.name));
@@ -262,6 +267,13 @@ fn the_released_chart_with_sidecars_on_the_hosts_upgrades() {
     stage.kube.kubectl("rollout status daemonset/carillon-local --timeout 1m");
     thread::sleep(Duration::from_secs(35));
     unchanged.judge("a restart of the sidecars, and their ordinary grace period", PAUSE_OF_AN_UPDATE);
+
+    // The manual's way to end one.
+    drop(unchanged);
+    let old = sidecars_on(&stage, "host4").into_iter().find(Pod::is_terminating).expect("it has clients");
+    let _ =
+        run(stage.kube.command("kubectl", &format!("exec {} -- sh -c", old.name())).arg("kill -INT -1"), "");
+    assert_eq!(stage.kube.end_of(&old).exit_code(), Some(0));
 }
 
 #[test]

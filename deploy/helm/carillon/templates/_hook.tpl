@@ -26,7 +26,7 @@ labels:
   {{- merge (dict "app.kubernetes.io/name" "carillon-test" "app.kubernetes.io/instance" (include "carillon.instance" .)) (.Values.podLabels | default dict) | toYaml | nindent 2 }}
 annotations:
   helm.sh/hook: pre-upgrade
-  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
   helm.sh/hook-output-log-policy: hook-failed
   {{- with .Values.podAnnotations }}
   {{- toYaml . | nindent 2 }}
