@@ -193,6 +193,8 @@ export class Fleet {
     listen(io.on('new_namespace', listen));
     this.#application(io.of(child ? /^\/tenant-/ : '/'));
     if (this.hasSide) io.of(SIDE);
+    // After a second without a broker, the adapter lets users in, and reconnects them later. On a busy machine, connecting can take that long.
+    await this.#patience.within('the connections of a new server', Promise.all([carillon.pub.connect(), carillon.sub.connect()]));
     await once(http.listen(0, '127.0.0.1'), 'listening');
     return Object.assign(server, { url: `http://127.0.0.1:${http.address().port}` });
   }
