@@ -144,6 +144,8 @@ for (const { setting, start, hasSidecars } of settings) {
       const emitter = new Emitter(classic.publisher, { key: 'shop' });
       sharded.sockets.adapter.addAll('socket', new Set(['user:7', '1-12']));
       await Promise.all([classic, sharded].map(({ subscriber }) => subscriber.ping()));
+      // The doctor cannot order a subscription and a message within 100 ms, because they may be at different shards.
+      await pause(STEP_MS);
       classic.of('/chat').emit('chat');
       for (const room of [42, `user:${undefined}`]) emitter.to(room).emit('order');
       for (const room of ['User-7', '11-2']) sharded.to(room).emit('move');
