@@ -181,6 +181,7 @@ fn a_year_of_a_team_costs_no_event_and_no_process() {
     let nodes = uids(stage.pods());
     let refusal = try_upgrade(&stage, "settings.strings-bytes-max=2GiB").expect_err("above the maximum");
     assert!(refusal.contains("strings-bytes-max"), "{refusal}");
+    wait_until("the failed check has gone", || stage.kube.pod("carillon-check-settings").is_none());
     assert_eq!(uids(stage.pods()), nodes);
     unchanged.judge("a new setting, and a wrong one", PAUSE_OF_AN_UPDATE);
 
