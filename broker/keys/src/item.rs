@@ -5,11 +5,11 @@ use std::sync::Arc;
 use carillon_hub::digest;
 use carillon_proto::oversized::is_adapter_session;
 
-use crate::stream::Stream;
+use crate::{stream::Stream, text::Text};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    Text(Arc<[u8]>),
+    Text(Text),
     Stream(Arc<Stream>),
 }
 

@@ -27,6 +27,7 @@ mod sessions;
 mod shared_queue;
 mod snapshot;
 mod stream;
+mod text;
 mod tree;
 mod undo;
 

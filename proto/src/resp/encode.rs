@@ -76,8 +76,16 @@ impl<'a> Encoder<'a> {
     /// A bulk string: any bytes.
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
-        self.header(b'$', bytes.len());
-        self.buffer.extend_from_slice(bytes);
+        self.bulk_of_parts(bytes.len(), [bytes]);
+    }
+
+    /// A bulk string whose parts have `len` bytes together.
+    #[inline]
+    pub fn bulk_of_parts<'p>(&mut self, len: usize, parts: impl IntoIterator<Item = &'p [u8]>) {
+        self.header(b'$', len);
+        // With the line end, which would otherwise double the buffer of a long string, and copy it.
+        self.buffer.reserve(len + 2);
+        parts.into_iter().for_each(|part| self.buffer.extend_from_slice(part));
         self.buffer.extend_from_slice(b"\r\n");
     }
 

@@ -3,7 +3,7 @@
 use carillon_proto::resp::{Encoder, Request};
 
 use super::{Done, integer};
-use crate::{KeyError, Keyspace};
+use crate::{KeyError, Keyspace, text::Text};
 
 /// Digits after the point in a sum, as in Redis.
 const DECIMALS: usize = 17;
@@ -14,17 +14,18 @@ const FLOAT_BYTES_MAX: usize = 5 * 1024 - 1;
 /// [INCR](https://redis.io/docs/latest/commands/incr/) and INCRBY; with a negative sign, DECR and DECRBY.
 pub(super) fn incr(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>, sign: i64) -> Done {
     let step = request.get(2).map_or(Ok(1), integer)?.checked_mul(sign).ok_or(KeyError::DecrementOverflow)?;
-    let before = keys.view().text(request.arg(1))?.map_or(Ok(0), integer)?;
+    let before = keys.view().text(request.arg(1))?.map_or(Ok(0), |text| integer(&text.joined()))?;
     let sum = before.checked_add(step).ok_or(KeyError::Overflow)?;
-    keys.change_text(request.arg(1), sum.to_string().as_bytes());
+    keys.change_text(request.arg(1), sum.to_string().as_bytes().into());
     reply.integer(sum);
     Ok(())
 }
 
 /// [INCRBYFLOAT](https://redis.io/docs/latest/commands/incrbyfloat/)
 pub(super) fn incrbyfloat(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let sum = add(keys.view().text(request.arg(1))?.unwrap_or(b"0"), request.arg(2))?;
-    keys.change_text(request.arg(1), sum.as_bytes());
+    let before = keys.view().text(request.arg(1))?.map(Text::joined);
+    let sum = add(before.as_deref().unwrap_or(b"0"), request.arg(2))?;
+    keys.change_text(request.arg(1), sum.as_bytes().into());
     reply.bulk(sum);
     Ok(())
 }

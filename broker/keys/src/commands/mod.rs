@@ -29,6 +29,7 @@ use crate::{
     item::{Item, KEY_BYTES, Value, place},
     sessions::Sessions,
     stream::{ENTRY_BYTES, Entry, Stream},
+    text::Text,
 };
 
 /// Reading this many bytes takes about a millisecond, also in the shortest keys or entries.
@@ -337,7 +338,7 @@ impl<'a> View<'a> {
     }
 
     /// The string of a key, if the key exists.
-    fn text(&self, key: &[u8]) -> Result<Option<&'a [u8]>, KeyError> {
+    fn text(&self, key: &[u8]) -> Result<Option<&'a Text>, KeyError> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::Text(text)) => {
@@ -351,8 +352,8 @@ impl<'a> View<'a> {
 
 impl Keyspace {
     /// Replaces the string of a key, which keeps its deadline.
-    fn change_text(&mut self, key: &[u8], text: &[u8]) {
-        self.put(key, Value::Text(text.into()), self.get(key).and_then(|item| item.deadline));
+    fn change_text(&mut self, key: &[u8], text: Text) {
+        self.put(key, Value::Text(text), self.get(key).and_then(|item| item.deadline));
     }
 
     /// The time after this many units of some milliseconds, or at their end since 1970.

@@ -6,7 +6,7 @@ use carillon_proto::{
 };
 
 use super::{Done, View, integer, is};
-use crate::{KeyError, Keyspace, Rules, item::Value, keyspace::READ_BYTES_MAX};
+use crate::{KeyError, Keyspace, Rules, item::Value, keyspace::READ_BYTES_MAX, text::Text};
 
 /// Limit for a string that grows, before the fifth rules. From then on, it is the longest that SET stores.
 const OLD_TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -59,7 +59,9 @@ impl<'a> Expiry<'a> {
 /// [GET](https://redis.io/docs/latest/commands/get/)
 pub(super) fn get(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     match view.text(request.arg(1))? {
-        Some(text) => reply.bulk(text),
+        // The read begins again on another thread, so a copy would be in vain.
+        Some(_) if !view.may_go_on() => return Err(KeyError::TooMuchAtOnce),
+        Some(text) => text.reply(0..text.len(), reply),
         None => reply.null(),
     }
     Ok(())
@@ -68,14 +70,14 @@ pub(super) fn get(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>
 /// [MGET](https://redis.io/docs/latest/commands/mget/)
 pub(super) fn mget(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     // A request can name the same key thousands of times.
-    let len = |key| view.text(key).ok().flatten().map_or(0, <[u8]>::len);
+    let len = |key| view.text(key).ok().flatten().map_or(0, Text::len);
     if request.args(1).map(len).sum::<usize>() > READ_BYTES_MAX || !view.may_go_on() {
         return Err(KeyError::TooMuchAtOnce);
     }
     reply.array(request.len() - 1);
     for key in request.args(1) {
         match view.text(key) {
-            Ok(Some(text)) => reply.bulk(text),
+            Ok(Some(text)) => text.reply(0..text.len(), reply),
             Ok(None) | Err(_) => reply.null(),
         }
     }
@@ -107,7 +109,7 @@ pub(super) fn set(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder
     let key = request.arg(1);
     let present = keys.get(key);
     let deadline = expiry.deadline(keys, present.and_then(|item| item.deadline), "set")?;
-    let before = if returns_old { keys.view().text(key)?.map(<[u8]>::to_vec) } else { None };
+    let before = if returns_old { keys.view().text(key)?.cloned() } else { None };
     let applies = if_exists.is_none_or(|wanted| wanted == present.is_some());
     if applies {
         keys.put(key, Value::Text(request.arg(2).into()), deadline);
@@ -115,7 +117,7 @@ pub(super) fn set(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder
     match before {
         Some(before) => {
             keys.note_read(before.len());
-            reply.bulk(before);
+            before.reply(0..before.len(), reply);
         }
         None if applies && !returns_old => reply.simple("OK"),
         None => reply.null(),
@@ -186,8 +188,8 @@ pub(super) fn getex(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encod
     let before = keys.get(key).and_then(|item| item.deadline);
     let is_given = matches!(expiry, Expiry::Given { .. });
     let deadline = expiry.deadline(keys, before, "getex")?;
-    reply.bulk(text);
     let read = text.len();
+    text.reply(0..read, reply);
     keys.note_read(read);
     if keys.counts_as_change(is_given || deadline != before) {
         keys.set_deadline(key, deadline);
@@ -235,25 +237,25 @@ fn pairs<'a>(
 
 /// [STRLEN](https://redis.io/docs/latest/commands/strlen/)
 pub(super) fn strlen(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    reply.integer(view.text(request.arg(1))?.map_or(0, <[u8]>::len));
+    reply.integer(view.text(request.arg(1))?.map_or(0, Text::len));
     Ok(())
 }
 
 /// [GETRANGE](https://redis.io/docs/latest/commands/getrange/) and SUBSTR
 pub(super) fn getrange(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     let (first, last) = (integer(request.arg(2))?, integer(request.arg(3))?);
-    let text = view.text(request.arg(1))?.unwrap_or_default();
+    let text = view.text(request.arg(1))?.cloned().unwrap_or_default();
     let position =
         |at: i64| (if at < 0 { at + text.len() as i64 } else { at }).clamp(0, text.len() as i64) as usize;
-    let is_reversed = last < first && first < 0;
-    let part = text.get(position(first)..text.len().min(position(last) + 1));
-    reply.bulk(part.filter(|_| !is_reversed).unwrap_or_default());
+    let part = position(first)..text.len().min(position(last) + 1);
+    let is_reversed = part.is_empty() || last < first && first < 0;
+    text.reply(if is_reversed { 0..0 } else { part }, reply);
     Ok(())
 }
 
 /// [APPEND](https://redis.io/docs/latest/commands/append/)
 pub(super) fn append(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let end = keys.view().text(request.arg(1))?.map_or(0, <[u8]>::len);
+    let end = keys.view().text(request.arg(1))?.map_or(0, Text::len);
     reply.integer(overwrite(keys, request.arg(1), end, request.arg(2))?);
     Ok(())
 }
@@ -270,18 +272,17 @@ pub(super) fn setrange(keys: &mut Keyspace, request: Request<'_>, reply: &mut En
 
 /// Writes a part of a string, after zeros if the string is shorter. Returns the new length.
 fn overwrite(keys: &mut Keyspace, key: &[u8], start: usize, part: &[u8]) -> Result<usize, KeyError> {
-    let (before, end) = (keys.view().text(key)?.unwrap_or_default(), start.saturating_add(part.len()));
+    let before = keys.view().text(key)?.cloned().unwrap_or_default();
     let bytes_max = if keys.rules < Rules::Fifth { OLD_TEXT_BYTES_MAX } else { CHANGE_BYTES_MAX };
-    if end > bytes_max {
+    if start.saturating_add(part.len()) > bytes_max {
         return Err(KeyError::TooLong(bytes_max));
     }
-    let mut text = vec![0; end.max(before.len())];
-    text[..before.len()].copy_from_slice(before);
-    text[start..end].copy_from_slice(part);
+    let text = before.overwritten(start, part);
+    let len = text.len();
     // A short request can write megabytes.
-    keys.note_read(text.len());
-    keys.change_text(key, &text);
-    Ok(text.len())
+    keys.note_read(len);
+    keys.change_text(key, text);
+    Ok(len)
 }
 
 #[cfg(test)]
