@@ -56,14 +56,21 @@ impl Budget {
         is_used_up
     }
 
+    #[inline]
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps += steps;
+        if self.steps > self.steps_max || self.steps - self.slice_start > STEPS_AT_ONCE_MAX {
+            return Err(Fault::Limit(self.excess()));
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn excess(&self) -> String {
         if self.steps > self.steps_max {
-            Err(Fault::Limit(format!("the script takes more than {} steps", self.steps_max)))
-        } else if self.steps - self.slice_start > STEPS_AT_ONCE_MAX {
-            Err(Fault::Limit(format!("one operation takes more than {STEPS_AT_ONCE_MAX} steps")))
+            format!("the script takes more than {} steps", self.steps_max)
         } else {
-            Ok(())
+            format!("one operation takes more than {STEPS_AT_ONCE_MAX} steps")
         }
     }
 
@@ -100,6 +107,7 @@ impl Budget {
     }
 
     /// Converts numbers, and strings that contain one.
+    #[inline]
     pub(crate) fn number_of(&mut self, value: &Value) -> Result<Option<f64>, Fault> {
         match value {
             Value::Number(number) => Ok(Some(*number)),

@@ -180,12 +180,7 @@ impl Run {
                     Err(limit) => self.fault = Some(limit),
                 }
             }
-            if self.heap.budget.ends_slice() {
-                return RunState::Busy;
-            }
-            // The last step of each function returns.
-            self.frame.at += 1;
-            match self.step(&script.program.ops[self.frame.at - 1]) {
+            match self.run_steps(&script.program.ops) {
                 Ok(None) => {}
                 Ok(Some(state)) => return state,
                 Err(fault) => self.fault = Some(fault),
@@ -203,6 +198,7 @@ impl Run {
         self.stack.len() - count.fixed - if count.is_open { self.open } else { 0 }
     }
 
+    #[inline]
     fn variable(&mut self, variable: Variable) -> &mut Value {
         match variable {
             Variable::Captured(at) => &mut self.heap.cells[self.heap.closures[self.frame.closure].cells[at]],
@@ -213,87 +209,97 @@ impl Run {
         }
     }
 
-    fn step(&mut self, op: &Op) -> Stepped {
-        self.heap.budget.spend(1)?;
-        let (base, len) = (self.frame.base, self.stack.len());
-        if len > STACK_MAX {
-            return Err(Fault::Limit(format!(
-                "stack overflow: unfinished calls hold more than {STACK_MAX} values"
-            )));
-        }
-        match *op {
-            Op::Push(ref value) => self.stack.push(value.clone()),
-            Op::Drop => drop(self.pop()),
-            Op::Swap => self.stack.swap(len - 2, len - 1),
-            Op::Load(variable) => {
-                let value = self.variable(variable).clone();
-                self.stack.push(value);
+    /// Runs steps up to the next call or return, which alone can need the caller, or to the end of the slice.
+    fn run_steps(&mut self, ops: &[Op]) -> Stepped {
+        while !self.heap.budget.ends_slice() {
+            // The last step of each function returns.
+            let op = &ops[self.frame.at];
+            self.frame.at += 1;
+            self.heap.budget.spend(1)?;
+            let (base, len) = (self.frame.base, self.stack.len());
+            if len > STACK_MAX {
+                return Err(overflow());
             }
-            Op::Store(variable) => *self.variable(variable) = self.pop(),
-            Op::Declare(slot) => self.stack[base + slot] = self.pop(),
-            Op::Rest(wanted) => {
-                self.heap.budget.spend(self.frame.rest)?;
-                self.stack.extend_from_within(base - self.frame.rest..base);
-                self.keep(Results { start: len, wanted });
-            }
-            Op::Prefix(operator) => {
-                self.stack[len - 1] = operator.apply(&self.stack[len - 1], &mut self.heap)?;
-            }
-            Op::Infix(operator) => {
-                let right = self.pop();
-                self.stack[len - 2] = operator.apply(&self.stack[len - 2], &right, &mut self.heap.budget)?;
-            }
-            Op::Index => {
-                let key = self.pop();
-                self.stack[len - 2] = operators::index(&self.stack[len - 2], &key, &mut self.heap)?;
-            }
-            Op::Method(ref name) => {
-                let function = operators::index(&self.stack[len - 1], name, &mut self.heap)?;
-                self.stack.insert(len - 1, function);
-            }
-            Op::Assign(others) => {
-                let (value, key) = (self.pop(), self.stack.remove(len - others - 2));
-                let table = table_of(&self.stack.remove(len - others - 3))?;
-                self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
-            }
-            Op::Table { items, fields } => {
-                let mut table = Table::default();
-                table.resize(items, fields, &mut self.heap.budget)?;
-                self.stack.push(self.heap.add(table)?);
-            }
-            Op::Field(items) => {
-                let (value, key, table) = (self.pop(), self.pop(), table_of(&self.stack[len - items - 3])?);
-                self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
-            }
-            Op::Items(count, before) => {
-                let start = self.start_of(count);
-                let table = table_of(&self.stack[start - 1])?;
-                self.heap.tables[table].fill(before, self.stack.drain(start..), &mut self.heap.budget)?;
-            }
-            Op::Closure(function) => self.make_closure(function)?,
-            Op::Call(count, wanted) => return self.call(Results { start: self.start_of(count) - 1, wanted }),
-            Op::Return(count) => return self.give_back(self.start_of(count)),
-            Op::Jump(to) => self.frame.at = to,
-            Op::JumpUnless(to) => {
-                if !self.pop().is_true() {
-                    self.frame.at = to;
+            match *op {
+                Op::Push(ref value) => self.stack.push(value.clone()),
+                Op::Drop => drop(self.pop()),
+                Op::Swap => self.stack.swap(len - 2, len - 1),
+                Op::Load(variable) => {
+                    let value = self.variable(variable).clone();
+                    self.stack.push(value);
                 }
-            }
-            Op::Decide(truth, to) => {
-                if self.stack[len - 1].is_true() == truth {
-                    self.frame.at = to;
-                } else {
-                    self.pop();
+                Op::Store(variable) => *self.variable(variable) = self.pop(),
+                Op::Declare(slot) => self.stack[base + slot] = self.pop(),
+                Op::Rest(wanted) => {
+                    self.heap.budget.spend(self.frame.rest)?;
+                    self.stack.extend_from_within(base - self.frame.rest..base);
+                    self.keep(Results { start: len, wanted });
                 }
+                Op::Prefix(operator) => {
+                    self.stack[len - 1] = operator.apply(&self.stack[len - 1], &mut self.heap)?;
+                }
+                Op::Infix(operator) => {
+                    let [.., left, right] = &mut self.stack[..] else {
+                        unreachable!("the compiler provides operands")
+                    };
+                    operator.apply(left, right, &mut self.heap.budget)?;
+                    self.stack.truncate(len - 1);
+                }
+                Op::Index => {
+                    let key = self.pop();
+                    self.stack[len - 2] = operators::index(&self.stack[len - 2], &key, &mut self.heap)?;
+                }
+                Op::Method(ref name) => {
+                    let function = operators::index(&self.stack[len - 1], name, &mut self.heap)?;
+                    self.stack.insert(len - 1, function);
+                }
+                Op::Assign(others) => {
+                    let (value, key) = (self.pop(), self.stack.remove(len - others - 2));
+                    let table = table_of(&self.stack.remove(len - others - 3))?;
+                    self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
+                }
+                Op::Table { items, fields } => {
+                    let mut table = Table::default();
+                    table.resize(items, fields, &mut self.heap.budget)?;
+                    self.stack.push(self.heap.add(table)?);
+                }
+                Op::Field(items) => {
+                    let (value, key, table) =
+                        (self.pop(), self.pop(), table_of(&self.stack[len - items - 3])?);
+                    self.heap.tables[table].set(key, value, &mut self.heap.budget)?;
+                }
+                Op::Items(count, before) => {
+                    let start = self.start_of(count);
+                    let table = table_of(&self.stack[start - 1])?;
+                    self.heap.tables[table].fill(before, self.stack.drain(start..), &mut self.heap.budget)?;
+                }
+                Op::Closure(function) => self.make_closure(function)?,
+                Op::Call(count, wanted) => {
+                    return self.call(Results { start: self.start_of(count) - 1, wanted });
+                }
+                Op::Return(count) => return self.give_back(self.start_of(count)),
+                Op::Jump(to) => self.frame.at = to,
+                Op::JumpUnless(to) => {
+                    if !self.pop().is_true() {
+                        self.frame.at = to;
+                    }
+                }
+                Op::Decide(truth, to) => {
+                    if self.stack[len - 1].is_true() == truth {
+                        self.frame.at = to;
+                    } else {
+                        self.pop();
+                    }
+                }
+                Op::StartCount(slot) => self.start_count(base + slot)?,
+                Op::Count(slot, end) => self.count(base + slot, end),
+                Op::Iterate(slot, end) => match self.stack[base + slot].clone() {
+                    Value::Nil => self.frame.at = end,
+                    key => self.stack[base + slot - 1] = key,
+                },
             }
-            Op::StartCount(slot) => self.start_count(base + slot)?,
-            Op::Count(slot, end) => self.count(base + slot, end),
-            Op::Iterate(slot, end) => match self.stack[base + slot].clone() {
-                Value::Nil => self.frame.at = end,
-                key => self.stack[base + slot - 1] = key,
-            },
         }
-        Ok(None)
+        Ok(Some(RunState::Busy))
     }
 
     fn start_count(&mut self, at: usize) -> Result<(), Fault> {
@@ -496,6 +502,11 @@ impl Run {
         let text = String::from_utf8_lossy(before_zero(&text[..text.len().min(FAILURE_BYTES_MAX)]));
         RunState::Failed(Failure { text: format!("{code}{text}"), line: self.line_of(self.frame), is_limit })
     }
+}
+
+#[cold]
+fn overflow() -> Fault {
+    Fault::Limit(format!("stack overflow: unfinished calls hold more than {STACK_MAX} values"))
 }
 
 fn table_of(value: &Value) -> Result<usize, Fault> {

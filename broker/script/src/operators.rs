@@ -63,23 +63,26 @@ impl Infix {
         })
     }
 
-    pub(crate) fn apply(self, left: &Value, right: &Value, budget: &mut Budget) -> Result<Value, Fault> {
+    /// Replaces the left operand by the result.
+    #[inline]
+    pub(crate) fn apply(self, left: &mut Value, right: &Value, budget: &mut Budget) -> Result<(), Fault> {
         budget.copy(left.text_bytes().min(right.text_bytes()))?;
         match self {
             Self::Arithmetic(apply) => {
-                Ok(Value::Number(apply(number(left, budget)?, number(right, budget)?)))
+                *left = Value::Number(apply(number(left, budget)?, number(right, budget)?));
             }
             Self::Concat => {
                 let mut text =
                     |value| budget.text_of(value)?.ok_or_else(|| Fault::attempt("concatenate", value));
-                let (left, right) = (text(left)?, text(right)?);
-                budget.join(&[&left, &right])
+                let (first, second) = (text(left)?, text(right)?);
+                *left = budget.join(&[&first, &second])?;
             }
-            Self::Equal => is_equal(left, right).map(Value::Bool),
-            Self::Unequal => is_equal(left, right).map(|is_equal| Value::Bool(!is_equal)),
-            Self::Less { or_equal } => is_less(left, right, or_equal),
-            Self::Greater { or_equal } => is_less(right, left, or_equal),
+            Self::Equal => *left = Value::Bool(is_equal(left, right)?),
+            Self::Unequal => *left = Value::Bool(!is_equal(left, right)?),
+            Self::Less { or_equal } => *left = Value::Bool(is_less(left, right, or_equal)?),
+            Self::Greater { or_equal } => *left = Value::Bool(is_less(right, left, or_equal)?),
         }
+        Ok(())
     }
 }
 
@@ -95,6 +98,7 @@ pub(crate) fn index(table: &Value, key: &Value, heap: &mut Heap) -> Result<Value
     }
 }
 
+#[inline]
 fn number(value: &Value, budget: &mut Budget) -> Result<f64, Fault> {
     budget.number_of(value)?.ok_or_else(|| Fault::attempt("perform arithmetic on", value))
 }
@@ -107,7 +111,7 @@ fn is_equal(left: &Value, right: &Value) -> Result<bool, Fault> {
     }
 }
 
-fn is_less(left: &Value, right: &Value, or_equal: bool) -> Result<Value, Fault> {
+fn is_less(left: &Value, right: &Value, or_equal: bool) -> Result<bool, Fault> {
     let order = match (left, right) {
         (Value::Number(left), Value::Number(right)) => left.partial_cmp(right),
         (Value::Text(left), Value::Text(right)) => Some(left.cmp(right)),
@@ -119,5 +123,5 @@ fn is_less(left: &Value, right: &Value, or_equal: bool) -> Result<Value, Fault> 
             return Err(Fault::Here(format!("attempt to compare {both}")));
         }
     };
-    Ok(Value::Bool(order.is_some_and(|order| order.is_lt() || or_equal && order.is_eq())))
+    Ok(order.is_some_and(|order| order.is_lt() || or_equal && order.is_eq()))
 }
