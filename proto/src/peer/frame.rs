@@ -28,6 +28,9 @@ pub enum FrameError {
 /// Highest number of bytes of a length prefix: lengths have 32 bits.
 const PREFIX_MAX: usize = 5;
 
+/// The factor by which the buffer of an incomplete frame grows. Each step copies it, so doubling would copy a long frame once more.
+const GROWTH: usize = 16;
+
 /// Encodes a message with its length before it.
 pub fn encode_frame(message: &impl Message) -> Bytes {
     message.encode_length_delimited_to_vec().into()
@@ -85,6 +88,10 @@ impl FrameReader {
         let Some((prefix, len)) = self.prefix(&self.partial)? else { return Ok(None) };
         let missing = (prefix + len).saturating_sub(self.partial.len());
         let taken = missing.min(self.chunk.len());
+        let received = self.partial.len() + taken;
+        if received > self.partial.capacity() {
+            self.partial.reserve(missing.min(GROWTH * received));
+        }
         self.partial.extend_from_slice(&self.chunk.split_to(taken));
         if taken < missing {
             return Ok(None);

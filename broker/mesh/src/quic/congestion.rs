@@ -31,8 +31,9 @@ const QUEUE_LASTS: Duration = Duration::from_millis(200);
 /// A queue lets packets out steadily, and a peer acknowledges within 25 ms. A longer pause is one of the ends.
 const PAUSE_MIN: Duration = Duration::from_millis(30);
 
-/// Ten packets. A peer acknowledges fewer than four only after 25 ms, so CUBIC's own minimum of two would stall.
+/// The smallest window. A peer acknowledges fewer than four packets only after 25 ms, so CUBIC's own minimum of two would stall.
 const WINDOW_BYTES_MIN: u64 = 12_000;
+const WINDOW_PACKETS_MIN: u64 = 8;
 
 /// A link was interrupted or idle if no acknowledgement has come for this long, beyond two round trips.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
@@ -52,6 +53,10 @@ impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         Box::new(TolerantCubic::new(now, mtu, WINDOW_BYTES_MIN))
     }
+}
+
+fn window_min(mtu: u16) -> u64 {
+    WINDOW_BYTES_MIN.max(WINDOW_PACKETS_MIN * u64::from(mtu))
 }
 
 /// Tells a queue from other delays.
@@ -95,7 +100,7 @@ impl TolerantCubic {
     /// Starts with this window, and with no estimate of the capacity.
     fn new(now: Instant, mtu: u16, window: u64) -> Self {
         let mut config = CubicConfig::default();
-        config.initial_window(window.max(WINDOW_BYTES_MIN));
+        config.initial_window(window.max(window_min(mtu)));
         Self {
             cubic: Arc::new(config).build(now, mtu),
             queue: Queue { last_empty: now, is_standing: false },
@@ -131,7 +136,7 @@ impl Controller for TolerantCubic {
     }
 
     fn on_end_acks(&mut self, _: Instant, in_flight: u64, _: bool, _: Option<u64>) {
-        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < WINDOW_BYTES_MIN;
+        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < window_min(self.mtu);
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
@@ -158,7 +163,7 @@ impl Controller for TolerantCubic {
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(WINDOW_BYTES_MIN)
+        self.cubic.window().max(window_min(self.mtu))
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -231,6 +236,14 @@ mod tests {
             lose(&mut link, 200);
             assert_eq!(link.window() < WINDOW, shrinks);
         }
+    }
+
+    #[test]
+    fn the_smallest_window_has_enough_large_packets_for_an_acknowledgement() {
+        let mut link = link();
+        link.on_mtu_update(6500);
+        (0..30).for_each(|_| lose(&mut link, 20_000));
+        assert_eq!(link.window(), WINDOW_PACKETS_MIN * 6500);
     }
 
     #[test]

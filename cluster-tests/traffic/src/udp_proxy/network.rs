@@ -26,6 +26,9 @@ const OVERTAKEN_FOR: Duration = Duration::from_millis(5);
 /// Bytes per receive call: the kernel may combine several datagrams of one sender.
 const RECEIVE_BYTES: usize = 64 * 1024;
 
+/// What an MTU of 1,500 bytes carries. Thin and lossy networks have no larger one, so the probes of QUIC vanish, and do not count.
+const DATAGRAM_BYTES_MAX: usize = 1472;
+
 struct Gate {
     socket: UdpSocket,
     state: UdpSocketState,
@@ -159,6 +162,9 @@ impl Network {
         }
         let pair = from * self.shared.nodes + to;
         let stride = meta.stride.max(1);
+        if stride > DATAGRAM_BYTES_MAX {
+            return;
+        }
         let count = bytes.len().div_ceil(stride) as u64;
         let path = self.shared.path(from, to);
         let rates = Rates {
