@@ -73,9 +73,9 @@ impl Journal {
         Ok((Self { file, half: 0, next_block: 0 }, records(&bytes)))
     }
 
-    /// Whether a record of this size fits into an empty half.
-    pub(super) fn can_take(payload: &[u8]) -> bool {
-        blocks(payload) <= HALF_BLOCKS
+    /// Whether a record with these changes fits into an empty half.
+    pub(super) fn can_take(changes: &[Change]) -> bool {
+        HEADER_BYTES + encoded_len(changes) <= HALF_BYTES
     }
 
     /// Whether it fits into the rest of this half.
@@ -157,10 +157,19 @@ fn record(bytes: &[u8]) -> Option<(u64, Vec<Change>)> {
     Some((number, decode(&payload)?))
 }
 
+fn encoded_len(changes: &[Change]) -> usize {
+    changes.iter().map(|(key, value)| 4 + key.len() + 4 + value.as_ref().map_or(0, Vec::len)).sum()
+}
+
 /// Encodes changes for a record.
 pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
-    let len = |(key, value): &Change| 4 + key.len() + 4 + value.as_ref().map_or(0, Vec::len);
-    let mut payload = Vec::with_capacity(changes.iter().map(len).sum());
+    encode_after(0, changes)
+}
+
+/// The same after this many zeros, which are room for a header.
+pub(super) fn encode_after(header_bytes: usize, changes: &[Change]) -> Vec<u8> {
+    let mut payload = Vec::with_capacity(header_bytes + encoded_len(changes));
+    payload.resize(header_bytes, 0);
     for (key, value) in changes {
         payload.extend_from_slice(&(key.len() as u32).to_be_bytes());
         payload.extend_from_slice(key);
@@ -233,8 +242,9 @@ mod tests {
     fn a_journal_half_accepts_only_what_fits() {
         let folder = tempfile::tempdir().unwrap();
         let (mut journal, _) = Journal::open(&folder.path().join("journal")).unwrap();
-        assert!(Journal::can_take(&vec![0; HALF_BYTES - HEADER_BYTES]));
-        assert!(!Journal::can_take(&vec![0; HALF_BYTES - HEADER_BYTES + 1]));
+        let fitting = HALF_BYTES - HEADER_BYTES - encode(&change(0)).len();
+        assert!(Journal::can_take(&change(fitting)));
+        assert!(!Journal::can_take(&change(fitting + 1)));
         journal.append(1, &[]).unwrap();
         assert!(journal.has_room(&vec![0; HALF_BYTES - BLOCK_BYTES - HEADER_BYTES]));
         assert!(!journal.has_room(&vec![0; HALF_BYTES - BLOCK_BYTES]));

@@ -17,7 +17,7 @@ use carillon_system::lock::lock;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    journal::{Change, decode, encode, value_starts},
+    journal::{Change, decode, encode_after, value_starts},
     private,
     space::{Space, is_lack_of_space},
     tree::{Found, keys_with_prefix},
@@ -381,9 +381,11 @@ fn path_of(folder: &Path, number: u64) -> PathBuf {
 }
 
 fn encode_record(changes: &[Change]) -> io::Result<Vec<u8>> {
-    let payload = encode(changes);
+    let mut record = encode_after(HEADER_BYTES, changes);
+    let (header, payload) = record.split_at_mut(HEADER_BYTES);
     let len = u32::try_from(payload.len()).map_err(io::Error::other)?;
-    Ok([&len.to_be_bytes(), &crc32fast::hash(&payload).to_be_bytes(), &payload[..]].concat())
+    header.copy_from_slice([len, crc32fast::hash(payload)].map(u32::to_be_bytes).as_flattened());
+    Ok(record)
 }
 
 /// The first record, and the bytes after it.

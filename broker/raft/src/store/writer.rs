@@ -325,11 +325,12 @@ impl Writing {
     }
 
     fn commit(&mut self, changes: Vec<Change>, is_direct: bool) -> io::Result<()> {
-        let (number, payload) = (self.last_batch + 1, encode(&changes));
+        let number = self.last_batch + 1;
         let frees_needed_space = Load::of(&changes).removals > 0 && self.space.budget().is_short();
-        if is_direct || frees_needed_space || !Journal::can_take(&payload) {
+        if is_direct || frees_needed_space || !Journal::can_take(&changes) {
             return self.commit_to_store(number, changes);
         }
+        let payload = encode(&changes);
         if !self.journal.has_room(&payload) {
             self.wait_for_checkpoint()?;
             self.switch_halves()?;
