@@ -159,10 +159,11 @@ impl ClusterNode {
                 reads::ask(keys.clone(), Arc::clone(&self.links), raft.clone(), membership.role.clone());
             running.0.extend([
                 self.endpoint.on_its_thread(|| tasks.spawn_endless("reads", reads)),
+                self.endpoint
+                    .on_its_thread(|| tasks.spawn_endless("rosters", Arc::clone(self).keep_rosters())),
                 tasks.spawn_endless("links to peers", Arc::clone(self).keep_links()),
                 tasks.spawn_endless("foreign clusters", Arc::clone(self).look_for_foreign_clusters()),
                 tasks.spawn_endless("checks of peers", Arc::clone(self).check_peers()),
-                tasks.spawn_endless("rosters", Arc::clone(self).keep_rosters()),
                 tasks.spawn("majority", Arc::clone(self).watch_majority()),
                 tasks.spawn_endless("delays", Arc::clone(self).watch_delays(disk.clone(), raft.times())),
             ]);
