@@ -11,7 +11,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")"
 ./install.sh
 
 # The broker for Node.js, and programs in Rust.
-../cargo.sh build --quiet --lib --example instance --bin carillon-socketioxide-app --bin access
+../cargo.sh build --quiet --lib --example instance --bin carillon-socketioxide-app --bin access --bin rust_clients
 export CARILLON_NATIVE=${CARILLON_NATIVE:-$(realpath ../../target/debug/libcarillon_node.so)}
 
 mkdir -p results

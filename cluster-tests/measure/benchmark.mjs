@@ -71,17 +71,31 @@ export function publishOnce(port) {
   });
 }
 
-/** Processor time of these processes in microseconds. */
-export function processorTime(pids) {
-  const ticks = pids.map((pid) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' '));
-  return ticks.reduce((sum, fields) => sum + (Number(fields[11]) + Number(fields[12])) * 10_000, 0);
+/** A figure of each thread of these processes, by the path of its file in /proc. */
+function ofThreads(pids, file, figure) {
+  const paths = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/${file}`));
+  return new Map(paths.flatMap((path) => {
+    try {
+      return [[path, figure(readFileSync(path, 'utf8'))]];
+    } catch (error) {
+      // The thread has just ended.
+      if (['ENOENT', 'ESRCH'].includes(error.code)) return [];
+      throw error;
+    }
+  }));
 }
 
-/** How often the threads of these processes have slept. */
-export function wakeUps(pids) {
-  const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/status`));
-  return threads.reduce((sum, status) => sum + Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(readFileSync(status, 'utf8'))[1]), 0);
+/** Returns a function that tells how much a figure of all threads has grown since now. A thread that has ended by then does not count. */
+function meter(...source) {
+  const before = ofThreads(...source);
+  return () => ofThreads(...source).entries().reduce((sum, [path, now]) => sum + now - (before.get(path) ?? 0), 0);
 }
+
+/** Starts to measure the processor time of these processes, in microseconds. The ticks of /proc/PID/stat are too coarse for a quiet load. */
+export const processorTime = (pids) => meter(pids, 'schedstat', (text) => Number.parseInt(text) / 1_000);
+
+/** Starts to count how often the threads of these processes sleep. */
+export const wakeUps = (pids) => meter(pids, 'status', (text) => Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(text)[1]));
 
 /** The median of one figure of several rounds. */
 export function median(rounds, figure) {

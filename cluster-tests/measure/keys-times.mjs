@@ -29,7 +29,7 @@ async function measure({ port, pids }, { inFlight, command }, count) {
   const [busy, woken] = [processorTime(pids), wakeUps(pids)];
   const { stdout } = await promisify(execFile)(benchmark, ['-p', port, '-c', 1, '-P', inFlight, '-n', count, '--csv', ...command].map(String));
   const [rate, , , p50] = stdout.trim().split('","').slice(-7).map(Number);
-  return { rate, p50, cost: (processorTime(pids) - busy) / count, woken: (wakeUps(pids) - woken) / count };
+  return { rate, p50, cost: busy() / count, woken: woken() / count };
 }
 
 /** The leader and a follower of a cluster. */
@@ -50,7 +50,7 @@ async function loneChangeOfEtcd() {
   const follower = clients[statuses.findIndex(({ header, leader }) => header.member_id !== leader)];
   const [busy, woken] = [processorTime(pids), wakeUps(pids)];
   for (let value = 1; value <= count; value += 1) await follower.put('n').value(value);
-  const result = `${Math.round((processorTime(pids) - busy) / count)} µs; ${Math.round((wakeUps(pids) - woken) / count)} wake-ups`;
+  const result = `${Math.round(busy() / count)} µs; ${Math.round(woken() / count)} wake-ups`;
   for (const client of clients) client.close();
   await stop();
   return result;

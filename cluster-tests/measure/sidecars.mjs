@@ -4,10 +4,9 @@
 //
 // `--before` also measures another build. CARILLON_BIN names another binary than target/release/carillon.
 
-import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { bench, median, publishOnce, servers, tool } from './benchmark.mjs';
+import { bench, median, processorTime, publishOnce, servers, tool } from './benchmark.mjs';
 import { Cluster } from '../compat/lib/cluster.mjs';
 import { takePorts } from '../compat/lib/ports.mjs';
 import { RespConnection } from '../compat/lib/resp.mjs';
@@ -23,12 +22,6 @@ const { values: settings } = parseArgs({
   },
 });
 const CONNECTING_CLIENTS = 16;
-
-/** In microseconds. The ticks of /proc/PID/stat are too coarse for a quiet load. */
-function processorTime(pids) {
-  const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((thread) => `/proc/${pid}/task/${thread}/schedstat`));
-  return threads.reduce((sum, file) => sum + Number.parseInt(readFileSync(file, 'utf8')) / 1_000, 0);
-}
 
 async function startRedis() {
   const { ports, release } = await takePorts(3);
@@ -60,13 +53,13 @@ const events = (subscribers, pace, size = 200) => async ({ ports, pids }) => {
 
 /** Returns the microseconds for each connection. */
 async function connections({ ports, pids }) {
-  const [before, end] = [processorTime(pids), performance.now() + settings.seconds * 1_000];
+  const [busy, end] = [processorTime(pids), performance.now() + settings.seconds * 1_000];
   let count = 0;
   const client = async (_, index) => {
     for (; performance.now() < end; count += 1) await publishOnce(ports[index % ports.length]);
   };
   await Promise.all(Array.from({ length: CONNECTING_CLIENTS }, client));
-  return (processorTime(pids) - before) / count;
+  return busy() / count;
 }
 
 const rows = [

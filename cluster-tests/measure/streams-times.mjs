@@ -122,7 +122,7 @@ async function measure(start) {
   const [begun, busy] = [performance.now(), processorTime(system.pids)];
   await add(ENTRIES);
   const seconds = (performance.now() - begun) / 1_000;
-  const result = { p50: times[SINGLE_ENTRIES / 2], p99: times[(SINGLE_ENTRIES * 99) / 100], rate: ENTRIES / seconds, cost: (processorTime(system.pids) - busy) / ENTRIES };
+  const result = { p50: times[SINGLE_ENTRIES / 2], p99: times[(SINGLE_ENTRIES * 99) / 100], rate: ENTRIES / seconds, cost: busy() / ENTRIES };
   await system.close();
   await system.stop();
   return result;
