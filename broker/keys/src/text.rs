@@ -46,6 +46,14 @@ impl Text {
         }
     }
 
+    /// What to parse as a number. A string with blocks is too long to be one, and gives nothing instead of a copy.
+    pub(crate) fn digits(&self) -> &[u8] {
+        match self {
+            Self::Whole(bytes) => bytes,
+            Self::Blocks(_) => b"",
+        }
+    }
+
     /// Replies with these bytes, which the string must have.
     pub(crate) fn reply(&self, Range { start, end }: Range<usize>, reply: &mut Encoder<'_>) {
         match self {

@@ -14,7 +14,7 @@ const FLOAT_BYTES_MAX: usize = 5 * 1024 - 1;
 /// [INCR](https://redis.io/docs/latest/commands/incr/) and INCRBY; with a negative sign, DECR and DECRBY.
 pub(super) fn incr(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>, sign: i64) -> Done {
     let step = request.get(2).map_or(Ok(1), integer)?.checked_mul(sign).ok_or(KeyError::DecrementOverflow)?;
-    let before = keys.view().text(request.arg(1))?.map_or(Ok(0), |text| integer(&text.joined()))?;
+    let before = keys.view().text(request.arg(1))?.map_or(Ok(0), |text| integer(text.digits()))?;
     let sum = before.checked_add(step).ok_or(KeyError::Overflow)?;
     keys.change_text(request.arg(1), sum.to_string().as_bytes().into());
     reply.integer(sum);
@@ -23,8 +23,7 @@ pub(super) fn incr(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encode
 
 /// [INCRBYFLOAT](https://redis.io/docs/latest/commands/incrbyfloat/)
 pub(super) fn incrbyfloat(keys: &mut Keyspace, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    let before = keys.view().text(request.arg(1))?.map(Text::joined);
-    let sum = add(before.as_deref().unwrap_or(b"0"), request.arg(2))?;
+    let sum = add(keys.view().text(request.arg(1))?.map_or(b"0", Text::digits), request.arg(2))?;
     keys.change_text(request.arg(1), sum.as_bytes().into());
     reply.bulk(sum);
     Ok(())
@@ -70,6 +69,18 @@ fn units(text: &str) -> Option<i128> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_string_of_appended_digits_is_no_number() {
+        let limits =
+            crate::KeyLimits { stream_bytes_max: 1 << 20, string_bytes_max: 1 << 20, streams_max: 1 };
+        let mut keys = Keyspace::new(limits);
+        keys.ask("append k 1");
+        assert!(keys.ask("incr k").starts_with(":2"));
+        keys.ask(&format!("append k .{}", "0".repeat(9000)));
+        assert!(keys.ask("incr k").starts_with("-ERR value is not an integer"));
+        assert!(keys.ask("incrbyfloat k 1").starts_with("-ERR value is not a valid float"));
+    }
 
     #[test]
     fn decimal_sums_are_exact() {

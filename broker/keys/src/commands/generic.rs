@@ -133,7 +133,7 @@ pub(super) fn encoding(view: &View<'_>, request: Request<'_>, reply: &mut Encode
         None => reply.null(),
         Some(Value::Stream(_)) => reply.bulk("stream"),
         Some(Value::Text(text)) if text.len() > EMBEDDED_BYTES_MAX => reply.bulk("raw"),
-        Some(Value::Text(text)) => reply.bulk(if integer(&text.joined()).is_ok() { "int" } else { "embstr" }),
+        Some(Value::Text(text)) => reply.bulk(if integer(text.digits()).is_ok() { "int" } else { "embstr" }),
     }
     Ok(())
 }
