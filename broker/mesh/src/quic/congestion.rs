@@ -20,7 +20,8 @@ use quinn_proto::RttEstimator;
 const LOST_PART: u64 = 25;
 
 /// The recent bytes: 200 to 400 full packets.
-const RECENT_BYTES: u64 = 512 * 1024;
+const RECENT_BYTES_MIN: u64 = 512 * 1024;
+const RECENT_PACKETS_MIN: u64 = 350;
 
 /// A link has a queue if its round trip has grown by half, and by more than a node's rest between two turns.
 const QUEUE_MIN: Duration = Duration::from_millis(2);
@@ -53,6 +54,10 @@ impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         Box::new(TolerantCubic::new(now, mtu, WINDOW_BYTES_MIN))
     }
+}
+
+fn recent_bytes(mtu: u16) -> u64 {
+    RECENT_BYTES_MIN.max(RECENT_PACKETS_MIN * u64::from(mtu))
 }
 
 fn window_min(mtu: u16) -> u64 {
@@ -104,7 +109,7 @@ impl TolerantCubic {
         Self {
             cubic: Arc::new(config).build(now, mtu),
             queue: Queue { last_empty: now, is_standing: false },
-            arrived_bytes: RECENT_BYTES / 2,
+            arrived_bytes: recent_bytes(mtu) / 2,
             lost_bytes: 0,
             acked_bytes: 0,
             is_quiet: false,
@@ -126,7 +131,7 @@ impl Controller for TolerantCubic {
         self.queue.note(now - sent, rtt.min(), pause, now);
         self.acked_bytes += bytes;
         self.arrived_bytes += bytes;
-        if self.arrived_bytes > RECENT_BYTES {
+        if self.arrived_bytes > recent_bytes(self.mtu) {
             (self.arrived_bytes, self.lost_bytes) = (self.arrived_bytes / 2, self.lost_bytes / 2);
         }
         // Older packets would undo the shrinking.
@@ -158,7 +163,7 @@ impl Controller for TolerantCubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        self.mtu = mtu;
+        (self.mtu, self.arrived_bytes) = (mtu, self.arrived_bytes.max(recent_bytes(mtu) / 2));
         self.cubic.on_mtu_update(mtu);
     }
 
@@ -242,8 +247,16 @@ mod tests {
     fn the_smallest_window_has_enough_large_packets_for_an_acknowledgement() {
         let mut link = link();
         link.on_mtu_update(6500);
-        (0..30).for_each(|_| lose(&mut link, 20_000));
+        (0..30).for_each(|_| lose(&mut link, 100_000));
         assert_eq!(link.window(), WINDOW_PACKETS_MIN * 6500);
+    }
+
+    #[test]
+    fn a_few_lost_large_packets_are_scattered_losses_too() {
+        let mut link = link();
+        link.on_mtu_update(6500);
+        lose(&mut link, 4 * 6500);
+        assert_eq!(link.window(), WINDOW);
     }
 
     #[test]

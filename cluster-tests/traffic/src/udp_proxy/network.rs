@@ -26,7 +26,7 @@ const OVERTAKEN_FOR: Duration = Duration::from_millis(5);
 /// Bytes per receive call: the kernel may combine several datagrams of one sender.
 const RECEIVE_BYTES: usize = 64 * 1024;
 
-/// What an MTU of 1,500 bytes carries. Thin and lossy networks have no larger one, so the probes of QUIC vanish, and do not count.
+/// What an MTU of 1,500 bytes carries. Larger datagrams, such as the probes of QUIC, vanish and do not count.
 const DATAGRAM_BYTES_MAX: usize = 1472;
 
 struct Gate {
@@ -162,7 +162,7 @@ impl Network {
         }
         let pair = from * self.shared.nodes + to;
         let stride = meta.stride.max(1);
-        if stride > DATAGRAM_BYTES_MAX {
+        if stride > DATAGRAM_BYTES_MAX && !self.shared.has_jumbo_frames.load(Relaxed) {
             return;
         }
         let count = bytes.len().div_ceil(stride) as u64;
