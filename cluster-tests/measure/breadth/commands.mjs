@@ -98,7 +98,7 @@ export const get = aboutKeys('GET', 'bytes', SIZES, async ({ client, key, size, 
 
 export const setMany = aboutKeys('SET in a pipeline', 'commands', [2_000, 20_000], ({ client, size, inputs }) => {
   const commands = inputs.names(size).map((key) => ['set', key, inputs.text(100)]);
-  return async () => assert.deepEqual((await client.pipeline(commands).exec()).at(-1), [null, 'OK']);
+  return async () => assert((await client.pipeline(commands).exec()).every(([, reply]) => reply === 'OK'));
 });
 
 const getMany = aboutKeys('MGET', 'keys', [100, 1_000], async ({ client, size, inputs }) => {
@@ -127,7 +127,7 @@ const overwrite = aboutKeys('SETRANGE in a string', 'bytes', [100_000, 1_000_000
 
 const transaction = aboutKeys('MULTI and EXEC', 'commands', [5, 50], ({ client, size, inputs }) => {
   const commands = inputs.names(size).map((key) => ['incr', key]);
-  return async () => assert.equal((await client.multi(commands).exec()).length, size);
+  return async () => assert.equal((await client.multi(commands).exec()).filter(([, count]) => count > 0).length, size);
 });
 
 const scan = aboutKeys('SCAN to the end', 'keys', [2_000, 20_000], async ({ client, size, inputs }) => {

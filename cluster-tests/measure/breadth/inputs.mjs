@@ -30,7 +30,8 @@ export class Inputs {
     return this.text(12 + this.below(24));
   }
 
+  /** They all differ. */
   names(count) {
-    return Array.from({ length: count }, () => this.name());
+    return Array.from({ length: count }, (_, index) => `${this.name()}:${index}`);
   }
 }

@@ -8,7 +8,6 @@ import { carillonOperator, operations, redisOperator } from './operator.mjs';
 import { require } from './packages.mjs';
 import { rustClients, startRustClient } from './rust.mjs';
 import { socketIo } from './socket-io.mjs';
-import { COMMANDS } from './timing.mjs';
 import { servers } from '../benchmark.mjs';
 import { carillonBinary } from '../../compat/lib/binary.mjs';
 import { Cluster } from '../../compat/lib/cluster.mjs';
@@ -136,7 +135,7 @@ export const interfaces = [
     name: 'command line',
     features: operations,
     async start(cleanup) {
-      const side = (server, operator) => counting(COMMANDS, { ...stock(server), connectTo: ioredis, operator: operator(server) });
+      const side = (server, operator) => ({ ...stock(server), connectTo: ioredis, operator: operator(server) });
       return { ours: side(await startNodes(cleanup), carillonOperator), peer: side(await startRedis(cleanup), redisOperator) };
     },
   },

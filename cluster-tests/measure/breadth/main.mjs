@@ -30,10 +30,11 @@ function sizesOf(through, { name, sizes }) {
 }
 
 /** Both sides get the same input, and take turns at being first. */
-async function compare(sides, feature, usual) {
+async function compare({ start, shared }, feature, usual) {
   const [size, rounds] = [inputs.near(usual), []];
   for (let round = 0; round < settings.rounds; round += 1) {
-    const [seed, times] = [inputs.below(2 ** 31), {}];
+    await using servers = new AsyncDisposableStack();
+    const [sides, seed, times] = [feature.needsNewServers ? await start(servers) : shared, inputs.below(2 ** 31), {}];
     for (const name of round % 2 === 0 ? ['ours', 'peer'] : ['peer', 'ours']) {
       await using cleanup = new AsyncDisposableStack();
       const step = await feature.prepare({ ...sides[name], size, inputs: new Inputs(seed), cleanup });
@@ -50,10 +51,10 @@ for (const { name, features, start } of interfaces) {
   const wanted = features.filter((feature) => sizesOf(name, feature).length > 0);
   if (wanted.length === 0) continue;
   await using cleanup = new AsyncDisposableStack();
-  const sides = await start(cleanup);
+  const shared = await start(cleanup);
   for (const feature of wanted) {
     const sizes = [];
-    for (const usual of sizesOf(name, feature)) sizes.push(await compare(sides, feature, usual));
+    for (const usual of sizesOf(name, feature)) sizes.push(await compare({ start, shared }, feature, usual));
     results.push({ through: name, feature: feature.name, unit: feature.unit, sizes });
   }
 }

@@ -5,11 +5,13 @@ import { execFile } from 'node:child_process';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { carillonBinary } from '../../compat/lib/binary.mjs';
 import { freePort } from '../../compat/lib/ports.mjs';
 import { Program } from '../../compat/lib/program.mjs';
 import { RespConnection } from '../../compat/lib/resp.mjs';
+import { START_TIMEOUT_MS } from '../../compat/lib/wait.mjs';
 
 const run = (file, ...args) => promisify(execFile)(file, args.map(String), { maxBuffer: Infinity });
 
@@ -21,14 +23,19 @@ async function runUntil(file, args, pattern) {
   await program.stop();
 }
 
-/** Starts a server, and ends it when it has answered DBSIZE. Asks without a pause, because a start takes only milliseconds. */
+/** Starts a server, and ends it when it has answered DBSIZE. */
 async function startOnce(file, args, port, expected) {
   const program = new Program(file, args);
   const keys = async () => {
     const connection = await RespConnection.open(port);
     return connection.command('DBSIZE').finally(() => connection.close());
   };
-  while ((await keys().catch(() => undefined)) !== expected) assert(program.isRunning, program.printed);
+  const end = performance.now() + START_TIMEOUT_MS;
+  while ((await keys().catch(() => undefined)) !== expected) {
+    assert(program.isRunning && performance.now() < end, `${file} does not have ${expected} keys; it printed:\n${program.printed}`);
+    // A start takes only milliseconds.
+    await pause(1);
+  }
   await program.stop();
 }
 
@@ -119,6 +126,7 @@ export const operations = [
   withKeys('backup', (operator, file) => operator.backup(file)),
   withKeys('restore', (operator, file) => operator.restore(file)),
   withChannels('status', (operator) => operator.status()),
-  withChannels('doctor', (operator) => operator.doctor()),
-  withChannels('trace', (operator, channel) => operator.trace(channel)),
+  // These two look back, and would also read the messages of earlier rounds.
+  { ...withChannels('doctor', (operator) => operator.doctor()), needsNewServers: true },
+  { ...withChannels('trace', (operator, channel) => operator.trace(channel)), needsNewServers: true },
 ];

@@ -28,6 +28,6 @@ export function report(results) {
     const mark = growsTooFast(sizes) ? ' **grows faster than its input**' : '';
     return [feature, through, `${each('usual', 3)} ${unit}`, each('wait', 2), each('busy', 2) + mark, each('ourUs', 2)];
   });
-  const head = ['feature', 'through', 'input', 'waiting, × peer', 'processor time, × peer', 'in µs'];
+  const head = ['feature', 'through', 'input', 'waiting, × peer', 'processor time, × peer', 'processor time, µs'];
   return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }

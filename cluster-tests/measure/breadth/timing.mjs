@@ -3,14 +3,12 @@
 import { readFileSync } from 'node:fs';
 import { processorTime } from '../benchmark.mjs';
 
-/** Stands among process ids for the commands that this process has run to their end. */
-export const COMMANDS = Symbol('commands');
-
 const TICK_US = 10_000;
 
-function commandsUs() {
-  const [user, system] = readFileSync('/proc/self/stat', 'utf8').split(') ')[1].split(' ').slice(13, 15).map(Number);
-  return (user + system) * TICK_US;
+/** The processor time of the children that have ended: the commands that this process runs, and the fork in which Redis writes a backup. */
+function childrenUs(pids) {
+  const ticks = [...new Set([process.pid, ...pids])].flatMap((pid) => readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1].split(' ').slice(13, 15));
+  return ticks.reduce((sum, count) => sum + count * TICK_US, 0);
 }
 
 async function repeat(step, seconds) {
@@ -26,9 +24,9 @@ async function repeat(step, seconds) {
 /** Repeats the step for that long, after a quarter of it as a warm-up. Returns the waiting time and the processor time for one, in µs. */
 export async function time(step, pids, seconds) {
   await repeat(step, seconds / 4);
-  const [busy, ofCommands, began] = [processorTime(pids.filter((pid) => pid !== COMMANDS)), commandsUs(), performance.now()];
+  const [busy, ofChildren, began] = [processorTime(pids), childrenUs(pids), performance.now()];
   const count = await repeat(step, seconds);
   const waitUs = (performance.now() - began) * 1_000;
-  const busyUs = busy() + (pids.includes(COMMANDS) ? commandsUs() - ofCommands : 0);
+  const busyUs = busy() + childrenUs(pids) - ofChildren;
   return { waitUs: waitUs / count, busyUs: busyUs / count };
 }
