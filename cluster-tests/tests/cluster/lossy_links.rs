@@ -131,32 +131,6 @@ fn repeated_bursts_do_not_keep_overflowing_a_thin_link() {
     assert!(counts.lost < counts.passed / 6, "{counts:?}");
 }
 
-/// After a change of the route, large datagrams vanish without an error, while small ones pass.
-#[test]
-fn links_use_jumbo_frames_and_survive_their_loss() {
-    let mut cluster = Cluster::prepare(ClusterSettings::with_default_times(3));
-    cluster.network.set_jumbo_frames(true);
-    cluster.start();
-    let sender = cluster.wait_for_leader(&[0, 1, 2]);
-    let receiver = (sender + 1) % 3;
-    let [mut publisher, mut subscriber] =
-        [sender, receiver].map(|node| Wire::connect(cluster.nodes[node].client));
-    subscriber.say("subscribe large");
-    let payload = "x".repeat(256 * 1024);
-    let mut bytes_in_a_datagram = || {
-        let before = cluster.network.counts(sender, receiver).passed;
-        publisher.send(&command(&["publish", "large", &payload]));
-        publisher.hear(1);
-        assert!(subscriber.hear(1) == format!("message large {payload}"), "the message has changed");
-        payload.len() as u64 / (cluster.network.counts(sender, receiver).passed - before)
-    };
-    assert!((0..100).any(|_| bytes_in_a_datagram() > 4000), "the link keeps to small datagrams");
-
-    cluster.network.set_jumbo_frames(false);
-    (0..10).for_each(|_| assert!(bytes_in_a_datagram() < 1500));
-    cluster.nodes.iter().for_each(|node| assert_eq!(node.metric("carillon_fences_total"), Some(0.0)));
-}
-
 #[test]
 fn too_much_distance_and_loss_are_reported() {
     let cluster = form(link(70, 0.05, 0));

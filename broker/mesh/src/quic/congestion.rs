@@ -20,8 +20,7 @@ use quinn_proto::RttEstimator;
 const LOST_PART: u64 = 25;
 
 /// The recent bytes: 200 to 400 full packets.
-const RECENT_BYTES_MIN: u64 = 512 * 1024;
-const RECENT_PACKETS_MIN: u64 = 350;
+const RECENT_BYTES: u64 = 512 * 1024;
 
 /// A link has a queue if its round trip has grown by half, and by more than a node's rest between two turns.
 const QUEUE_MIN: Duration = Duration::from_millis(2);
@@ -32,9 +31,8 @@ const QUEUE_LASTS: Duration = Duration::from_millis(200);
 /// A queue lets packets out steadily, and a peer acknowledges within 25 ms. A longer pause is one of the ends.
 const PAUSE_MIN: Duration = Duration::from_millis(30);
 
-/// The smallest window. A peer acknowledges fewer than four packets only after 25 ms, so CUBIC's own minimum of two would stall.
+/// Ten packets. A peer acknowledges fewer than four only after 25 ms, so CUBIC's own minimum of two would stall.
 const WINDOW_BYTES_MIN: u64 = 12_000;
-const WINDOW_PACKETS_MIN: u64 = 8;
 
 /// A link was interrupted or idle if no acknowledgement has come for this long, beyond two round trips.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
@@ -54,14 +52,6 @@ impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         Box::new(TolerantCubic::new(now, mtu, WINDOW_BYTES_MIN))
     }
-}
-
-fn recent_bytes(mtu: u16) -> u64 {
-    RECENT_BYTES_MIN.max(RECENT_PACKETS_MIN * u64::from(mtu))
-}
-
-fn window_min(mtu: u16) -> u64 {
-    WINDOW_BYTES_MIN.max(WINDOW_PACKETS_MIN * u64::from(mtu))
 }
 
 /// Tells a queue from other delays.
@@ -105,11 +95,11 @@ impl TolerantCubic {
     /// Starts with this window, and with no estimate of the capacity.
     fn new(now: Instant, mtu: u16, window: u64) -> Self {
         let mut config = CubicConfig::default();
-        config.initial_window(window.max(window_min(mtu)));
+        config.initial_window(window.max(WINDOW_BYTES_MIN));
         Self {
             cubic: Arc::new(config).build(now, mtu),
             queue: Queue { last_empty: now, is_standing: false },
-            arrived_bytes: recent_bytes(mtu) / 2,
+            arrived_bytes: RECENT_BYTES / 2,
             lost_bytes: 0,
             acked_bytes: 0,
             is_quiet: false,
@@ -131,7 +121,7 @@ impl Controller for TolerantCubic {
         self.queue.note(now - sent, rtt.min(), pause, now);
         self.acked_bytes += bytes;
         self.arrived_bytes += bytes;
-        if self.arrived_bytes > recent_bytes(self.mtu) {
+        if self.arrived_bytes > RECENT_BYTES {
             (self.arrived_bytes, self.lost_bytes) = (self.arrived_bytes / 2, self.lost_bytes / 2);
         }
         // Older packets would undo the shrinking.
@@ -141,7 +131,7 @@ impl Controller for TolerantCubic {
     }
 
     fn on_end_acks(&mut self, _: Instant, in_flight: u64, _: bool, _: Option<u64>) {
-        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < window_min(self.mtu);
+        self.is_quiet = in_flight + std::mem::take(&mut self.acked_bytes) < WINDOW_BYTES_MIN;
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
@@ -163,12 +153,12 @@ impl Controller for TolerantCubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        (self.mtu, self.arrived_bytes) = (mtu, self.arrived_bytes.max(recent_bytes(mtu) / 2));
+        self.mtu = mtu;
         self.cubic.on_mtu_update(mtu);
     }
 
     fn window(&self) -> u64 {
-        self.cubic.window().max(window_min(self.mtu))
+        self.cubic.window().max(WINDOW_BYTES_MIN)
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
@@ -241,22 +231,6 @@ mod tests {
             lose(&mut link, 200);
             assert_eq!(link.window() < WINDOW, shrinks);
         }
-    }
-
-    #[test]
-    fn the_smallest_window_has_enough_large_packets_for_an_acknowledgement() {
-        let mut link = link();
-        link.on_mtu_update(6500);
-        (0..30).for_each(|_| lose(&mut link, 100_000));
-        assert_eq!(link.window(), WINDOW_PACKETS_MIN * 6500);
-    }
-
-    #[test]
-    fn a_few_lost_large_packets_are_scattered_losses_too() {
-        let mut link = link();
-        link.on_mtu_update(6500);
-        lose(&mut link, 4 * 6500);
-        assert_eq!(link.window(), WINDOW);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::{
 
 use carillon_system::{Tasks, lock::lock, os};
 use quinn::{
-    AckFrequencyConfig, EndpointConfig, MtuDiscoveryConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, EndpointConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use tokio::runtime::Handle;
@@ -41,10 +41,6 @@ const ROUND_TRIP_GUESS: Duration = Duration::from_millis(30);
 /// Packets that a peer may get before it acknowledges them alone. With QUIC's default of one, such a datagram often leaves just before an
 /// answer. A higher number would stall a small congestion window.
 const UNACKNOWLEDGED_PACKETS: u32 = 3;
-
-/// The largest datagram that a link tries. Much of the cost of a long message is per datagram, and networks of clouds often carry 9,000
-/// bytes. quinn hands the kernel ten datagrams at once, which must fit into 64 KiB.
-pub(super) const DATAGRAM_BYTES_MAX: u16 = 6500;
 
 /// Timeouts of the links.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +101,6 @@ pub struct PeerEndpoint {
 impl PeerEndpoint {
     /// Binds the socket. All of quinn's tasks run on the current runtime, whichever thread uses the endpoint
     /// later.
-    #[expect(clippy::missing_panics_doc, reason = "the size of datagrams is a constant")]
     pub fn bind(
         addr: SocketAddr,
         credentials: &Credentials,
@@ -119,7 +114,6 @@ impl PeerEndpoint {
         let (server, client) = configs(credentials, &credentials.name, settings)?;
         let reset_key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &keys.reset);
         let mut config = EndpointConfig::new(Arc::new(reset_key));
-        config.max_udp_payload_size(DATAGRAM_BYTES_MAX).expect("QUIC allows this size");
         let connection_id = keys.connection_id;
         config.cid_generator(move || {
             Box::new(quinn_proto::HashedConnectionIdGenerator::from_key(connection_id))
@@ -198,11 +192,8 @@ fn transport(settings: EndpointSettings) -> TransportConfig {
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_PACKETS))
         .reordering_threshold(VarInt::from_u32(1));
-    let mut sizes = MtuDiscoveryConfig::default();
-    sizes.upper_bound(DATAGRAM_BYTES_MAX);
     let mut transport = TransportConfig::default();
     transport
-        .mtu_discovery_config(Some(sizes))
         .congestion_controller_factory(Arc::new(Congestion))
         .ack_frequency_config(Some(acks))
         .max_idle_timeout(settings.idle.try_into().ok())

@@ -30,8 +30,6 @@ use tokio::{
     time::Sleep,
 };
 
-use super::endpoint::DATAGRAM_BYTES_MAX;
-
 /// Limit for the addresses whose rejections are remembered: more than a cluster has nodes.
 const REJECTIONS_MAX: usize = 64;
 
@@ -179,8 +177,7 @@ impl AsyncUdpSocket for PeerSocket {
     }
 
     fn max_receive_segments(&self) -> usize {
-        // quinn sizes its buffers by this number, and the kernel joins no more than 64 KiB.
-        self.state.gro_segments().min(u16::MAX.div_ceil(DATAGRAM_BYTES_MAX).into())
+        self.state.gro_segments()
     }
 }
 

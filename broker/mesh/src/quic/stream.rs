@@ -90,7 +90,7 @@ impl PeerPort {
 /// A connection to another node.
 #[derive(Clone, Debug)]
 pub struct Link {
-    pub(super) connection: quinn::Connection,
+    connection: quinn::Connection,
     /// The identity of the peer.
     pub peer: Arc<PeerIdentity>,
     /// Streams whose requests are answered. The next request uses one of them: opening and closing a stream costs a datagram each.

@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use carillon_proto::peer::{
-    Hello, Names, Reply, StreamHead, VERSION, VERSION_OLDEST, Welcome, WhoReply, reply, request,
+    Hello, Reply, StreamHead, VERSION, VERSION_OLDEST, Welcome, WhoReply, reply, request,
 };
 use carillon_system::Contents;
 use carillon_system::Tasks;
@@ -14,7 +14,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use super::{
     Credentials, CredentialsError, EndpointKeys, EndpointSettings, Link, PeerEndpoint, PeerError,
-    endpoint::DATAGRAM_BYTES_MAX, handshakes::HANDSHAKES_PER_ADDRESS_MAX,
+    handshakes::HANDSHAKES_PER_ADDRESS_MAX,
 };
 use crate::Links;
 
@@ -251,28 +251,4 @@ async fn requests_share_a_stream() {
     }
     link.close("all is answered");
     assert_eq!(serving.await.expect("no panic"), 1);
-}
-
-/// If ten of them did not fit into one call of the kernel, all would be lost, and the link would go back to small ones.
-#[tokio::test]
-async fn a_link_uses_large_datagrams_where_the_network_has_them() {
-    let credentials = with_secret();
-    let (node, other) = (endpoint(&credentials), endpoint(&credentials));
-    let (link, served) = connect(&other, &node, 1, VERSION).await;
-    let long = Names { names: vec![vec![7; 1 << 20].into()] };
-    let (mut channel, mut rounds_at_full_size) = (link.open().await.expect("is open"), 0);
-    channel.send(&Names::default()).await.expect("is open");
-    let mut accepted = served.accept().await.expect("is open");
-    accepted.receive::<Names>().await.expect("is open");
-    for _ in 0..100 {
-        let ((), received) =
-            tokio::try_join!(channel.send(&long), accepted.receive::<Names>()).expect("is open");
-        assert!(received == long, "the frame has changed");
-        let is_full_size = link.connection.stats().path.current_mtu > DATAGRAM_BYTES_MAX - 50;
-        rounds_at_full_size = if is_full_size { rounds_at_full_size + 1 } else { 0 };
-        if rounds_at_full_size == 3 {
-            return;
-        }
-    }
-    panic!("the link has not kept large datagrams: {:?}", link.connection.stats().path);
 }

@@ -70,7 +70,6 @@ struct Shared {
     passed: Vec<AtomicU64>,
     lost: Vec<AtomicU64>,
     strangers: AtomicU64,
-    has_jumbo_frames: AtomicBool,
     /// By node: whether its gate is closed, and the signal that this has changed.
     closed: Vec<(AtomicBool, Notify)>,
 }
@@ -112,7 +111,6 @@ impl UdpProxy {
             passed: counters(),
             lost: counters(),
             strangers: AtomicU64::new(0),
-            has_jumbo_frames: AtomicBool::new(false),
             closed: nodes.iter().map(|_| (AtomicBool::new(false), Notify::new())).collect(),
         });
         let (stop, stopped) = oneshot::channel();
@@ -169,11 +167,6 @@ impl UdpProxy {
     /// The same only for what the node sends.
     pub fn set_uplink(&self, node: usize, bits_per_s: u64) {
         self.shared.access[node][0].store(bits_per_s, Relaxed);
-    }
-
-    /// Sets whether all paths carry more than the usual 1,500 bytes in a packet.
-    pub fn set_jumbo_frames(&self, has_them: bool) {
-        self.shared.has_jumbo_frames.store(has_them, Relaxed);
     }
 
     /// Removes all faults.

@@ -26,9 +26,6 @@ const OVERTAKEN_FOR: Duration = Duration::from_millis(5);
 /// Bytes per receive call: the kernel may combine several datagrams of one sender.
 const RECEIVE_BYTES: usize = 64 * 1024;
 
-/// What an MTU of 1,500 bytes carries. Larger datagrams, such as the probes of QUIC, vanish and do not count.
-const DATAGRAM_BYTES_MAX: usize = 1472;
-
 struct Gate {
     socket: UdpSocket,
     state: UdpSocketState,
@@ -162,9 +159,6 @@ impl Network {
         }
         let pair = from * self.shared.nodes + to;
         let stride = meta.stride.max(1);
-        if stride > DATAGRAM_BYTES_MAX && !self.shared.has_jumbo_frames.load(Relaxed) {
-            return;
-        }
         let count = bytes.len().div_ceil(stride) as u64;
         let path = self.shared.path(from, to);
         let rates = Rates {
