@@ -205,7 +205,9 @@ fn a_subscriber_of_a_dead_node_counts_until_it_is_back() {
     assert_eq!(stage.subscribers[1].hear(1), "message all question");
     assert_eq!(stage.asker.say(COUNT), "all 3");
     stage.subscribers[1].say("quit");
-    assert_eq!(stage.asker.say(COUNT), "all 2");
+    // The sidecar answers QUIT itself, and then tells the node.
+    let changed = eventually(ms(5000), || Some(stage.asker.say(COUNT)).filter(|count| count != "all 3"));
+    assert_eq!(changed.as_deref(), Some("all 2"));
     assert_eq!(stage.cluster.nodes[0].metric(GIVEN_UP), Some(0.0));
 }
 
