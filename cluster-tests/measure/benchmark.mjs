@@ -23,7 +23,7 @@ export function tool(name, program) {
 const started = new Set();
 process.on('exit', () => started.forEach((child) => child.kill('SIGKILL')));
 
-function isListening(port) {
+export function isListening(port) {
   const socket = net.connect(port, '127.0.0.1');
   return once(socket, 'connect').then(() => true, () => false).finally(() => socket.destroy());
 }
@@ -39,6 +39,11 @@ export async function servers(ports, commands) {
     rmSync(folder, { recursive: true });
   };
   return { pids: children.map(({ pid }) => pid), stop };
+}
+
+/** The flags of one Redis that syncs each change. */
+export function syncingRedis(folder, port) {
+  return ['--port', port, '--bind', '127.0.0.1', '--dir', folder, '--save', '', '--appendonly', 'yes', '--appendfsync', 'always'];
 }
 
 /** Starts three nodes of etcd. Returns their addresses for clients, too. */

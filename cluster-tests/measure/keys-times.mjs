@@ -6,7 +6,7 @@
 import { execFile } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { promisify } from 'node:util';
-import { etcdCluster, median, processorTime, servers, tool, wakeUps } from './benchmark.mjs';
+import { etcdCluster, median, processorTime, servers, syncingRedis, tool, wakeUps } from './benchmark.mjs';
 import { Cluster } from '../compat/lib/cluster.mjs';
 import { takePorts } from '../compat/lib/ports.mjs';
 
@@ -59,9 +59,7 @@ async function loneChangeOfEtcd() {
 const cluster = await Cluster.start();
 const other = process.argv[2] && (await Cluster.start({ binary: process.argv[2] }));
 const { ports, release } = await takePorts(1);
-const redis = await servers(ports, (folder) => [
-  [tool('redis', 'redis-server'), '--port', ports[0], '--bind', '127.0.0.1', '--save', '', '--appendonly', 'yes', '--appendfsync', 'always', '--dir', folder],
-]);
+const redis = await servers(ports, (folder) => [[tool('redis', 'redis-server'), ...syncingRedis(folder, ports[0])]]);
 const targets = [
   ...(await targetsOf(cluster, '')),
   ...(other ? await targetsOf(other, ' of the other binary') : []),

@@ -11,13 +11,13 @@ export const STEP_TIMEOUT_MS = 4_000;
 export const START_TIMEOUT_MS = 30_000;
 
 /** Polls `probe` until it returns something truthy, and returns that. `describe` adds the last state to the error. */
-export async function eventually(what, probe, { timeoutMs = STEP_TIMEOUT_MS, describe = () => '' } = {}) {
+export async function eventually(what, probe, { timeoutMs = STEP_TIMEOUT_MS, intervalMs = POLL_INTERVAL_MS, describe = () => '' } = {}) {
   const deadline = Date.now() + timeoutMs;
   for (;;) {
     const value = await probe();
     if (value) return value;
     if (Date.now() > deadline) throw new Error(`after ${timeoutMs} ms still not: ${what} ${describe()}`.trim());
-    await pause(POLL_INTERVAL_MS);
+    await pause(intervalMs);
   }
 }
 

@@ -8,7 +8,7 @@ import { carillonOperator, operations, redisOperator } from './operator.mjs';
 import { require } from './packages.mjs';
 import { rustClients, startRustClient } from './rust.mjs';
 import { socketIo } from './socket-io.mjs';
-import { servers } from '../benchmark.mjs';
+import { servers, syncingRedis } from '../benchmark.mjs';
 import { carillonBinary } from '../../compat/lib/binary.mjs';
 import { Cluster } from '../../compat/lib/cluster.mjs';
 import { freePort } from '../../compat/lib/ports.mjs';
@@ -49,8 +49,8 @@ const counting = (pid, side) => ({ ...side, pids: [...side.pids, pid] });
 
 async function startRedis(cleanup) {
   const port = await freePort();
-  const flags = ['--save', '', '--appendonly', 'yes', '--appendfsync', 'always', '--enable-debug-command', 'local', '--repl-diskless-sync-delay', 0];
-  const redis = await servers([port], (folder) => [['redis-server', '--port', port, '--bind', '127.0.0.1', '--dir', folder, ...flags]]);
+  const flags = ['--enable-debug-command', 'local', '--repl-diskless-sync-delay', 0];
+  const redis = await servers([port], (folder) => [['redis-server', ...syncingRedis(folder, port), ...flags]]);
   return { port, pids: stopped(cleanup, redis).pids };
 }
 

@@ -5,13 +5,13 @@ import { execFile } from 'node:child_process';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { isListening, syncingRedis } from '../benchmark.mjs';
 import { carillonBinary } from '../../compat/lib/binary.mjs';
 import { freePort } from '../../compat/lib/ports.mjs';
 import { Program } from '../../compat/lib/program.mjs';
 import { RespConnection } from '../../compat/lib/resp.mjs';
-import { START_TIMEOUT_MS } from '../../compat/lib/wait.mjs';
+import { START_TIMEOUT_MS, eventually } from '../../compat/lib/wait.mjs';
 
 const run = (file, ...args) => promisify(execFile)(file, args.map(String), { maxBuffer: Infinity });
 
@@ -30,12 +30,12 @@ async function startOnce(file, args, port, expected) {
     const connection = await RespConnection.open(port);
     return connection.command('DBSIZE').finally(() => connection.close());
   };
-  const end = performance.now() + START_TIMEOUT_MS;
-  while ((await keys().catch(() => undefined)) !== expected) {
-    assert(program.isRunning && performance.now() < end, `${file} does not have ${expected} keys; it printed:\n${program.printed}`);
-    // A start takes only milliseconds.
-    await pause(1);
-  }
+  const hasAll = async () => {
+    assert(program.isRunning, program.printed);
+    return (await keys().catch(() => undefined)) === expected;
+  };
+  // A start takes only milliseconds.
+  await eventually(`${file} has ${expected} keys`, hasAll, { timeoutMs: START_TIMEOUT_MS, intervalMs: 1, describe: () => program.printed });
   await program.stop();
 }
 
@@ -56,7 +56,7 @@ export function carillonOperator({ adminPort }) {
 export function redisOperator({ port }) {
   const command = (...args) => run('redis-cli', '-p', port, ...args);
   return {
-    server: (folder, own) => ['redis-server', ['--port', own, '--bind', '127.0.0.1', '--dir', folder, '--save', '', '--appendonly', 'yes', '--appendfsync', 'always']],
+    server: (folder, own) => ['redis-server', syncingRedis(folder, own)],
     backup: (file) => command('--rdb', file),
     // Redis takes a backup only at its start. This writes one, and loads it.
     restore: () => command('DEBUG', 'RELOAD'),
@@ -111,7 +111,7 @@ const start = {
     const port = await freePort();
     const [file, args] = operator.server(await folderOf(cleanup), port);
     const first = new Program(file, args);
-    await first.started(() => RespConnection.open(port).then((connection) => connection.close() ?? true, () => false));
+    await first.started(() => isListening(port));
     {
       await using connection = new AsyncDisposableStack();
       await fill(await connectTo(port, connection), size, inputs);
