@@ -340,9 +340,10 @@ async fn after_the_volumes_go_back_messages_of_scripts_arrive() {
     let client = Client::new(&nodes[0].to_string()).expect("an address");
     let mut events = client.subscribe(["a"]).await.expect("a node answers");
     let mut wait_for = async |text: &str| loop {
-        let event = tokio::time::timeout(PATIENCE, events.next()).await.expect(text).expect("it goes on");
-        if matches!(event, Ok(Event::Message(message)) if message.payload == text) {
-            break;
+        match tokio::time::timeout(PATIENCE, events.next()).await.expect(text).expect("it goes on") {
+            Ok(Event::Message(message)) if message.payload == text => break,
+            Ok(Event::Gap(_)) if text == "a gap" => break,
+            _ => {}
         }
     };
     Wire::connect(nodes[0]).say(&[&*script("undone"); 100].join(";"));
@@ -357,6 +358,8 @@ async fn after_the_volumes_go_back_messages_of_scripts_arrive() {
     assert_eq!(subscriber.bytes_until_end(), b"");
     let (mut again, mut publisher) = (Wire::connect(sidecar.addr), Wire::connect(nodes[0]));
     again.say("subscribe a");
+    // NUMSUB already counts the client while it asks the nodes for what it has missed, and its gap includes that time.
+    wait_for("a gap").await;
     cluster.wait("both are back", || (publisher.say("pubsub numsub a") == "a 2").then_some(()));
     publisher.say(&script("new"));
     assert_eq!(again.hear(1), "message a new");
