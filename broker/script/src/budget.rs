@@ -29,14 +29,18 @@ pub(crate) const VALUE_BYTES: usize = 48;
 pub(crate) struct Budget {
     steps: usize,
     steps_max: usize,
-    /// The steps before the present slice.
-    slice_start: usize,
+    /// With this many steps, the present slice is used up.
+    slice_end: usize,
+    /// With more, the run fails in this slice.
+    slice_max: usize,
     made_bytes: usize,
 }
 
 impl Budget {
     pub(crate) fn new(steps_max: usize) -> Self {
-        Self { steps: 0, steps_max, slice_start: 0, made_bytes: 0 }
+        let mut budget = Self { steps: 0, steps_max, slice_end: 0, slice_max: 0, made_bytes: 0 };
+        budget.ends_slice();
+        budget
     }
 
     pub(crate) fn steps(&self) -> usize {
@@ -49,9 +53,10 @@ impl Budget {
 
     /// Whether the slice is used up. The next one begins then.
     pub(crate) fn ends_slice(&mut self) -> bool {
-        let is_used_up = self.steps - self.slice_start >= STEPS_IN_A_SLICE;
+        let is_used_up = self.steps >= self.slice_end;
         if is_used_up {
-            self.slice_start = self.steps;
+            self.slice_end = self.steps + STEPS_IN_A_SLICE;
+            self.slice_max = self.steps_max.min(self.steps + STEPS_AT_ONCE_MAX);
         }
         is_used_up
     }
@@ -59,7 +64,7 @@ impl Budget {
     #[inline]
     pub(crate) fn spend(&mut self, steps: usize) -> Result<(), Fault> {
         self.steps += steps;
-        if self.steps > self.steps_max || self.steps - self.slice_start > STEPS_AT_ONCE_MAX {
+        if self.steps > self.slice_max {
             return Err(Fault::Limit(self.excess()));
         }
         Ok(())

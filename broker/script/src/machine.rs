@@ -198,7 +198,8 @@ impl Run {
         self.stack.len() - count.fixed - if count.is_open { self.open } else { 0 }
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "every third step needs it")]
+    #[inline(always)]
     fn variable(&mut self, variable: Variable) -> &mut Value {
         match variable {
             Variable::Captured(at) => &mut self.heap.cells[self.heap.closures[self.frame.closure].cells[at]],
@@ -220,15 +221,26 @@ impl Run {
             if len > STACK_MAX {
                 return Err(overflow());
             }
+            // Numbers move by themselves: the processor stalls when it copies a whole value that it has just written in parts.
             match *op {
+                Op::Push(Value::Number(number)) => self.stack.push(Value::Number(number)),
                 Op::Push(ref value) => self.stack.push(value.clone()),
                 Op::Drop => drop(self.pop()),
-                Op::Swap => self.stack.swap(len - 2, len - 1),
-                Op::Load(variable) => {
-                    let value = self.variable(variable).clone();
-                    self.stack.push(value);
-                }
-                Op::Store(variable) => *self.variable(variable) = self.pop(),
+                Op::Swap => match &mut self.stack[len - 2..] {
+                    [Value::Number(below), Value::Number(top)] => std::mem::swap(below, top),
+                    both => both.reverse(),
+                },
+                Op::Load(variable) => match *self.variable(variable) {
+                    Value::Number(number) => self.stack.push(Value::Number(number)),
+                    ref value => {
+                        let value = value.clone();
+                        self.stack.push(value);
+                    }
+                },
+                Op::Store(variable) => match self.pop() {
+                    Value::Number(number) => *self.variable(variable) = Value::Number(number),
+                    value => *self.variable(variable) = value,
+                },
                 Op::Declare(slot) => self.stack[base + slot] = self.pop(),
                 Op::Rest(wanted) => {
                     self.heap.budget.spend(self.frame.rest)?;
@@ -243,7 +255,7 @@ impl Run {
                         unreachable!("the compiler provides operands")
                     };
                     operator.apply(left, right, &mut self.heap.budget)?;
-                    self.stack.truncate(len - 1);
+                    self.stack.pop();
                 }
                 Op::Index => {
                     let key = self.pop();

@@ -66,6 +66,12 @@ impl Infix {
     /// Replaces the left operand by the result.
     #[inline]
     pub(crate) fn apply(self, left: &mut Value, right: &Value, budget: &mut Budget) -> Result<(), Fault> {
+        if let (Self::Arithmetic(apply), Value::Number(left), Value::Number(right)) =
+            (self, &mut *left, right)
+        {
+            *left = apply(*left, *right);
+            return Ok(());
+        }
         budget.copy(left.text_bytes().min(right.text_bytes()))?;
         match self {
             Self::Arithmetic(apply) => {
