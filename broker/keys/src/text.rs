@@ -103,10 +103,12 @@ fn split(bytes: &[u8]) -> SharedQueue<Block> {
 
 /// The same as [`Text::overwritten`], within one block.
 fn overwritten(before: &[u8], start: usize, part: &[u8]) -> Arc<[u8]> {
-    let (mut bytes, end) = ([0; BLOCK_BYTES], start + part.len());
+    let end = start + part.len();
+    let mut block: Arc<[u8]> = std::iter::repeat_n(0, end.max(before.len())).collect();
+    let bytes = Arc::make_mut(&mut block);
     bytes[..before.len()].copy_from_slice(before);
     bytes[start..end].copy_from_slice(part);
-    bytes[..end.max(before.len())].into()
+    block
 }
 
 impl Default for Text {

@@ -337,13 +337,13 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The string of a key, if the key exists.
+    /// The string of a key, if the key exists. It fails if the read will begin again on another thread, so that nothing is copied in vain.
     fn text(&self, key: &[u8]) -> Result<Option<&'a Text>, KeyError> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::Text(text)) => {
                 self.note_read(text.len());
-                Ok(Some(text))
+                if self.may_go_on() { Ok(Some(text)) } else { Err(KeyError::TooMuchAtOnce) }
             }
             Some(Value::Stream(_)) => Err(KeyError::WrongType),
         }

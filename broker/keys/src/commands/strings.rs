@@ -59,8 +59,6 @@ impl<'a> Expiry<'a> {
 /// [GET](https://redis.io/docs/latest/commands/get/)
 pub(super) fn get(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     match view.text(request.arg(1))? {
-        // The read begins again on another thread, so a copy would be in vain.
-        Some(_) if !view.may_go_on() => return Err(KeyError::TooMuchAtOnce),
         Some(text) => text.reply(0..text.len(), reply),
         None => reply.null(),
     }
