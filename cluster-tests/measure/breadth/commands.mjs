@@ -40,9 +40,8 @@ function aboutMessages(name, unit, sizes, prepare) {
   };
 }
 
-async function fill(client, keys, inputs) {
-  const value = inputs.bytes(100);
-  await Promise.all(keys.map((key) => client.set(key, value)));
+export async function fill(client, keys, inputs) {
+  await Promise.all(keys.map((key) => client.set(key, inputs.bytes(100))));
 }
 
 export const publish = aboutMessages('PUBLISH and receive', 'bytes', [100, 65_000, 1_000_000, 7_500_000], ({ client, subscriber, channel, size, inputs }) => {

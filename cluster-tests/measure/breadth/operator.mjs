@@ -6,6 +6,7 @@ import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { fill } from './commands.mjs';
 import { isListening, syncingRedis } from '../benchmark.mjs';
 import { carillonBinary } from '../../compat/lib/binary.mjs';
 import { freePort } from '../../compat/lib/ports.mjs';
@@ -66,11 +67,6 @@ export function redisOperator({ port }) {
   };
 }
 
-async function fill(client, size, inputs) {
-  await client.pipeline(inputs.names(size).map((key) => ['set', key, inputs.bytes(200)])).exec();
-  assert.equal(await client.dbsize(), size);
-}
-
 const folderOf = async (cleanup) => cleanup.use(await mkdtempDisposable(join(tmpdir(), 'carillon-benchmark-'))).path;
 
 /** `step` gets the operator and a backup of the keys. */
@@ -81,7 +77,7 @@ const withKeys = (name, step) => ({
   async prepare({ connect, operator, size, inputs, cleanup }) {
     const [client, file] = [await connect(cleanup), join(await folderOf(cleanup), 'backup')];
     cleanup.defer(() => client.flushdb());
-    await fill(client, size, inputs);
+    await fill(client, inputs.names(size), inputs);
     await operator.backup(file);
     return async () => {
       await step(operator, file);
@@ -114,7 +110,7 @@ const start = {
     await first.started(() => isListening(port));
     {
       await using connection = new AsyncDisposableStack();
-      await fill(await connectTo(port, connection), size, inputs);
+      await fill(await connectTo(port, connection), inputs.names(size), inputs);
     }
     await first.stop('SIGTERM');
     return () => startOnce(file, args, port, size);
