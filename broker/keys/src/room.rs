@@ -262,7 +262,7 @@ mod tests {
             ("redis.call('setrange', 'k', 200000, 1)", "-OOM"),
             ("while true do end", "-ERR the script takes more than"),
             ("redis.pcall('setrange', 'k', 1e9, 1)", "-ERR string exceeds"),
-            ("for i = 1, 9 do redis.pcall('setrange', 'k', 9e6, 1) end", "-ERR not executed"),
+            ("for i = 1, 9 do redis.pcall('setrange', 'k' .. i, 9e6, 1) end", "-ERR not executed"),
             ("pcall(tostring, redis.call('publish', 'a', 'b'))", "-ERR a script with keys can only return"),
         ] {
             let keys = &mut keys_that(WhenFull::Refuse);

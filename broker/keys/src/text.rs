@@ -6,13 +6,14 @@ use carillon_proto::resp::Encoder;
 
 use crate::shared_queue::SharedQueue;
 
-/// APPEND and SETRANGE copy the blocks that they touch, and share the others with the previous value.
-const BLOCK_BYTES: usize = 8 * 1024;
+/// APPEND and SETRANGE copy the blocks that they touch, and share the others with the previous value. With the counters of its `Arc`, a
+/// block has a size that allocators do not round up.
+pub(crate) const BLOCK_BYTES: usize = 8 * 1024 - 16;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Text {
     Whole(Arc<[u8]>),
-    /// A string above the size of a block, of which a part was written. Only the last block can be shorter.
+    /// Every string above the size of a block. Only the last block can be shorter.
     Blocks(Arc<SharedQueue<Block>>),
 }
 
@@ -119,11 +120,10 @@ impl Default for Text {
 
 impl From<&[u8]> for Text {
     fn from(bytes: &[u8]) -> Self {
-        Self::Whole(bytes.into())
+        if bytes.len() > BLOCK_BYTES { Self::Blocks(split(bytes).into()) } else { Self::Whole(bytes.into()) }
     }
 }
 
-/// A snapshot does not keep the blocks.
 impl PartialEq for Text {
     fn eq(&self, other: &Self) -> bool {
         self.joined() == other.joined()
@@ -175,10 +175,10 @@ mod tests {
     /// Each APPEND copied the whole string, so 2,000 of them copied two gigabytes.
     #[test]
     fn a_short_write_copies_one_block() {
-        let before = Text::default().overwritten(200 * BLOCK_BYTES, b"end");
+        let before = Text::from(&vec![0; 200 * BLOCK_BYTES + 3][..]);
         for start in [0, 70 * BLOCK_BYTES + 5, before.len()] {
             let (Text::Blocks(old), Text::Blocks(new)) = (&before, before.overwritten(start, b"x")) else {
-                panic!("a long string that was written in parts has blocks");
+                panic!("a long string has blocks");
             };
             let pairs = old.forth_from((0, 0)).zip(new.forth_from((0, 0)));
             assert_eq!(pairs.filter(|(old, new)| !Arc::ptr_eq(&old.bytes, &new.bytes)).count(), 1);

@@ -232,7 +232,7 @@ fn a_long_backlog_of_entries_needs_little_memory() {
     let pid = cluster.nodes[late].pid().expect("it runs");
     let (before, mut peak, ballast) = (memory_of(pid), 0, "x".repeat(250_000));
     cluster.network.part(&[late]);
-    let slow = "for n = 1, 20 do redis.call('setrange', 0, n, 'w') end return 1";
+    let slow = "for n = 1, 20 do redis.call('setrange', 0, n, 'w') redis.call('get', 0) end return 1";
     (0..600).for_each(|_| assert_eq!(wire.ask(&["eval", slow, "0", &ballast]), Value::Integer(1)));
     cluster.wait_until_serving(&[leader, (leader + 2) % 3]);
     cluster.network.heal();

@@ -337,12 +337,18 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The string of a key, if the key exists. It fails if the read will begin again on another thread, so that nothing is copied in vain.
+    /// The string of a key, if the key exists.
     fn text(&self, key: &[u8]) -> Result<Option<&'a Text>, KeyError> {
+        self.text_for(key, Text::len)
+    }
+
+    /// The same for a command that copies only so many of its bytes. Older rules count all of them. It fails if the read will begin again
+    /// on another thread, so that nothing is copied in vain.
+    fn text_for(&self, key: &[u8], copied: impl Fn(&Text) -> usize) -> Result<Option<&'a Text>, KeyError> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::Text(text)) => {
-                self.note_read(text.len());
+                self.note_read(if self.rules < Rules::Fifth { text.len() } else { copied(text) });
                 if self.may_go_on() { Ok(Some(text)) } else { Err(KeyError::TooMuchAtOnce) }
             }
             Some(Value::Stream(_)) => Err(KeyError::WrongType),

@@ -6,7 +6,12 @@ use carillon_proto::{
 };
 
 use super::{Done, View, integer, is};
-use crate::{KeyError, Keyspace, Rules, item::Value, keyspace::READ_BYTES_MAX, text::Text};
+use crate::{
+    KeyError, Keyspace, Rules,
+    item::Value,
+    keyspace::READ_BYTES_MAX,
+    text::{BLOCK_BYTES, Text},
+};
 
 /// Limit for a string that grows, before the fifth rules. From then on, it is the longest that SET stores.
 const OLD_TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -235,19 +240,21 @@ fn pairs<'a>(
 
 /// [STRLEN](https://redis.io/docs/latest/commands/strlen/)
 pub(super) fn strlen(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
-    reply.integer(view.text(request.arg(1))?.map_or(0, Text::len));
+    reply.integer(view.text_for(request.arg(1), |_| 0)?.map_or(0, Text::len));
     Ok(())
 }
 
 /// [GETRANGE](https://redis.io/docs/latest/commands/getrange/) and SUBSTR
 pub(super) fn getrange(view: &View<'_>, request: Request<'_>, reply: &mut Encoder<'_>) -> Done {
     let (first, last) = (integer(request.arg(2))?, integer(request.arg(3))?);
-    let text = view.text(request.arg(1))?.cloned().unwrap_or_default();
-    let position =
-        |at: i64| (if at < 0 { at + text.len() as i64 } else { at }).clamp(0, text.len() as i64) as usize;
-    let part = position(first)..text.len().min(position(last) + 1);
-    let is_reversed = part.is_empty() || last < first && first < 0;
-    text.reply(if is_reversed { 0..0 } else { part }, reply);
+    let part_of = |text: &Text| {
+        let len = text.len();
+        let position = |at: i64| (if at < 0 { at + len as i64 } else { at }).clamp(0, len as i64) as usize;
+        let part = position(first)..len.min(position(last) + 1);
+        if part.is_empty() || last < first && first < 0 { 0..0 } else { part }
+    };
+    let text = view.text_for(request.arg(1), |text| part_of(text).len())?.cloned().unwrap_or_default();
+    text.reply(part_of(&text), reply);
     Ok(())
 }
 
@@ -277,15 +284,38 @@ fn overwrite(keys: &mut Keyspace, key: &[u8], start: usize, part: &[u8]) -> Resu
     }
     let text = before.overwritten(start, part);
     let len = text.len();
-    // A short request can write megabytes.
-    keys.note_read(len);
+    // A short request can write megabytes of zeros. Older rules count the whole string.
+    let written = start + part.len() - start.min(before.len()) + before.len().min(BLOCK_BYTES);
+    keys.note_read(if keys.rules < Rules::Fifth { len } else { written.min(len) });
     keys.change_text(key, text);
     Ok(len)
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{KeyLimits, Keyspace};
+    use crate::{KeyLimits, Keyspace, Rules};
+
+    /// Each counted as the whole string. A transaction with 14 of them was refused, and a pipeline ran a few in each entry of the log.
+    #[test]
+    fn a_short_part_of_a_long_string_counts_as_short() {
+        let limits = KeyLimits { stream_bytes_max: 1 << 30, string_bytes_max: 1 << 30, streams_max: 100 };
+        let requests =
+            ["strlen k", "getrange k -4 -1", "setrange k 7 x", "append k x", "setrange k 4000100 x", "get k"];
+        for (rules, counted) in [
+            (Rules::Fourth, [4_000_000, 4_000_000, 4_000_000, 4_000_001, 4_000_101, 4_000_101]),
+            (Rules::Fifth, [0, 4, 8177, 8177, 8276, 4_000_101]),
+        ] {
+            let mut keys = Keyspace::new(limits);
+            keys.rules = rules;
+            keys.ask("setrange k 3999999 x");
+            assert_eq!(keys.take_read(), 4_000_000);
+            let read_by = |request| {
+                assert!(!keys.ask(request).starts_with('-'));
+                keys.take_read()
+            };
+            assert_eq!(requests.map(read_by), counted);
+        }
+    }
 
     #[test]
     fn short_requests_cannot_write_gigabytes() {
