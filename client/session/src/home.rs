@@ -89,8 +89,10 @@ pub struct Placement {
     pub main: Option<Serial>,
     /// The link that stays open for the next move.
     pub spare: Option<Serial>,
-    /// The main link leads to the home. The clients of other links then follow, unless their node [keeps them](Standing::keeps_clients).
+    /// The main link leads to the home.
     pub is_home: bool,
+    /// The links whose clients follow it, unless their node [keeps them](Standing::keeps_clients).
+    pub left: Vec<Serial>,
     /// The links whose nodes hang. Closing them moves their clients.
     pub hung: Vec<Serial>,
     /// The sidecar lacks a link to the home or to its successor, and looks among the nodes of this view.
@@ -179,10 +181,17 @@ impl Homing {
             main.is_usable && spare.is_usable && (leads(spare) || leads(main) && spare.standing.rank == 1)
         });
         let nodes = main.standing.peers as usize + 1;
+        let is_home = main.is_usable && leads(main);
+        // Two links can lead to one node. If that is full, a client would lose its place on the way from one to the other.
+        let stays = |link: &Sight| {
+            link.serial == main.serial
+                || link.standing.node == main.standing.node && (!link.is_usable || link.standing.is_crowded)
+        };
         Placement {
             main: Some(main.serial),
             spare: spare.map(|spare| spare.serial),
-            is_home: main.is_usable && leads(main),
+            is_home,
+            left: links.iter().filter(|link| is_home && !stays(link)).map(|link| link.serial).collect(),
             hung,
             search: (nodes > 1 && !has_both).then_some(Search { nodes, leadership }),
         }
@@ -299,6 +308,20 @@ mod tests {
         assert_eq!(sidecar.run(1000, &[1, 2, 3]), [2]);
         sidecar.links[0].standing.is_crowded = false;
         assert_eq!(sidecar.run(1, &[1, 2, 3]), [1]);
+    }
+
+    /// The second link had not been refused yet, so it became the main one, and the clients of the first followed.
+    #[test]
+    fn a_second_link_to_a_full_home_moves_nobody() {
+        let Sidecar { mut homing, mut links, now } = Sidecar::new();
+        links.push(Sight { serial: 4, was_used: false, ..links[0] });
+        for (is_usable, is_crowded, left) in
+            [(false, false, &[2, 3][..]), (true, true, &[2, 3]), (true, false, &[1, 2, 3])]
+        {
+            (links[0].is_usable, links[0].standing.is_crowded) = (is_usable, is_crowded);
+            let placement = homing.place(&links, now);
+            assert_eq!((placement.main, &placement.left[..]), (Some(4), left));
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ impl Uplinks {
             if placement.hung.contains(serial) {
                 link.give_up();
             }
-            link.set_left(placement.is_home && placement.main != Some(*serial));
+            link.set_left(placement.left.contains(serial));
         }
         let find = |wanted| open.iter().find(|(serial, _)| Some(*serial) == wanted).cloned();
         self.kept = [placement.main, placement.spare].into_iter().filter_map(find).collect();
