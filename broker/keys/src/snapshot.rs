@@ -185,7 +185,7 @@ impl From<StoredId> for StreamId {
 /// A key, divided if it has a long stream.
 pub(crate) fn pieces(item: &Item) -> impl Iterator<Item = StoredKey> {
     let (text, stream) = match &item.value {
-        Value::Text(text) => (Some(text.joined().into_owned().into()), None),
+        Value::Text(text) => (Some(text.joined().into()), None),
         Value::Stream(stream) => (None, Some(stream)),
     };
     let mut first = Some(StoredKey {

@@ -1,6 +1,6 @@
 //! The value of a string. Readers and snapshots [share](crate::tree) it, so nothing can change it in place.
 
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use carillon_proto::resp::Encoder;
 
@@ -10,14 +10,15 @@ use crate::shared_queue::SharedQueue;
 /// block has a size that allocators do not round up.
 pub(crate) const BLOCK_BYTES: usize = 8 * 1024 - 16;
 
-#[derive(Clone, Debug)]
+/// The length alone decides the form, so equal strings have equal blocks.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Text {
     Whole(Arc<[u8]>),
     /// Every string above the size of a block. Only the last block can be shorter.
     Blocks(Arc<SharedQueue<Block>>),
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Block {
     start: usize,
     bytes: Arc<[u8]>,
@@ -38,11 +39,11 @@ impl Text {
     }
 
     /// All bytes in one piece.
-    pub(crate) fn joined(&self) -> Cow<'_, [u8]> {
+    pub(crate) fn joined(&self) -> Vec<u8> {
         match self {
-            Self::Whole(bytes) => Cow::Borrowed(bytes),
+            Self::Whole(bytes) => bytes.to_vec(),
             Self::Blocks(blocks) => {
-                blocks.forth_from((0, 0)).map(|block| &*block.bytes).collect::<Vec<_>>().concat().into()
+                blocks.forth_from((0, 0)).map(|block| &*block.bytes).collect::<Vec<_>>().concat()
             }
         }
     }
@@ -124,14 +125,6 @@ impl From<&[u8]> for Text {
     }
 }
 
-impl PartialEq for Text {
-    fn eq(&self, other: &Self) -> bool {
-        self.joined() == other.joined()
-    }
-}
-
-impl Eq for Text {}
-
 #[cfg(test)]
 mod tests {
     use carillon_proto::resp::Protocol;
@@ -160,7 +153,8 @@ mod tests {
                 text = text.overwritten(start, &part);
                 model.resize(model.len().max(start + len), 0);
                 model[start..start + len].copy_from_slice(&part);
-                prop_assert!(*text.joined() == model && *earlier.joined() == earlier_model);
+                prop_assert!(text.joined() == model && earlier.joined() == earlier_model);
+                prop_assert!(text == Text::from(&model[..]));
                 prop_assert_eq!(text.len(), model.len());
 
                 let range = from.min(to).min(model.len())..from.max(to).min(model.len());
